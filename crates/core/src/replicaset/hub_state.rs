@@ -16,17 +16,20 @@ pub struct HubState {
 }
 
 impl HubState {
+    /// Formats the refused writes of works, if there are any.
+    pub(super) fn refusals(&self) -> Option<String> {
+        let (cluster, text) = self.first_refused.as_ref()?;
+        let more = if self.refused > 1 {
+            format!(", and {} more", self.refused - 1)
+        } else {
+            String::new()
+        };
+        Some(format!("cluster {cluster}: {}{more}", one_line(text)))
+    }
+
     /// Formats the errors, if any, for the status message.
     pub(super) fn text(&self) -> Option<String> {
-        let mut all = Vec::new();
-        if let Some((cluster, text)) = &self.first_refused {
-            let more = if self.refused > 1 {
-                format!(", and {} more", self.refused - 1)
-            } else {
-                String::new()
-            };
-            all.push(format!("cluster {cluster}: {}{more}", one_line(text)));
-        }
+        let mut all = Vec::from_iter(self.refusals());
         all.extend(self.revisions.iter().cloned());
         (!all.is_empty()).then(|| all.join("; "))
     }

@@ -162,7 +162,11 @@ impl ReplicaSet {
         summary.available -= unknown.available;
         let deletion = self.hub_state.deleting.then(|| {
             let message = self.deletion_waits_for();
-            message.unwrap_or_else(|| "it is being deleted".to_owned())
+            let message = message.unwrap_or_else(|| "it is being deleted".to_owned());
+            match self.hub_state.refusals() {
+                Some(refusals) => format!("{message}; {refusals}"),
+                None => message,
+            }
         });
         let builder = StatusBuilder {
             count: all,
