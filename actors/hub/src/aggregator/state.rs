@@ -271,7 +271,11 @@ impl ReplicaSetAggregator {
             .blueprint()
             .map(|it| it.inputs(self.values.borrow().get(cluster).map(Arc::as_ref)));
         if inputs.is_some_and(|inputs| self.set.set_cluster_inputs(cluster, inputs)) {
-            self.failing.retain(|key, _| key.cluster != *cluster);
+            let failed = self.failing.keys().filter(|key| key.cluster == *cluster);
+            for key in failed.cloned().collect::<Vec<_>>() {
+                self.failing.remove(&key);
+                self.set.retry(&key);
+            }
         }
     }
 

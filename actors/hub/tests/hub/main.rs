@@ -695,6 +695,42 @@ async fn foreground_deletion_waits_for_the_works_and_reports_them() {
 }
 
 #[actix::test]
+async fn a_refused_deletion_is_retried_after_the_values_of_its_cluster_change() {
+    let hub = Hub::start(1).await;
+    let manifest = json!({"apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"namespace": "default", "name": "m"},
+        "data": {"env": "${cluster.labels['env']}"}});
+    let template = json!({"workload": {"manifests": [manifest]}});
+    let spec = json!({"substitute": true, "manifestWorkTemplate": template});
+    hub.create_placement("all", json!({})).await;
+    hub.create_set("web", &["all"], spec).await;
+    hub.wait_for_works(&["c1"]).await;
+    let gate = &hub.world.gate;
+    gate.fail(|method, path| {
+        let is_refused = method.as_str() == "DELETE" && path.contains("/manifestworks/");
+        is_refused.then_some(Fault::Refused(403, "Forbidden", "access denied"))
+    });
+    let params = DeleteParams::default();
+    hub.sets().delete("web", &params).await.unwrap();
+    eventually("the set reports the refusal", || async {
+        let message = hub.status("web").await.message;
+        message
+            .contains("access denied")
+            .then_some(())
+            .ok_or(message)
+    })
+    .await;
+
+    gate.fail(|_, _| None);
+    let clusters: Api<ManagedCluster> = Api::all(hub.client.clone());
+    let patch = Patch::Merge(json!({"metadata": {"labels": {"env": "test"}}}));
+    let params = PatchParams::default();
+    clusters.patch("c1", &params, &patch).await.unwrap();
+    hub.wait_for_works(&[]).await;
+    hub.stop().await;
+}
+
+#[actix::test]
 async fn background_deletion_does_not_wait_and_terminating_works_are_not_adopted() {
     let hub = Hub::start(1).await;
     hub.create_placement("all", json!({})).await;
