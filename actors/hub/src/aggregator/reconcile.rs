@@ -176,7 +176,10 @@ impl ReplicaSetAggregator {
             }
             Ok(WriteOutcome::DeleteAccepted) => {
                 self.recovered(&key);
-                self.deleted.insert(key);
+                // The watch may have been faster, and then nothing would remove the key again.
+                if self.set.work(&key).is_some() {
+                    self.deleted.insert(key);
+                }
             }
             Ok(WriteOutcome::Absent) => {
                 self.recovered(&key);

@@ -72,3 +72,33 @@ async fn a_late_response_does_not_overwrite_a_newer_watch_event() {
     assert_eq!(status.phase, Some(ReplicaSetPhase::Ready), "{status:?}");
     hub.stop().await;
 }
+
+#[actix::test]
+async fn a_late_response_to_a_deletion_does_not_protect_the_next_work() {
+    let hub = Hub::start(1).await;
+    hub.create_placement("all", json!({})).await;
+    hub.create_set("web", &["all"], json!({})).await;
+    hub.wait_for_works(&["c1"]).await;
+    let select = async |clusters: u32| {
+        let patch = Patch::Merge(json!({"spec": {"numberOfClusters": clusters}}));
+        let (placements, params) = (hub.placements(), PatchParams::default());
+        placements.patch("all", &params, &patch).await.unwrap();
+    };
+    let gate = &hub.world.gate;
+    gate.fail(|method, path| {
+        let deletes_work = method == Method::DELETE && path.contains("/manifestworks/");
+        deletes_work.then_some(Fault::HeldResponse)
+    });
+    select(0).await;
+    gate.wait_for_held().await;
+    hub.wait_for_works(&[]).await;
+    hub.catch_up("other").await;
+    gate.allow();
+    gate.release();
+
+    for (clusters, expected) in [(1, &["c1"][..]), (0, &[])] {
+        select(clusters).await;
+        hub.wait_for_works(expected).await;
+    }
+    hub.stop().await;
+}
