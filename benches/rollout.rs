@@ -36,7 +36,7 @@ use crate::support::hub::{self, Hub, SET, cluster};
 use crate::support::instant_agents::{CONCURRENCY, InstantAgents};
 use crate::support::requests::Requests;
 use crate::support::rounds::{Ratio, exponent, median};
-use crate::support::size::{SMOKE_RUN, sized};
+use crate::support::size::sized;
 use crate::support::{fixtures, machine, servers, slow};
 
 /// Numbers of clusters, and of rounds.
@@ -157,16 +157,6 @@ fn add_overall(report: &mut Report, what: &str, rounds: &[(Run, [f64; 2])]) {
     );
 }
 
-/// The quick form counts CPU time. It shares its cores with the tests, and waiting for them would
-/// decide its gates.
-fn clock() -> Duration {
-    if SMOKE_RUN {
-        machine::process_cpu()
-    } else {
-        machine::monotonic()
-    }
-}
-
 /// Rolls out a set, and then a second template.
 async fn roll_out(strategy: Strategy, clusters: usize) -> Result<(Run, Run)> {
     let hub = Hub::start(clusters).await?;
@@ -198,7 +188,7 @@ async fn time(
     begin: impl Future<Output = Result<()>>,
 ) -> Result<Run> {
     let (before, written) = (Requests::of_embedded("", &hub.api), agents.written());
-    let started = clock();
+    let started = machine::gate_clock();
     begin.await?;
     slow::spin(Duration::from_millis(500));
     let rolled_out = hub::until_set(&hub.client, SET, hub::is_rolled_out);
@@ -206,7 +196,7 @@ async fn time(
         .await
         .context("the set was not rolled out")??;
     Ok(Run {
-        millis: machine::millis(clock().saturating_sub(started)),
+        millis: machine::millis(machine::gate_clock().saturating_sub(started)),
         requests: Requests::of_embedded("", &hub.api).since(&before),
         of_agents: (agents.written() - written).try_into()?,
     })
@@ -249,7 +239,7 @@ async fn bare_writes(clusters: usize, strategy: Option<Strategy>) -> Result<[f64
             let window = Arc::clone(&window);
             answers = Some(watch_answers(client.clone(), generation, clusters, window).await?);
         }
-        let started = clock();
+        let started = machine::gate_clock();
         let write = async |index| -> Result<()> {
             window.acquire().await?.forget();
             let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &cluster(index));
@@ -278,7 +268,7 @@ async fn bare_writes(clusters: usize, strategy: Option<Strategy>) -> Result<[f64
         if let Some(answers) = answers {
             answers.await??;
         }
-        *millis = machine::millis(clock().saturating_sub(started));
+        *millis = machine::millis(machine::gate_clock().saturating_sub(started));
     }
     Ok(millis)
 }

@@ -25,7 +25,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::bare_ping::BarePing;
 use super::events::{
@@ -86,7 +86,7 @@ pub struct Started {
 
 /// Runs a side until the end of standard input: `event_side KIND ARGUMENTS`.
 pub fn run() -> Result<()> {
-    let begun = Instant::now();
+    let begun = machine::gate_clock();
     let mut arguments = std::env::args().skip_while(|arg| arg != ARGUMENT).skip(1);
     let kind = arguments.next().context("a side of no kind")?;
     let arguments: Vec<String> = arguments.collect();
@@ -447,9 +447,10 @@ async fn fill(file: &Path, works: usize) -> Result<()> {
 
 /// Starts a hub from a file, or only lists its works if there is no broker. The command `started`
 /// returns the cost of startup, and `sent` the usage once all works are published.
-async fn restart(begun: Instant, file: PathBuf, broker: Option<&str>) -> Result<()> {
+async fn restart(begun: Duration, file: PathBuf, broker: Option<&str>) -> Result<()> {
+    let seconds = || machine::gate_clock().saturating_sub(begun).as_secs_f64();
     let server = servers::hub_api_in(Storage::Redb(file)).await?;
-    let opened = begun.elapsed();
+    let opened = seconds();
     let client = server.client();
     let (mut source, mut works) = (None, 0);
     if let Some(broker) = broker {
@@ -465,8 +466,8 @@ async fn restart(begun: Instant, file: PathBuf, broker: Option<&str>) -> Result<
         works -= 1;
     }
     let started = Started {
-        opened: opened.as_secs_f64(),
-        joined: begun.elapsed().as_secs_f64(),
+        opened,
+        joined: seconds(),
         works,
         resident_kib: machine::resident_kib()?,
         peak_kib: machine::peak_kib()?,
@@ -480,7 +481,7 @@ async fn restart(begun: Instant, file: PathBuf, broker: Option<&str>) -> Result<
                     source_state(source, |state| state["waiting"] == 0).await?;
                 }
                 let sent = Started {
-                    joined: begun.elapsed().as_secs_f64(),
+                    joined: seconds(),
                     resident_kib: machine::resident_kib()?,
                     peak_kib: machine::peak_kib()?,
                     ..started

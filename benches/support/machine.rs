@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::fixtures;
 use super::rounds::median;
+use super::size::SMOKE_RUN;
 
 fn clock(id: ClockId) -> Duration {
     let time = clock_gettime(id);
@@ -38,6 +39,16 @@ pub fn children_cpu() -> std::io::Result<Duration> {
 /// A clock that all processes of this machine share.
 pub fn monotonic() -> Duration {
     clock(ClockId::Monotonic)
+}
+
+/// The clock for a duration that has a gate. The quick form counts CPU time: it shares its cores
+/// with the tests, and waiting for them would decide the gate.
+pub fn gate_clock() -> Duration {
+    if SMOKE_RUN {
+        process_cpu()
+    } else {
+        monotonic()
+    }
 }
 
 /// Microseconds.
