@@ -101,8 +101,9 @@ async fn measure(report: &mut Report, over_mqtt: bool, floor: f64) -> Result<()>
         ));
         let each = used / f64::from(step - delivered);
         delivered = step;
-        // The watch of the first object opens, and reads it once, during the first step.
-        before.get_or_insert_with(|| Requests::of_embedded("spoke", &servers.spoke));
+        if before.is_none() {
+            before = Some(requests_once_watching(&servers).await?);
+        }
         total += used;
         totals.push((f64::from(step), total));
         let name = format!("CPU from arrival to applied, up to {step} works over {transport}");
@@ -144,6 +145,16 @@ async fn measure(report: &mut Report, over_mqtt: bool, floor: f64) -> Result<()>
         .params(json!({"requests": requests.params()})),
     );
     Ok(())
+}
+
+/// Waits for the change detector's watch, and returns the requests so far. Objects that are created
+/// during its first list are read once more, which is a cost per type and not per work.
+async fn requests_once_watching(servers: &Servers) -> Result<Requests> {
+    let requests = || Requests::of_embedded("spoke", &servers.spoke);
+    let is_watch = |kind: &Kind| kind.verb == "WATCH" && kind.resource == "deployments.apps";
+    let is_open = async || Ok(requests().count(is_watch) > 0);
+    servers::until(Duration::from_secs(60), "the detector's watch", is_open).await?;
+    Ok(requests())
 }
 
 async fn create(works: &Api<ManifestWork>, numbers: Range<u32>) -> Result<()> {
