@@ -32,7 +32,7 @@ type SpecHash = [u8; 32];
 
 /// Delegates [`kube::Resource`] to the full type of the same kind.
 macro_rules! view_of {
-    ($view:ty, $full:ty) => {
+    ($view:ty, $full:ty $(, metadata_api: $only:expr)?) => {
         impl kube::Resource for $view {
             type DynamicType = ();
             type Scope = NamespaceResourceScope;
@@ -49,6 +49,9 @@ macro_rules! view_of {
             fn plural(dt: &()) -> Cow<'_, str> {
                 <$full as kube::Resource>::plural(dt)
             }
+            $(fn metadata_api() -> bool {
+                $only
+            })?
             fn meta(&self) -> &ObjectMeta {
                 &self.metadata
             }
@@ -70,6 +73,14 @@ pub(super) struct WorkView {
     pub(super) status: StatusView,
 }
 view_of!(WorkView, ManifestWork);
+
+/// A ManifestWork of which only the metadata is requested.
+#[derive(Debug, Clone, Deserialize)]
+pub(super) struct MetadataView {
+    #[serde(deserialize_with = "without_managed_fields")]
+    pub(super) metadata: ObjectMeta,
+}
+view_of!(MetadataView, ManifestWork, metadata_api: true);
 
 /// A work's status without the conditions of its manifests, which are most of it.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -219,14 +230,7 @@ pub(super) struct WorkReducer {
 impl WorkReducer {
     /// Returns the facts of `work`, or only its key if it belongs to no replica set.
     pub(super) fn reduce(&mut self, work: WorkView) -> Result<OwnedWork, WorkKey> {
-        let ObjectName {
-            namespace: cluster,
-            name,
-        } = ObjectName::from_meta(&work.metadata);
-        let key = WorkKey {
-            cluster: cluster.into(),
-            name: name.into(),
-        };
+        let key = work_key(&work.metadata);
         let version = parse_version(&work.metadata);
         let deletion_pending = is_unanswered(&work.metadata, &work.status.conditions);
         let labels = work.metadata.labels.unwrap_or_default();
@@ -292,6 +296,14 @@ impl WorkReducer {
     /// Forgets a deleted work.
     pub(super) fn forget(&mut self, key: &WorkKey) {
         self.hashes.remove(key);
+    }
+}
+
+/// Returns the cluster and the name of a work.
+pub(super) fn work_key(meta: &ObjectMeta) -> WorkKey {
+    WorkKey {
+        cluster: meta.namespace.as_deref().unwrap_or_default().into(),
+        name: meta.name.as_deref().unwrap_or_default().into(),
     }
 }
 

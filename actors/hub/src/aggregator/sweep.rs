@@ -3,24 +3,24 @@
 //! If the watch or the router lost an event, the cache would stay stale forever. The sweep
 //! refetches each work that differs. Every difference indicates a bug and is counted.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use jiff::Timestamp;
 use kube::Api;
 use kube::api::ListParams;
-use kube::core::{ObjectMeta, PartialObjectMeta};
 use muster_api::constants as names;
 use muster_core::replicaset::{WorkKey, owner_label};
+use muster_runtime::listing::list_each;
 use tracing::{debug, warn};
 
 use super::state::{Listing, ReplicaSetAggregator};
 use crate::metrics;
-use crate::views::{ObjectName, OwnedWork, WorkReducer, WorkView, parse_version};
+use crate::views::{MetadataView, OwnedWork, WorkReducer, WorkView, parse_version, work_key};
 use crate::write_error::WriteError;
 
-/// Works per page. Only metadata is listed, about 1 KB per work.
-const PAGE_SIZE: u32 = 500;
+/// The works of a set, each with its resource version.
+type Versions = HashMap<WorkKey, Option<u64>>;
 
 impl ReplicaSetAggregator {
     /// Returns the label selector for the works of this set.
@@ -35,12 +35,9 @@ impl ReplicaSetAggregator {
         let params = ListParams::default().labels(&self.work_selector());
         let works: Api<WorkView> = Api::all(self.deps.client.clone());
         let task = self.deps.io.run(async move {
-            let items = works.list(&params).await?.items;
-            let mut reducer = WorkReducer::default();
-            let owned = items
-                .into_iter()
-                .filter_map(|work| reducer.reduce(work).ok());
-            Ok::<_, kube::Error>(owned.collect::<Vec<_>>())
+            let (mut reducer, mut owned) = (WorkReducer::default(), Vec::new());
+            list_each(&works, &params, |work| owned.extend(reducer.reduce(work))).await?;
+            Ok::<_, kube::Error>(owned)
         });
         ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
             match result
@@ -78,8 +75,8 @@ impl ReplicaSetAggregator {
         }
         self.listing = Listing::Sweep;
         self.changed_during_list.clear();
-        let works: Api<WorkView> = Api::all(self.deps.client.clone());
-        let task = self.deps.io.run(list(works, self.work_selector()));
+        let works = Api::all(self.deps.client.clone());
+        let task = self.deps.io.run(list_versions(works, self.work_selector()));
         ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
             let listed = result.map_err(WriteError::from);
             match listed.and_then(|response| response.map_err(Into::into)) {
@@ -94,23 +91,18 @@ impl ReplicaSetAggregator {
         }));
     }
 
-    fn compare(&mut self, listed: &[ObjectMeta], ctx: &mut Context<Self>) {
-        let mut existing = HashSet::new();
+    fn compare(&mut self, listed: &Versions, ctx: &mut Context<Self>) {
         let mut stale = Vec::new();
-        for meta in listed {
-            let ObjectName { namespace, name } = ObjectName::from_meta(meta);
-            let key = WorkKey {
-                cluster: namespace.into(),
-                name: name.into(),
-            };
-            let known = self.set.work(&key);
-            let version = parse_version(meta);
-            if known.is_none_or(|known| known.version != version) {
+        for (key, version) in listed {
+            let known = self.set.work(key);
+            if known.is_none_or(|known| known.version != *version) {
                 stale.push((key.clone(), known.and_then(|known| known.version)));
             }
-            existing.insert(key);
         }
-        let gone = self.set.work_keys().filter(|key| !existing.contains(*key));
+        let gone = self
+            .set
+            .work_keys()
+            .filter(|key| !listed.contains_key(*key));
         stale.extend(gone.map(|key| (key.clone(), self.cached_version(key))));
         // Updates received since the list began are newer than the list.
         stale.retain(|(key, _)| {
@@ -158,16 +150,12 @@ impl ReplicaSetAggregator {
     }
 }
 
-async fn list(works: Api<WorkView>, selector: String) -> kube::Result<Vec<ObjectMeta>> {
-    let mut all = Vec::new();
-    let mut params = ListParams::default().labels(&selector).limit(PAGE_SIZE);
-    loop {
-        let page = works.list_metadata(&params).await?;
-        let meta = |item: PartialObjectMeta<WorkView>| item.metadata;
-        all.extend(page.items.into_iter().map(meta));
-        match page.metadata.continue_ {
-            Some(token) if !token.is_empty() => params = params.continue_token(&token),
-            _ => return Ok(all),
-        }
-    }
+/// Keeps nothing else of a work, because all sets of a hub may be listing at the same time.
+async fn list_versions(works: Api<MetadataView>, selector: String) -> kube::Result<Versions> {
+    let (mut versions, params) = (Versions::new(), ListParams::default().labels(&selector));
+    list_each(&works, &params, |MetadataView { metadata }| {
+        versions.insert(work_key(&metadata), parse_version(&metadata));
+    })
+    .await?;
+    Ok(versions)
 }
