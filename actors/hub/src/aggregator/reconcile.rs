@@ -164,12 +164,13 @@ impl ReplicaSetAggregator {
         ctx: &mut Context<Self>,
     ) {
         self.in_flight.remove(&key);
+        let is_gone = self.gone_in_flight.remove(&key);
         let retry = key.clone();
         metrics::work_written(kind, result.is_ok());
         match result {
             Ok(WriteOutcome::Work(facts)) => {
                 self.recovered(&key);
-                if let Some(mut facts) = facts {
+                if let Some(mut facts) = facts.filter(|_| !is_gone) {
                     self.share_labels(&mut facts);
                     self.work_changed(key, Some(*facts));
                 }

@@ -93,6 +93,8 @@ pub struct ReplicaSetAggregator {
     /// Works that changed during the current list. Their cached state is newer than the list.
     pub(super) changed_during_list: HashSet<WorkKey>,
     pub(super) in_flight: HashSet<WorkKey>,
+    /// The works in `in_flight` that were deleted meanwhile. Their response may be older than that.
+    pub(super) gone_in_flight: HashSet<WorkKey>,
     pub(super) failing: BTreeMap<WorkKey, (Backoff, String)>,
     pub(super) finalizer: FinalizerState,
     pub(super) revisions: Revisions,
@@ -139,6 +141,7 @@ impl ReplicaSetAggregator {
             },
             changed_during_list: HashSet::new(),
             in_flight: HashSet::new(),
+            gone_in_flight: HashSet::new(),
             failing: BTreeMap::new(),
             finalizer: FinalizerState::Idle,
             revisions: Revisions::default(),
@@ -321,6 +324,9 @@ impl ReplicaSetAggregator {
         let Some(facts) = facts else {
             self.deleted.remove(&key);
             self.set.remove_work(&key);
+            if self.in_flight.contains(&key) {
+                self.gone_in_flight.insert(key);
+            }
             return;
         };
         // Watch events and write responses arrive in any order. An agent's status can even arrive

@@ -102,3 +102,26 @@ async fn a_late_response_to_a_deletion_does_not_protect_the_next_work() {
     }
     hub.stop().await;
 }
+
+#[actix::test]
+async fn a_late_response_does_not_hide_a_deletion() {
+    let hub = Hub::start(1).await;
+    let gate = &hub.world.gate;
+    gate.fail(|method, path| creates_work(method, path).then_some(Fault::HeldResponse));
+    hub.create_placement("all", json!({})).await;
+    hub.create_set("web", &["all"], json!({})).await;
+    gate.wait_for_held().await;
+    report(&hub.client).await;
+    let (name, params) = (hub.all_works().await[0].name_any(), DeleteParams::default());
+    hub.works("c1").delete(&name, &params).await.unwrap();
+    eventually("the hub has seen the deletion", || async {
+        let summary = hub.status("web").await.summary;
+        (summary.total == 0).then_some(()).ok_or(summary)
+    })
+    .await;
+    gate.allow();
+    gate.release();
+
+    hub.wait_for_works(&["c1"]).await;
+    hub.stop().await;
+}
