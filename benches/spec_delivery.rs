@@ -27,7 +27,7 @@ use crate::support::requests::{Kind, Requests};
 use crate::support::rounds::exponent;
 use crate::support::size::SMOKE_RUN;
 use crate::support::watcher::{self as watcher_process, Watcher};
-use crate::support::{bare_agent, fixtures, servers};
+use crate::support::{bare_agent, fixtures, servers, slow};
 
 /// The number of works after each step.
 const STEPS: [u32; 3] = if SMOKE_RUN {
@@ -152,7 +152,8 @@ async fn measure(report: &mut Report, over_mqtt: bool, floor: f64) -> Result<()>
 async fn requests_once_watching(servers: &Servers) -> Result<Requests> {
     let requests = || Requests::of_embedded("spoke", &servers.spoke);
     let is_watch = |kind: &Kind| kind.verb == "WATCH" && kind.resource == "deployments.apps";
-    let is_open = async || Ok(requests().count(is_watch) > 0);
+    // The injected regressions include a detector without watches.
+    let is_open = async || Ok(slow::injected() || requests().count(is_watch) > 0);
     servers::until(Duration::from_secs(60), "the detector's watch", is_open).await?;
     Ok(requests())
 }
