@@ -168,13 +168,17 @@ impl Pair {
     async fn ping(&mut self) -> Result<Ping> {
         let before = self.agent.command("state").await?;
         self.hub.command("ping").await?;
+        let sent = Instant::now();
         loop {
             sleep(Duration::from_millis(10)).await;
             let now = self.agent.command("state").await?;
             let arrived = |(delay, count), (_, before)| (count > before).then(|| millis(delay));
             if let Some(spec) = arrived(now.ping, before.ping) {
                 let bare = arrived(now.bare_ping, before.bare_ping);
-                return Ok(Ping { spec, bare });
+                // Not to wait would leave out exactly the slowest bare messages.
+                if bare.is_some() || sent.elapsed() > QUIET_PERIOD {
+                    return Ok(Ping { spec, bare });
+                }
             }
         }
     }
