@@ -22,7 +22,7 @@ use muster_cloudevents::client::ClientOptions;
 use muster_cloudevents::work::{Form, WorkCodec};
 use muster_cloudevents::{Dialect, Message, Outgoing, Topics};
 use muster_workclient::events::{AgentEvents, SourceEvents, SourceSession};
-use muster_workclient::{Driver, WorkClient};
+use muster_workclient::{Driver, Storage, WorkClient};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -71,7 +71,7 @@ pub fn agent_events(cluster: &str) -> AgentEvents {
         agent: agent_of(cluster),
         dialect: dialect(),
         form: CODEC.0,
-        file: None,
+        storage: Storage::Memory,
         options: ClientOptions::default(),
     }
 }

@@ -64,6 +64,8 @@ pub use server::mirror::{Mirror, MirrorError, RawObject};
 pub use server::setup::BuildError;
 pub use server::storage::Storage;
 pub use store::durable::OpenError;
+#[cfg(any(test, feature = "simulated-disk"))]
+pub use store::durable::{DiskFault, SimulatedDisk};
 #[cfg(feature = "postgres")]
 pub use store::postgres::{Postgres, PostgresError};
 pub use verbs::backup::{BACKUP_PATH, Backup, BackupEntry, BackupWriter, RestoreError};

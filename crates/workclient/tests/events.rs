@@ -16,7 +16,7 @@ use kube::{Api, Client, ResourceExt};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWork, RawManifestWork};
-use muster_apiserver::{Admission, AdmissionRequest, ApiServer};
+use muster_apiserver::{Admission, AdmissionRequest, ApiServer, Storage};
 use muster_cloudevents::bus::{
     Bus, BusEvent, Connection, Loopback, Publish, PublishError, Publisher, Session,
 };
@@ -141,7 +141,7 @@ impl Edge {
             agent: format!("{cluster}-work-agent"),
             dialect,
             form: Form::Bundles,
-            file,
+            storage: file.map_or(Storage::Memory, Storage::Redb),
             options: options(),
         };
         let works = AgentWorks::start(agent, bus).await.unwrap();
@@ -842,7 +842,7 @@ async fn a_manifest_event_is_answered_with_the_status_of_its_object() {
         agent: "edge-a-work-agent".to_owned(),
         dialect: Dialect::Enhancement,
         form: Form::Bundle,
-        file: None,
+        storage: Storage::Memory,
         options: options(),
     };
     let works = AgentWorks::start(agent, &bus).await.unwrap();

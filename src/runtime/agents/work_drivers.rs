@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kube::Client;
 use muster_cloudevents::access::Principal;
 use muster_workclient::events::AgentEvents;
-use muster_workclient::{BuildError, Bus, Driver, HubConfig, LOOPBACK_HUB_ID, WorkClient};
+use muster_workclient::{BuildError, Bus, Driver, HubConfig, LOOPBACK_HUB_ID, Storage, WorkClient};
 
 use super::throttle::throttled;
 use crate::runtime::events::{LinkError, Links, grpc_bus};
@@ -30,14 +30,14 @@ pub(in crate::runtime) fn events_driver(links: &Links, cluster: &str) -> Result<
         settings::Driver::Grpc => grpc_bus(&links.config, cluster)?,
         _ => mqtt_bus(links, &agent, cluster)?,
     };
-    let file = match &mqtt.data_dir {
-        None => None,
+    let storage = match &mqtt.data_dir {
+        None => Storage::Memory,
         Some(dir) => {
             muster_privatefiles::create_dir_all(dir).map_err(|source| LinkError::DataDir {
                 path: dir.clone(),
                 source,
             })?;
-            Some(dir.join(format!("{cluster}.redb")))
+            Storage::Redb(dir.join(format!("{cluster}.redb")))
         }
     };
     Ok(Driver::Events {
@@ -46,7 +46,7 @@ pub(in crate::runtime) fn events_driver(links: &Links, cluster: &str) -> Result<
             agent,
             dialect: links.config.dialect(None),
             form: links.config.form(),
-            file,
+            storage,
             options: links.config.client_options(),
         }),
         bus,

@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::link::{Link, Outage, Socket};
+use crate::servers::Endpoint;
 
 /// What an agent watches for its own sake. The watch cap does not apply to these.
 const OWN_RESOURCES: [&str; 4] = [
@@ -52,7 +53,7 @@ impl Usage {
 type Chunks = BoxStream<'static, Result<Bytes>>;
 
 /// Returns a client on the current runtime for `server`, which is on that of the servers.
-pub(crate) fn client(link: &Link, server: &Client, usage: &Arc<Usage>) -> Client {
+pub(crate) fn client(link: &Link, server: &Endpoint, usage: &Arc<Usage>) -> Client {
     let (link, server, usage) = (link.clone(), server.clone(), usage.clone());
     let service = tower::service_fn(move |request: Request<Body>| {
         let (socket, server, watch) = (link.connect(), server.clone(), usage.count(&request));
@@ -75,7 +76,7 @@ pub(crate) fn client(link: &Link, server: &Client, usage: &Arc<Usage>) -> Client
 
 async fn exchange(
     socket: Socket,
-    server: Client,
+    server: Endpoint,
     request: Request<Body>,
 ) -> Result<Response<Chunks>> {
     let line = format!("{} {}", request.method(), request.uri());
@@ -84,7 +85,7 @@ async fn exchange(
     let response = if is_full || socket.link.misbehaves() {
         refusal()?
     } else {
-        server.send(request).await?
+        server.connect()?.send(request).await?
     };
     tracing::trace!("{line}: {}", response.status());
     socket.carry().await?;

@@ -11,11 +11,12 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::disk::POWER_LOSS_DELAY;
 use crate::host::Host;
 use crate::invariants::{self, History, State};
 use crate::link::{Link, Outage};
 use crate::lock::Lock;
-use crate::plan::{Action, CLUSTERS, Event, Fault, Plan, Role, Settings, Side, Step};
+use crate::plan::{Action, Event, Fault, Plan, Role, Settings, Side, Step};
 use crate::process::{EVICTION_GRACE, POLL_INTERVAL, Process};
 use crate::servers::Servers;
 use crate::user::{Ledger, User};
@@ -57,13 +58,10 @@ impl Fleet {
     pub(crate) fn start(settings: Settings) -> Result<Self> {
         let (host, traffic) = (Host::new()?, Arc::<AtomicU64>::default());
         let link = || Link::new(host.handle(), traffic.clone());
-        let roles = [Role::Hub]
-            .into_iter()
-            .chain((0..CLUSTERS).map(Role::Agent));
         Ok(Self {
             state: State {
                 settings,
-                processes: roles
+                processes: Role::all()
                     .map(|role| Process::new(role, link(), link()))
                     .collect(),
                 ledger: Ledger::default(),
@@ -91,6 +89,10 @@ impl Fleet {
                 Event::Fault(fault) => calm = calm.max(self.inject(fault)),
             }
             self.tick = SHORTEST_TICK;
+        }
+        // A server may stay down permanently, which the invariants then report.
+        while !self.servers.local_to(Role::Hub).is_writable() && self.now < calm + RECOVERY {
+            self.run_until(self.now + LONGEST_TICK)?;
         }
         self.act(&Action::Pause(false), 0)?;
         for process in &mut self.state.processes {
@@ -128,8 +130,13 @@ impl Fleet {
     }
 
     fn act(&mut self, action: &Action, version: u64) -> Result<()> {
+        let server = self.servers.local_to(action.place());
+        // The ledger has no room for a write whose outcome is unknown.
+        if !server.is_writable() {
+            return Ok(());
+        }
         let mut user = User {
-            servers: &self.servers,
+            client: &server.endpoint.connect()?,
             settings: self.state.settings,
             ledger: &mut self.state.ledger,
         };
@@ -138,16 +145,14 @@ impl Fleet {
     }
 
     fn process(&mut self, role: Role) -> &mut Process {
-        match role {
-            Role::Hub => &mut self.state.processes[0],
-            Role::Agent(cluster) => &mut self.state.processes[cluster + 1],
-        }
+        &mut self.state.processes[role.index()]
     }
 
     /// Returns when the fault ends.
     fn inject(&mut self, fault: &Fault) -> Duration {
         self.summary.faults += 1;
-        let until = self.now + Duration::from_millis(fault.millis());
+        let (now, length) = (self.now, Duration::from_millis(fault.millis()));
+        let until = now + length;
         match *fault {
             Fault::Kill(role, _) => self.process(role).kill(until),
             Fault::KillAtWrite(role, more, millis) => {
@@ -161,6 +166,18 @@ impl Fleet {
             }
             Fault::Link(role, Side::Remote, outage, _) => {
                 self.process(role).remote.fail(outage, until);
+            }
+            Fault::ServerDisk(role, outage, _) => {
+                self.servers.all[role.index()]
+                    .disk
+                    .fail(outage, now, length);
+                return until + POWER_LOSS_DELAY;
+            }
+            Fault::AgentDisk(cluster, outage, _) => {
+                self.process(Role::Agent(cluster))
+                    .disk
+                    .fail(outage, now, length);
+                return until + POWER_LOSS_DELAY;
             }
             Fault::RestartBroker(_) => {
                 self.broker.restart();
@@ -182,6 +199,8 @@ impl Fleet {
             self.step_processes(tick)?;
             self.host.step(EPOCH + self.now, tick);
             self.now += tick;
+            self.host
+                .run(EPOCH + self.now, self.servers.step(self.now))?;
             self.tick = match self.traffic.swap(0, Relaxed) {
                 0 => (self.tick * 2).min(LONGEST_TICK),
                 _ => SHORTEST_TICK,
@@ -204,8 +223,11 @@ impl Fleet {
                 ..0 => (EPOCH + self.now).saturating_sub(skew),
                 _ => EPOCH + self.now + skew,
             };
+            if let Some(until) = process.disk.step(self.now) {
+                process.kill(until);
+            }
             let is_stopped = self.now < process.stopped_until;
-            if !is_stopped && process.running.is_none() {
+            if !is_stopped && process.running.is_none() && process.disk.is_healthy() {
                 process.start(self.state.settings, &self.servers, &self.broker, wall_clock)?;
             }
             match &mut process.running {
@@ -227,7 +249,7 @@ impl Fleet {
             let _context = servers.enter();
             Instant::now()
         };
-        for change in self.servers.take_changes(now) {
+        for change in self.servers.changes.take(now) {
             let line = change.to_string();
             tracing::debug!("{line}");
             (self.now, line).hash(&mut self.trace);

@@ -10,12 +10,14 @@
 mod api_link;
 mod broker;
 mod defects;
+mod disk;
 mod fleet;
 mod host;
 mod invariants;
 mod link;
 mod lock;
 mod objects;
+mod observer;
 mod output;
 mod plan;
 mod process;

@@ -5,6 +5,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
 
+use crate::disk::DiskOutage;
 use crate::link::Outage;
 
 pub(crate) const CLUSTERS: usize = 3;
@@ -27,6 +28,9 @@ pub(crate) struct Settings {
     pub(crate) watch_history: usize,
     /// The set's `maxConcurrency`, if its rollout is progressive.
     pub(crate) max_concurrency: Option<usize>,
+    /// Whether servers and agents keep their objects on a disk, instead of in memory.
+    #[serde(default)]
+    pub(crate) has_disks: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,6 +78,20 @@ pub(crate) enum Action {
     Crd(usize, bool),
 }
 
+impl Action {
+    /// Returns the process in whose cluster it happens.
+    pub(crate) const fn place(&self) -> Role {
+        match *self {
+            Self::Touch(cluster, _)
+            | Self::Drift(cluster, _)
+            | Self::DeleteObject(cluster, _)
+            | Self::Rule(cluster, _)
+            | Self::Crd(cluster, _) => Role::Agent(cluster),
+            _ => Role::Hub,
+        }
+    }
+}
+
 /// What a work has besides its first ConfigMap, and how it is applied.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Contents(pub(crate) Vec<Extra>);
@@ -98,6 +116,20 @@ pub(crate) enum Role {
     Agent(usize),
 }
 
+impl Role {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        std::iter::once(Self::Hub).chain((0..CLUSTERS).map(Self::Agent))
+    }
+
+    /// Returns its position in [`Self::all`].
+    pub(crate) const fn index(self) -> usize {
+        match self {
+            Self::Hub => 0,
+            Self::Agent(cluster) => cluster + 1,
+        }
+    }
+}
+
 /// The two links of a process.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum Side {
@@ -116,6 +148,9 @@ pub(crate) enum Fault {
     KillAtWrite(Role, u64, u64),
     Freeze(Role, u64),
     Link(Role, Side, Outage, u64),
+    /// The disk of the API server in the cluster of a process.
+    ServerDisk(Role, DiskOutage, u64),
+    AgentDisk(usize, DiskOutage, u64),
     RestartBroker(u64),
     FailSink(usize, u64),
     /// Sets how far the wall clock of a process is off.
@@ -130,6 +165,8 @@ impl Fault {
             | Self::KillAtWrite(.., millis)
             | Self::Freeze(_, millis)
             | Self::Link(.., millis)
+            | Self::ServerDisk(.., millis)
+            | Self::AgentDisk(.., millis)
             | Self::RestartBroker(millis)
             | Self::FailSink(_, millis) => millis,
             Self::Skew(..) => 0,
@@ -147,6 +184,7 @@ impl Plan {
             max_watches: dice.pick(&[0, 1, 2, 4, 50]),
             watch_history: dice.pick(&[2, 1_000]),
             max_concurrency: dice.pick(&[None, Some(1), Some(1), Some(2)]),
+            has_disks: seed % 2 == 1,
         };
         // Runs that dwell on one work, or on the set, find more than evenly mixed ones.
         let (clusters, set_share) = (dice.pick(&[1, 1, CLUSTERS]), dice.pick(&[0.0, 0.2, 0.7]));
@@ -156,7 +194,7 @@ impl Plan {
             at += 1 + dice.duration(&[50, 150, 150, 500, 3_000, 10_000]);
             let cluster = dice.0.random_range(0..clusters);
             let event = if dice.0.random_bool(fault_share) {
-                Event::Fault(dice.fault(cluster))
+                Event::Fault(dice.fault(cluster, settings.has_disks))
             } else if dice.0.random_bool(set_share) {
                 Event::Action(dice.set_action())
             } else {
@@ -232,12 +270,12 @@ impl Dice {
         }
     }
 
-    fn fault(&mut self, cluster: usize) -> Fault {
+    fn fault(&mut self, cluster: usize, has_disks: bool) -> Fault {
         use Outage::{DiskFull, Down, Flaky, HalfOpen, Stalled};
 
         let role = self.pick(&[Role::Hub, Role::Agent(cluster)]);
         let length = self.duration(&[100, 500, 2_000, 2_000, 10_000, 60_000]);
-        match self.0.random_range(0..20) {
+        match self.0.random_range(0..if has_disks { 28 } else { 20 }) {
             0..4 => Fault::Kill(role, length),
             4 => Fault::Freeze(role, length),
             5..13 => {
@@ -248,7 +286,21 @@ impl Dice {
             13 => Fault::RestartBroker(length),
             14 => Fault::FailSink(cluster, length),
             15..19 => Fault::KillAtWrite(role, self.0.random_range(1..5), length),
-            _ => Fault::Skew(role, self.pick(&[-3_600_000, -5_000, 0, 5_000, 3_600_000])),
+            19 => Fault::Skew(role, self.pick(&[-3_600_000, -5_000, 0, 5_000, 3_600_000])),
+            // The user cannot act on a server meanwhile, so these are short.
+            20..24 => Fault::ServerDisk(role, self.disk_outage(), length / 4),
+            _ => Fault::AgentDisk(cluster, self.disk_outage(), length),
         }
+    }
+
+    fn disk_outage(&mut self) -> DiskOutage {
+        // A commit is a write and a sync, so an odd number tears one.
+        let power_loss = DiskOutage::PowerLoss(self.pick(&[1, 1, 2, 3, 5, 9]));
+        self.pick(&[
+            DiskOutage::Full,
+            DiskOutage::Stalled,
+            power_loss,
+            power_loss,
+        ])
     }
 }

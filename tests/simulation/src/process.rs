@@ -21,6 +21,7 @@ use muster_workclient::{Driver, WorkClient};
 
 use crate::api_link::{self, Usage};
 use crate::broker::Broker;
+use crate::disk::Disk;
 use crate::host::Host;
 use crate::link::Link;
 use crate::objects::cluster_name;
@@ -40,6 +41,8 @@ pub(crate) struct Process {
     pub(crate) local_usage: Arc<Usage>,
     pub(crate) remote_usage: Arc<Usage>,
     pub(crate) sink: MirrorSink,
+    /// Where an agent keeps the works that it gets as events.
+    pub(crate) disk: Disk,
     pub(crate) running: Option<Running>,
     /// It does not run before this time.
     pub(crate) stopped_until: Duration,
@@ -65,6 +68,7 @@ impl Process {
             local_usage: Arc::default(),
             remote_usage: Arc::default(),
             sink: MirrorSink::default(),
+            disk: Disk::default(),
             running: None,
             stopped_until: Duration::ZERO,
             kill_after: None,
@@ -77,6 +81,7 @@ impl Process {
         self.stopped_until = until;
         self.local.reset();
         self.remote.reset();
+        self.disk.detach();
         self.running = None;
     }
 
@@ -89,8 +94,11 @@ impl Process {
     ) -> Result<()> {
         let (host, health) = (Host::new()?, Health::new());
         let actors = host.run(wall_clock, async {
-            let client =
-                api_link::client(&self.local, servers.local_to(self.role), &self.local_usage);
+            let client = api_link::client(
+                &self.local,
+                &servers.local_to(self.role).endpoint,
+                &self.local_usage,
+            );
             match self.role {
                 Role::Hub => self.hub(settings, client, broker, &health),
                 Role::Agent(cluster) => {
@@ -157,7 +165,7 @@ impl Process {
         let Some(events) = events(settings.transport, None) else {
             return Driver::Loopback(api_link::client(
                 &self.remote,
-                &servers.hub,
+                &servers.local_to(Role::Hub).endpoint,
                 &self.remote_usage,
             ));
         };
@@ -168,7 +176,7 @@ impl Process {
                 agent: format!("{name}-work-agent"),
                 dialect: events.dialect,
                 form: events.form,
-                file: None,
+                storage: self.disk.storage(settings.has_disks),
                 options: events.options,
             }),
             bus: broker.bus(&self.remote),

@@ -1,148 +1,160 @@
-//! The API servers, and a watch on everything that happens in them.
+//! The API servers of the hub and the clusters.
 
-use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::Result;
-use futures::TryStreamExt;
-use http::Request;
+use anyhow::{Context, Result};
 use kube::Client;
-use kube::api::WatchEvent;
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_FINALIZER;
-use muster_apiserver::{ApiServer, GarbageCollection};
+use muster_apiserver::{ApiServer, ApiServerBuilder, GarbageCollection};
 use muster_simulator::{SimulatorOptions, WorkloadSimulator};
-use serde_json::Value;
-use tokio::time::{Instant, sleep};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use crate::disk::Disk;
 use crate::lock::Lock;
-use crate::objects::{self, Fields, Resource, cluster_name};
+use crate::objects::{self, cluster_name};
+use crate::observer::{Changes, Observer};
 use crate::plan::{CLUSTERS, Role, Settings};
 
-/// One write to a server.
-pub(crate) struct Change {
-    /// The process in whose cluster it happened.
-    pub(crate) place: Role,
-    pub(crate) resource: Resource,
-    pub(crate) object: Value,
-    pub(crate) is_deleted: bool,
-    seen: Instant,
-}
+/// Where a server is reached, also after a restart.
+#[derive(Clone, Default)]
+pub(crate) struct Endpoint(Arc<Mutex<Option<Client>>>);
 
-impl fmt::Display for Change {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let verb = if self.is_deleted { "deleted" } else { "wrote" };
-        write!(f, "{:?}: {verb} {}", self.place, self.object)
+impl Endpoint {
+    pub(crate) fn connect(&self) -> Result<Client> {
+        self.0.locked().clone().context("connection refused")
     }
 }
 
-type Changes = Arc<Mutex<Vec<Change>>>;
-
-pub(crate) struct Servers {
-    pub(crate) hub: Client,
-    pub(crate) spokes: Vec<Client>,
-    changes: Changes,
-    _running: Vec<ApiServer>,
+/// An API server, and what outlives its restarts.
+pub(crate) struct Server {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) disk: Disk,
+    place: Role,
+    settings: Settings,
+    observers: Vec<Arc<Observer>>,
+    running: Option<(ApiServer, JoinSet<()>)>,
+    off_until: Duration,
 }
 
-impl Servers {
-    pub(crate) async fn start(settings: Settings) -> Result<Self> {
-        let (mut running, changes) = (Vec::new(), Changes::default());
-        let mut start = async |place, crds: Vec<_>, resources: &[Resource]| {
-            let builder = ApiServer::builder()
-                .watch_history(settings.watch_history)
-                .garbage_collection(GarbageCollection {
-                    orphan_after: vec![MANIFEST_WORK_REPLICA_SET_FINALIZER.to_owned()],
-                });
-            let builder = crds
-                .into_iter()
-                .fold(builder, muster_apiserver::ApiServerBuilder::trusted_crd);
-            let server = builder.build().await?;
-            let client = server.client();
-            running.push(server);
-            for resource in resources {
-                tokio::spawn(observe(client.clone(), place, *resource, changes.clone()));
-            }
-            anyhow::Ok(client)
+/// Waits until the tasks of this runtime have nothing left to do at this time.
+async fn settle() {
+    sleep(Duration::from_millis(1)).await;
+}
+
+impl Server {
+    async fn create(place: Role, settings: Settings, changes: &Changes) -> Result<Self> {
+        use muster_api::crds;
+        use objects::{CRDS, EVENTS, MANAGED_CLUSTERS, RECORDS, RULES, SETS, WORKLOADS, WORKS};
+
+        let (crds, observed) = match place {
+            Role::Hub => (crds::hub(), vec![WORKS, SETS, MANAGED_CLUSTERS, EVENTS]),
+            Role::Agent(_) => (
+                [crds::spoke(), crds::rules()].concat(),
+                [&[RECORDS, RULES, CRDS][..], &WORKLOADS.map(|it| it.0)].concat(),
+            ),
         };
-        let observed = [
-            objects::WORKS,
-            objects::SETS,
-            objects::MANAGED_CLUSTERS,
-            objects::EVENTS,
-        ];
-        let hub = start(Role::Hub, muster_api::crds::hub(), &observed).await?;
-        let mut spokes = Vec::new();
-        for cluster in 0..CLUSTERS {
-            let labels = [("selected".to_owned(), "true".to_owned())].into();
-            muster_hub::register_cluster(&hub, &cluster_name(cluster), &labels).await?;
-            let crds = [muster_api::crds::spoke(), muster_api::crds::rules()].concat();
-            let mut observed = vec![objects::RECORDS, objects::RULES, objects::CRDS];
-            observed.extend(objects::WORKLOADS.map(|it| it.0));
-            let spoke = start(Role::Agent(cluster), crds, &observed).await?;
+        let observe = |resource| Observer::new(place, resource, changes.clone());
+        let mut server = Self {
+            endpoint: Endpoint::default(),
+            disk: Disk::default(),
+            place,
+            settings,
+            observers: observed.into_iter().map(observe).collect(),
+            running: None,
+            off_until: Duration::ZERO,
+        };
+        let builder = crds
+            .into_iter()
+            .fold(ApiServer::builder(), ApiServerBuilder::trusted_crd);
+        server.start(builder).await?;
+        Ok(server)
+    }
+
+    async fn start(&mut self, builder: ApiServerBuilder) -> Result<()> {
+        let builder = builder
+            .storage(self.disk.storage(self.settings.has_disks))
+            .watch_history(self.settings.watch_history)
+            .garbage_collection(GarbageCollection {
+                orphan_after: vec![MANIFEST_WORK_REPLICA_SET_FINALIZER.to_owned()],
+            });
+        let (server, mut tasks) = (builder.build().await?, JoinSet::new());
+        // Nothing may be written between an observer's list and its watch.
+        settle().await;
+        for observer in &self.observers {
+            tasks.spawn(observer.clone().run(server.client()));
+        }
+        settle().await;
+        if self.place != Role::Hub {
             let options = SimulatorOptions {
                 pace: Duration::from_millis(300),
                 ..SimulatorOptions::default()
             };
-            let workloads = WorkloadSimulator::new(spoke.clone(), options);
-            tokio::spawn(workloads.run(CancellationToken::new()));
-            spokes.push(spoke);
+            let workloads = WorkloadSimulator::new(server.client(), options);
+            tasks.spawn(workloads.run(CancellationToken::new()));
         }
-        Ok(Self {
-            hub,
-            spokes,
-            changes,
-            _running: running,
-        })
+        *self.endpoint.0.locked() = Some(server.client());
+        self.running = Some((server, tasks));
+        Ok(())
     }
 
-    pub(crate) fn local_to(&self, role: Role) -> &Client {
-        match role {
-            Role::Hub => &self.hub,
-            Role::Agent(cluster) => &self.spokes[cluster],
+    /// Stops the server if it has lost power, and starts it once that is back.
+    async fn step(&mut self, now: Duration) -> Result<()> {
+        if let Some(until) = self.disk.step(now) {
+            self.off_until = until;
+            *self.endpoint.0.locked() = None;
+            // The observers have to see all that a client may have seen.
+            settle().await;
+            if let Some((server, _)) = self.running.take() {
+                tokio::spawn(server.shutdown());
+            }
+        } else if self.running.is_none() && now >= self.off_until && self.disk.is_healthy() {
+            Box::pin(self.start(ApiServer::builder())).await?;
         }
+        Ok(())
     }
 
-    /// Takes the changes before `now`, in the order of each server. Those at `now` may be
-    /// incomplete, but the clock does not advance while a watch has something to deliver.
-    pub(crate) fn take_changes(&self, now: Instant) -> Vec<Change> {
-        let mut changes: Vec<_> = self
-            .changes
-            .locked()
-            .extract_if(.., |it| it.seen < now)
-            .collect();
-        changes.sort_by_key(|it| (it.seen, it.object.number("/metadata/resourceVersion")));
-        changes
+    /// Returns whether a write would be stored at once.
+    pub(crate) fn is_writable(&self) -> bool {
+        let accepts = |server: &ApiServer| {
+            server
+                .storage_failure()
+                .is_none_or(|it| it.borrow().is_none())
+        };
+        self.disk.is_healthy() && self.running.as_ref().is_some_and(|it| accepts(&it.0))
     }
 }
 
-async fn observe(client: Client, place: Role, resource: Resource, changes: Changes) {
-    let watch = async || {
-        let uri = format!("{}?watch=true&timeoutSeconds=86400", resource.path(""));
-        let events = client.request_events::<Value>(Request::get(uri).body(Vec::new())?);
-        let mut events = std::pin::pin!(events.await?);
-        while let Some(event) = events.try_next().await? {
-            let is_deleted = matches!(event, WatchEvent::Deleted(_));
-            if let WatchEvent::Added(mut object)
-            | WatchEvent::Modified(mut object)
-            | WatchEvent::Deleted(mut object) = event
-            {
-                object["metadata"]["managedFields"].take(); // they would drown the log
-                changes.locked().push(Change {
-                    place,
-                    resource,
-                    object,
-                    is_deleted,
-                    seen: Instant::now(),
-                });
-            }
+pub(crate) struct Servers {
+    /// By [`Role::index`].
+    pub(crate) all: Vec<Server>,
+    pub(crate) changes: Changes,
+}
+
+impl Servers {
+    pub(crate) async fn start(settings: Settings) -> Result<Self> {
+        let (mut all, changes) = (Vec::new(), Changes::default());
+        for place in Role::all() {
+            all.push(Server::create(place, settings, &changes).await?);
         }
-        anyhow::Ok(())
-    };
-    // Only the watch of widgets ever ends, with their CRD.
-    loop {
-        let _ = watch().await;
-        sleep(Duration::from_secs(5)).await;
+        let hub = all[Role::Hub.index()].endpoint.connect()?;
+        for cluster in 0..CLUSTERS {
+            let labels = [("selected".to_owned(), "true".to_owned())].into();
+            muster_hub::register_cluster(&hub, &cluster_name(cluster), &labels).await?;
+        }
+        Ok(Self { all, changes })
+    }
+
+    pub(crate) fn local_to(&self, role: Role) -> &Server {
+        &self.all[role.index()]
+    }
+
+    pub(crate) async fn step(&mut self, now: Duration) -> Result<()> {
+        for server in &mut self.all {
+            server.step(now).await?;
+        }
+        Ok(())
     }
 }

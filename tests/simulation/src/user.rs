@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use crate::objects::{self, Fields, Resource, SET, cluster_name, work_name};
 use crate::plan::{Action, Settings};
-use crate::servers::Servers;
 
 /// What the servers have acknowledged.
 #[derive(Default)]
@@ -23,7 +22,8 @@ pub(crate) struct Ledger {
 }
 
 pub(crate) struct User<'a> {
-    pub(crate) servers: &'a Servers,
+    /// A client of the server at [`Action::place`].
+    pub(crate) client: &'a Client,
     pub(crate) settings: Settings,
     pub(crate) ledger: &'a mut Ledger,
 }
@@ -31,11 +31,10 @@ pub(crate) struct User<'a> {
 impl User<'_> {
     /// Does what is possible. An action on an object that is missing or being deleted does nothing.
     pub(crate) async fn act(&mut self, action: &Action, version: u64) -> Result<()> {
-        let (hub, spokes) = (&self.servers.hub, &self.servers.spokes);
-        let works = |cluster| Collection::new(hub, objects::WORKS, &cluster_name(cluster));
-        let config_maps =
-            |cluster: usize| Collection::new(&spokes[cluster], objects::CONFIG_MAPS, "default");
-        let sets = Collection::new(hub, objects::SETS, "default");
+        let client = self.client;
+        let works = |cluster| Collection::new(client, objects::WORKS, &cluster_name(cluster));
+        let config_maps = Collection::new(client, objects::CONFIG_MAPS, "default");
+        let sets = Collection::new(client, objects::SETS, "default");
         match *action {
             Action::PutWork(cluster, work, ref contents) => {
                 let name = work_name(work);
@@ -54,19 +53,19 @@ impl User<'_> {
                     .works
                     .remove(&(cluster_name(cluster), work_name(work)));
             }
-            Action::Touch(cluster, work) => {
+            Action::Touch(_, work) => {
                 let patch = json!({"metadata": {"labels": {"touched": version.to_string()}}});
-                config_maps(cluster).patch(&work_name(work), &patch).await?;
+                config_maps.patch(&work_name(work), &patch).await?;
             }
-            Action::Drift(cluster, work) => {
+            Action::Drift(_, work) => {
                 let patch = json!({"data": {"text": "drift"}});
-                config_maps(cluster).patch(&work_name(work), &patch).await?;
+                config_maps.patch(&work_name(work), &patch).await?;
             }
-            Action::DeleteObject(cluster, work) => {
-                let (all, name) = (config_maps(cluster), work_name(work));
-                let uid = all.get(&name).await?.map(|it| it.uid().to_owned());
+            Action::DeleteObject(_, work) => {
+                let name = work_name(work);
+                let uid = config_maps.get(&name).await?.map(|it| it.uid().to_owned());
                 self.ledger.deleted_objects.extend(uid);
-                all.delete(&name).await?;
+                config_maps.delete(&name).await?;
             }
             Action::PutSet { healthy } => self.put_set(version, healthy).await?,
             Action::Undo => {
@@ -78,15 +77,15 @@ impl User<'_> {
             Action::DeleteSet => sets.delete(SET).await?,
             Action::Select(cluster, selected) => {
                 let patch = json!({"metadata": {"labels": {"selected": selected.to_string()}}});
-                let clusters = Collection::new(hub, objects::MANAGED_CLUSTERS, "");
+                let clusters = Collection::new(client, objects::MANAGED_CLUSTERS, "");
                 clusters.patch(&cluster_name(cluster), &patch).await?;
             }
-            Action::Rule(cluster, exists) => {
-                let rules = Collection::new(&spokes[cluster], objects::RULES, "default");
+            Action::Rule(_, exists) => {
+                let rules = Collection::new(client, objects::RULES, "default");
                 rules.put_or_delete(&objects::rule(), exists).await?;
             }
-            Action::Crd(cluster, exists) => {
-                let crds = Collection::new(&spokes[cluster], objects::CRDS, "");
+            Action::Crd(_, exists) => {
+                let crds = Collection::new(client, objects::CRDS, "");
                 crds.put_or_delete(&objects::widget_crd(), exists).await?;
             }
         }
@@ -94,7 +93,7 @@ impl User<'_> {
     }
 
     async fn put_set(&mut self, version: u64, healthy: bool) -> Result<()> {
-        let collection = |resource| Collection::new(&self.servers.hub, resource, "default");
+        let collection = |resource| Collection::new(self.client, resource, "default");
         collection(objects::PLACEMENTS)
             .put(&objects::placement())
             .await?;

@@ -27,12 +27,19 @@ pub enum Storage {
     /// The server starts without the database, and answers with 503 until it is there.
     #[cfg(feature = "postgres")]
     Postgres(Postgres),
+    /// Like [`Self::Redb`], on a disk for tests. All objects stay in memory.
+    #[cfg(any(test, feature = "simulated-disk"))]
+    Simulated(durable::SimulatedDisk),
 }
 
 impl Storage {
     /// Returns whether other servers may write to it.
     pub const fn is_shared(&self) -> bool {
-        !matches!(self, Self::Memory | Self::Redb(_))
+        match self {
+            #[cfg(feature = "postgres")]
+            Self::Postgres(_) => true,
+            _ => false,
+        }
     }
 
     pub(super) fn open(&self, limits: Limits) -> Result<Store, OpenError> {
@@ -41,6 +48,8 @@ impl Storage {
             Self::Redb(path) => Store::durable(limits, path),
             #[cfg(feature = "postgres")]
             Self::Postgres(database) => Ok(Store::shared(limits, database.clone())),
+            #[cfg(any(test, feature = "simulated-disk"))]
+            Self::Simulated(disk) => Store::simulated(limits, disk),
         }
     }
 
@@ -79,6 +88,8 @@ impl Storage {
         });
         match self {
             Self::Memory => return Err(RestoreError::Memory),
+            #[cfg(any(test, feature = "simulated-disk"))]
+            Self::Simulated(_) => return Err(RestoreError::Memory),
             Self::Redb(path) => durable::create(path, revision, objects)?,
             #[cfg(feature = "postgres")]
             Self::Postgres(database) => postgres::create(database, objects).await?,

@@ -103,6 +103,23 @@ impl Store {
         })
     }
 
+    /// Like [`Self::durable`], on a disk for tests.
+    #[cfg(any(test, feature = "simulated-disk"))]
+    pub(crate) fn simulated(
+        limits: Limits,
+        device: &durable::SimulatedDisk,
+    ) -> Result<Self, durable::OpenError> {
+        let opened = durable::simulated::open(device)?;
+        let cache = Cache::new(limits, opened.disk.revision);
+        cache.lock().replace(opened.disk.revision, opened.objects);
+        let writer =
+            durable::simulated::SimulatedDriver::new(opened.disk, device.clone(), cache.clone());
+        Ok(Self {
+            cache,
+            driver: Some(Box::new(writer)),
+        })
+    }
+
     /// Creates a store that follows a database. It is empty until [`Self::catch_up`] succeeds.
     #[cfg(feature = "postgres")]
     pub(crate) fn shared(limits: Limits, database: postgres::Postgres) -> Self {

@@ -33,7 +33,7 @@ pub(crate) async fn start(cluster: &'static str) -> Result<(Driver, Agent), Box<
         agent: format!("{cluster}-agent"),
         dialect: dialect.clone(),
         form: Form::Bundles,
-        file: None,
+        storage: Storage::Memory,
         options: ClientOptions::default(),
     };
     let works = AgentWorks::start(agent, &bus).await?;

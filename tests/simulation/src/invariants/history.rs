@@ -6,8 +6,8 @@ use muster_api::constants::PAUSED_ANNOTATION;
 use serde_json::Value;
 
 use crate::objects::{self, Fields, Resource, SET, cluster_name};
+use crate::observer::Change;
 use crate::plan::Role;
-use crate::servers::Change;
 
 /// The cluster, kind and name of a workload object.
 pub(super) type Key = (String, String, String);

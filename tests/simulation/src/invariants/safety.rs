@@ -10,9 +10,9 @@ use super::state::State;
 use super::violation::{Checked, require};
 use crate::lock::Lock;
 use crate::objects::{self, CANARY, Fields, SHARED, cluster_name};
+use crate::observer::Change;
 use crate::output;
 use crate::plan::{CLUSTERS, Role, Transport};
-use crate::servers::Change;
 
 /// Checks a write against everything before it.
 pub(crate) fn check_change(state: &State, change: &Change) -> Checked {
@@ -27,6 +27,8 @@ pub(crate) fn check_change(state: &State, change: &Change) -> Checked {
         !public.to_string().contains(CANARY),
         "{change}"
     );
+    let [before, now] = [old, new].map(|it| it.number("/metadata/resourceVersion"));
+    require!(NothingIsLost, before <= now, "after {before}, {change}");
     match (change.place, change.resource) {
         (_, objects::WORKS) => {
             conditions(old, new)?;

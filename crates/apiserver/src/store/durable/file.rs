@@ -68,7 +68,7 @@ impl OpenError {
         Self::io(path, "another process has it open")
     }
 
-    fn damaged(path: &Path, why: impl std::fmt::Display) -> Self {
+    pub(super) fn damaged(path: &Path, why: impl std::fmt::Display) -> Self {
         Self::Damaged {
             path: path.to_owned(),
             why: why.to_string(),

@@ -4,6 +4,10 @@ mod disk;
 mod file;
 mod journal;
 mod rows;
+#[cfg(any(test, feature = "simulated-disk"))]
+pub(super) mod simulated;
+#[cfg(any(test, feature = "simulated-disk"))]
+mod simulated_disk;
 mod stall;
 mod tables;
 
@@ -18,7 +22,7 @@ use redb::Database;
 use tokio::sync::{oneshot, watch};
 
 use super::cache::{Cache, State};
-use super::change::{Record, Reply, Write, WriteError};
+use super::change::{Change, Record, Reply, Write, WriteError};
 use super::driver::{Commit, Driver};
 use disk::Disk;
 use stall::StallMonitor;
@@ -26,6 +30,8 @@ use stall::StallMonitor;
 pub use file::OpenError;
 pub(crate) use file::create;
 pub(super) use file::{directory, open, reopen};
+#[cfg(any(test, feature = "simulated-disk"))]
+pub use simulated_disk::{DiskFault, SimulatedDisk};
 
 /// The maximum number of writes waiting for a commit. At 130 rows per 0.4 ms commit the queue
 /// drains in 13 ms; a longer queue would only add latency.
@@ -43,7 +49,8 @@ const RETRY: BackoffPolicy =
 /// A handle to the writer thread.
 pub(super) struct DurableHandle {
     queue: Mutex<Option<Sender<Record>>>,
-    stopped: watch::Receiver<bool>,
+    /// Closes when the writer has ended.
+    running: watch::Receiver<()>,
     /// The error for which writes are being rejected, if any.
     failure: watch::Receiver<Option<String>>,
 }
@@ -79,11 +86,8 @@ impl Driver for DurableHandle {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .take();
-        let mut stopped = self.stopped.clone();
-        Box::pin(async move {
-            // An error also means that the thread has exited.
-            let _ = stopped.wait_for(|stopped| *stopped).await;
-        })
+        let mut running = self.running.clone();
+        Box::pin(async move { _ = running.changed().await })
     }
 }
 
@@ -94,27 +98,12 @@ pub(super) fn spawn_writer(
     cache: Arc<Cache>,
     reopen: impl Fn(&Path) -> Result<Database, redb::DatabaseError> + Send + 'static,
 ) -> DurableHandle {
-    let (queue, records) = crossbeam_channel::bounded(QUEUE_WRITES);
-    let (stop, stopped) = watch::channel(false);
-    let writer = Writer {
-        path,
-        records,
-        cache,
-        failure: watch::Sender::default(),
-    };
-    let failure = writer.failure.subscribe();
+    let (writer, handle) = Writer::new(path, cache);
     std::thread::Builder::new()
         .name("apiserver-store".to_owned())
-        .spawn(move || {
-            writer.run(disk, reopen);
-            stop.send_replace(true);
-        })
+        .spawn(move || writer.run(disk, reopen))
         .expect("the system can start one more thread");
-    DurableHandle {
-        queue: Mutex::new(Some(queue)),
-        stopped,
-        failure,
-    }
+    handle
 }
 
 /// The writer thread's side of a [`DurableHandle`].
@@ -123,59 +112,101 @@ struct Writer {
     records: Receiver<Record>,
     cache: Arc<Cache>,
     failure: watch::Sender<Option<String>>,
+    _running: watch::Sender<()>,
+}
+
+/// A commit that the disk has not taken.
+struct Failed {
+    bytes: usize,
 }
 
 impl Writer {
+    fn new(path: PathBuf, cache: Arc<Cache>) -> (Self, DurableHandle) {
+        let (queue, records) = crossbeam_channel::bounded(QUEUE_WRITES);
+        let (failure, running) = (watch::Sender::default(), watch::Sender::default());
+        let handle = DurableHandle {
+            queue: Mutex::new(Some(queue)),
+            running: running.subscribe(),
+            failure: failure.subscribe(),
+        };
+        let writer = Self {
+            path,
+            records,
+            cache,
+            failure,
+            _running: running,
+        };
+        (writer, handle)
+    }
+
     /// Commits batches until the store is closed.
     #[allow(
         clippy::disallowed_methods,
         reason = "the writer is a thread of its own"
     )]
     fn run(&self, mut disk: Disk, reopen: impl Fn(&Path) -> Result<Database, redb::DatabaseError>) {
-        let path = self.path.display();
         let monitor = StallMonitor::start(self.failure.clone());
         let mut peak_bytes = self.cache.lock().object_bytes;
         while let Ok(first) = self.records.recv() {
-            let batch = std::iter::once(first)
-                .chain(self.records.try_iter())
-                .take(BATCH_WRITES);
-            let (changes, replies): (Vec<_>, Vec<_>) = batch.unzip();
-            let Err(error) = monitor.watch(|| disk.commit(&changes)) else {
-                self.cache.committed(changes);
-                answer(replies, &Ok(()));
+            let commit = |changes: &[Change]| monitor.watch(|| disk.commit(changes));
+            let Err(failed) = self.commit(first, commit) else {
                 self.compact_if_shrunk(&mut disk, &mut peak_bytes);
                 continue;
             };
-            tracing::error!(%path, %error, "failed to commit, rejecting writes until the disk recovers");
-            // Reported before the queue is drained, so that it stays empty during the recovery.
-            let why = self.report(&error);
-            let queued = self.cache.failed(|| self.records.try_iter().collect());
-            answer(
-                replies
-                    .into_iter()
-                    .chain(queued.into_iter().map(|(_, reply)| reply)),
-                &Err(WriteError::Failed(why)),
-            );
-            let needed_bytes = changes.iter().map(|c| c.object.json_len()).sum();
             let mut backoff = Backoff::new(RETRY);
             loop {
-                let delay = backoff.failed_without_jitter();
-                let closed = matches!(
-                    self.records.recv_timeout(delay),
-                    Err(RecvTimeoutError::Disconnected)
-                );
-                match disk.recover(|| reopen(&self.path), needed_bytes) {
-                    Ok(()) => break,
-                    Err(_) if closed => return,
-                    Err(error) => self.report(&error),
-                };
+                let waited = self.records.recv_timeout(backoff.failed_without_jitter());
+                if self.recover(&mut disk, &failed, &reopen) {
+                    break;
+                }
+                if matches!(waited, Err(RecvTimeoutError::Disconnected)) {
+                    return;
+                }
             }
-            self.failure.send_replace(None);
-            tracing::info!(%path, "storage recovered, accepting writes");
         }
         if let Err(error) = disk.close() {
-            tracing::warn!(%path, %error, "failed to write a checkpoint, keeping the journal");
+            tracing::warn!(path = %self.path.display(), %error, "failed to write a checkpoint, keeping the journal");
         }
+    }
+
+    /// Commits a write together with those that wait behind it. After a failure, writes are
+    /// rejected until [`Self::recover`] succeeds.
+    fn commit(
+        &self,
+        first: Record,
+        commit: impl FnOnce(&[Change]) -> Result<(), redb::Error>,
+    ) -> Result<(), Failed> {
+        let batch = std::iter::once(first).chain(self.records.try_iter());
+        let (changes, mut replies): (Vec<_>, Vec<_>) = batch.take(BATCH_WRITES).unzip();
+        let Err(error) = commit(&changes) else {
+            self.cache.committed(changes);
+            answer(replies, &Ok(()));
+            return Ok(());
+        };
+        tracing::error!(path = %self.path.display(), %error, "failed to commit, rejecting writes until the disk recovers");
+        // Reported before the queue is drained, so that it stays empty during the recovery.
+        let why = self.report(&error);
+        let queued = self.cache.failed(|| self.records.try_iter().collect());
+        replies.extend(queued.into_iter().map(|(_, reply)| reply));
+        answer(replies, &Err(WriteError::Failed(why)));
+        let bytes = changes.iter().map(|c| c.object.json_len()).sum();
+        Err(Failed { bytes })
+    }
+
+    /// Tries to undo a failed commit. Returns whether writes are accepted again.
+    fn recover(
+        &self,
+        disk: &mut Disk,
+        failed: &Failed,
+        reopen: impl FnOnce(&Path) -> Result<Database, redb::DatabaseError>,
+    ) -> bool {
+        if let Err(error) = disk.recover(|| reopen(&self.path), failed.bytes) {
+            self.report(&error);
+            return false;
+        }
+        self.failure.send_replace(None);
+        tracing::info!(path = %self.path.display(), "storage recovered, accepting writes");
+        true
     }
 
     /// Returns free pages to the file system. redb reuses them, so this pays off only after a

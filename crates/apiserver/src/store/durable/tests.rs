@@ -167,7 +167,7 @@ fn a_full_queue_refuses_instead_of_waiting() {
     let (queue, _records) = crossbeam_channel::bounded(1);
     let handle = DurableHandle {
         queue: Mutex::new(Some(queue)),
-        stopped: watch::channel(false).1,
+        running: watch::channel(()).1,
         failure: watch::channel(None).1,
     };
     let cache = Cache::new(crate::store::tests::LIMITS, 1);

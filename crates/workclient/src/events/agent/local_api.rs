@@ -1,7 +1,6 @@
 //! The in-process API server that holds an agent's works.
 
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use kube::Client;
@@ -35,8 +34,8 @@ pub struct AgentEvents {
     pub dialect: Dialect,
     /// The payload format.
     pub form: Form,
-    /// The file that persists works. Without it, they are requested again after a restart.
-    pub file: Option<PathBuf>,
+    /// Where works are kept. Those in memory are requested again after a restart.
+    pub storage: Storage,
     /// Client options.
     pub options: ClientOptions,
 }
@@ -86,11 +85,11 @@ impl AgentWorks {
     ) -> Result<(Self, AgentSession), EventsError> {
         let codec = WorkCodec(events.form);
         let agent = Agent::new(events.agent, &*events.cluster, events.dialect, codec)?;
-        let agent = match &events.file {
-            Some(file) => sequence_file::keep(agent, file),
-            None => agent,
+        let agent = match &events.storage {
+            Storage::Redb(file) => sequence_file::keep(agent, file),
+            _ => agent,
         };
-        let server = agent_store(events.file.map_or(Storage::Memory, Storage::Redb))
+        let server = agent_store(events.storage)
             .watch_history(WATCH_HISTORY)
             .build()
             .await?;

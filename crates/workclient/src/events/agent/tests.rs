@@ -7,6 +7,7 @@ use futures::StreamExt;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, WatchEvent, WatchParams};
 use kube::{Api, ResourceExt};
 use muster_api::work::ManifestWork;
+use muster_apiserver::Storage;
 use muster_cloudevents::bus::{Bus, Loopback, Session};
 use muster_cloudevents::client::ClientOptions;
 use muster_cloudevents::work::{Form, WorkCodec};
@@ -57,7 +58,7 @@ impl Edge {
             agent: "agent".into(),
             dialect: dialect(),
             form: Form::Bundles,
-            file: None,
+            storage: Storage::Memory,
             options: ClientOptions::default(),
         };
         let bus = Loopback::new();
