@@ -166,7 +166,9 @@ async fn work(api: Api<ManifestWork>) {
         .default_backoff()
         .applied_objects()
         .boxed();
-    while let Some(Ok(work)) = works.next().await {
+    while let Some(work) = works.next().await {
+        // The local API keeps a short history, so a watch can expire. The watcher then relists.
+        let Ok(work) = work else { continue };
         let name = work.name_any();
         let finalizers = |names: &[&str]| json!({"metadata": {"finalizers": names}});
         let patch = |patch: Value| {
