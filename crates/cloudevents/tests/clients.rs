@@ -1166,6 +1166,36 @@ async fn messages_dropped_by_a_full_queue_are_resynced_after_the_burst() {
     until(&desired, "all reported", all_reported).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_empty_agent_gets_its_specs_at_the_pace_of_its_statuses() {
+    const THINGS: usize = 1_200;
+    let (bus, desired, local) = (Loopback::new(), store(), store());
+    for number in 0..THINGS {
+        desired.put(thing(&format!("thing-{number}"), "edge-a"));
+    }
+    let (hub, agent) = (source("hub", &desired), agent_of("edge-a", &local));
+    // The paused clock advances once nothing else can happen.
+    let received = async || {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        local.list()
+    };
+    let _source = hub.subscribe(&bus);
+    received().await;
+    let _agent = agent.subscribe(&bus);
+    let first = received().await;
+    assert_eq!(first.len(), 500);
+
+    for thing in &first[..30] {
+        local.set_status(&thing.uid, "there".to_owned());
+        agent.changed(&thing.uid);
+    }
+    assert_eq!(received().await.len(), 530);
+
+    // Without statuses, the rest takes two timeouts, and no periodic resync.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(received().await.len(), THINGS);
+}
+
 /// After a broker restart, the side that reconnected first repeats its request. The exchange must
 /// not loop.
 #[tokio::test(start_paused = true)]

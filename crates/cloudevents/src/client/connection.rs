@@ -500,6 +500,7 @@ impl<S: Side> Core<S> {
                         self.outbox.add(&uid, entry);
                     }
                 }
+                () = sleep_until(self.outbox.next_timeout()) => self.outbox.release_overdue(),
                 () = sleep_until(paused_until) => paused_until = None,
                 // Wake up even if nothing can be sent, to keep the gauge current.
                 () = self.outbox.notified() => {}

@@ -10,6 +10,7 @@
 //! `examples/greetings.rs` shows both sides with a custom resource type.
 
 mod agent;
+mod backlog;
 mod burst;
 mod connection;
 mod connection_state;

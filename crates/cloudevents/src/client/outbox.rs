@@ -6,7 +6,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use muster_api::{ClusterName, ResourceId};
 use muster_workqueue::Coalescer;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
+use super::backlog::Backlog;
 use crate::Action;
 
 /// The event to send for a resource.
@@ -64,6 +66,16 @@ struct State {
     responding: HashSet<ResourceId>,
     /// Resources being sent. A newer entry is held here, so that it cannot overtake the send.
     in_flight: HashMap<ResourceId, Option<OutboxEntry>>,
+    /// The clusters that have asked for more specs than they may get at once.
+    paced: HashMap<ClusterName, Paced>,
+}
+
+/// What is held back for one cluster.
+#[derive(Debug, Default)]
+struct Paced {
+    specs: Backlog,
+    /// They follow the last of the specs.
+    orphans: Coalescer<ResourceId, OutboxEntry>,
 }
 
 impl State {
@@ -105,7 +117,39 @@ impl State {
             self.responding.insert(uid.clone());
             return Some((uid, entry));
         }
-        self.responding.is_empty().then(|| self.orphans.pop())?
+        while self.responding.is_empty() {
+            let (uid, entry) = self.orphans.pop()?;
+            if let OutboxEntry::Forget { cluster, .. } = &entry
+                && let Some(paced) = self.paced.get_mut(cluster)
+            {
+                paced.orphans.push(uid, entry);
+            } else {
+                return Some((uid, entry));
+            }
+        }
+        None
+    }
+
+    /// Queues what a cluster has room for, and keeps the rest.
+    fn release(&mut self, cluster: ClusterName, mut paced: Paced) {
+        let now = Instant::now();
+        while let Some(uid) = paced.specs.release(now) {
+            self.push_unless_queued(&uid, OutboxEntry::Change(Action::ResyncResponse));
+        }
+        if paced.specs.waiting() > 0 {
+            self.paced.insert(cluster, paced);
+            return;
+        }
+        for (uid, entry) in paced.orphans.drain() {
+            self.push_unless_queued(&uid, entry);
+        }
+    }
+
+    /// Queues an entry that was held back. One that is queued by now is newer.
+    fn push_unless_queued(&mut self, uid: &str, entry: OutboxEntry) {
+        if self.waiting(uid).is_none() {
+            self.push(uid, entry);
+        }
     }
 }
 
@@ -124,6 +168,47 @@ impl Outbox {
     pub(super) fn add(&self, uid: &str, entry: OutboxEntry) {
         self.state().push(uid, entry);
         self.entry_added.notify_one();
+    }
+
+    /// Queues the specs that a cluster is missing, at the pace of its statuses.
+    pub(super) fn add_missing(&self, cluster: &ClusterName, missing: Vec<ResourceId>) {
+        let mut state = self.state();
+        for uid in &missing {
+            // The source has it again.
+            state.orphans.remove(uid);
+        }
+        let mut paced = state.paced.remove(cluster).unwrap_or_default();
+        paced.specs.replace(missing);
+        state.release(cluster.clone(), paced);
+        self.entry_added.notify_one();
+    }
+
+    /// Records that a cluster has sent a status, which makes room for another missing spec.
+    pub(super) fn answered(&self, cluster: &str, uid: &str) {
+        let mut state = self.state();
+        if let Some((cluster, mut paced)) = state.paced.remove_entry(cluster) {
+            paced.specs.answered(uid);
+            state.release(cluster, paced);
+            self.entry_added.notify_one();
+        }
+    }
+
+    /// Returns when [`Self::release_overdue`] is due.
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        let state = self.state();
+        state
+            .paced
+            .values()
+            .filter_map(|it| it.specs.next_timeout())
+            .min()
+    }
+
+    /// Queues missing specs in place of those whose status is overdue.
+    pub(super) fn release_overdue(&self) {
+        let mut state = self.state();
+        for (cluster, paced) in std::mem::take(&mut state.paced) {
+            state.release(cluster, paced);
+        }
     }
 
     /// Queues a resync with a peer that may have just connected. Either side may have missed
@@ -191,12 +276,18 @@ impl Outbox {
     /// Returns the number of queued and in-flight resources.
     pub(super) fn len(&self) -> usize {
         let state = self.state();
-        state.changes.len() + state.responses.len() + state.orphans.len() + state.in_flight.len()
+        let queued = state.changes.len() + state.responses.len() + state.orphans.len();
+        let paced = state
+            .paced
+            .values()
+            .map(|it| it.specs.waiting() + it.orphans.len());
+        queued + paced.sum::<usize>() + state.in_flight.len()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::backlog::{STATUS_TIMEOUT, WINDOW};
     use super::*;
 
     const CREATE: OutboxEntry = OutboxEntry::Change(Action::CreateRequest);
@@ -243,6 +334,66 @@ mod tests {
         // An orphan waits for the responses, but not for their retries.
         outbox.delayed("a");
         assert_eq!(drained(&outbox), [pair("orphan", forget)]);
+    }
+
+    fn numbered(numbers: impl Iterator<Item = usize>) -> Vec<ResourceId> {
+        numbers.map(|number| number.to_string().into()).collect()
+    }
+
+    fn sent(outbox: &Outbox) -> Vec<ResourceId> {
+        let uids = std::iter::from_fn(|| outbox.pop()).map(|(uid, _)| uid);
+        uids.inspect(|uid| outbox.done(uid)).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn missing_specs_wait_for_a_status_or_its_timeout() {
+        let outbox = Outbox::default();
+        outbox.add_missing(&"a".into(), numbered(0..WINDOW + 2));
+        assert_eq!(sent(&outbox), numbered(0..WINDOW));
+        assert_eq!(outbox.len(), 2);
+
+        outbox.add("new", CREATE);
+        outbox.add_missing(&"b".into(), vec!["other".into()]);
+        outbox.answered("b", "0");
+        outbox.release_overdue();
+        assert_eq!(sent(&outbox), ["new", "other"]);
+
+        outbox.answered("a", "0");
+        assert_eq!(sent(&outbox), [WINDOW.to_string()]);
+        assert_eq!(outbox.next_timeout(), Some(Instant::now() + STATUS_TIMEOUT));
+        tokio::time::advance(STATUS_TIMEOUT).await;
+        outbox.release_overdue();
+        assert_eq!(sent(&outbox), [(WINDOW + 1).to_string()]);
+        assert_eq!((outbox.len(), outbox.next_timeout()), (0, None));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_second_request_gets_the_unanswered_specs_last() {
+        let outbox = Outbox::default();
+        outbox.add_missing(&"a".into(), numbered(0..WINDOW + 2));
+        sent(&outbox);
+        outbox.add_missing(&"a".into(), numbered([0, 2 * WINDOW, WINDOW].into_iter()));
+        for uid in ["1", "2", "3"] {
+            outbox.answered("a", uid);
+        }
+        assert_eq!(sent(&outbox), numbered([WINDOW, 2 * WINDOW, 0].into_iter()));
+        assert_eq!(outbox.len(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn orphans_wait_for_the_missing_specs_of_their_own_cluster() {
+        let outbox = Outbox::default();
+        outbox.add_missing(&"a".into(), numbered(0..=WINDOW));
+        sent(&outbox);
+        for (uid, cluster) in [("held", "a"), ("back", "a"), ("other", "b")] {
+            let (cluster, version) = (cluster.into(), 1);
+            outbox.add(uid, OutboxEntry::Forget { cluster, version });
+        }
+        assert_eq!(sent(&outbox), ["other"]);
+        outbox.add("back", CREATE);
+        outbox.answered("a", "0");
+        assert_eq!(outbox.pop(), Some(pair("back", CREATE)));
+        assert_eq!(sent(&outbox), [&WINDOW.to_string(), "held"]);
     }
 
     #[test]

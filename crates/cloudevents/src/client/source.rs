@@ -336,6 +336,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
         let codec = self.source.codec();
         let cluster = codec.cluster_of(&resource).to_owned();
         let gone = codec.is_deleted(&resource);
+        outbox.answered(&cluster, &uid);
         let Some(mut known) = self.store.find(&uid) else {
             self.out_of_order().remove(uid.as_str());
             // The agent either has an orphan or is confirming that it deleted one.
@@ -413,11 +414,16 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
     /// Queues the answers to an agent's list of versions.
     fn answer_resync(&self, cluster: &ClusterName, reported: &ResourceVersions, outbox: &Outbox) {
         let own = self.store.cluster_entries(cluster);
-        for answer in answer_specs(&own, reported, self.store.is_complete()) {
+        let answers = answer_specs(&own, reported, self.store.is_complete());
+        // These go first, because the deletions of orphans must wait for them.
+        let missing = answers.iter().filter_map(|answer| match answer {
+            SpecAnswer::Send(known) => Some(known.uid.clone()),
+            _ => None,
+        });
+        outbox.add_missing(cluster, missing.collect());
+        for answer in answers {
             match answer {
-                SpecAnswer::Send(known) => {
-                    outbox.add(&known.uid, OutboxEntry::Change(Action::ResyncResponse));
-                }
+                SpecAnswer::Send(_) => {}
                 SpecAnswer::Forget(orphan) => {
                     let (cluster, version) = (cluster.clone(), orphan.version);
                     outbox.add(&orphan.id, OutboxEntry::Forget { cluster, version });
