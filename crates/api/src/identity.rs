@@ -4,6 +4,9 @@
 //! dereferences to `str`, so lookups can borrow a name from a topic or an object without
 //! allocating. The types do not validate their contents.
 //!
+//! Names of clusters and works are keys of large tables. Up to 23 bytes they are stored inline, so
+//! that a comparison does not miss the CPU cache.
+//!
 //! ```
 //! use std::collections::HashMap;
 //!
@@ -25,13 +28,14 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 macro_rules! identity {
-    ($(#[$doc:meta])* $name:ident) => {
+    ($(#[$doc:meta])* $name:ident($text:ty)) => {
         $(#[$doc])*
         #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(transparent)]
-        pub struct $name(Arc<str>);
+        pub struct $name($text);
 
         impl $name {
             /// Returns the identity as a string slice.
@@ -125,20 +129,20 @@ macro_rules! identity {
 
 identity! {
     /// The name of a ManagedCluster, which is also the hub namespace of its works.
-    ClusterName
+    ClusterName(SmolStr)
 }
 
 identity! {
     /// The name of a ManifestWork. It is unique within a cluster.
-    WorkName
+    WorkName(SmolStr)
 }
 
 identity! {
     /// The ID of a CloudEvents source, as it appears in topics.
-    SourceId
+    SourceId(Arc<str>)
 }
 
 identity! {
     /// The `resourceid` of a resource that is sent as events. For a ManifestWork, this is its UID.
-    ResourceId
+    ResourceId(Arc<str>)
 }

@@ -6,8 +6,10 @@
 //! ID of its own, so only a repeat equals an earlier message.
 
 use std::collections::VecDeque;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::BuildHasher;
 use std::sync::{Mutex, PoisonError};
+
+use foldhash::quality::FixedState;
 
 use crate::Message;
 use crate::bus::RECEIVE_WINDOW;
@@ -21,9 +23,8 @@ pub(super) struct Fingerprint(u64);
 
 impl Fingerprint {
     pub(super) fn of(message: &Message) -> Self {
-        let mut hasher = DefaultHasher::new();
-        (&message.properties, &message.payload).hash(&mut hasher);
-        Self(hasher.finish())
+        // To forge a collision, a peer would have to guess the ID of another's next event.
+        Self(FixedState::default().hash_one((&message.properties, &message.payload)))
     }
 }
 
