@@ -16,7 +16,9 @@ use muster_api::replicaset::{
     ManifestWorkReplicaSetStatus,
 };
 use muster_api::set_options::SetOptions;
-use muster_api::work::{FieldValue, ManifestResourceMeta, ManifestWork, StatusFeedbackResult};
+use muster_api::work::{
+    FieldValue, ManifestResourceMeta, ManifestWork, RawManifestWork, StatusFeedbackResult,
+};
 use muster_core::apply::raw_spec_hash;
 use muster_core::blueprint::Stamp;
 use muster_core::departures::is_unanswered;
@@ -26,6 +28,7 @@ use muster_core::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
 use muster_core::rollout::WorkConditions;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use tracing::warn;
 
 /// The hash of a work spec. All zeros if it cannot be parsed.
 type SpecHash = [u8; 32];
@@ -73,6 +76,28 @@ pub(super) struct WorkView {
     pub(super) status: StatusView,
 }
 view_of!(WorkView, ManifestWork);
+
+impl From<RawManifestWork> for WorkView {
+    /// A malformed status counts as none, so that it affects only its own work.
+    fn from(
+        RawManifestWork {
+            metadata,
+            spec,
+            status,
+        }: RawManifestWork,
+    ) -> Self {
+        let json = status.as_deref().map_or("{}", RawValue::get);
+        let status = serde_json::from_str(json).unwrap_or_else(|error| {
+            warn!(work = %ObjectName::from_meta(&metadata), %error, "failed to parse a status, ignoring it");
+            StatusView::default()
+        });
+        Self {
+            metadata,
+            spec,
+            status,
+        }
+    }
+}
 
 /// A ManifestWork of which only the metadata is requested.
 #[derive(Debug, Clone, Deserialize)]
@@ -385,6 +410,14 @@ mod tests {
             }
         }))
         .unwrap()
+    }
+
+    #[test]
+    fn a_malformed_status_counts_as_none() {
+        let json = r#"{"metadata": {"name": "a"}, "status": {"conditions": 7}}"#;
+        let view = WorkView::from(serde_json::from_str::<RawManifestWork>(json).unwrap());
+        assert_eq!(view.metadata.name.as_deref(), Some("a"));
+        assert!(view.status.conditions.is_empty());
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Joins Placements with their PlacementDecisions.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -17,18 +18,15 @@ struct PlacementState {
     counts: Option<(u32, usize)>,
     /// Its PlacementDecisions by name.
     decisions: BTreeMap<String, Decision>,
+    /// Shared by all sets that refer to it, until the next change.
+    facts: OnceCell<Arc<PlacementFacts>>,
 }
 
 impl PlacementState {
     fn facts(&self) -> Option<Arc<PlacementFacts>> {
-        self.counts.map(|(selected, decision_groups)| {
-            let decisions = self.decisions.values();
-            Arc::new(PlacementFacts::from_decisions(
-                selected,
-                decision_groups,
-                decisions,
-            ))
-        })
+        let (selected, groups) = self.counts?;
+        let build = || PlacementFacts::from_decisions(selected, groups, self.decisions.values());
+        Some(Arc::clone(self.facts.get_or_init(|| Arc::new(build()))))
     }
 }
 
@@ -99,12 +97,11 @@ impl PlacementCache {
     }
 
     fn mark_changed(&mut self, placement: &ObjectName) {
-        if self
-            .placements
-            .get(placement)
-            .is_some_and(|p| p.counts.is_none() && p.decisions.is_empty())
-        {
-            self.placements.remove(placement);
+        if let Some(state) = self.placements.get_mut(placement) {
+            state.facts.take();
+            if state.counts.is_none() && state.decisions.is_empty() {
+                self.placements.remove(placement);
+            }
         }
         self.changed_placements.insert(placement.clone());
     }

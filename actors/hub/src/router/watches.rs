@@ -10,6 +10,7 @@ use kube::api::ObjectMeta;
 use kube::runtime::watcher;
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
+use muster_api::work::RawManifestWork;
 use muster_core::replicaset::WorkKey;
 use muster_runtime::watching::{WatchEvent, watch, watch_steps};
 use tokio::sync::watch;
@@ -81,11 +82,13 @@ pub(super) fn open_watches(deps: &HubDeps) -> [LocalBoxStream<'static, Event>; 5
     let sets: Api<SetView> = Api::all(client.clone());
     let placements: Api<Placement> = Api::all(client.clone());
     let decisions: Api<PlacementDecision> = Api::all(client.clone());
-    let works: Api<WorkView> = Api::all(client.clone());
+    let works: Api<RawManifestWork> = Api::all(client.clone());
     let owned = all().labels(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY);
     let mut reducer = WorkReducer::default();
     let mut events = WorkEvents::new(deps.events.clone());
-    let reduce_work = move |seen: WatchEvent<WorkView>| {
+    let reduce_work = move |seen: WatchEvent<RawManifestWork>| {
+        // The task that fetches the pages of a long list is the busier one, so it skips the statuses.
+        let seen = seen.map(WorkView::from);
         events.observe(&seen, |work| work.status.conditions.as_slice());
         let seen = seen.map(|work| reducer.reduce(work));
         if let WatchEvent::Gone(Ok(OwnedWork { key, .. }) | Err(key)) = &seen {

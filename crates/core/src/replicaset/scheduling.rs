@@ -1,12 +1,12 @@
 //! Drives the rollouts of all placements of a set.
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use muster_api::ClusterName;
 
 use super::course::Course;
-use super::inputs::{Pause, PlanError, WorkFacts};
+use super::inputs::{Pause, PlacementFacts, PlanError, WorkFacts};
 use super::state::{Placement, Replan, ReplicaSet};
 use super::work_key::WorkKey;
 use crate::rollout::{
@@ -105,7 +105,7 @@ impl ReplicaSet {
             return;
         };
         self.replan = None;
-        let mut taken: BTreeSet<ClusterName> = BTreeSet::new();
+        let mut earlier: Vec<Arc<PlacementFacts>> = Vec::new();
         for reference in &current.placements {
             let Some(placement) = self.placements.get_mut(&reference.name) else {
                 continue;
@@ -121,7 +121,9 @@ impl ReplicaSet {
                 Err(error) => Err(PlanError::Strategy(error.clone())),
                 Ok(strategy) => facts.groups_for(strategy).and_then(|mut groups: Groups| {
                     for clusters in groups.values_mut() {
-                        clusters.retain(|cluster| !taken.contains(cluster));
+                        clusters.retain(|cluster| {
+                            !earlier.iter().any(|it| it.clusters.contains(cluster))
+                        });
                     }
                     groups.retain(|_, clusters| !clusters.is_empty());
                     if let Course::Back { order, .. } = &self.course {
@@ -138,7 +140,7 @@ impl ReplicaSet {
                     Ok(rollout)
                 }),
             };
-            taken.extend(facts.clusters.iter().cloned());
+            earlier.push(Arc::clone(facts));
             placement.rollout = Some(planned);
             let Some(rollout) = placement.rollout.as_mut().and_then(|r| r.as_mut().ok()) else {
                 continue;

@@ -280,7 +280,16 @@ fn read_meta(database: &Database, path: &Path) -> Result<(u64, Option<Epoch>), O
     Ok((number("revision")?, epoch))
 }
 
-/// Reads the rows on one thread and indexes them on this one. Both take about the same time.
+/// A row on its way from the reading thread to the indexing one.
+struct Row {
+    id: ObjectId,
+    json: Bytes,
+    compressed: Option<Compressed>,
+    /// Set if the reading thread had the time.
+    parsed: Option<Arc<Stored>>,
+}
+
+/// Reads the rows on one thread and indexes them on this one. They share the parsing.
 fn read_objects(
     database: &Database,
     path: &Path,
@@ -288,11 +297,17 @@ fn read_objects(
 ) -> Result<Objects, OpenError> {
     std::thread::scope(|scope| {
         let (sender, batches) = crossbeam_channel::bounded(4);
-        let reader = scope.spawn(move || read_rows(database, &sender));
+        let reader = scope.spawn(move || read_rows(database, path, &sender));
         let mut sorted: HashMap<Arc<str>, Vec<_>> = HashMap::new();
         let mut held = 0;
-        for (id, json, compressed) in batches.into_iter().flatten() {
-            let object = parse(&id, json, path)?;
+        for Row {
+            id,
+            json,
+            compressed,
+            parsed,
+        } in batches.into_iter().flatten()
+        {
+            let object = parsed.map_or_else(|| parse(&id, json, path), Ok)?;
             held += object.size();
             let smaller = match &compressed {
                 Some(compressed) => packer.place(&object, Some(compressed), held, None),
@@ -315,7 +330,8 @@ fn read_objects(
 /// Sends the rows in order, until the receiver gives up.
 fn read_rows(
     database: &Database,
-    batches: &Sender<Vec<(ObjectId, Bytes, Option<Compressed>)>>,
+    path: &Path,
+    batches: &Sender<Vec<Row>>,
 ) -> Result<(), redb::Error> {
     let read = database.begin_read()?;
     let (table, reader) = (read.open_table(OBJECTS)?, RowReader::open(&read)?);
@@ -327,7 +343,16 @@ fn read_rows(
             key: ObjectKey::new(namespace, name),
         };
         let (json, compressed) = reader.decode(row.value())?;
-        Ok((id, json, compressed))
+        // The other thread repeats a failure, and reports it.
+        let parsed = batches
+            .is_full()
+            .then(|| parse(&id, json.clone(), path).ok());
+        Ok(Row {
+            id,
+            json,
+            compressed,
+            parsed: parsed.flatten(),
+        })
     });
     loop {
         let batch = rows.by_ref().take(BATCH_ROWS);
