@@ -11,6 +11,10 @@ use tokio::time::Instant;
 use super::backlog::Backlog;
 use crate::Action;
 
+/// The deletions of orphans that may wait for one cluster's specs. An agent chooses their UIDs, and
+/// can prolong the wait. Its next request brings up those that did not fit.
+const MAX_HELD_ORPHANS: usize = 10_000;
+
 /// The event to send for a resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum OutboxEntry {
@@ -122,7 +126,9 @@ impl State {
             if let OutboxEntry::Forget { cluster, .. } = &entry
                 && let Some(paced) = self.paced.get_mut(cluster)
             {
-                paced.orphans.push(uid, entry);
+                if paced.orphans.len() < MAX_HELD_ORPHANS {
+                    paced.orphans.push(uid, entry);
+                }
             } else {
                 return Some((uid, entry));
             }
@@ -394,6 +400,21 @@ mod tests {
         outbox.answered("a", "0");
         assert_eq!(outbox.pop(), Some(pair("back", CREATE)));
         assert_eq!(sent(&outbox), [&WINDOW.to_string(), "held"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_orphans_that_wait_for_specs_are_bounded() {
+        let outbox = Outbox::default();
+        outbox.add_missing(&"a".into(), numbered(0..=WINDOW));
+        for number in 0..=MAX_HELD_ORPHANS {
+            let (cluster, version) = ("a".into(), 1);
+            outbox.add(
+                &format!("orphan-{number}"),
+                OutboxEntry::Forget { cluster, version },
+            );
+        }
+        assert_eq!(sent(&outbox).len(), WINDOW);
+        assert_eq!(outbox.len(), 1 + MAX_HELD_ORPHANS);
     }
 
     #[test]
