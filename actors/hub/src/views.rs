@@ -67,12 +67,10 @@ macro_rules! view_of {
 
 /// A ManifestWork with its spec left as JSON text.
 #[derive(Debug, Clone, Deserialize)]
+#[serde(from = "RawManifestWork")]
 pub(super) struct WorkView {
-    #[serde(deserialize_with = "without_managed_fields")]
     pub(super) metadata: ObjectMeta,
-    #[serde(default)]
     spec: Option<Box<RawValue>>,
-    #[serde(default)]
     pub(super) status: StatusView,
 }
 view_of!(WorkView, ManifestWork);
@@ -415,7 +413,7 @@ mod tests {
     #[test]
     fn a_malformed_status_counts_as_none() {
         let json = r#"{"metadata": {"name": "a"}, "status": {"conditions": 7}}"#;
-        let view = WorkView::from(serde_json::from_str::<RawManifestWork>(json).unwrap());
+        let view: WorkView = serde_json::from_str(json).unwrap();
         assert_eq!(view.metadata.name.as_deref(), Some("a"));
         assert!(view.status.conditions.is_empty());
     }
