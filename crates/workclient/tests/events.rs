@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{
+    DeleteParams, ListParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams,
+};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -420,11 +422,19 @@ async fn specs_that_arrive_during_a_commit_are_stored_in_order() {
     let edge = Edge::start(&bus, "edge-a", Some(dir.path().join("works.redb"))).await;
     edge.hand.abort();
     let (there, here) = (on_hub(&api, "edge-a"), edge.api("edge-a"));
-    let mut events = watcher(here, watcher::Config::default())
-        .applied_objects()
-        .boxed();
+    // A `watcher` could list the work and open its watch only after the changes, which exceed the
+    // history of the local API.
+    let params = WatchParams::default();
+    let mut events = here.watch(&params, "0").await.unwrap().boxed();
+    let mut next = async || loop {
+        match events.next().await.unwrap().unwrap() {
+            WatchEvent::Added(work) | WatchEvent::Modified(work) => break work,
+            WatchEvent::Bookmark(_) => {}
+            other => panic!("unexpected event: {other:?}"),
+        }
+    };
     create(&there, "one", "first").await;
-    let first = events.next().await.unwrap().unwrap();
+    let first = next().await;
     assert_eq!(first.finalizers(), [MANIFEST_WORK_FINALIZER]);
 
     for number in 1..=LAST {
@@ -433,7 +443,7 @@ async fn specs_that_arrive_during_a_commit_are_stored_in_order() {
     }
     let mut seen = 0;
     while seen < LAST {
-        let work = events.next().await.unwrap().unwrap();
+        let work = next().await;
         let number = work.labels().get("number");
         let number = number.map_or(0, |number| number.parse().unwrap());
         assert!(number >= seen, "{number} after {seen}");
