@@ -15,7 +15,7 @@ use super::drop_log::DropLog;
 use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
 use super::repeats::{Fingerprint, Repeats};
-use super::side::{Encoded, Handled, Recipients, Side};
+use super::side::{Encoded, Handled, Recipients, Requests, Side};
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::presence::SourcePresence;
@@ -330,8 +330,8 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         self.agent.presence(true)
     }
 
-    async fn requests(&self, _: Recipients<'_>) -> Result<Vec<Outgoing>, TopicError> {
-        self.request()
+    fn requests(&self, _: Recipients<'_>) -> Result<Requests<'_>, TopicError> {
+        Ok(Box::new(self.request()?.into_iter()))
     }
 
     async fn handle(

@@ -1,9 +1,10 @@
 //! Detects bursts after which the broker may have dropped messages.
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use muster_workqueue::BackoffPolicy;
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep, sleep_until};
 
 /// A burst of this many messages may have overflowed the broker's queue for this client. The
 /// smallest default queue holds 1,000 messages (mosquitto, EMQX).
@@ -26,6 +27,8 @@ pub(super) struct Burst {
     last: Option<Instant>,
     /// The number of consecutive large bursts before this one.
     streak: u32,
+    /// Expires at the end of the burst or earlier, so that a message does not have to reset it.
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl Burst {
@@ -36,14 +39,28 @@ impl Burst {
         self.last = Some(Instant::now());
     }
 
+    /// Waits until a burst ends, and returns whether messages may have been dropped. Cancel safe.
+    pub(super) async fn ended(&mut self) -> bool {
+        let Some(end) = self.ends_at() else {
+            return std::future::pending().await;
+        };
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(end)));
+        timer.as_mut().await;
+        if timer.deadline() < end {
+            timer.as_mut().reset(end);
+            timer.await;
+        }
+        self.end()
+    }
+
     /// Returns when the burst ends if no further message arrives.
-    pub(super) fn ends_at(&self) -> Option<Instant> {
+    fn ends_at(&self) -> Option<Instant> {
         let pause = BackoffPolicy::new(QUIET_PERIOD, MAX_QUIET_PERIOD).delay(self.streak + 1);
         self.last.map(|last| last + pause)
     }
 
     /// Ends the burst. Returns whether messages may have been dropped.
-    pub(super) fn end(&mut self) -> bool {
+    fn end(&mut self) -> bool {
         let large = self.messages >= LARGE_BURST_MESSAGES || self.bytes >= LARGE_BURST_BYTES;
         *self = Self {
             streak: if large { self.streak + 1 } else { 0 },
@@ -56,6 +73,19 @@ impl Burst {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_ends_one_quiet_period_after_its_last_message() {
+        let mut burst = Burst::default();
+        for _ in 0..5 {
+            burst.add(LARGE_BURST_BYTES);
+            let ended = tokio::time::timeout(QUIET_PERIOD * 3 / 4, burst.ended());
+            assert!(ended.await.is_err());
+        }
+        let end = Instant::now() + QUIET_PERIOD / 4;
+        assert!(burst.ended().await);
+        assert_eq!(Instant::now(), end);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn large_bursts_trigger_resyncs_with_backoff() {

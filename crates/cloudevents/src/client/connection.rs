@@ -162,8 +162,8 @@ impl<S: Side> Core<S> {
                     continue;
                 }
                 event = events.recv(), if has_room => event,
-                () = sleep_until(burst.ends_at()) => {
-                    if burst.end() {
+                is_large = burst.ended() => {
+                    if is_large {
                         self.request_resync();
                     }
                     continue;
@@ -388,7 +388,7 @@ impl<S: Side> Core<S> {
             self.repeat_presence(&publisher).await;
         }
         let all = true;
-        let requests = self.side.requests(Recipients { new_peers, all }).await?;
+        let requests = self.side.requests(Recipients { new_peers, all })?;
         let mut result = Ok(());
         for request in requests {
             match publisher.publish(request).await {
@@ -433,13 +433,17 @@ impl<S: Side> Core<S> {
     async fn resync_peers(&self, publisher: &Publisher, new_peers: &BTreeSet<String>) {
         self.repeat_presence(publisher).await;
         let all = false;
-        let requests = match self.side.requests(Recipients { new_peers, all }).await {
+        let requests = match self.side.requests(Recipients { new_peers, all }) {
             Ok(requests) => requests,
             Err(error) => return warn!(%error, "failed to build resync requests"),
         };
         for request in requests {
             if let Err(error) = publisher.publish(request).await {
                 debug!(%error, "failed to send a resync request");
+                // The next subscription triggers a resync.
+                if error.is_connection_error() {
+                    return;
+                }
             }
         }
         self.meter.resync();
@@ -454,7 +458,6 @@ impl<S: Side> Core<S> {
         // yet.
         let mut paused_until = None;
         loop {
-            self.meter.waiting(self.outbox.len());
             let publisher = self.publisher().filter(|_| paused_until.is_none());
             let has_capacity = in_flight.len() < self.options.max_in_flight;
             if let Some(publisher) = publisher.clone().filter(|_| has_capacity)
@@ -470,7 +473,11 @@ impl<S: Side> Core<S> {
                 in_flight.push(async move { (session, sending.await) });
                 continue;
             }
+            self.meter.waiting(self.outbox.len());
             tokio::select! {
+                // Acknowledgements come in batches. Polling the other branches for each would
+                // register and cancel their wakers.
+                biased;
                 Some((sent_in, result)) = in_flight.next() => match result {
                     SendOutcome::Done(uid) => {
                         refused.reset(&uid);

@@ -1,5 +1,7 @@
 //! Client metrics.
 
+use std::sync::Arc;
+
 use metrics::{counter, gauge};
 use muster_metrics::{Label, Metric};
 
@@ -155,14 +157,14 @@ pub const METRICS: &[Metric] = &[CONNECTED, WAITING, SENT, RECEIVED, RESYNCS];
 #[derive(Debug, Clone)]
 pub(super) struct Meter {
     side: &'static str,
-    name: String,
+    name: Arc<str>,
 }
 
 impl Meter {
     pub(super) fn new(side: &'static str, name: &str) -> Self {
         Self {
             side,
-            name: name.to_owned(),
+            name: name.into(),
         }
     }
 

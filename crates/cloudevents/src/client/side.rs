@@ -59,6 +59,9 @@ pub(super) struct Recipients<'a> {
     pub(super) all: bool,
 }
 
+/// Resync requests that are built as they are sent. Those for a million works take 130 MB.
+pub(super) type Requests<'a> = Box<dyn Iterator<Item = Outgoing> + Send + 'a>;
+
 /// The role of a client: source or agent.
 pub(super) trait Side: Send + Sync + 'static {
     /// The resource type.
@@ -68,11 +71,8 @@ pub(super) trait Side: Send + Sync + 'static {
     fn session(&self) -> Session;
     /// Returns the retained message that announces this client as online.
     fn online_presence(&self) -> Option<Outgoing>;
-    /// Builds resync requests.
-    fn requests(
-        &self,
-        recipients: Recipients<'_>,
-    ) -> impl Future<Output = Result<Vec<Outgoing>, TopicError>> + Send;
+    /// Returns resync requests.
+    fn requests(&self, recipients: Recipients<'_>) -> Result<Requests<'_>, TopicError>;
     /// Handles a message. An error triggers a resync.
     fn handle(
         &self,

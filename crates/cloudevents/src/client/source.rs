@@ -14,7 +14,7 @@ use super::drop_log::DropLog;
 use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
 use super::repeats::{Fingerprint, Repeats};
-use super::side::{Encoded, Handled, Recipients, Side};
+use super::side::{Encoded, Handled, Recipients, Requests, Side};
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::presence::Presence;
@@ -411,6 +411,18 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
         Ok("taken")
     }
 
+    /// Returns the requests for the statuses of one cluster.
+    fn requests_to(&self, cluster: ClusterName) -> impl Iterator<Item = Outgoing> {
+        let known = self.store.status_hashes(&cluster);
+        let parts = self.source.resync_parts(cluster.clone(), known);
+        parts.map_while(move |part| {
+            if let Err(error) = &part {
+                warn!(cluster = cluster.as_str(), %error, "failed to build a resync request, skipping the cluster");
+            }
+            part.ok()
+        })
+    }
+
     /// Queues the answers to an agent's list of versions.
     fn answer_resync(&self, cluster: &ClusterName, reported: &ResourceVersions, outbox: &Outbox) {
         let own = self.store.cluster_entries(cluster);
@@ -495,32 +507,22 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         self.source.presence(true)
     }
 
-    async fn requests(&self, recipients: Recipients<'_>) -> Result<Vec<Outgoing>, TopicError> {
-        let (mut clusters, mut requests) = (BTreeSet::new(), Vec::new());
+    fn requests(&self, recipients: Recipients<'_>) -> Result<Requests<'_>, TopicError> {
+        let (mut clusters, mut broadcast) = (BTreeSet::new(), Vec::new());
         if recipients.all {
             clusters = self.store.clusters();
             if clusters.is_empty() {
                 // Broadcast, so that a source that lost its state learns what the agents have.
                 // Without a broadcast topic, no request is sent.
                 let to_all = self.source.resync_requests("", StatusHashes::default());
-                requests = to_all.unwrap_or_default();
+                broadcast = to_all.unwrap_or_default();
             }
         }
         clusters.extend(recipients.new_peers.iter().map(ClusterName::from));
         // One request per cluster, because a broadcast would expose every cluster's list to all
         // agents. A cluster without works gets an empty list, which requests everything.
-        for cluster in clusters {
-            match self
-                .source
-                .resync_requests(&cluster, self.store.status_hashes(&cluster))
-            {
-                Ok(more) => requests.extend(more),
-                Err(error) => {
-                    warn!(cluster = cluster.as_str(), %error, "failed to build a resync request, skipping the cluster");
-                }
-            }
-        }
-        Ok(requests)
+        let requests = clusters.into_iter().flat_map(|it| self.requests_to(it));
+        Ok(Box::new(broadcast.into_iter().chain(requests)))
     }
 
     async fn handle(

@@ -197,6 +197,15 @@ impl<C: Codec> Source<C> {
         cluster: &str,
         known: StatusHashes,
     ) -> Result<Vec<Outgoing>, TopicError> {
+        self.resync_parts(cluster.into(), known).collect()
+    }
+
+    /// Like [`Self::resync_requests`], but encodes each message when it is needed.
+    pub(crate) fn resync_parts(
+        &self,
+        cluster: ClusterName,
+        known: StatusHashes,
+    ) -> impl Iterator<Item = Result<Outgoing, TopicError>> {
         let event_type = EventType::new(
             self.codec.data_type(),
             SubResource::Status,
@@ -204,22 +213,18 @@ impl<C: Codec> Source<C> {
         );
         let parts = split_hashes(known, MAX_REQUEST_BYTES);
         let total = parts.len();
-        parts
-            .into_iter()
-            .zip(1..)
-            .map(|(part, number)| {
-                // Serializing strings cannot fail.
-                let data = serde_json::to_vec(&part).unwrap_or_default();
-                let mut event = Event::new((self.stamps)(), &*self.id, &event_type)
-                    .with(CLUSTER_NAME, cluster)
-                    .with(ORIGINAL_SOURCE, "")
-                    .with_json(data);
-                if total > 1 {
-                    event = event.with(RESYNC_PART, format!("{number}/{total}"));
-                }
-                self.outgoing(event)
-            })
-            .collect()
+        parts.into_iter().zip(1..).map(move |(part, number)| {
+            // Serializing strings cannot fail.
+            let data = serde_json::to_vec(&part).unwrap_or_default();
+            let mut event = Event::new((self.stamps)(), &*self.id, &event_type)
+                .with(CLUSTER_NAME, &*cluster)
+                .with(ORIGINAL_SOURCE, "")
+                .with_json(data);
+            if total > 1 {
+                event = event.with(RESYNC_PART, format!("{number}/{total}"));
+            }
+            self.outgoing(event)
+        })
     }
 
     /// Builds a presence message. Returns `None` if presence is disabled or has no topic.
