@@ -1196,6 +1196,47 @@ async fn an_empty_agent_gets_its_specs_at_the_pace_of_its_statuses() {
     assert_eq!(received().await.len(), THINGS);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_requested_spec_is_not_sent_once_its_status_has_arrived() {
+    let (bus, desired, local) = (Loopback::new(), store(), store());
+    for number in 0..504 {
+        desired.put(thing(&format!("thing-{number}"), "edge-a"));
+    }
+    let (hub, agent) = (source("hub", &desired), agent_of("edge-a", &local));
+    // The paused clock advances once nothing else can happen.
+    let settle = || tokio::time::sleep(Duration::from_millis(100));
+    let _source = hub.subscribe(&bus);
+    settle().await;
+    let _agent = agent.subscribe(&bus);
+    settle().await;
+    let mut held = desired.list();
+    held.retain(|thing| local.document(&thing.uid).is_none());
+    assert_eq!(held.len(), 4);
+
+    // The versions of a spec and of its status, whether it is being deleted, and whether it is sent.
+    let cases = [
+        (2, 2, false, false),
+        (2, 1, false, true),
+        (2, 2, true, true),
+        (0, 0, false, true),
+    ];
+    for (thing, (current, reported, deleting, is_sent)) in held.iter().zip(cases) {
+        desired.change(&thing.uid, |thing| {
+            thing.version = current;
+            thing.deleting = deleting.then_some(Timestamp::UNIX_EPOCH);
+        });
+        let (mut status, waiting) = (version(thing, reported), hub.waiting());
+        status.source = Some("hub".to_owned());
+        agent.publish(&status).await.unwrap();
+        settle().await;
+        assert_eq!(
+            hub.waiting() == waiting,
+            is_sent,
+            "{current} {reported} {deleting}"
+        );
+    }
+}
+
 /// After a broker restart, the side that reconnected first repeats its request. The exchange must
 /// not loop.
 #[tokio::test(start_paused = true)]

@@ -4,7 +4,6 @@
 //! agent's queue in the broker, and new specs wait behind those that fit. The protocol has no
 //! receipt from the agent, so the status of a resource stands in for one.
 
-use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
 use muster_api::ResourceId;
@@ -20,7 +19,7 @@ pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The specs that one agent has asked for.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    waiting: VecDeque<ResourceId>,
+    waiting: Coalescer<ResourceId, ()>,
     /// The released specs, with the end of their timeout.
     unanswered: Coalescer<ResourceId, Instant>,
 }
@@ -28,17 +27,27 @@ pub(super) struct Backlog {
 impl Backlog {
     /// Replaces the waiting specs with those of a newer request.
     pub(super) fn replace(&mut self, mut missing: Vec<ResourceId>) {
-        let waited: HashSet<_> = self.waiting.iter().collect();
+        let waited = std::mem::take(&mut self.waiting);
         // Unanswered specs are probably on their way, and their repeats would block the window.
         // Unversioned ones are in every answer, and must not push back the same ones each time.
-        missing
-            .sort_by_cached_key(|uid| (self.unanswered.get(uid).is_some(), !waited.contains(uid)));
-        self.waiting = missing.into();
+        missing.sort_by_cached_key(|uid| (self.is_released(uid), waited.get(uid).is_none()));
+        for uid in missing {
+            self.waiting.push(uid, ());
+        }
     }
 
-    /// Records that a status has arrived.
-    pub(super) fn answered(&mut self, uid: &str) {
+    /// Returns whether a spec counts against the window.
+    pub(super) fn is_released(&self, uid: &str) -> bool {
+        self.unanswered.get(uid).is_some()
+    }
+
+    /// Records that a status has arrived, and whether it is that of the current spec.
+    pub(super) fn answered(&mut self, uid: &str, is_current: bool) {
         self.unanswered.remove(uid);
+        // The spec has crossed the request. A repeat would get no status, and block the window.
+        if is_current {
+            self.waiting.remove(uid);
+        }
     }
 
     /// Returns the next spec, if the window has room.
@@ -49,7 +58,7 @@ impl Backlog {
         if self.unanswered.len() >= WINDOW {
             return None;
         }
-        let uid = self.waiting.pop_front()?;
+        let (uid, ()) = self.waiting.pop()?;
         self.unanswered
             .merge(uid.clone(), now + STATUS_TIMEOUT, |_, _| {});
         Some(uid)

@@ -179,21 +179,26 @@ impl Outbox {
     /// Queues the specs that a cluster is missing, at the pace of its statuses.
     pub(super) fn add_missing(&self, cluster: &ClusterName, missing: Vec<ResourceId>) {
         let mut state = self.state();
+        let mut paced = state.paced.remove(cluster).unwrap_or_default();
         for uid in &missing {
             // The source has it again.
             state.orphans.remove(uid);
+            // A resend after a reconnect would bypass the pace.
+            if !paced.specs.is_released(uid) {
+                state.responses.remove(uid);
+            }
         }
-        let mut paced = state.paced.remove(cluster).unwrap_or_default();
         paced.specs.replace(missing);
         state.release(cluster.clone(), paced);
         self.entry_added.notify_one();
     }
 
     /// Records that a cluster has sent a status, which makes room for another missing spec.
-    pub(super) fn answered(&self, cluster: &str, uid: &str) {
+    /// `is_current` is whether it shows that the cluster has the current spec.
+    pub(super) fn answered(&self, cluster: &str, uid: &str, is_current: bool) {
         let mut state = self.state();
         if let Some((cluster, mut paced)) = state.paced.remove_entry(cluster) {
-            paced.specs.answered(uid);
+            paced.specs.answered(uid, is_current);
             state.release(cluster, paced);
             self.entry_added.notify_one();
         }
@@ -360,11 +365,11 @@ mod tests {
 
         outbox.add("new", CREATE);
         outbox.add_missing(&"b".into(), vec!["other".into()]);
-        outbox.answered("b", "0");
+        outbox.answered("b", "0", true);
         outbox.release_overdue();
         assert_eq!(sent(&outbox), ["new", "other"]);
 
-        outbox.answered("a", "0");
+        outbox.answered("a", "0", true);
         assert_eq!(sent(&outbox), [WINDOW.to_string()]);
         assert_eq!(outbox.next_timeout(), Some(Instant::now() + STATUS_TIMEOUT));
         tokio::time::advance(STATUS_TIMEOUT).await;
@@ -380,10 +385,21 @@ mod tests {
         sent(&outbox);
         outbox.add_missing(&"a".into(), numbered([0, 2 * WINDOW, WINDOW].into_iter()));
         for uid in ["1", "2", "3"] {
-            outbox.answered("a", uid);
+            outbox.answered("a", uid, true);
         }
         assert_eq!(sent(&outbox), numbered([WINDOW, 2 * WINDOW, 0].into_iter()));
         assert_eq!(outbox.len(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_queued_resend_of_a_missing_spec_is_paced_too() {
+        let outbox = Outbox::default();
+        for uid in numbered(0..=WINDOW) {
+            outbox.add(&uid, OutboxEntry::Change(Action::ResyncResponse));
+        }
+        outbox.add_missing(&"a".into(), numbered(0..=WINDOW));
+        assert_eq!(sent(&outbox), numbered(0..WINDOW));
+        assert_eq!(outbox.len(), 1);
     }
 
     #[tokio::test(start_paused = true)]
@@ -397,7 +413,7 @@ mod tests {
         }
         assert_eq!(sent(&outbox), ["other"]);
         outbox.add("back", CREATE);
-        outbox.answered("a", "0");
+        outbox.answered("a", "0", true);
         assert_eq!(outbox.pop(), Some(pair("back", CREATE)));
         assert_eq!(sent(&outbox), [&WINDOW.to_string(), "held"]);
     }

@@ -336,12 +336,15 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
         let codec = self.source.codec();
         let cluster = codec.cluster_of(&resource).to_owned();
         let gone = codec.is_deleted(&resource);
-        outbox.answered(&cluster, &uid);
-        let Some(mut known) = self.store.find(&uid) else {
+        let (known, version) = (self.store.find(&uid), resource.version());
+        let is_current = known.as_ref().is_some_and(|known| {
+            version != 0 && version == known.version && !known.deleting && !gone
+        });
+        outbox.answered(&cluster, &uid, is_current);
+        let Some(mut known) = known else {
             self.out_of_order().remove(uid.as_str());
             // The agent either has an orphan or is confirming that it deleted one.
             if !gone && self.store.is_complete() && !cluster.is_empty() {
-                let version = resource.version();
                 outbox.add(
                     &uid,
                     OutboxEntry::Forget {
@@ -357,7 +360,6 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
             self.drop_log.record("imposter", &cluster, &error);
             return Ok("imposter");
         }
-        let version = resource.version();
         // A spec is sent as it is now, so its status can arrive before the summary has caught up.
         if known.version != 0
             && version > known.version
