@@ -11,15 +11,13 @@ use muster_core::events::{EventDraft, WorkFingerprint, removed_work_event, work_
 use muster_runtime::events::{Recorder, reference};
 use muster_runtime::watching::WatchEvent;
 
-/// Maximum number of tracked works, at about 20 bytes each. At the limit the table is cleared, so
-/// one change per work goes unreported.
-const MAX_TRACKED_WORKS: usize = 200_000;
-
 /// The last reported state of each work, keyed by the hash of its UID.
 #[derive(Debug, Default)]
 pub(super) struct WorkEvents {
     recorder: Option<Recorder>,
     reported: HashMap<u64, WorkFingerprint>,
+    /// The works that the running list has not shown yet. Those that remain have been deleted.
+    unlisted: HashMap<u64, WorkFingerprint>,
     hasher: RandomState,
 }
 
@@ -45,7 +43,8 @@ impl WorkEvents {
                 (work, self.changed(work.meta(), conditions(work)))
             }
             WatchEvent::Gone(work) => (work, self.removed(work.meta())),
-            WatchEvent::Listing | WatchEvent::Listed => return,
+            WatchEvent::Listing => return self.start_list(),
+            WatchEvent::Listed => return self.finish_list(),
         };
         if let (Some(recorder), Some(event)) = (&self.recorder, event) {
             let (version, kind) = (ManifestWork::api_version(&()), ManifestWork::kind(&()));
@@ -53,12 +52,21 @@ impl WorkEvents {
         }
     }
 
+    fn start_list(&mut self) {
+        self.unlisted.extend(self.reported.drain());
+    }
+
+    fn finish_list(&mut self) {
+        self.unlisted = HashMap::new();
+    }
+
     fn changed(&mut self, metadata: &ObjectMeta, conditions: &[Condition]) -> Option<EventDraft> {
         let work = self.hasher.hash_one(&metadata.uid);
-        let (reported, event) = work_event(self.reported.get(&work).copied(), metadata, conditions);
-        if self.reported.len() >= MAX_TRACKED_WORKS {
-            self.reported.clear();
-        }
+        let before = self
+            .unlisted
+            .remove(&work)
+            .or_else(|| self.reported.get(&work).copied());
+        let (reported, event) = work_event(before, metadata, conditions);
         self.reported.insert(work, reported);
         event
     }
@@ -74,6 +82,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_list_reports_what_has_changed_and_forgets_what_is_missing() {
+        let work = |uid: &str, deleted: Option<&str>| -> ObjectMeta {
+            serde_json::from_value(json!({"uid": uid, "deletionTimestamp": deleted})).unwrap()
+        };
+        let mut events = WorkEvents::default();
+        events.changed(&work("kept", None), &[]);
+        events.changed(&work("missing", None), &[]);
+        // The first attempt fails.
+        events.start_list();
+        events.start_list();
+        let event = events.changed(&work("kept", Some("2026-01-01T00:00:00Z")), &[]);
+        assert_eq!(event.unwrap().reason, "Deleting");
+        events.finish_list();
+        assert_eq!((events.reported.len(), events.unlisted.len()), (1, 0));
+    }
 
     /// A watch reports a deleted object as it was last stored, with its last finalizer.
     #[test]
