@@ -5,6 +5,9 @@
 //! QoS 1 messages of the same size to 100 subscribers that discard them. For the ceiling, `serde_json`
 //! also writes and reads the spec and the metadata of each.
 //!
+//! A second figure leaves out the agents, which would not share a real hub's cores: the source sends
+//! to the baseline's subscribers.
+//!
 //! Muster's own broker shares the process with both ends. mosquitto is a process of its own; it logs
 //! every message, for either side.
 
@@ -25,7 +28,7 @@ use muster_cloudevents::client::{
 use muster_cloudevents::protocol::StatusMeta;
 use muster_cloudevents::resync::{Resource, StatusHashes};
 use muster_cloudevents::work::WorkCodec;
-use muster_cloudevents::{Action, Agent, Message, Source};
+use muster_cloudevents::{Action, Agent, Message, Outgoing, Source};
 use serde_json::json;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -170,13 +173,85 @@ impl AgentStore for Versions {
     }
 }
 
-/// A source and its agents at a broker.
-pub(crate) struct Fleet {
+/// A source with the works of all agents.
+struct Hub {
     works: Arc<Works>,
     source: SourceClient<WorkCodec, Works>,
-    missing: Arc<Missing>,
     version: i64,
+    _subscription: Subscription,
+}
+
+impl Hub {
+    async fn start(bus: &dyn Bus) -> Result<Self> {
+        let mut works = HashMap::new();
+        for cluster in (0..AGENTS).map(cluster) {
+            for number in 0..WORKS_EACH {
+                let work = work(&cluster, number)?;
+                works.insert(work.uid().to_owned(), Arc::new(work));
+            }
+        }
+        let works = Arc::new(Works(Mutex::new(works)));
+        let source = Source::new(SOURCE, dialect(), CODEC)?;
+        let source = SourceClient::new(source, Arc::clone(&works), ClientOptions::default());
+        let subscription = source.subscribe(bus);
+        subscribed(source.state()).await?;
+        Ok(Self {
+            works,
+            source,
+            version: 1,
+            _subscription: subscription,
+        })
+    }
+
+    /// Changes all works. Returns the seconds until they have `arrived` and are acknowledged.
+    async fn round(&mut self, arrived: impl Future<Output = Result<()>>) -> Result<f64> {
+        self.version += 1;
+        self.works.change(self.version);
+        let uids: Vec<String> = self.works.lock().keys().cloned().collect();
+        let begin = Instant::now();
+        for uid in &uids {
+            self.source.changed(uid);
+        }
+        arrived.await?;
+        // Broker and agents may be quicker than the acknowledgements.
+        while self.source.waiting() > 0 {
+            ensure!(
+                begin.elapsed() < WAIT_TIMEOUT,
+                "acknowledgements are missing"
+            );
+            tokio::task::yield_now().await;
+        }
+        Ok(begin.elapsed().as_secs_f64())
+    }
+}
+
+/// A source and its agents at a broker.
+pub(crate) struct Fleet {
+    hub: Hub,
+    missing: Arc<Missing>,
     _subscriptions: Vec<Subscription>,
+}
+
+fn work(cluster: &str, number: usize) -> Result<ManifestWork> {
+    let uid = muster_cloudevents::work::uid(SOURCE, cluster, &number.to_string());
+    Ok(fixtures::event_work(
+        &uid,
+        &format!("web-{number}"),
+        cluster,
+    )?)
+}
+
+/// Returns one of the source's events for an agent.
+fn spec_for(agent: usize) -> Result<Outgoing> {
+    let source = Source::new(SOURCE, dialect(), CODEC)?;
+    Ok(source.send(Action::UpdateRequest, &work(&cluster(agent), 0)?)?)
+}
+
+/// Returns one of the source's messages, and its size on the wire.
+pub(crate) fn message() -> Result<(Message, usize)> {
+    let outgoing = spec_for(AGENTS - 1)?;
+    let bytes = bytes_of(&outgoing.topic, &outgoing.message);
+    Ok((outgoing.message, bytes))
 }
 
 fn cluster(index: usize) -> String {
@@ -207,15 +282,9 @@ impl Fleet {
         let missing = Arc::new(Missing::default());
         let options = ClientOptions::default();
         let mut subscriptions = Vec::new();
-        let (mut works, mut states) = (HashMap::new(), Vec::new());
+        let mut states = Vec::new();
         for agent in 0..AGENTS {
             let (cluster, id) = (cluster(agent), agent_of(&cluster(agent)));
-            for number in 0..WORKS_EACH {
-                let uid = muster_cloudevents::work::uid(SOURCE, &cluster, &number.to_string());
-                let name = format!("web-{number}");
-                let work = fixtures::event_work(&uid, &name, &cluster)?;
-                works.insert(uid, Arc::new(work));
-            }
             let store = Versions {
                 taken: Mutex::default(),
                 missing: Arc::clone(&missing),
@@ -226,18 +295,13 @@ impl Fleet {
             subscriptions.push(client.subscribe(&bus as &dyn Bus));
             states.push(client.state());
         }
-        let works = Arc::new(Works(Mutex::new(works)));
-        let source = Source::new(SOURCE, dialect(), CODEC)?;
-        let source = SourceClient::new(source, Arc::clone(&works), options);
-        subscriptions.push(source.subscribe(bus));
-        for state in states.into_iter().chain([source.state()]) {
+        let hub = Hub::start(bus).await?;
+        for state in states {
             subscribed(state).await?;
         }
         let mut fleet = Self {
-            works,
-            source,
+            hub,
             missing,
-            version: 1,
             _subscriptions: subscriptions,
         };
         // Warm up, and let the initial traffic finish.
@@ -247,38 +311,16 @@ impl Fleet {
 
     /// Changes all works; seconds until they have arrived.
     pub(crate) async fn round(&mut self) -> Result<f64> {
-        self.version += 1;
-        self.works.change(self.version);
         self.missing.count.store(WORKS, Ordering::SeqCst);
-        let uids: Vec<String> = self.works.lock().keys().cloned().collect();
-        let begin = Instant::now();
-        for uid in &uids {
-            self.source.changed(uid);
-        }
         let arrived = async {
-            self.missing.none.notified().await;
-            // Broker and agents may be quicker than the acknowledgements.
-            while self.source.waiting() > 0 {
-                tokio::task::yield_now().await;
-            }
+            tokio::time::timeout(WAIT_TIMEOUT, self.missing.none.notified())
+                .await
+                .with_context(|| {
+                    let missing = self.missing.count.load(Ordering::SeqCst);
+                    format!("{missing} of {WORKS} works did not arrive within {WAIT_TIMEOUT:?}")
+                })
         };
-        tokio::time::timeout(WAIT_TIMEOUT, arrived)
-            .await
-            .with_context(|| {
-                let missing = self.missing.count.load(Ordering::SeqCst);
-                format!("{missing} of {WORKS} works did not arrive within {WAIT_TIMEOUT:?}")
-            })?;
-        Ok(begin.elapsed().as_secs_f64())
-    }
-
-    /// One of its messages.
-    pub(crate) fn message(&self) -> Result<(Message, usize)> {
-        let source = Source::new(SOURCE, dialect(), CODEC)?;
-        let works = self.works.lock();
-        let work = works.values().next().context("there are works")?;
-        let outgoing = source.send(Action::UpdateRequest, work)?;
-        let bytes = bytes_of(&outgoing.topic, &outgoing.message);
-        Ok((outgoing.message, bytes))
+        self.hub.round(arrived).await
     }
 }
 
@@ -304,11 +346,33 @@ pub(crate) fn run() -> Result<()> {
     })
 }
 
-#[allow(clippy::cast_precision_loss, reason = "no bench counts to 2^52")]
 async fn measure(report: &mut Report, name: &str, broker: &str) -> Result<()> {
+    {
+        let mut hub = Hub::start(&mqtt(broker, "lone-source")?).await?;
+        let bare = Bare::on_topics(broker, AGENTS, |_, agent| Ok(spec_for(agent)?.topic)).await?;
+        let round = async || {
+            bare.expect(WORKS, None);
+            hub.round(bare.received()).await
+        };
+        let what = format!("works from a source alone over {name} (part)");
+        report.add(compare(what, round, &bare, None).await?);
+    }
     let mut fleet = Fleet::start(broker).await?;
     let bare = Bare::start(broker, AGENTS).await?;
-    let (message, bytes) = fleet.message()?;
+    let what = format!("works to {AGENTS} agents over {name} (part)");
+    report.add(compare(what, async || fleet.round().await, &bare, Some(parse_spec)).await?);
+    Ok(())
+}
+
+/// Alternates between `round`, bare messages, and the ceiling, whose subscribers `read`.
+#[allow(clippy::cast_precision_loss, reason = "no bench counts to 2^52")]
+async fn compare(
+    what: String,
+    mut round: impl AsyncFnMut() -> Result<f64>,
+    bare: &Bare,
+    read: Option<fn(&Message)>,
+) -> Result<Figure> {
+    let (message, bytes) = message()?;
     ensure!(
         bare.send(&message, WORKS).await? > 0.0,
         "a round takes no time"
@@ -323,25 +387,26 @@ async fn measure(report: &mut Report, name: &str, broker: &str) -> Result<()> {
     };
     for _ in 0..ROUNDS {
         let before = machine::process_cpu();
-        works.push(rate(fleet.round().await?));
+        works.push(rate(round().await?));
         let spent = machine::process_cpu().saturating_sub(before);
         cpu.push(machine::micros(spent) / WORKS as f64);
         messages.push(rate(bare.send(&message, WORKS).await?));
-        ceilings.push(rate(bare.exchange(encode, Some(parse_spec), WORKS).await?));
+        ceilings.push(rate(bare.exchange(encode, read, WORKS).await?));
     }
     let ratio = Ratio::of(&works, &messages);
-    let what = format!("works to {AGENTS} agents over {name} (part)");
     let figure = Figure::new("P5", what, median(&works), "works/s");
     let figure = figure.in_rounds(
         median(&messages),
         "bare MQTT messages of the same bytes, same broker and driver, alternating",
         ratio,
     );
-    let is = "the same messages, with their JSON written and read by serde_json";
+    let is = match read {
+        Some(_) => "the same messages, with their JSON written and read by serde_json",
+        None => "the same messages, with their JSON written by serde_json",
+    };
     let figure = figure.floor(MIN_RATIO * median(&messages), median(&ceilings), is);
-    report.add(figure.met_in_full(ratio.median >= MIN_RATIO).params(json!({
+    Ok(figure.met_in_full(ratio.median >= MIN_RATIO).params(json!({
         "agents": AGENTS, "works_each": WORKS_EACH, "message_bytes": bytes, "qos": 1,
         "cpu_us_each_in_this_process": median(&cpu),
-    })));
-    Ok(())
+    })))
 }

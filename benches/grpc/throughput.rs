@@ -8,7 +8,7 @@ use muster_cloudevents::Message;
 use super::bare::Bare;
 use super::port::Port;
 use crate::event_codec::parse_spec;
-use crate::event_throughput::{AGENTS, Fleet, ROUNDS, WORKS};
+use crate::event_throughput::{AGENTS, Fleet, ROUNDS, WORKS, message};
 use crate::support::events::broker;
 use crate::support::figure::{Figure, Report};
 use crate::support::fixtures;
@@ -27,7 +27,7 @@ pub(super) async fn measure(report: &mut Report) -> Result<()> {
         Message::try_from(event).iter().for_each(parse_spec);
     })
     .await?;
-    let (message, _) = over_grpc.message()?;
+    let (message, _) = message()?;
     let work = fixtures::event_work("uid", "web", "c0")?;
     let encode = || {
         drop(black_box(serde_json::to_vec(&(&work.metadata, &work.spec))));

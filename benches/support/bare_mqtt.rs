@@ -68,6 +68,19 @@ async fn open(broker: &str, client_id: &str, filters: Vec<String>) -> Result<Con
 impl Bare {
     /// Connects to a broker, with this many listeners.
     pub async fn start(broker: &str, listeners: usize) -> Result<Self> {
+        Self::on_topics(broker, listeners, |id, number| {
+            Ok(format!("{id}/clusters/c{number}/events"))
+        })
+        .await
+    }
+
+    /// Like [`Self::start`], with the topic that `topic_of` returns for this instance's ID and each
+    /// listener's number.
+    pub async fn on_topics(
+        broker: &str,
+        listeners: usize,
+        topic_of: impl Fn(&str, usize) -> Result<String>,
+    ) -> Result<Self> {
         // Several of them may share a broker.
         static STARTED: AtomicUsize = AtomicUsize::new(0);
         let id = format!("bare{}", STARTED.fetch_add(1, Ordering::Relaxed));
@@ -75,7 +88,7 @@ impl Bare {
         let mut topics = Vec::new();
         let mut tasks = JoinSet::new();
         for number in 0..listeners {
-            let topic = format!("{id}/clusters/c{number}/events");
+            let topic = topic_of(&id, number)?;
             let client_id = format!("{id}-listener-{number}");
             let mut connection = open(broker, &client_id, vec![topic.clone()]).await?;
             topics.push(topic);
@@ -98,6 +111,21 @@ impl Bare {
         })
     }
 
+    /// Makes [`Self::received`] wait for this many messages, from any publisher.
+    pub fn expect(&self, count: usize, read: Option<fn(&Message)>) {
+        *self.delivered.read() = read;
+        self.delivered.missing.store(count, Ordering::SeqCst);
+    }
+
+    /// Waits until the listeners have the expected messages.
+    pub async fn received(&self) -> Result<()> {
+        let delivered = tokio::time::timeout(WAIT_TIMEOUT, self.delivered.all.notified());
+        delivered.await.with_context(|| {
+            let missing = self.delivered.missing.load(Ordering::SeqCst);
+            format!("{missing} messages were not received within {WAIT_TIMEOUT:?}")
+        })
+    }
+
     /// Publishes to the subscribers in turn. Returns the seconds until all messages are
     /// acknowledged and received.
     pub async fn send(&self, message: &Message, count: usize) -> Result<f64> {
@@ -112,8 +140,7 @@ impl Bare {
         count: usize,
     ) -> Result<f64> {
         ensure!(count > 0, "nothing to send");
-        *self.delivered.read() = read;
-        self.delivered.missing.store(count, Ordering::SeqCst);
+        self.expect(count, read);
         let begin = Instant::now();
         let publish = |topic: &String| {
             let outgoing = Outgoing {
@@ -126,11 +153,7 @@ impl Bare {
             .buffer_unordered(CONCURRENCY)
             .try_collect::<()>()
             .await?;
-        let delivered = tokio::time::timeout(WAIT_TIMEOUT, self.delivered.all.notified());
-        delivered.await.with_context(|| {
-            let missing = self.delivered.missing.load(Ordering::SeqCst);
-            format!("{missing} of {count} bare messages were not received within {WAIT_TIMEOUT:?}")
-        })?;
+        self.received().await?;
         Ok(begin.elapsed().as_secs_f64())
     }
 }
