@@ -8,11 +8,13 @@
 )]
 
 mod gate;
+mod ports;
 mod wait;
 mod warnings;
 mod world;
 
 pub use gate::{Fault, Gate, LoggedRequest, WatchFault};
+pub use ports::free_ports;
 pub use wait::{Wait, eventually};
 pub use warnings::Warnings;
 pub use world::World;

@@ -9,11 +9,12 @@ use muster_cloudevents::Dialect;
 use muster_cloudevents::access::{Access, Principal};
 use muster_cloudevents::bus::MqttOptions;
 use muster_cloudevents::bus::tls::{Pem, Tls};
+use muster_testing::free_ports;
 use tokio::process::{Child, Command};
 
 use crate::support::certificates::{Ca, Signed, write};
 use crate::support::cheap_hash;
-use crate::support::mosquitto::{free_ports, programs, run};
+use crate::support::mosquitto::{programs, run};
 
 const AGENTS: &str = include_str!("../../../../deploy/mosquitto/acl-agents");
 const SOURCES: &str = include_str!("../../../../deploy/mosquitto/acl-sources");

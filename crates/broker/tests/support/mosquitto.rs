@@ -1,9 +1,10 @@
 //! A real mosquitto with the files of `deploy/mosquitto`.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+use muster_testing::free_ports;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
@@ -43,11 +44,6 @@ pub(crate) fn programs() -> Option<(PathBuf, PathBuf)> {
     let required = std::env::var_os("CI").is_some_and(|value| value == "true");
     assert!(programs.is_some() || !required, "no mosquitto here");
     programs
-}
-
-pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
-    let held = [(); N].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
-    held.map(|listener| listener.local_addr().unwrap().port())
 }
 
 impl Mosquitto {
