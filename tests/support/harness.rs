@@ -118,8 +118,9 @@ pub(crate) fn run(stories: Vec<Story>) -> Result<ExitCode> {
         .collect();
     let mut conclusion = libtest_mimic::run(&args, trials);
     if leaks::has_searched() {
-        let last = Trial::test("no_output_of_this_run_shows_a_secret", || {
-            leaks::verdict().map_err(|error| format!("{error:#}").into())
+        let dir = servers.root().to_owned();
+        let last = Trial::test("no_output_of_this_run_shows_a_secret", move || {
+            leaks::verdict(&dir).map_err(|error| format!("{error:#}").into())
         });
         conclusion.num_failed += libtest_mimic::run(&Arguments::default(), vec![last]).num_failed;
     }

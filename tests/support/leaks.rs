@@ -1,11 +1,13 @@
 //! Searches the program's output during the whole run for secrets.
 //!
-//! That covers its logs, the errors of its commands, and each response of its telemetry port. A
-//! story takes part by giving its Secrets and passwords a value that contains `yellow-canary`.
+//! That covers its logs, the errors of its commands, each response of its telemetry port, and what
+//! its sinks write. A story takes part by giving its Secrets and passwords a value that contains
+//! `yellow-canary`.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Result, ensure};
@@ -61,6 +63,31 @@ impl Search {
             self.findings.push(format!("{place}: …{context}"));
         }
     }
+
+    /// Searches the sinks below `dir`: files named `events.log`, rotated or not, and every object
+    /// of repositories named `*.git`.
+    fn add_sinks(&mut self, dir: &Path) -> Result<()> {
+        for entry in fs::read_dir(dir)? {
+            let entry = entry?;
+            let (path, kind) = (entry.path(), entry.file_type()?);
+            let place = path.to_string_lossy();
+            if kind.is_dir() && path.extension().is_some_and(|it| it == "git") {
+                let objects = git(&path, &["cat-file", "--batch-all-objects", "--batch"])?;
+                self.add(&place, &objects);
+            } else if kind.is_dir() {
+                self.add_sinks(&path)?;
+            } else if kind.is_file() && place.contains("/events.log") {
+                self.add(&place, &fs::read(&path)?);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn git(dir: &Path, args: &[&str]) -> Result<Vec<u8>> {
+    let output = Command::new("git").current_dir(dir).args(args).output()?;
+    ensure!(output.status.success(), "{}: {output:?}", dir.display());
+    Ok(output.stdout)
 }
 
 fn of_run() -> MutexGuard<'static, Search> {
@@ -78,16 +105,38 @@ pub(crate) fn has_searched() -> bool {
     of_run().bytes > 0
 }
 
-/// Fails if an output has shown a secret, or if the search would miss one.
-pub(crate) fn verdict() -> Result<()> {
+/// Fails if an output or a sink below `dir` has shown a secret, or if the search would miss one.
+pub(crate) fn verdict(dir: &Path) -> Result<()> {
+    finds_planted_secrets()?;
+    let mut search = of_run();
+    let output = search.bytes;
+    search.add_sinks(dir)?;
+    let sinks = search.bytes - output;
+    println!("leaks: searched {output} bytes of output and {sinks} bytes in sinks");
+    ensure!(search.findings.is_empty(), "{:#?}", search.findings);
+    Ok(())
+}
+
+fn finds_planted_secrets() -> Result<()> {
     for (pattern, example) in SECRETS {
         let mut control = Search::default();
         control.add("the example", example.as_bytes());
         ensure!(control.findings.len() == 1, "{pattern} misses {example}");
     }
-    let Search { bytes, findings } = &*of_run();
-    println!("leaks: searched {bytes} bytes of output");
-    ensure!(findings.is_empty(), "{findings:#?}");
+    let (sinks, mut control) = (tempfile::tempdir()?, Search::default());
+    let dir = sinks.path().join("story");
+    git(sinks.path(), &["init", "--bare", "story/fleet.git"])?;
+    fs::write(dir.join("events.log.1"), SECRETS[0].1)?;
+    git(
+        &dir,
+        &["--git-dir=fleet.git", "hash-object", "-w", "events.log.1"],
+    )?;
+    control.add_sinks(sinks.path())?;
+    ensure!(
+        control.findings.len() == 2,
+        "the search misses a sink: {:?}",
+        control.findings
+    );
     Ok(())
 }
 

@@ -18,7 +18,7 @@ pub(crate) mod faketime;
 pub(crate) mod grpc;
 mod harness;
 pub(crate) mod knobs;
-mod leaks;
+pub(crate) mod leaks;
 pub(crate) mod live;
 mod mosquitto;
 pub(crate) mod muster;

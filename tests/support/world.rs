@@ -275,6 +275,11 @@ impl Servers {
         }
         Ok(keep_files.then(|| self.dir.keep()))
     }
+
+    /// Returns the folder that holds the files of all stories.
+    pub(crate) fn root(&self) -> &Path {
+        self.dir.path()
+    }
 }
 
 /// A cluster that stories share, on each backend.

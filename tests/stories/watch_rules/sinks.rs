@@ -14,13 +14,14 @@ use tokio::time::timeout;
 use super::super::commands::readable_by_others;
 use super::fixtures::{RuleFixture, config_map, rule};
 use crate::support::live::LIMIT;
-use crate::support::{MosquittoConf, Story, World, eventually, unique_name};
+use crate::support::{MosquittoConf, Story, World, eventually, leaks, unique_name};
 
 pub(crate) fn stories() -> Vec<Story> {
     on_each_backend![
         objects_are_kept_in_a_repository_and_published,
         a_sink_that_fails_holds_up_nobody_and_says_why,
         secrets_are_written_in_plain_only_where_that_is_allowed,
+        wildcard_rules_put_no_plain_secret_into_any_sink,
     ]
 }
 
@@ -80,6 +81,86 @@ async fn secrets_are_written_in_plain_only_where_that_is_allowed(world: World) -
     readable.extend(readable_by_others(&ruled.file)?);
     ensure!(readable.is_empty(), "{readable:?}");
     Ok(())
+}
+
+/// kubectl also copies the Secret into an annotation. The search at the end of the run judges
+/// what the sinks have received.
+async fn wildcard_rules_put_no_plain_secret_into_any_sink(world: World) -> Result<()> {
+    let dir = world.dir(&unique_name("canary"))?;
+    let repository = |sink: &str| format!("{}/{sink}.git", dir.display());
+    let git_sink = |sink: &str| {
+        let url = repository(sink);
+        git(&["init", "-q", "--bare", &url])?;
+        anyhow::Ok(format!(
+            "[[sinks]]\nname = '{sink}'\nkind = 'git'\nurl = '{url}'\nwork_dir = '{url}.work'\n"
+        ))
+    };
+    let mosquitto = world.mosquitto(MosquittoConf::default()).await?;
+    let more = format!(
+        "{}{}encrypt = ['tr', 'a-zA-Z', 'n-za-mN-ZA-M']\n\
+         [[sinks]]\nname = 'bus'\nkind = 'mqtt'\ntopic = 'rules'\n[mqtt]\nbroker = '{}'\n",
+        git_sink("plain")?,
+        git_sink("encrypted")?,
+        mosquitto.address()
+    );
+    let mut subscriber = mosquitto.subscriber();
+    subscriber.args(["-V", "5", "-t", "rules", "-F", "%P %p"]);
+    let mut subscriber = subscriber
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    let mut received = BufReader::new(subscriber.stdout.take().context("no output")?).lines();
+    let ruled = RuleFixture::with(&world, &more).await?;
+    let sinks = ["file", "bus", "plain", "encrypted"];
+    for sink in sinks {
+        let mut rule = rule(sink, &["*"]);
+        rule["spec"]["destination"] = json!(sink);
+        rule["spec"]["rules"][0]["apiGroups"] = json!([""]);
+        ruled.create_rule(&rule).await?;
+    }
+    eventually(LIMIT, "all rules to be watched", || async {
+        let rows = ruled.kubectl(&["get", "wr"]).await?;
+        ensure!(rows.matches("Watching").count() == sinks.len(), "{rows}");
+        Ok(())
+    })
+    .await?;
+
+    let name = ruled.agent.name();
+    let has = async |sink: &str, resource: &str, object: &str| {
+        let file = format!("clusters/{name}/v1/{resource}/{name}/{object}.");
+        eventually(LIMIT, &format!("{file} to be in {sink}"), || async {
+            let files = git(&["-C", &repository(sink), "ls-tree", "-r", "main"])?;
+            ensure!(files.contains(&file), "{files}");
+            Ok(())
+        })
+        .await
+    };
+    let value = "--from-literal=token=yellow-canary";
+    ruled
+        .kubectl(&[
+            "create",
+            "secret",
+            "generic",
+            "hush",
+            "--save-config",
+            value,
+        ])
+        .await?;
+    has("encrypted", "secrets", "hush").await?;
+    ruled.kubectl(&["delete", "secret", "hush"]).await?;
+    ruled.apply(&config_map("after", "1")).await?;
+    ruled.reports_that("after", &["CREATE after 1"]).await?;
+    for sink in ["plain", "encrypted"] {
+        has(sink, "configmaps", "after").await?;
+    }
+    loop {
+        let line = timeout(LIMIT, received.next_line()).await??;
+        let line = line.context("the subscriber ended")?;
+        leaks::search("an MQTT sink", &line);
+        if line.contains("\"after\"") {
+            return Ok(());
+        }
+    }
 }
 
 pub(super) fn git(args: &[&str]) -> Result<String> {
