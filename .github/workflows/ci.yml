@@ -25,7 +25,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: [run, coverage]
+        script: [run, coverage, soak]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # The tests install Debian packages, and run crun and systemd as root.

@@ -22,8 +22,9 @@ const PLACEMENTS: &str =
 const SETS: &str =
     "/apis/work.open-cluster-management.io/v1alpha1/namespaces/default/manifestworkreplicasets";
 const LIMIT: Duration = Duration::from_secs(600);
-/// A long run has this many cycles. Each begins with a restart of the broker, and ends with a sample.
-const CYCLES: u32 = 12;
+/// A cycle begins with a restart of the broker, and ends with a sample.
+const MIN_CYCLES: u32 = 3;
+const MAX_CYCLES: u32 = 12;
 /// The fewest rollouts in a cycle.
 const ROUNDS: usize = 4;
 /// The figures that take many cycles to level off, and which a short run therefore does not judge.
@@ -35,6 +36,12 @@ const SLOW: [&str; 3] = [
 
 fn length() -> Duration {
     Duration::from_secs(number("MUSTER_SOAK_SECONDS", 0))
+}
+
+/// At most one a minute, because restarts in quick succession make clients back off.
+fn cycles() -> u32 {
+    let minutes = u32::try_from(length().as_secs() / 60).unwrap_or(u32::MAX);
+    minutes.clamp(MIN_CYCLES, MAX_CYCLES)
 }
 
 pub(crate) fn stories() -> Vec<Story> {
@@ -125,9 +132,9 @@ async fn roll_out(hub: &Rest, round: u64, clusters: u64) -> Result<()> {
 }
 
 async fn nothing_grows(servers: Arc<Servers>) -> Result<()> {
-    let (dir, clusters) = (tempfile::tempdir()?, number("MUSTER_SOAK_CLUSTERS", 5));
-    let data = dir.path().join("data");
-    let mut broker = servers.mosquitto_with(dir.path(), "log_dest none").await?;
+    let (dir, clusters) = (servers.new_dir("soak")?, number("MUSTER_SOAK_CLUSTERS", 5));
+    let data = dir.join("data");
+    let mut broker = servers.mosquitto_with(&dir, "log_dest none").await?;
     let transport = format!(
         "[transport]\ndriver = 'mqtt'\n[mqtt]\nbroker = '{}'\n",
         broker.address()
@@ -137,27 +144,27 @@ async fn nothing_grows(servers: Arc<Servers>) -> Result<()> {
         "{transport}[hub]\nlisten = 'HUB'\nmax_history_mib = 8\ndata_dir = '{}'\n",
         data.display()
     );
-    let hub = Muster::start(&dir.path().join("hub"), "hub", &config).await?;
+    let hub = Muster::start(&dir.join("hub"), "hub", &config).await?;
     let client = client_of(&hub_kubeconfig(&data)).await?;
     let mut config = format!(
         "{transport}[agent]\nleader_election = false\n[simulator]\npace = '20ms'\n\
          [[sinks]]\nname = 'log'\nkind = 'log'\npath = '{}'\nmax_bytes = 1000000\nkeep = 1\n",
-        dir.path().join("events.log").display()
+        dir.join("events.log").display()
     );
     for name in (0..clusters).map(|number| format!("c{number}")) {
         muster_hub::register_cluster(&client, &name, &BTreeMap::new()).await?;
         writeln!(config, "[[clusters]]\nname = '{name}'\nsimulated = true")?;
     }
-    let agents = Muster::start(&dir.path().join("agents"), "agent", &config).await?;
+    let agents = Muster::start(&dir.join("agents"), "agent", &config).await?;
     let api = Rest::new(client);
     api.post(PLACEMENTS, &placement()).await?.created()?;
     api.post(SETS, &template(0)).await?.created()?;
 
     let (began, mut round, mut samples) = (Instant::now(), 0, Samples::default());
-    for cycle in 1..=if length().is_zero() { 3 } else { CYCLES } {
+    for cycle in 1..=cycles() {
         broker = broker.kill_and_start().await?;
         let mut seconds = Vec::new();
-        while seconds.len() < ROUNDS || began.elapsed() < length() * cycle / CYCLES {
+        while seconds.len() < ROUNDS || began.elapsed() < length() * cycle / cycles() {
             round += 1;
             let start = Instant::now();
             roll_out(&api, round, clusters).await?;
