@@ -31,6 +31,8 @@ use crate::{Action, Outgoing};
 const RESEND_WINDOW: Duration = Duration::from_secs(60);
 /// Maximum number of sends remembered for resending.
 const MAX_RECENT: usize = 10_000;
+/// The number of finished sends that are handled before new ones start.
+const MAX_BATCH: usize = 64;
 
 /// No further message is handled while this many, or this many bytes, are being stored.
 const MAX_STORING: usize = 64;
@@ -474,33 +476,12 @@ impl<S: Side> Core<S> {
                 continue;
             }
             self.meter.waiting(self.outbox.len());
+            // Acknowledgements come in batches.
+            let mut batches = in_flight.by_ref().ready_chunks(MAX_BATCH);
+            let mut finished = Vec::new();
             tokio::select! {
-                // Acknowledgements come in batches. Polling the other branches for each would
-                // register and cancel their wakers.
                 biased;
-                Some((sent_in, result)) = in_flight.next() => match result {
-                    SendOutcome::Done(uid) => {
-                        refused.reset(&uid);
-                        self.outbox.done(&uid);
-                    }
-                    SendOutcome::Unsendable(uid, entry, reason) => {
-                        refused.reset(&uid);
-                        parked.add(&uid, entry, reason);
-                        // Follow up with the reduced message, if there is one.
-                        self.outbox.failed(&uid, OutboxEntry::Change(Action::ResyncResponse));
-                    }
-                    SendOutcome::NotConnected(uid, entry) => {
-                        self.outbox.failed(&uid, entry);
-                        // A failure on an earlier connection must not pause the current one.
-                        if sent_in == session {
-                            paused_until.get_or_insert_with(|| Instant::now() + INITIAL_BACKOFF);
-                        }
-                    }
-                    SendOutcome::Refused(uid, entry) => {
-                        self.outbox.delayed(&uid);
-                        refused.add(uid, entry);
-                    }
-                },
+                Some(outcomes) = batches.next() => finished = outcomes,
                 Some((uid, entry)) = refused.next() => self.outbox.failed(&uid, entry),
                 () = sleep_until(parked.next) => {
                     for (uid, entry) in parked.take_due() {
@@ -518,6 +499,38 @@ impl<S: Side> Core<S> {
                     session = *sessions.borrow_and_update();
                     paused_until = None;
                 }
+            }
+            let has_freed_slots = !finished.is_empty();
+            for (sent_in, result) in finished {
+                match result {
+                    SendOutcome::Done(uid) => {
+                        refused.reset(&uid);
+                        self.outbox.done(&uid);
+                    }
+                    SendOutcome::Unsendable(uid, entry, reason) => {
+                        refused.reset(&uid);
+                        parked.add(&uid, entry, reason);
+                        // Follow up with the reduced message, if there is one.
+                        self.outbox
+                            .failed(&uid, OutboxEntry::Change(Action::ResyncResponse));
+                    }
+                    SendOutcome::NotConnected(uid, entry) => {
+                        self.outbox.failed(&uid, entry);
+                        // A failure on an earlier connection must not pause the current one.
+                        if sent_in == session {
+                            paused_until.get_or_insert_with(|| Instant::now() + INITIAL_BACKOFF);
+                        }
+                    }
+                    SendOutcome::Refused(uid, entry) => {
+                        self.outbox.delayed(&uid);
+                        refused.add(uid, entry);
+                    }
+                }
+            }
+            if has_freed_slots && !in_flight.is_empty() {
+                // Let the driver write the messages that have waited for these slots. Otherwise
+                // the broker is idle while this task encodes the next ones.
+                tokio::task::yield_now().await;
             }
         }
     }
