@@ -92,12 +92,13 @@ async fn every_bench_has_its_figures(_: Arc<Servers>) -> Result<()> {
             "{figure}"
         );
     }
-    // The command itself has failed if a gate was missed.
+    // The command itself fails if every attempt misses the same gate. It prints the last attempt,
+    // which may have missed another one.
     let gates = std::fs::read_to_string(root().join("benches/gates.txt"))?;
     for (_, name) in gates.lines().filter_map(|line| line.split_once(" | ")) {
-        let has_passed = |figure: &Value| figure["figure"] == name && figure["gate"] == true;
+        let is_gated = |figure: &Value| figure["figure"] == name && figure["gate"].is_boolean();
         ensure!(
-            reported.iter().any(has_passed),
+            reported.iter().any(is_gated),
             "no figure for the gate {name:?}"
         );
     }
