@@ -26,7 +26,7 @@ use muster_core::explain::work_problem;
 use muster_core::feedback::is_truncated;
 use muster_core::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
 use muster_core::rollout::WorkConditions;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use tracing::warn;
 
@@ -136,7 +136,7 @@ pub(super) struct DeletionView {
     pub(super) metadata: ObjectMeta,
     #[serde(default)]
     spec: DeletionSpec,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "DeletionStatus::or_none")]
     status: DeletionStatus,
 }
 view_of!(DeletionView, ManifestWork);
@@ -156,6 +156,14 @@ struct DeleteOptionView {
 #[derive(Debug, Clone, Default, Deserialize)]
 struct DeletionStatus {
     conditions: Option<Vec<Condition>>,
+}
+
+impl DeletionStatus {
+    /// A malformed status counts as none, or it would fail the whole list.
+    fn or_none<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = Box::<RawValue>::deserialize(deserializer)?;
+        Ok(serde_json::from_str(json.get()).unwrap_or_default())
+    }
 }
 
 impl DeletionView {
@@ -416,6 +424,8 @@ mod tests {
         let view: WorkView = serde_json::from_str(json).unwrap();
         assert_eq!(view.metadata.name.as_deref(), Some("a"));
         assert!(view.status.conditions.is_empty());
+        let view: DeletionView = serde_json::from_str(json).unwrap();
+        assert!(view.conditions().is_empty());
     }
 
     #[test]
