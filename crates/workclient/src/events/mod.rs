@@ -15,6 +15,7 @@
 //! can drive a session, and so can a plain task: see [`SourceSession::run`] and [`AgentWorks::start`].
 
 mod agent;
+mod compact_hash;
 mod digest;
 mod error;
 mod link;

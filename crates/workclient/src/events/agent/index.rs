@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use indexmap::IndexMap;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use muster_api::work::{ManifestWork, ManifestWorkSpec};
@@ -12,11 +13,13 @@ use muster_cloudevents::resync::Resource;
 use muster_cloudevents::work::{SOURCE_LABEL, deleted_condition};
 
 use super::naming::{is_name, name_of, restore_source_identity, with_uid};
+use crate::events::compact_hash::CompactHash;
 
 #[derive(Debug, Default)]
 pub(super) struct AgentIndex {
     cluster: ClusterName,
-    held: HashMap<ResourceId, Entry>,
+    /// Mostly in the order of arrival, which is also the order of a resync.
+    held: IndexMap<ResourceId, Entry>,
     /// UIDs by local name.
     names: HashMap<WorkName, ResourceId>,
 }
@@ -33,7 +36,7 @@ pub struct Entry {
     /// Digest of the status that was last seen here.
     pub(super) status: u64,
     /// The hash of that status, once it has been sent.
-    pub(super) hash: Option<String>,
+    pub(super) hash: Option<CompactHash>,
 }
 
 /// The local name for a received work.
@@ -144,11 +147,11 @@ impl AgentIndex {
     }
 
     /// Caches the hash of a status, unless the status has changed since it was hashed.
-    pub(super) fn record_hash(&mut self, uid: &str, digest: u64, hash: String) {
+    pub(super) fn record_hash(&mut self, uid: &str, digest: u64, hash: &str) {
         if let Some(entry) = self.held.get_mut(uid)
             && entry.status == digest
         {
-            entry.hash = Some(hash);
+            entry.hash = Some(hash.into());
         }
     }
 
@@ -233,7 +236,7 @@ impl AgentIndex {
     }
 
     pub(super) fn remove(&mut self, uid: &str) -> Option<Entry> {
-        let entry = self.held.remove(uid)?;
+        let entry = self.held.swap_remove(uid)?;
         self.free(uid, &entry.name);
         Some(entry)
     }

@@ -151,7 +151,7 @@ impl AgentSession {
                 }
             }
             AgentMessage::StatusHashed { uid, digest, hash } => {
-                index.record_hash(&uid, digest, hash);
+                index.record_hash(&uid, digest, &hash);
             }
             AgentMessage::WorkRemoved { uid, metadata } => {
                 if let Some(uid) = index.mark_removed(&uid, metadata.as_deref()) {

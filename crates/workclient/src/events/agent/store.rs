@@ -243,7 +243,7 @@ impl AgentStore for LocalWorks {
             .index
             .borrow()
             .get(uid)
-            .and_then(|entry| entry.hash.clone());
+            .and_then(|entry| entry.hash.as_ref().map(String::from));
         cached
             .or_else(|| {
                 self.work(uid)

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use indexmap::IndexMap;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus};
@@ -11,9 +12,9 @@ use muster_cloudevents::client::{SourceEntry, StatusOutcome};
 use muster_cloudevents::resync::{StatusHash, StatusHashes};
 use tracing::warn;
 
-use super::compact_hash::CompactHash;
 use super::status_patch::{StatusPatch, Update, mark_unsendable};
 use super::summary::{WorkSummary, is_reported};
+use crate::events::compact_hash::CompactHash;
 
 /// How an observed work affects its agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,8 +31,10 @@ pub(super) enum Change {
 
 #[derive(Default)]
 pub(super) struct SourceIndex {
-    works: HashMap<ResourceId, Entry>,
-    clusters: HashMap<ClusterName, HashSet<ResourceId>>,
+    works: IndexMap<ResourceId, Entry>,
+    /// The positions of each cluster's works. A resync reads them in the order of their memory,
+    /// where a lookup by UID would miss the CPU cache several times for each.
+    clusters: HashMap<ClusterName, BTreeSet<usize>>,
     complete: bool,
     /// The UIDs seen in the running list.
     listing: Option<HashSet<ResourceId>>,
@@ -81,15 +84,28 @@ enum Deletion {
 }
 
 impl SourceIndex {
-    fn remove(&mut self, uid: &str) -> Option<Entry> {
-        let entry = self.works.remove(uid)?;
-        if let Some(uids) = self.clusters.get_mut(&entry.cluster) {
-            uids.remove(uid);
-            if uids.is_empty() {
+    fn remove(&mut self, uid: &str) {
+        let Some((position, _, entry)) = self.works.swap_remove_full(uid) else {
+            return;
+        };
+        if let Some(positions) = self.clusters.get_mut(&entry.cluster) {
+            positions.remove(&position);
+            if positions.is_empty() {
                 self.clusters.remove(&entry.cluster);
             }
         }
-        Some(entry)
+        // The last work has filled the gap.
+        if let Some((_, moved)) = self.works.get_index(position)
+            && let Some(positions) = self.clusters.get_mut(&moved.cluster)
+        {
+            positions.remove(&self.works.len());
+            positions.insert(position);
+        }
+    }
+
+    fn works_of(&self, cluster: &str) -> impl Iterator<Item = (&ResourceId, &Entry)> {
+        let positions = self.clusters.get(cluster).into_iter().flatten();
+        positions.filter_map(|position| self.works.get_index(*position))
     }
 
     fn cluster(&self, name: &str) -> ClusterName {
@@ -109,8 +125,7 @@ impl SourceIndex {
     }
 
     pub(super) fn known(&self, cluster: &str) -> Vec<SourceEntry> {
-        let uids = self.clusters.get(cluster).into_iter().flatten();
-        let known = uids.filter_map(|uid| Some(self.works.get(uid)?.known(uid)));
+        let known = self.works_of(cluster).map(|(uid, entry)| entry.known(uid));
         known.collect()
     }
 
@@ -124,12 +139,9 @@ impl SourceIndex {
     }
 
     pub(super) fn status_hashes(&self, cluster: &str) -> StatusHashes {
-        let uids = self.clusters.get(cluster).into_iter().flatten();
-        let hashes = uids.filter_map(|uid| {
-            Some(StatusHash {
-                id: uid.clone(),
-                hash: String::from(&self.works.get(uid)?.hash),
-            })
+        let hashes = self.works_of(cluster).map(|(uid, entry)| StatusHash {
+            id: uid.clone(),
+            hash: String::from(&entry.hash),
         });
         StatusHashes {
             hashes: hashes.collect(),
@@ -231,9 +243,8 @@ impl SourceIndex {
             pending: None,
             send_failure: None,
         };
-        self.works.insert(work.uid.clone(), entry);
-        let uids = self.clusters.entry(cluster).or_default();
-        uids.insert(work.uid.clone());
+        let (position, _) = self.works.insert_full(work.uid.clone(), entry);
+        self.clusters.entry(cluster).or_default().insert(position);
         if listing {
             Change::Listed
         } else {
@@ -417,6 +428,30 @@ mod tests {
             }]},
         });
         WorkSummary::new(serde_json::from_str(&work.to_string()).unwrap())
+    }
+
+    #[test]
+    fn clusters_keep_their_works_when_others_are_removed() {
+        let all = ["a1", "b1", "a2", "c1", "a3", "b2"];
+        for first in 0..all.len() {
+            let mut index = SourceIndex::default();
+            for uid in all {
+                let mut work = work("Any");
+                (work.uid, work.cluster) = (uid.into(), uid[..1].into());
+                index.observe(&work);
+            }
+            let mut left = BTreeSet::from(all);
+            for uid in all.iter().cycle().skip(first).take(all.len()) {
+                index.remove(uid);
+                left.remove(uid);
+                for cluster in ["a", "b", "c"] {
+                    let uids = index.works_of(cluster).map(|(uid, _)| uid.as_str());
+                    let wanted = left.iter().copied().filter(|it| it.starts_with(cluster));
+                    assert_eq!(uids.collect::<BTreeSet<_>>(), wanted.collect());
+                }
+            }
+            assert!(index.clusters().is_empty());
+        }
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! The source side: publishes the hub's works and writes received statuses back.
 
-mod compact_hash;
 mod finalizer;
 mod in_transit;
 mod index;

@@ -1,11 +1,11 @@
-//! A status hash in half the memory of its text.
+//! A status hash in half the memory of its text, and without an allocation.
 
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 /// Agents send a SHA-256 in lower-case hexadecimal, but could send any text.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum CompactHash {
-    Digest(Box<[u128; 2]>),
+    Digest([[u8; 16]; 2]),
     Other(Box<str>),
 }
 
@@ -20,7 +20,7 @@ impl From<&str> for CompactHash {
         }
         let half =
             |start: usize| u128::from_str_radix(&text[start..][..32], 16).unwrap_or_default();
-        Self::Digest(Box::new([half(0), half(32)]))
+        Self::Digest([half(0), half(32)].map(u128::to_be_bytes))
     }
 }
 
@@ -29,12 +29,11 @@ impl From<&CompactHash> for String {
     fn from(hash: &CompactHash) -> Self {
         match hash {
             CompactHash::Digest(halves) => {
-                let mut text = Self::with_capacity(64);
-                for byte in halves.map(u128::to_be_bytes).as_flattened() {
-                    let digits = [byte >> 4, byte & 15].map(|it| DIGITS[usize::from(it)]);
-                    text.extend(digits.map(char::from));
+                let mut text = vec![0; 64];
+                for (pair, byte) in text.chunks_exact_mut(2).zip(halves.as_flattened()) {
+                    pair.copy_from_slice(&[byte >> 4, byte & 15].map(|it| DIGITS[usize::from(it)]));
                 }
-                text
+                Self::from_utf8(text).unwrap_or_default()
             }
             CompactHash::Other(text) => text.to_string(),
         }
@@ -57,6 +56,6 @@ mod tests {
         ] {
             assert_eq!(String::from(&CompactHash::from(&*text)), text);
         }
-        assert_eq!(size_of::<CompactHash>(), size_of::<Box<str>>());
+        assert_eq!(size_of::<CompactHash>(), 40);
     }
 }
