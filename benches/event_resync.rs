@@ -33,7 +33,7 @@ use crate::support::{fixtures, servers};
 
 const WORKS: usize = sized(10_000, 200);
 const CHANGED: usize = WORKS / 100;
-const ROUNDS: usize = sized(3, 1);
+const ROUNDS: usize = sized(5, 1);
 /// Both sides resend the last minute's events, so the unchanged case waits that long first.
 const SILENCE: Duration = lasting(61_000, 1_000);
 const LIMIT: Duration = Duration::from_secs(900);
