@@ -7,11 +7,12 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Result, ensure};
 use regex::bytes::Regex;
+
+use super::git::git;
 
 /// Patterns of secrets, each with an example.
 const SECRETS: [(&str, &str); 7] = [
@@ -72,8 +73,8 @@ impl Search {
             let (path, kind) = (entry.path(), entry.file_type()?);
             let place = path.to_string_lossy();
             if kind.is_dir() && path.extension().is_some_and(|it| it == "git") {
-                let objects = git(&path, &["cat-file", "--batch-all-objects", "--batch"])?;
-                self.add(&place, &objects);
+                let objects = git(&["-C", &place, "cat-file", "--batch-all-objects", "--batch"])?;
+                self.add(&place, objects.as_bytes());
             } else if kind.is_dir() {
                 self.add_sinks(&path)?;
             } else if kind.is_file() && place.contains("/events.log") {
@@ -82,12 +83,6 @@ impl Search {
         }
         Ok(())
     }
-}
-
-fn git(dir: &Path, args: &[&str]) -> Result<Vec<u8>> {
-    let output = Command::new("git").current_dir(dir).args(args).output()?;
-    ensure!(output.status.success(), "{}: {output:?}", dir.display());
-    Ok(output.stdout)
 }
 
 fn of_run() -> MutexGuard<'static, Search> {
@@ -125,12 +120,11 @@ fn finds_planted_secrets() -> Result<()> {
     }
     let (sinks, mut control) = (tempfile::tempdir()?, Search::default());
     let dir = sinks.path().join("story");
-    git(sinks.path(), &["init", "--bare", "story/fleet.git"])?;
-    fs::write(dir.join("events.log.1"), SECRETS[0].1)?;
-    git(
-        &dir,
-        &["--git-dir=fleet.git", "hash-object", "-w", "events.log.1"],
-    )?;
+    let [repository, log] =
+        ["fleet.git", "events.log.1"].map(|it| dir.join(it).display().to_string());
+    git(&["init", "--bare", &repository])?;
+    fs::write(&log, SECRETS[0].1)?;
+    git(&["--git-dir", &repository, "hash-object", "-w", &log])?;
     control.add_sinks(sinks.path())?;
     ensure!(
         control.findings.len() == 2,

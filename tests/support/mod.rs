@@ -15,6 +15,7 @@ pub(crate) mod docs;
 mod embedded;
 mod etcd;
 pub(crate) mod faketime;
+pub(crate) mod git;
 pub(crate) mod grpc;
 mod harness;
 pub(crate) mod knobs;

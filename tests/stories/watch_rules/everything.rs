@@ -1,12 +1,10 @@
 //! Wildcard rules, custom types, and rules that the server rejects.
 
-use std::path::{Path, PathBuf};
-
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::fixtures::{RuleFixture, config_map, rule};
-use super::sinks::git;
+use super::repository::Repository;
 use crate::support::live::LIMIT;
 use crate::support::{Story, World, eventually, unique_name};
 
@@ -16,66 +14,6 @@ pub(crate) fn stories() -> Vec<Story> {
         types_of_a_cluster_are_kept_as_users_wrote_them,
         subresources_are_refused_by_the_server,
     ]
-}
-
-/// A repository that rules write to.
-struct Record {
-    path: PathBuf,
-}
-
-impl Record {
-    fn new(dir: &Path) -> Result<Self> {
-        let path = dir.join("fleet.git");
-        git(&["init", "-q", "--bare", &path.display().to_string()])?;
-        Ok(Self { path })
-    }
-
-    /// The settings of the sink `record`.
-    fn settings(&self) -> String {
-        let path = self.path.display().to_string();
-        let work = self.path.with_extension("work").display().to_string();
-        format!(
-            "[[sinks]]\nname = \"record\"\nkind = \"git\"\nurl = {path:?}\nwork_dir = {work:?}\n"
-        )
-    }
-
-    fn git(&self, args: &[&str]) -> Result<String> {
-        let path = self.path.display().to_string();
-        git(&[&["-C", path.as_str()], args].concat())
-    }
-
-    fn tip(&self) -> Result<String> {
-        Ok(self.git(&["rev-parse", "main"])?.trim().to_owned())
-    }
-
-    fn files(&self) -> Result<String> {
-        self.git(&["ls-tree", "-r", "--name-only", "main"])
-    }
-
-    /// Subjects of the commits after this one.
-    fn commits_since(&self, tip: &str) -> Result<String> {
-        self.git(&["log", "--format=%s", &format!("{tip}..main")])
-    }
-
-    /// Waits until a file exists and satisfies `wanted`, and returns its text.
-    async fn file_is(&self, file: &str, wanted: impl Fn(&str) -> bool) -> Result<String> {
-        eventually(LIMIT, &format!("{file} to be there"), || async {
-            let text = self.git(&["show", &format!("main:{file}")])?;
-            ensure!(wanted(&text), "{text}");
-            Ok(text)
-        })
-        .await
-    }
-
-    /// Waits until these are the commits after `tip` and returns the last.
-    async fn commits_are(&self, tip: &str, expected: &str) -> Result<String> {
-        eventually(LIMIT, &format!("{expected:?} to be committed"), || async {
-            let commits = self.commits_since(tip)?;
-            ensure!(commits.trim() == expected, "{commits}");
-            self.tip()
-        })
-        .await
-    }
 }
 
 fn cluster_rule(name: &str, item: &Value) -> Value {
@@ -110,7 +48,7 @@ async fn has_delivered_all(ruled: &RuleFixture) -> Result<()> {
 /// A restarted agent with wildcard rules makes no commit until something changes.
 async fn a_restart_resends_nothing(world: World) -> Result<()> {
     let dir = world.dir(&unique_name("everything"))?;
-    let record = Record::new(&dir)?;
+    let record = Repository::new(&dir, "record")?;
     let kept = dir.join("kept").display().to_string();
     let more = format!(
         "{}[rules]\ndata_dir = {kept:?}\n[watch]\nmax_watches = 200\n",
@@ -155,7 +93,7 @@ async fn a_restart_resends_nothing(world: World) -> Result<()> {
 /// A CRD is stored without a namespace, its objects keep what users wrote, and a status change
 /// makes no commit.
 async fn types_of_a_cluster_are_kept_as_users_wrote_them(world: World) -> Result<()> {
-    let record = Record::new(&world.dir(&unique_name("types"))?)?;
+    let record = Repository::new(&world.dir(&unique_name("types"))?, "record")?;
     let ruled = RuleFixture::with(&world, &record.settings()).await?;
     let name = ruled.agent.name().to_owned();
     let group = format!("{name}.example.com");

@@ -2,6 +2,7 @@
 
 mod everything;
 mod fixtures;
+mod repository;
 mod restarts;
 mod shutdown;
 mod sinks;

@@ -13,6 +13,8 @@ use tokio::time::timeout;
 
 use super::super::commands::readable_by_others;
 use super::fixtures::{RuleFixture, config_map, rule};
+use super::repository::Repository;
+use crate::support::git::git;
 use crate::support::live::LIMIT;
 use crate::support::{MosquittoConf, Story, World, eventually, leaks, unique_name};
 
@@ -87,20 +89,14 @@ async fn secrets_are_written_in_plain_only_where_that_is_allowed(world: World) -
 /// what the sinks have received.
 async fn wildcard_rules_put_no_plain_secret_into_any_sink(world: World) -> Result<()> {
     let dir = world.dir(&unique_name("canary"))?;
-    let repository = |sink: &str| format!("{}/{sink}.git", dir.display());
-    let git_sink = |sink: &str| {
-        let url = repository(sink);
-        git(&["init", "-q", "--bare", &url])?;
-        anyhow::Ok(format!(
-            "[[sinks]]\nname = '{sink}'\nkind = 'git'\nurl = '{url}'\nwork_dir = '{url}.work'\n"
-        ))
-    };
+    let plain = Repository::new(&dir, "plain")?;
+    let encrypted = Repository::new(&dir, "encrypted")?;
     let mosquitto = world.mosquitto(MosquittoConf::default()).await?;
     let more = format!(
         "{}{}encrypt = ['tr', 'a-zA-Z', 'n-za-mN-ZA-M']\n\
          [[sinks]]\nname = 'bus'\nkind = 'mqtt'\ntopic = 'rules'\n[mqtt]\nbroker = '{}'\n",
-        git_sink("plain")?,
-        git_sink("encrypted")?,
+        plain.settings(),
+        encrypted.settings(),
         mosquitto.address()
     );
     let mut subscriber = mosquitto.subscriber();
@@ -126,10 +122,10 @@ async fn wildcard_rules_put_no_plain_secret_into_any_sink(world: World) -> Resul
     .await?;
 
     let name = ruled.agent.name();
-    let has = async |sink: &str, resource: &str, object: &str| {
+    let has = async |repository: &Repository, resource: &str, object: &str| {
         let file = format!("clusters/{name}/v1/{resource}/{name}/{object}.");
-        eventually(LIMIT, &format!("{file} to be in {sink}"), || async {
-            let files = git(&["-C", &repository(sink), "ls-tree", "-r", "main"])?;
+        eventually(LIMIT, &format!("{file} to be committed"), || async {
+            let files = repository.files()?;
             ensure!(files.contains(&file), "{files}");
             Ok(())
         })
@@ -146,12 +142,12 @@ async fn wildcard_rules_put_no_plain_secret_into_any_sink(world: World) -> Resul
             value,
         ])
         .await?;
-    has("encrypted", "secrets", "hush").await?;
+    has(&encrypted, "secrets", "hush").await?;
     ruled.kubectl(&["delete", "secret", "hush"]).await?;
     ruled.apply(&config_map("after", "1")).await?;
     ruled.reports_that("after", &["CREATE after 1"]).await?;
-    for sink in ["plain", "encrypted"] {
-        has(sink, "configmaps", "after").await?;
+    for repository in [&plain, &encrypted] {
+        has(repository, "configmaps", "after").await?;
     }
     loop {
         let line = timeout(LIMIT, received.next_line()).await??;
@@ -161,15 +157,6 @@ async fn wildcard_rules_put_no_plain_secret_into_any_sink(world: World) -> Resul
             return Ok(());
         }
     }
-}
-
-pub(super) fn git(args: &[&str]) -> Result<String> {
-    let output = std::process::Command::new("git")
-        .args(args)
-        .output()
-        .context("the program git")?;
-    ensure!(output.status.success(), "git {args:?}: {output:?}");
-    Ok(String::from_utf8(output.stdout)?)
 }
 
 /// Serves the repositories of a folder by Git's own protocol and returns the port.
