@@ -77,6 +77,12 @@ impl ApiError {
             && !self.is_field_conflict()
     }
 
+    /// Returns whether the object whose UID a patch names has been deleted or replaced.
+    pub(crate) fn is_uid_mismatch(&self) -> bool {
+        let is_deleted = self.is_conflict() && self.to_string().contains("uid mismatch");
+        is_deleted || self.fields().any(|(field, _)| field == "metadata.uid")
+    }
+
     /// Returns whether another manager owns an applied field. A retry cannot succeed until that
     /// changes.
     pub(crate) fn is_field_conflict(&self) -> bool {

@@ -1,11 +1,13 @@
 //! Applies one manifest and returns the live object.
 
+use std::sync::Arc;
+
 use muster_api::conditions as read;
 use muster_api::constants::MANIFEST_COMPLETE;
 use muster_api::work::UpdateStrategyType;
 use muster_core::apply::server_side::{
     IgnoreFieldsError, Intent, IntentError, IntentPlan, LastIntent, add_owner,
-    conflicts_only_with_own_updates, take_over_updates,
+    conflicts_only_with_own_updates, require_uid, take_over_updates,
 };
 use muster_core::apply::{self, Desired, History, LastApplied, UpdatePlan, plan_update};
 use muster_core::condition_rules::RulePlan;
@@ -132,7 +134,7 @@ pub(crate) enum Wanted {
     /// By CreateOnly.
     CreateOnly(Desired),
     /// By server-side apply.
-    ServerSideApply(Box<Intent>),
+    ServerSideApply(Arc<Intent>),
 }
 
 impl Wanted {
@@ -306,25 +308,45 @@ async fn update(
 pub(crate) async fn apply_on_server(
     spoke: &Spoke,
     target: Target<'_>,
-    intent: Intent,
+    intent: &Arc<Intent>,
     owner: &OwnerChange,
-    last: Option<LastIntent>,
+    mut last: Option<LastIntent>,
     first_pass: bool,
     completion: &Completion,
 ) -> Result<Applied, ApplyError> {
-    let live: Option<Value> = spoke.get(target).await?;
-    if completion.is_reached(live.as_ref()).await {
-        let live = live.unwrap_or_default();
-        return Ok(Applied { live, last: None });
+    let mut tries = CONFLICT_TRIES;
+    loop {
+        tries -= 1;
+        let live: Option<Value> = spoke.get(target).await?;
+        if completion.is_reached(live.as_ref()).await {
+            let live = live.unwrap_or_default();
+            return Ok(Applied { live, last: None });
+        }
+        match apply_intent(spoke, target, intent, live, owner, last.take(), first_pass).await {
+            Err(ApplyError::Api(error)) if error.is_uid_mismatch() && tries > 0 => {}
+            result => return result,
+        }
     }
-    let (mut intent, mut live, mut plan) = planned(intent, live, last).await;
+}
+
+/// Makes one attempt of [`apply_on_server`], for the object as it was read.
+async fn apply_intent(
+    spoke: &Spoke,
+    target: Target<'_>,
+    intent: &Arc<Intent>,
+    live: Option<Value>,
+    owner: &OwnerChange,
+    last: Option<LastIntent>,
+    first_pass: bool,
+) -> Result<Applied, ApplyError> {
+    let (mut live, mut plan) = planned(intent, live, last).await;
     let mut taken_over = false;
     let mut tries = CONFLICT_TRIES;
     while let (Ok(next), Some(object)) = (&plan, &live)
         && (first_pass || matches!(next, IntentPlan::Apply(_)))
         && tries > 0
         && let Some(patch) =
-            takeover_patch(object, &intent).or_else(|| release_patch(object, &intent, owner))
+            takeover_patch(object, intent).or_else(|| release_patch(object, intent, owner))
     {
         tries -= 1;
         let current = match spoke.merge::<Value>(target, &patch).await {
@@ -335,7 +357,7 @@ pub(crate) async fn apply_on_server(
             Err(error) if error.is_conflict() && tries > 0 => spoke.get(target).await?,
             Err(error) => return Err(error.into()),
         };
-        (intent, live, plan) = planned(intent, current, None).await;
+        (live, plan) = planned(intent, current, None).await;
     }
     let (mut live, mut wrote) = match (plan?, live) {
         (IntentPlan::Unchanged, live) => {
@@ -347,8 +369,9 @@ pub(crate) async fn apply_on_server(
             (live.unwrap_or_default(), wrote)
         }
         (IntentPlan::Apply(mut object), live) => {
-            if live.is_none() {
-                add_owner(&mut object, owner);
+            match &live {
+                None => add_owner(&mut object, owner),
+                Some(live) => require_uid(&mut object, live),
             }
             let write = live.map_or(Write::Create, |_| Write::Update);
             let applied = spoke
@@ -365,7 +388,7 @@ pub(crate) async fn apply_on_server(
     };
     let mut tries = CONFLICT_TRIES;
     while let Some(patch) =
-        owner_patch(&live, owner).or_else(|| release_patch(&live, &intent, owner))
+        owner_patch(&live, owner).or_else(|| release_patch(&live, intent, owner))
     {
         tries -= 1;
         match spoke.merge(target, &patch).await {
@@ -412,14 +435,14 @@ fn metadata_patch(live: &Value, field: &str, list: &impl Serialize) -> Value {
 
 /// Plans the request, on a blocking thread if that may be slow.
 pub(crate) async fn planned(
-    intent: Intent,
+    intent: &Arc<Intent>,
     live: Option<Value>,
     last: Option<LastIntent>,
-) -> (Intent, Option<Value>, Result<IntentPlan, IgnoreFieldsError>) {
-    let is_costly = intent.is_costly();
+) -> (Option<Value>, Result<IntentPlan, IgnoreFieldsError>) {
+    let (is_costly, intent) = (intent.is_costly(), Arc::clone(intent));
     let plan = move || {
         let plan = intent.plan(live.as_ref(), last.as_ref());
-        (intent, live, plan)
+        (live, plan)
     };
     if is_costly {
         blocking(plan).await

@@ -527,7 +527,7 @@ impl<'a> Pass<'a> {
             )?))),
             Strategy::ServerSideApply => {
                 let intent = self.server_side(config, parsed, namespaced).await?;
-                Ok(Intent::Write(Wanted::ServerSideApply(Box::new(intent))))
+                Ok(Intent::Write(Wanted::ServerSideApply(intent.into())))
             }
         }
     }
@@ -597,7 +597,7 @@ impl<'a> Pass<'a> {
             (None, Wanted::ServerSideApply(intent)) => {
                 let last = last.and_then(Last::intent).cloned();
                 let first_pass = last.is_none() && history != History::AppliedBefore;
-                apply_on_server(spoke, target, *intent, &owner, last, first_pass, completion).await
+                apply_on_server(spoke, target, &intent, &owner, last, first_pass, completion).await
             }
         };
         match outcome {

@@ -106,7 +106,7 @@ async fn dry_run(
             }
         }
         Wanted::ServerSideApply(intent) => {
-            let (intent, _, plan) = planned(*intent, live.clone(), None).await;
+            let (_, plan) = planned(&intent, live.clone(), None).await;
             let IntentPlan::Apply(object) = plan? else {
                 return unchanged;
             };

@@ -179,3 +179,46 @@ async fn an_interrupted_server_side_apply_never_loses_its_owner() {
     }
     world.end().await;
 }
+
+#[actix::test]
+async fn a_server_side_apply_starts_over_if_its_object_is_deleted() {
+    delete_during_apply(None, 409).await;
+}
+
+#[actix::test]
+async fn a_server_side_apply_starts_over_if_its_object_is_replaced() {
+    delete_during_apply(Some(config_map("b", json!({}))), 422).await;
+}
+
+/// Checks that the server refuses the apply with `code`, and that the same pass recovers.
+async fn delete_during_apply(replacement: Option<Value>, code: u16) {
+    let world = AgentFixture::start().await;
+    let mut spec = maps("ServerSideApply", &["b"]);
+    world.create_work("w", spec.clone()).await;
+    world.settled("w").await;
+    let old = world.get(cm("b")).await.unwrap();
+    let uid = old["metadata"]["uid"].as_str().unwrap();
+
+    let (gate, mut held) = (&world.spoke_gate, Some(Fault::Held));
+    gate.fail(move |method, path| {
+        held.take_if(|_| method == Method::PATCH && path.contains("configmaps"))
+    });
+    spec["workload"]["manifests"][0]["data"]["a"] = "changed".into();
+    world.edit_work("w", spec).await;
+    gate.wait_for_held().await;
+    world.spoke.delete(cm("b"), uid, None).await.unwrap();
+    if let Some(other) = replacement {
+        world.spoke.create::<Value>(cm("b"), &other).await.unwrap();
+    }
+    gate.release();
+
+    // A failure would count against a rollout.
+    let has_failed = |work: &_| has_condition(work, WORK_APPLIED, "False");
+    let is_done = |work: &_| has_failed(work) || has_condition(work, WORK_APPLIED, "True");
+    assert!(!has_failed(&world.work("w", is_done).await));
+    assert_eq!(gate.responses(code), 1, "{:?}", gate.log());
+    let object = world.get(cm("b")).await.unwrap();
+    assert!(object["metadata"]["ownerReferences"][0].is_object());
+    assert_eq!(object["data"]["a"], "changed");
+    world.end().await;
+}

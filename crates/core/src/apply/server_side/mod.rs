@@ -30,7 +30,7 @@ use thiserror::Error;
 pub use conflict::conflicts_only_with_own_updates;
 pub use ignore::{IgnoreFields, IgnoreFieldsError, Ignored, MAX_IGNORED_PATHS, MAX_JQ_EXPRESSIONS};
 pub use jq::JqError;
-pub use owner::add_owner;
+pub use owner::{add_owner, require_uid};
 pub use removal::PointerError;
 pub use takeover::take_over_updates;
 

@@ -27,6 +27,16 @@ pub fn add_owner(object: &mut Value, change: &OwnerChange) {
     }
 }
 
+/// Restricts an apply to the `live` object. If that is gone by then, the apply would otherwise create
+/// a new one without the owner reference.
+pub fn require_uid(object: &mut Value, live: &Value) {
+    if let Some(Value::Object(metadata)) = object.get_mut("metadata")
+        && let Some(uid) = live.pointer("/metadata/uid")
+    {
+        metadata.insert("uid".to_owned(), uid.clone());
+    }
+}
+
 /// Returns `managedFields` with the reference moved from the Apply entry of `manager` to the agent's
 /// Update entry, or `None` if there is nothing to move.
 pub(super) fn release(live: &Value, manager: &str, owner: &Owner) -> Option<Value> {
