@@ -11,6 +11,7 @@ use kube::Client;
 use muster_core::watch_rules::{
     DiscoveredVersion, DiscoveryFailure, FoundResource, GroupVersion, Scan,
 };
+use muster_workclient::api_text::text;
 use serde::Deserialize;
 
 /// Prefers aggregated discovery and falls back to the legacy format.
@@ -165,7 +166,7 @@ fn answer(preferred: bool, listed: Result<APIResourceList, kube::Error>) -> Disc
     DiscoveredVersion {
         preferred,
         resources: listed.map(found).map_err(|error| DiscoveryFailure {
-            message: error.to_string(),
+            message: text(&error),
         }),
     }
 }

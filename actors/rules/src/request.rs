@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use muster_runtime::supervision::IoError;
+use muster_workclient::api_text::text;
 
 /// A request to the API server failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
-    #[error(transparent)]
+    #[error("{}", text(.0))]
     Api(#[from] kube::Error),
     #[error("no answer within {0:?}")]
     Timeout(Duration),

@@ -322,7 +322,7 @@ impl RuleSupervisor {
         }
         let write = status_writer::write(self.deps.client.clone(), self.events.clone(), writes);
         let write = self.deps.io.run(write).into_actor(self);
-        ctx.spawn(write.map(|failed, actor, _| actor.statuses.retry(failed.unwrap_or_default())));
+        ctx.spawn(write.map(|failed, actor, _| actor.statuses.finish(failed.unwrap_or_default())));
     }
 
     fn heartbeat(&mut self, ctx: &mut Context<Self>) {

@@ -10,7 +10,7 @@ use kube::{Api, Client, Resource};
 use muster_api::rules::{ClusterWatchRule, WatchRule, WatchRuleStatus};
 use muster_core::events::{EventDraft, rule_event};
 use muster_core::watch_rules::{RuleName, RulePlan, StreamKey};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -24,6 +24,10 @@ use muster_runtime::spans;
 
 /// Minimum time between writes that only update the event count.
 const COUNTS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long the watch may take to show a written status. After that, a different one is written
+/// over: an earlier write may have arrived late, or the rule may have been created again.
+const ECHO_TIMEOUT: Duration = Duration::from_secs(10);
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -51,14 +55,23 @@ pub(crate) struct Write {
 pub(crate) struct StatusWriter {
     /// The last status submitted for each rule, with the time.
     written: BTreeMap<RuleName, (WatchRuleStatus, Instant)>,
+    /// Whether a batch is in flight. Another one could overtake it.
+    is_writing: bool,
 }
 
 impl StatusWriter {
     /// Returns the writes that are due, and assumes that they will succeed.
     pub(crate) fn take_due(&mut self, rules: &Rules, facts: &ClusterFacts<'_>) -> Vec<Write> {
+        if self.is_writing {
+            return Vec::new();
+        }
         let now = Instant::now();
-        self.written
-            .retain(|name, _| rules.observed.contains_key(name));
+        self.written.retain(|name, (last, at)| {
+            rules.observed.get(name).is_some_and(|observed| {
+                now.duration_since(*at) < ECHO_TIMEOUT
+                    || differs_only_in_counts(last, &observed.status)
+            })
+        });
         let mut due = Vec::new();
         for (name, observed) in &rules.observed {
             let next = facts.status_of(name, observed, rules);
@@ -80,12 +93,14 @@ impl StatusWriter {
                 });
             }
         }
+        self.is_writing = !due.is_empty();
         due
     }
 
-    /// Makes the statuses of these rules due again after a failed write.
-    pub(crate) fn retry(&mut self, rules: Vec<RuleName>) {
-        for name in rules {
+    /// Ends a batch, and makes the statuses whose write has failed due again.
+    pub(crate) fn finish(&mut self, failed: Vec<RuleName>) {
+        self.is_writing = false;
+        for name in failed {
             self.written.remove(&name);
         }
     }
@@ -126,6 +141,16 @@ fn differs_only_in_counts(a: &WatchRuleStatus, b: &WatchRuleStatus) -> bool {
     counts_of_b == *b
 }
 
+/// Names the fields that are omitted when empty, or they would keep their old values.
+fn merge_patch(status: &WatchRuleStatus) -> Value {
+    let mut patch = json!({"status": status});
+    patch["status"]["lastEventTime"] = json!(status.last_event_time);
+    if status.unresolved.is_empty() {
+        patch["status"]["unresolved"] = Value::Null;
+    }
+    patch
+}
+
 /// Writes statuses one at a time. Returns the rules whose write failed.
 pub(crate) async fn write(client: Client, events: Recorder, writes: Vec<Write>) -> Vec<RuleName> {
     let mut failed = Vec::new();
@@ -135,7 +160,7 @@ pub(crate) async fn write(client: Client, events: Recorder, writes: Vec<Write>) 
         event,
     } in writes
     {
-        let patch = Patch::Merge(json!({"status": status}));
+        let patch = Patch::Merge(merge_patch(&status));
         let params = PatchParams::default();
         let written = async {
             Ok(if let Some(namespace) = &name.namespace {

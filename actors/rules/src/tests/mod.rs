@@ -9,6 +9,7 @@ mod queue;
 mod restarts;
 mod scale;
 mod served_types;
+mod statuses;
 mod types;
 
 use std::collections::VecDeque;

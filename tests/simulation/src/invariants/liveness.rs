@@ -153,6 +153,8 @@ fn sink(state: &State, process: &Process) -> Checked {
         return Ok(());
     }
     require!(WaitsEndOrSayWhy, rule.reports("Ready", "True"), "{rule}");
+    let is_resolved = rule.list("/status/unresolved").is_empty();
+    require!(WaitsEndOrSayWhy, is_resolved, "{rule}");
     let mut mirrored = process.sink.0.locked().objects.clone();
     for object in history.all(place, objects::CONFIG_MAPS) {
         let copy = mirrored.remove(object.name()).unwrap_or_default();
