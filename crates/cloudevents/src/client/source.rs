@@ -298,8 +298,8 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
 
     /// Returns whether an out-of-order status shows that the agent restarted its sequence.
     ///
-    /// Such a status was either delayed, or the agent was replaced or had its clock set back. The
-    /// first one triggers a resync. A response with a newer ID than that status confirms a restart.
+    /// Such a status was either delayed, or the agent was replaced or had its clock set back. It
+    /// triggers a resync. A response with a newer ID than that status confirms a restart.
     fn sequence_restarted(
         &self,
         uid: &str,
@@ -316,9 +316,10 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
                     return true;
                 }
                 Ok(false) => return false,
-                Ok(true) | Err(_) => {}
+                // The earlier request got no response if the status was unchanged at that time.
+                Ok(true) => outbox.request_resync(cluster),
+                Err(_) => {}
             },
-            // Request only once. The next resync covers any later statuses.
             None => outbox.request_resync(cluster),
         }
         out_of_order.insert(uid.into(), incoming.to_owned());
