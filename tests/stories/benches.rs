@@ -92,13 +92,12 @@ async fn every_bench_has_its_figures(_: Arc<Servers>) -> Result<()> {
             "{figure}"
         );
     }
-    // The command itself fails if every attempt misses the same gate. It prints the last attempt,
-    // which may have missed another one.
+    // The command itself has failed if a gate was missed.
     let gates = std::fs::read_to_string(root().join("benches/gates.txt"))?;
     for (_, name) in gates.lines().filter_map(|line| line.split_once(" | ")) {
-        let is_gated = |figure: &Value| figure["figure"] == name && figure["gate"].is_boolean();
+        let has_passed = |figure: &Value| figure["figure"] == name && figure["gate"] == true;
         ensure!(
-            reported.iter().any(is_gated),
+            reported.iter().any(has_passed),
             "no figure for the gate {name:?}"
         );
     }
