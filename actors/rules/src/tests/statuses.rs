@@ -6,10 +6,17 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use muster_api::rules::WatchRule;
 use muster_testing::Fault;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::cluster::{RulesFixture, item};
+
+async fn overwrite_status(world: &RulesFixture, status: Value) {
+    let api: Api<WatchRule> = Api::namespaced(world.server.client(), "a");
+    let patch = Patch::Merge(json!({"status": status}));
+    let params = PatchParams::default();
+    api.patch_status("maps", &params, &patch).await.unwrap();
+}
 
 #[actix::test]
 async fn a_resolved_resource_leaves_the_status() {
@@ -20,6 +27,16 @@ async fn a_resolved_resource_leaves_the_status() {
     world.put("r", "one", json!([item(&["configmaps"])])).await;
     world.reason_is("r", "Watching").await;
     assert_eq!(world.status("r").await.unresolved, []);
+    world.end().await;
+}
+
+#[actix::test]
+async fn a_rule_without_events_loses_its_last_event_time() {
+    let world = RulesFixture::with_maps().await;
+    overwrite_status(&world, json!({"lastEventTime": "2026-01-01T00:00:00Z"})).await;
+    world.put("maps", "one", json!([item(&["unknowns"])])).await;
+    world.reason_is("maps", "TypeUnknown").await;
+    assert_eq!(world.status("maps").await.last_event_time, None);
     world.end().await;
 }
 
@@ -46,10 +63,7 @@ async fn an_overwritten_status_is_repaired_once() {
     let before = world.status("maps").await;
 
     world.gate.clear();
-    let api: Api<WatchRule> = Api::namespaced(world.server.client(), "a");
-    let patch = Patch::Merge(json!({"status": {"types": 7}}));
-    let params = PatchParams::default();
-    api.patch_status("maps", &params, &patch).await.unwrap();
+    overwrite_status(&world, json!({"types": 7})).await;
     sleep(minute).await;
     assert_eq!(world.status("maps").await, before);
     assert_eq!(world.gate.writes().len(), 1);
