@@ -237,6 +237,29 @@ pub(crate) async fn apply(
     history: History<'_>,
     completion: &Completion,
 ) -> Result<Applied, ApiError> {
+    let attempt = |live| async move {
+        let live = match (strategy, live) {
+            (Strategy::Update, live) => update(spoke, target, desired, live, owner, history).await,
+            (_, Some(live)) => own(spoke, target, live, owner).await,
+            // Update and CreateOnly create the same object.
+            (_, None) => update(spoke, target, desired, None, owner, history).await,
+        }?;
+        let last = (strategy == Strategy::Update).then(|| Last::Update(desired.applied(&live)));
+        Ok(Applied { live, last })
+    };
+    let is_stale = |error: &ApiError| error.is_conflict() || error.is_already_exists();
+    read_and_apply(spoke, target, completion, attempt, is_stale).await
+}
+
+/// Passes the live object to `attempt`, unless it is complete. Starts over if another writer was
+/// faster, which `is_stale` tells from the error.
+async fn read_and_apply<E: From<ApiError>, F: Future<Output = Result<Applied, E>>>(
+    spoke: &Spoke,
+    target: Target<'_>,
+    completion: &Completion,
+    mut attempt: impl FnMut(Option<Value>) -> F,
+    is_stale: fn(&E) -> bool,
+) -> Result<Applied, E> {
     let mut tries = CONFLICT_TRIES;
     loop {
         tries -= 1;
@@ -245,21 +268,9 @@ pub(crate) async fn apply(
             let live = live.unwrap_or_default();
             return Ok(Applied { live, last: None });
         }
-        let attempt = match (strategy, live) {
-            (Strategy::Update, live) => update(spoke, target, desired, live, owner, history).await,
-            (_, Some(live)) => own(spoke, target, live, owner).await,
-            // Update and CreateOnly create the same object.
-            (_, None) => update(spoke, target, desired, None, owner, history).await,
-        };
-        match attempt {
-            // Another writer was faster. Retry with the current object.
-            Err(error) if (error.is_conflict() || error.is_already_exists()) && tries > 0 => {}
-            Err(error) => return Err(error),
-            Ok(live) => {
-                let last =
-                    (strategy == Strategy::Update).then(|| Last::Update(desired.applied(&live)));
-                return Ok(Applied { live, last });
-            }
+        match attempt(live).await {
+            Err(error) if is_stale(&error) && tries > 0 => {}
+            result => return result,
         }
     }
 }
@@ -314,19 +325,9 @@ pub(crate) async fn apply_on_server(
     first_pass: bool,
     completion: &Completion,
 ) -> Result<Applied, ApplyError> {
-    let mut tries = CONFLICT_TRIES;
-    loop {
-        tries -= 1;
-        let live: Option<Value> = spoke.get(target).await?;
-        if completion.is_reached(live.as_ref()).await {
-            let live = live.unwrap_or_default();
-            return Ok(Applied { live, last: None });
-        }
-        match apply_intent(spoke, target, intent, live, owner, last.take(), first_pass).await {
-            Err(ApplyError::Api(error)) if error.is_uid_mismatch() && tries > 0 => {}
-            result => return result,
-        }
-    }
+    let attempt = |live| apply_intent(spoke, target, intent, live, owner, last.take(), first_pass);
+    let is_stale = |error: &_| matches!(error, ApplyError::Api(error) if error.is_uid_mismatch());
+    read_and_apply(spoke, target, completion, attempt, is_stale).await
 }
 
 /// Makes one attempt of [`apply_on_server`], for the object as it was read.
