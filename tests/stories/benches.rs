@@ -17,12 +17,13 @@ pub(crate) fn stories() -> Vec<Story> {
     let stories = once![
         every_bench_has_its_figures,
         no_figure_meets_its_goal_when_all_is_slow,
+        a_gate_must_pass_in_one_of_three_attempts,
     ];
     let limited = stories.into_iter().map(|story| story.within(LIMIT));
     limited.collect()
 }
 
-/// Alone, these stories take two and three minutes. Next to the others they last for most of the run,
+/// Alone, the first two stories take two and three minutes. Next to the others they last for most of the run,
 /// which is a quarter of an hour on two cores that are shared with a compiler.
 const LIMIT: Duration = Duration::from_secs(2400);
 
@@ -125,5 +126,37 @@ async fn no_figure_meets_its_goal_when_all_is_slow(_: Arc<Servers>) -> Result<()
     let wanted = BTreeSet::from(["P1", "P3", "P4", "P6", "P7", "P8", "P13", "P14", "RULES"]);
     let missed = goals(&reported);
     ensure!(missed.is_superset(&wanted), "only of {missed:?}");
+    Ok(())
+}
+
+/// Replaces cargo with a bench that has the gates `a` and `b`. Each attempt misses the next of the
+/// script's arguments.
+const FLAKY_BENCH: &str = r#"
+exec 9< <(printf '%s\n' "$@")
+cargo() {
+  local missed gate passed
+  [[ $* != *--no-run* ]] || return 0
+  read -r -u 9 missed
+  for gate in a b; do
+    [ "$gate" = "$missed" ] && passed=false || passed=true
+    echo "{\"figure\":\"$gate\",\"gate\":$passed}"
+  done
+}
+export -f cargo
+benches/run mailbox
+"#;
+
+async fn a_gate_must_pass_in_one_of_three_attempts(_: Arc<Servers>) -> Result<()> {
+    let missing = async |gates: &str| types(&format!("set -- {gates}{FLAKY_BENCH}")).await;
+    let reported = figures(&missing("a a b").await?)?;
+    let gates: Vec<_> = reported.iter().map(|figure| &figure["gate"]).collect();
+    ensure!(gates == [true, true], "{reported:?}");
+
+    let error = missing("a a a b")
+        .await
+        .err()
+        .context("the run succeeded")?;
+    let expected = r#"missed its gate three times: {"figure":"a""#;
+    ensure!(error.to_string().contains(expected), "{error}");
     Ok(())
 }
