@@ -32,6 +32,7 @@ fn applying() -> Vec<Story> {
         a_dry_run_changes_nothing,
         a_manager_is_required_and_checked,
         objects_that_cannot_be_applied_are_refused,
+        an_apply_with_another_uid_is_refused,
         a_scale_is_applied_to_its_object,
         kubectl_takes_over_from_its_client_side_apply,
     ]
@@ -455,6 +456,22 @@ async fn objects_that_cannot_be_applied_are_refused(world: World) -> Result<()> 
         "Operation cannot be fulfilled on configmaps \"a\": the object has been modified; please \
          apply your changes to the latest version and try again",
     )?;
+    Ok(())
+}
+
+/// The agent recognizes a replaced object by this cause.
+async fn an_apply_with_another_uid_is_refused(world: World) -> Result<()> {
+    let hub = world.hub().await?;
+    let path = format!("/api/v1/namespaces/{}/configmaps/a", hub.namespace().await?);
+    let mut object = data(&json!({ "x": "1" }));
+    apply(&hub, &path, "m", &object).await?.created()?;
+    object["metadata"]["uid"] = "x".into();
+    let details = apply(&hub, &path, "m", &object).await?.refused(
+        422,
+        "Invalid",
+        "ConfigMap \"a\" is invalid: metadata.uid: Invalid value: \"x\": field is immutable",
+    )?;
+    ensure!(details["causes"][0]["field"] == "metadata.uid", "{details}");
     Ok(())
 }
 
