@@ -12,15 +12,13 @@
 //! # Ok::<(), serde_json::Error>(())
 //! ```
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use muster_api::ResourceId;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use crate::event::ExtensionError;
-use crate::event::extension::RESYNC_PART;
 use crate::go_fields::fields;
 
 /// The properties of a resource that a resync compares.
@@ -221,7 +219,7 @@ pub fn split_hashes(request: StatusHashes, max_bytes: usize) -> Vec<StatusHashes
 /// Splits a spec resync request into parts of at most `max_bytes`, unless a single entry is larger.
 /// An empty list yields one part.
 ///
-/// Unlike with [`split_hashes`], an unlisted resource counts as missing, so [`Parts`] reassembles
+/// Unlike with [`split_hashes`], an unlisted resource counts as missing, so a source reassembles
 /// the request. A source without that support answers each part with everything listed in the
 /// others, which is wasteful but correct.
 pub fn split_versions(own: &ResourceVersions, max_bytes: usize) -> Vec<ResourceVersions> {
@@ -244,99 +242,9 @@ pub fn split_versions(own: &ResourceVersions, max_bytes: usize) -> Vec<ResourceV
     parts
 }
 
-/// Incomplete spec resync requests, at most one per cluster.
-#[derive(Debug, Default)]
-pub struct Parts(BTreeMap<String, Collected>);
-
-#[derive(Debug)]
-struct Collected {
-    id: String,
-    parts: Vec<Option<ResourceVersions>>,
-}
-
-/// Maximum number of parts. No legitimate request comes close.
-const MAX_PARTS: usize = 1_000;
-
-impl Parts {
-    /// Adds a part, such as `1/3`. Returns the whole request once it is complete.
-    ///
-    /// # Errors
-    ///
-    /// Fails if `part` is malformed or out of range.
-    pub fn add(
-        &mut self,
-        cluster: &str,
-        id: &str,
-        part: &str,
-        versions: ResourceVersions,
-    ) -> Result<Option<ResourceVersions>, ExtensionError> {
-        let numbers = part.split_once('/');
-        let numbers = numbers.and_then(|(index, total)| {
-            let (index, total) = (index.parse::<usize>().ok()?, total.parse::<usize>().ok()?);
-            (1..=total).contains(&index).then_some((index, total))
-        });
-        let (index, total) = numbers
-            .filter(|(_, total)| *total <= MAX_PARTS)
-            .ok_or_else(|| ExtensionError::Malformed {
-                name: RESYNC_PART,
-                value: part.to_owned(),
-                expected: "a part such as 1/3",
-            })?;
-        let fresh = || Collected {
-            id: id.to_owned(),
-            parts: vec![None; total],
-        };
-        let collected = self.0.entry(cluster.to_owned()).or_insert_with(fresh);
-        // A new request replaces an incomplete one, whose remaining parts will never arrive.
-        if collected.id != id || collected.parts.len() != total {
-            *collected = fresh();
-        }
-        collected.parts[index - 1] = Some(versions);
-        if collected.parts.iter().any(Option::is_none) {
-            return Ok(None);
-        }
-        let collected = self.0.remove(cluster);
-        let parts = collected.into_iter().flat_map(|collected| collected.parts);
-        let versions = parts.flatten().flat_map(|part| part.versions).collect();
-        Ok(Some(ResourceVersions { versions }))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_long_request_is_reassembled_from_its_parts() {
-        let ids: Vec<_> = (0..5_000).map(|index| format!("{index:036}")).collect();
-        let all: Vec<_> = ids.iter().map(|id| (id.as_str(), i64::MAX)).collect();
-        let all = reported(&all);
-        let parts = split_versions(&all, 120 * 1024);
-        assert_eq!(parts.len(), 4);
-        for part in &parts {
-            assert!(serde_json::to_vec(part).unwrap().len() < 121 * 1024);
-        }
-        let mut collected = Parts::default();
-        let mut add = |cluster: &str, id: &str, index: usize| {
-            let part = parts[index].clone();
-            collected.add(cluster, id, &format!("{}/4", index + 1), part)
-        };
-        // Parts may be reordered, duplicated, or mixed with those of other clusters and requests.
-        assert_eq!(add("a", "old", 3), Ok(None));
-        for (cluster, id, index) in [("a", "x", 2), ("b", "x", 3), ("a", "x", 0), ("a", "x", 0)] {
-            assert_eq!(add(cluster, id, index), Ok(None));
-        }
-        assert_eq!(add("a", "x", 3), Ok(None));
-        assert_eq!(add("a", "x", 1), Ok(Some(all)));
-        assert_eq!(add("a", "x", 1), Ok(None), "the next request");
-        for wrong in ["", "1", "0/3", "4/3", "1/x", "1/100000000"] {
-            let none = ResourceVersions::default();
-            let error = collected.add("a", "x", wrong, none).unwrap_err();
-            assert!(error.to_string().ends_with("a part such as 1/3"), "{error}");
-        }
-        let none = ResourceVersions::default();
-        assert_eq!(split_versions(&none, 10), [none]);
-    }
 
     #[derive(Debug, PartialEq, Eq)]
     struct Thing {

@@ -1339,6 +1339,31 @@ async fn a_status_request_in_parts_triggers_one_spec_request() {
     assert_eq!(requests, 1);
 }
 
+/// An agent asks when it connects, and again when the source asks for its statuses.
+#[test]
+fn spec_requests_whose_parts_alternate_are_both_received() {
+    let versions = (0..10_000).map(|number| ResourceVersion {
+        id: format!("{number:036}").into(),
+        version: 1,
+    });
+    let own = ResourceVersions {
+        versions: versions.collect(),
+    };
+    let agent = Agent::new("edge-a", "edge-a", Dialect::Enhancement, codec()).unwrap();
+    let [first, second] = [(); 2].map(|()| agent.resync_requests(&own).unwrap());
+    assert!(first.len() > 1);
+
+    let (source, mut requests) = (hub("hub"), 0);
+    for part in first.into_iter().zip(second).flat_map(<[_; 2]>::from) {
+        let received = source.receive(&part.topic, part.message).unwrap();
+        if let ToSource::ResyncRequest { reported, .. } = received {
+            assert!(reported == own);
+            requests += 1;
+        }
+    }
+    assert_eq!(requests, 2);
+}
+
 /// A store whose hash of `slow` waits for the test.
 struct SlowStore(Arc<Store>, Barrier);
 

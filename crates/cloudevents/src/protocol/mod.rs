@@ -5,6 +5,7 @@
 
 mod accept;
 mod agent;
+mod parts;
 mod source;
 
 pub use accept::{accepts_spec, accepts_status};

@@ -4,13 +4,14 @@ use std::sync::{Mutex, PoisonError};
 
 use muster_api::{ClusterName, SourceId};
 
+use super::parts::Parts;
 use super::{Codec, Dropped, Outgoing, SendError, StampFn, accepted_type, parse_request};
 use crate::event::extension::{
     CLUSTER_NAME, ORIGINAL_SOURCE, REPLACES_VERSION, RESYNC_ID, RESYNC_PART, SEQUENCE_ID,
     STATUS_HASH,
 };
 use crate::presence::{Presence, SourcePresence};
-use crate::resync::{Parts, ResourceVersion, ResourceVersions, StatusHashes, split_hashes};
+use crate::resync::{ResourceVersion, ResourceVersions, StatusHashes, split_hashes};
 use crate::{Action, Dialect, Event, EventType, Message, Stamp, SubResource, TopicError};
 
 /// Maximum payload size of a status resync request: the lowest message limit among common brokers,
