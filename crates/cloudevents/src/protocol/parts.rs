@@ -57,7 +57,7 @@ impl Parts {
             expected,
         };
         let (index, total) = parse(part).ok_or_else(|| error("a part such as 1/3"))?;
-        let mut request = self.take(cluster, id, total);
+        let (at, mut request) = self.take(cluster, id, total);
         request.parts.entry(index).or_insert_with(|| {
             let sizes = versions.iter().map(|it| size_of_val(it) + it.id.len());
             request.bytes += sizes.sum::<usize>();
@@ -67,6 +67,10 @@ impl Parts {
             return Err(error("a part of a request of at most 32 MiB"));
         }
         if request.parts.len() == total {
+            // The older ones have probably lost a part, and the answer to this one covers them.
+            self.0
+                .extract_if(..at, |it| it.cluster == cluster)
+                .for_each(drop);
             let versions = request.parts.into_values().flatten().collect();
             return Ok(Some(ResourceVersions { versions }));
         }
@@ -76,19 +80,20 @@ impl Parts {
         Ok(None)
     }
 
-    /// Removes a request, or starts it.
-    fn take(&mut self, cluster: &str, id: &str, total: usize) -> Request {
+    /// Removes a request, or starts it. Also returns the number of older requests.
+    fn take(&mut self, cluster: &str, id: &str, total: usize) -> (usize, Request) {
         let is_same = |it: &Request| it.id == id && it.cluster == cluster && it.total == total;
-        match self.0.iter().position(is_same) {
-            Some(at) => self.0.remove(at),
-            None => Request {
-                cluster: cluster.to_owned(),
-                id: id.to_owned(),
-                total,
-                parts: BTreeMap::new(),
-                bytes: cluster.len() + id.len(),
-            },
+        if let Some(at) = self.0.iter().position(is_same) {
+            return (at, self.0.remove(at));
         }
+        let request = Request {
+            cluster: cluster.to_owned(),
+            id: id.to_owned(),
+            total,
+            parts: BTreeMap::new(),
+            bytes: cluster.len() + id.len(),
+        };
+        (self.0.len(), request)
     }
 
     /// Drops the oldest of the matching requests until the rest is within `limit`.
@@ -167,6 +172,17 @@ mod tests {
     }
 
     #[test]
+    fn a_complete_request_frees_the_older_ones_of_its_cluster() {
+        let mut parts = Parts::default();
+        for (cluster, id) in [("a", "older"), ("b", "other"), ("a", "x"), ("a", "newer")] {
+            parts.add(cluster, id, "1/2", of_mib(0)).unwrap();
+        }
+        assert!(completes(&mut parts, "a", "x"));
+        let left: Vec<_> = parts.0.iter().map(|it| &it.id).collect();
+        assert_eq!(left, ["other", "newer"]);
+    }
+
+    #[test]
     fn a_cluster_evicts_only_its_own_incomplete_requests() {
         for (fit, mib) in [(PER_CLUSTER.requests, 0), (2, 15)] {
             let mut parts = Parts::default();
@@ -175,6 +191,7 @@ mod tests {
                 parts.add("a", &id.to_string(), "1/2", of_mib(mib)).unwrap();
             }
             assert!(completes(&mut parts, "other", "x"));
+            assert_eq!(parts.0.len(), fit);
             assert!(completes(&mut parts, "a", "1"));
             assert!(!completes(&mut parts, "a", "0"));
         }
