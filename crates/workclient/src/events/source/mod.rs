@@ -8,6 +8,7 @@ mod session;
 mod status_patch;
 mod store;
 mod summary;
+mod turns;
 mod write_queue;
 
 pub use message::SourceMessage;

@@ -24,6 +24,7 @@ use super::in_transit::InTransit;
 use super::index::{Change, SourceIndex};
 use super::message::SourceMessage;
 use super::store::HubWorks;
+use super::turns::Turns;
 use super::write_queue::WriteQueue;
 use crate::events::mailbox::Mailbox;
 use crate::events::{EventLink, EventsError};
@@ -102,12 +103,14 @@ impl SourceSession {
         let source = Source::new(events.source, events.dialect, codec)?;
         let index = watch::Sender::default();
         let (session, receiver) = Mailbox::new();
+        let workers = Handle::current();
         let store = Arc::new(HubWorks {
             client: hub,
             codec,
             others: events.others,
             index: index.subscribe(),
             in_transit: InTransit::default(),
+            turns: Turns::new(&workers),
             session,
         });
         Ok(Self {
@@ -119,7 +122,7 @@ impl SourceSession {
             store,
             subscription: None,
             tasks: JoinSet::new(),
-            workers: Handle::current(),
+            workers,
         })
     }
 

@@ -25,6 +25,7 @@ use super::index::SourceIndex;
 use super::message::SourceMessage;
 use super::status_patch::StatusPatch;
 use super::summary::WorkSummary;
+use super::turns::Turns;
 use crate::events::mailbox::Mailbox;
 
 /// Delays between the attempts of a write.
@@ -48,6 +49,7 @@ pub struct HubWorks {
     pub(super) others: BTreeSet<String>,
     pub(super) index: watch::Receiver<SourceIndex>,
     pub(super) in_transit: InTransit,
+    pub(super) turns: Turns,
     pub(super) session: Mailbox<SourceMessage>,
 }
 
@@ -90,6 +92,7 @@ impl HubWorks {
 
     /// Performs a write and reports its result. After a failure, also reports when to retry.
     pub(super) async fn write(self: Arc<Self>, patch: StatusPatch, failures: u32) {
+        self.turns.wait().await;
         let message = match patch.apply(&self.api(&patch.cluster)).await {
             Ok(stored) => SourceMessage::WriteFinished { patch, stored },
             Err(error) => {
