@@ -170,6 +170,7 @@ impl Pair {
         self.hub.command("ping").await?;
         let sent = Instant::now();
         loop {
+            ensure!(sent.elapsed() < WAIT_TIMEOUT, "a new spec never arrived");
             sleep(Duration::from_millis(10)).await;
             let now = self.agent.command("state").await?;
             let arrived = |(delay, count), (_, before)| (count > before).then(|| millis(delay));
