@@ -30,26 +30,45 @@ impl Turns {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::convert::Infallible;
+    use std::future::pending;
 
-    use tokio::task::JoinSet;
+    use kube::client::Body;
+    use kube::runtime::watcher::Event;
+    use muster_api::work::ManifestWorkStatus;
+    use muster_cloudevents::Dialect;
+    use serde_json::json;
 
-    use super::*;
+    use crate::events::{SourceEvents, SourceMessage, SourceSession};
 
     const WRITES: usize = 16;
 
-    /// Returns how many writes have started when a chain of `steps` other tasks ends.
+    /// Returns how many writes of a session have reached a server that never responds, when a chain
+    /// of `steps` other tasks ends.
     async fn started_during(steps: usize) -> usize {
-        let turns = Arc::new(Turns::new(&Handle::current()));
-        let mut writes = JoinSet::new();
-        for turns in std::iter::repeat_n(turns, WRITES) {
-            writes.spawn(async move { turns.wait().await });
+        let (sender, requests) = std::sync::mpsc::channel();
+        let server = tower::service_fn(move |_| {
+            let _ = sender.send(());
+            pending::<Result<http::Response<Body>, Infallible>>()
+        });
+        let events = SourceEvents::new("hub".into(), Dialect::Enhancement);
+        let mut session = SourceSession::new(events, kube::Client::new(server, "edge")).unwrap();
+        for uid in (0..WRITES).map(|number| number.to_string()) {
+            let work = json!({"metadata": {"uid": uid, "name": uid, "namespace": "edge"}});
+            let event = Event::Apply(serde_json::from_value(work).unwrap());
+            session.handle(session.store().summarize(event).unwrap());
+            session.handle(SourceMessage::StatusReceived {
+                uid: uid.into(),
+                status: ManifestWorkStatus::default(),
+                hash: "new".to_owned(),
+                sequence_id: None,
+            });
         }
         let chain = tokio::spawn(async move {
             for _ in 0..steps {
                 tokio::spawn(async {}).await.unwrap();
             }
-            std::iter::from_fn(|| writes.try_join_next()).count()
+            requests.try_iter().count()
         });
         chain.await.unwrap()
     }
