@@ -1,9 +1,5 @@
 //! Garbage collection and namespace termination.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "test helpers panic")]
-
-mod support;
-
 use std::sync::Arc;
 
 use futures::StreamExt;
@@ -14,7 +10,8 @@ use kube::runtime::{Controller, watcher};
 use kube::{Api, Resource, ResourceExt};
 use muster_apiserver::{ApiServer, GarbageCollection, Storage};
 use serde_json::{Value, json};
-use support::{SOON, config_map, create_namespace, refused};
+
+use crate::support::{SOON, config_map, create_namespace, refused};
 
 const HOLD: &str = "example.com/hold";
 

@@ -16,8 +16,8 @@ use crate::support::certificates::{Ca, Signed, write};
 use crate::support::cheap_hash;
 use crate::support::mosquitto::{programs, run};
 
-const AGENTS: &str = include_str!("../../../../deploy/mosquitto/acl-agents");
-const SOURCES: &str = include_str!("../../../../deploy/mosquitto/acl-sources");
+const AGENTS: &str = include_str!("../../../../../deploy/mosquitto/acl-agents");
+const SOURCES: &str = include_str!("../../../../../deploy/mosquitto/acl-sources");
 
 pub(crate) const PASSWORD: &str = "open sesame";
 pub(crate) const HUB: &str = "hub";

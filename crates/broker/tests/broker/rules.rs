@@ -1,14 +1,6 @@
 //! The topic rules on the wire: the embedded broker, and mosquitto with the files of
 //! `deploy/mosquitto`, do what [`Access`] says, topic by topic.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "helpers of tests fail by panicking"
-)]
-
-mod support;
-
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -17,9 +9,10 @@ use muster_cloudevents::access::{Access, Principal};
 use muster_cloudevents::{Dialect, Topics};
 use rumqttc::v5::mqttbytes::v5::{ConnectReturnCode, PubAckReason};
 use rustls::ClientConfig;
-use support::cheap_hash;
-use support::client::{Client, Hello};
-use support::mosquitto::Mosquitto;
+
+use crate::support::cheap_hash;
+use crate::support::client::{Client, Hello};
+use crate::support::mosquitto::Mosquitto;
 
 /// The test principals are the source `hub1` and the agent of `c1`.
 const SOURCE: &str = "hub1";

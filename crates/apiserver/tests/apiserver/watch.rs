@@ -1,14 +1,5 @@
 //! Watches through a `kube::Client` in process.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::needless_pass_by_value,
-    reason = "test helpers panic and take their arguments by value"
-)]
-
-mod support;
-
 use futures::TryStreamExt;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams};
@@ -16,7 +7,8 @@ use kube::{Api, ResourceExt};
 use muster_apiserver::ApiServer;
 use serde_json::json;
 use std::pin::pin;
-use support::{config_map, next, refused, server};
+
+use crate::support::{config_map, next, refused, server};
 
 fn describe(event: &WatchEvent<ConfigMap>) -> String {
     match event {

@@ -1,7 +1,5 @@
 //! Shared test support.
 
-#![allow(dead_code, reason = "each test binary uses its own part")]
-
 pub(crate) mod certificates;
 pub(crate) mod client;
 pub(crate) mod mosquitto;

@@ -1,7 +1,5 @@
 //! Shared test helpers.
 
-#![allow(dead_code, reason = "each test binary uses its own part")]
-
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};

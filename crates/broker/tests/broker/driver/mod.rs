@@ -1,15 +1,7 @@
 //! Tests of the MQTT driver and clients, each with the embedded broker and a real mosquitto.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "helpers of tests fail by panicking"
-)]
-
 mod place;
 mod proxy;
-#[path = "../support/mod.rs"]
-mod support;
 mod things;
 
 use std::collections::BTreeMap;
@@ -28,14 +20,15 @@ use place::{CLUSTERS, HUB, Kind, OPERATOR, PASSWORD, TestBroker};
 use proxy::{Direction, PINGRESP, PUBACK, PUBLISH, PacketFault, Proxy};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use support::SOON;
-use support::certificates::Ca;
 use things::{
     ConnectionEvent, Edge, Hub, Slow, Store, Thing, is_done, losses, outcome, store, thing, uids,
     until, wait,
 };
 use tokio::sync::watch;
 use tokio::time::timeout;
+
+use crate::support::SOON;
+use crate::support::certificates::Ca;
 
 /// Runs a test with each kind of broker, which is not started yet.
 macro_rules! on_both {

@@ -1,14 +1,5 @@
 //! Tests of the HTTPS listener.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::needless_pass_by_value,
-    reason = "test helpers panic and take their arguments by value"
-)]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,9 +12,10 @@ use kube::{Api, Client, Config};
 use muster_apiserver::{ApiServer, ConnectionLimits, ServeOptions, Serving};
 use rustls::pki_types::pem::PemObject;
 use std::pin::pin;
-use support::{config_map, next, refused, server};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+
+use crate::support::{config_map, next, refused, server};
 
 fn options(dir: Option<&std::path::Path>) -> ServeOptions {
     ServeOptions {
@@ -136,7 +128,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    let done = tokio::time::timeout(support::SOON, all).await;
+    let done = tokio::time::timeout(crate::support::SOON, all).await;
     assert!(done.is_ok(), "{what}");
 }
 
@@ -178,7 +170,7 @@ async fn handshakes_and_headers_time_out() {
     let (_server, serving) = narrow(limits).await;
     let closed = |mut socket: TcpStream| async move {
         let mut rest = Vec::new();
-        let end = tokio::time::timeout(support::SOON, socket.read_to_end(&mut rest)).await;
+        let end = tokio::time::timeout(crate::support::SOON, socket.read_to_end(&mut rest)).await;
         assert!(end.is_ok(), "the connection stays open");
     };
     closed(TcpStream::connect(serving.addr()).await.unwrap()).await;
@@ -194,7 +186,7 @@ async fn handshakes_and_headers_time_out() {
         .await
         .unwrap();
     let mut rest = Vec::new();
-    let end = tokio::time::timeout(support::SOON, stream.read_to_end(&mut rest)).await;
+    let end = tokio::time::timeout(crate::support::SOON, stream.read_to_end(&mut rest)).await;
     assert!(end.is_ok(), "half a head keeps a connection open");
     until("all are counted", || {
         serving.connections().counts().timed_out == 3

@@ -1,20 +1,12 @@
 //! Tests of create, read, update and delete through an in-process client.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::needless_pass_by_value,
-    reason = "test helpers panic and take their arguments by value"
-)]
-
-mod support;
-
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
 use serde_json::json;
-use support::{config_map, create_namespace, refused, server};
+
+use crate::support::{config_map, create_namespace, refused, server};
 
 #[tokio::test]
 async fn objects_are_created_read_changed_and_deleted() {

@@ -1,8 +1,6 @@
 //! Patches carry over the spec, status and managed fields of a custom object without decoding them,
 //! unless they mention them.
 
-#![allow(clippy::unwrap_used, reason = "test helpers panic")]
-
 use std::sync::Arc;
 
 use kube::Api;

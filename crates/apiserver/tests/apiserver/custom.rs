@@ -1,14 +1,5 @@
 //! Tests of CRDs and custom resources.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::needless_pass_by_value,
-    reason = "test helpers panic and take their arguments by value"
-)]
-
-mod support;
-
 use std::pin::pin;
 
 use futures::TryStreamExt;
@@ -21,7 +12,8 @@ use kube::core::GroupVersionKind;
 use kube::{Api, ResourceExt};
 use muster_apiserver::ApiServer;
 use serde_json::{Value, json};
-use support::{next, refused};
+
+use crate::support::{next, refused};
 
 fn crd() -> CustomResourceDefinition {
     let schema = json!({"type": "object", "properties": {
@@ -82,7 +74,7 @@ async fn server() -> ApiServer {
 
 #[tokio::test]
 async fn a_type_is_served_as_soon_as_its_definition_is_created() {
-    let client = support::server().await.client();
+    let client = crate::support::server().await.client();
     let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
     let created = crds.create(&PostParams::default(), &crd()).await.unwrap();
     let created = crds.get(&created.metadata.name.unwrap()).await.unwrap();
@@ -401,7 +393,7 @@ fn gadgets(server: &ApiServer) -> (Api<DynamicObject>, ApiResource) {
 
 #[tokio::test]
 async fn rules_that_can_cost_too_much_are_refused_with_their_type() {
-    let server = support::server().await;
+    let server = crate::support::server().await;
     let crds: Api<CustomResourceDefinition> = Api::all(server.client());
     for (rule, why) in [
         (
@@ -425,7 +417,7 @@ async fn rules_that_can_cost_too_much_are_refused_with_their_type() {
 /// This rule passes the cost estimate but exceeds the runtime budget on a large object.
 #[tokio::test]
 async fn other_requests_are_answered_while_rules_use_up_their_budget() {
-    let server = support::server().await;
+    let server = crate::support::server().await;
     let crds: Api<CustomResourceDefinition> = Api::all(server.client());
     let rule = "self.l.map(x, x).map(x, x).map(x, x).size() >= 0";
     let mut crd = with_rule(rule);

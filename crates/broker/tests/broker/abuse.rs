@@ -1,13 +1,5 @@
 //! Abusive clients are rejected with a reason and do not affect others.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "helpers of tests fail by panicking"
-)]
-
-mod support;
-
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -16,11 +8,12 @@ use muster_broker::{Broker, BrokerSettings, Identities, Limits, TlsFiles, hash_p
 use muster_cloudevents::access::{Access, Principal};
 use muster_cloudevents::{Dialect, Topics};
 use rumqttc::v5::mqttbytes::v5::{ConnectReturnCode, DisconnectReasonCode, PubAckReason};
-use support::certificates::{Ca, write};
-use support::client::{Client, Hello};
-use support::{SOON, cheap_hash};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+
+use crate::support::certificates::{Ca, write};
+use crate::support::client::{Client, Hello};
+use crate::support::{SOON, cheap_hash};
 
 const PASSWORD: &str = "open sesame";
 

@@ -1,13 +1,5 @@
 //! Tests of authentication, permissions and limits from a client's point of view.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "helpers of tests fail by panicking"
-)]
-
-mod support;
-
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -19,11 +11,12 @@ use rumqttc::v5::mqttbytes::QoS;
 use rumqttc::v5::mqttbytes::v5::{
     ConnectReturnCode, DisconnectReasonCode, PubAckReason, SubscribeReasonCode,
 };
-use support::certificates::{Ca, write};
-use support::client::{Client, Hello};
-use support::{SOON, cheap_hash};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+
+use crate::support::certificates::{Ca, write};
+use crate::support::client::{Client, Hello};
+use crate::support::{SOON, cheap_hash};
 
 const GRANTED: SubscribeReasonCode = SubscribeReasonCode::Success(QoS::AtLeastOnce);
 

@@ -1,14 +1,5 @@
 //! What the differential test cannot show: compression, warnings, and responses under load.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::needless_pass_by_value,
-    reason = "test helpers panic and take their arguments by value"
-)]
-
-mod support;
-
 use http::Request;
 use http::response::Parts;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -16,7 +7,8 @@ use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use muster_apiserver::{ApiServer, BACKUP_PATH, UserInfo};
 use serde_json::{Value, json};
-use support::{config_map, server};
+
+use crate::support::{config_map, server};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
@@ -170,7 +162,7 @@ async fn an_expensive_policy_runs_out_of_budget() {
         )
         .await;
     }
-    let error = support::refused(
+    let error = crate::support::refused(
         Api::default_namespaced(server.client())
             .create(&PostParams::default(), &config_map("a", ""))
             .await,

@@ -14,10 +14,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::place::HUB;
+use super::place::HUB;
 use crate::support::SOON;
 
-#[path = "../../../cloudevents/tests/support/things.rs"]
+#[path = "../../../../cloudevents/tests/support/things.rs"]
 mod shared;
 
 pub(crate) use shared::{Codec, Store, Thing, codec, is_done, outcome, store, thing, work};

@@ -1,14 +1,5 @@
 //! Users, impersonation, RBAC and access reviews.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::needless_pass_by_value,
-    reason = "test helpers panic and take their arguments by value"
-)]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -23,7 +14,8 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config};
 use muster_apiserver::{ApiServer, Authorization, ServeOptions, UserInfo};
 use serde_json::{Value, json};
-use support::{config_map, refused};
+
+use crate::support::{config_map, refused};
 
 const RBAC: &str = "rbac.authorization.k8s.io";
 const NAMESPACE: &str = "default";
@@ -148,7 +140,7 @@ async fn users_do_what_their_roles_allow() {
 
 #[tokio::test]
 async fn without_rbac_every_request_is_allowed() {
-    let server = support::server().await;
+    let server = crate::support::server().await;
     let client = server.client_as(UserInfo::new("u"));
     maps(client.clone())
         .create(&PostParams::default(), &config_map("a", "1"))

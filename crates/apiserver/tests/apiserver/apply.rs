@@ -1,14 +1,5 @@
 //! Tests of server-side apply through a client.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::needless_pass_by_value,
-    reason = "test helpers panic and take their arguments by value"
-)]
-
-mod support;
-
 use std::pin::pin;
 
 use http::{Method, Request};
@@ -17,7 +8,8 @@ use kube::api::{Patch, PatchParams, PostParams, WatchEvent, WatchParams};
 use kube::{Api, Client, ResourceExt};
 use muster_apiserver::{ApiServer, Storage};
 use serde_json::{Value, json};
-use support::{config_map, next, refused, server};
+
+use crate::support::{config_map, next, refused, server};
 
 fn maps(server: &ApiServer) -> Api<ConfigMap> {
     Api::namespaced(server.client(), "default")

@@ -1,14 +1,5 @@
 //! Tests of persistence across restarts.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::needless_pass_by_value,
-    reason = "test helpers panic and take their arguments by value"
-)]
-
-mod support;
-
 use std::path::Path;
 use std::pin::pin;
 
@@ -16,7 +7,8 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{DeleteParams, ListParams, PostParams, WatchEvent, WatchParams};
 use kube::{Api, ResourceExt};
 use muster_apiserver::{ApiServer, Storage};
-use support::{config_map, next, refused};
+
+use crate::support::{config_map, next, refused};
 
 async fn open(path: &Path) -> ApiServer {
     ApiServer::builder()

@@ -12,9 +12,9 @@ use tokio::time::timeout;
 use super::SOON;
 use super::certificates::{Ca, write};
 
-const CONF: &str = include_str!("../../../../deploy/mosquitto/mosquitto.conf");
-const AGENTS: &str = include_str!("../../../../deploy/mosquitto/acl-agents");
-const SOURCES: &str = include_str!("../../../../deploy/mosquitto/acl-sources");
+const CONF: &str = include_str!("../../../../../deploy/mosquitto/mosquitto.conf");
+const AGENTS: &str = include_str!("../../../../../deploy/mosquitto/acl-agents");
+const SOURCES: &str = include_str!("../../../../../deploy/mosquitto/acl-sources");
 
 pub(crate) struct Mosquitto {
     _process: Child,

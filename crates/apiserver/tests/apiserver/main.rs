@@ -1,0 +1,20 @@
+//! Tests the embedded API server through its clients.
+
+#![allow(
+    clippy::needless_pass_by_value,
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "tests fail by panicking"
+)]
+
+mod apply;
+mod content;
+mod crud;
+mod custom;
+mod durable;
+mod garbage;
+mod https;
+mod rbac;
+mod support;
+mod unchanged_fields;
+mod watch;
