@@ -1,8 +1,10 @@
 //! A controller that was written for `kube::Client`: it copies the ConfigMaps of the namespace
 //! `outbox` to a cluster. One line in `main` moves its works out of Kubernetes.
 //!
-//!     cargo run -p muster-workclient --example one_line -- edge-1 \
-//!         '{"driver": "mqtt", "source": "copier", "broker": "localhost:1883"}'
+//! ```sh
+//! cargo run -p muster-workclient --example one_line -- edge-1 \
+//!     '{"driver": "mqtt", "source": "copier", "broker": "localhost:1883"}'
+//! ```
 
 use futures::TryStreamExt;
 use k8s_openapi::api::core::v1::ConfigMap;

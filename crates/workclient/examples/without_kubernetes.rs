@@ -1,7 +1,9 @@
 //! A service that has no Kubernetes API. It sends a ConfigMap to a cluster over MQTT, and waits until
 //! the cluster has applied it. Its works are in `works.redb`.
 //!
-//!     cargo run -p muster-workclient --example without_kubernetes -- localhost:1883 edge-1
+//! ```sh
+//! cargo run -p muster-workclient --example without_kubernetes -- localhost:1883 edge-1
+//! ```
 
 use kube::api::{Patch, PatchParams};
 use kube::runtime::wait::await_condition;
