@@ -33,6 +33,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
 #[path = "../../cloudevents/tests/support/flaky.rs"]
@@ -366,6 +367,111 @@ async fn an_agent_that_was_away_catches_up() {
         assert_eq!(here["kept"].uid(), kept.uid());
         assert_eq!(there.get("kept").await.unwrap().uid(), kept.uid());
     }
+}
+
+/// The hub's side of a broker that acknowledges every spec, but may not deliver it.
+#[derive(Clone, Default)]
+struct Lossy {
+    inner: Loopback,
+    is_dropping: Arc<AtomicBool>,
+    /// The UIDs of the dropped specs.
+    dropped: watch::Sender<Vec<String>>,
+    reconnect: Arc<Notify>,
+}
+
+impl Lossy {
+    async fn until_dropped(&self, count: usize) -> Vec<String> {
+        let mut dropped = self.dropped.subscribe();
+        let enough = dropped.wait_for(|uids| uids.len() >= count);
+        tokio::time::timeout(DEADLINE, enough)
+            .await
+            .unwrap()
+            .unwrap()
+            .clone()
+    }
+}
+
+impl Publish for Lossy {
+    fn publish(&self, outgoing: Outgoing, retain: bool) -> BoxFuture<'_, Result<(), PublishError>> {
+        let mut properties = outgoing.message.properties.iter();
+        match properties.find(|(name, _)| name == "ce-resourceid") {
+            Some((_, uid)) if self.is_dropping.load(Ordering::SeqCst) => {
+                self.dropped.send_modify(|uids| uids.push(uid.clone()));
+                Box::pin(async { Ok(()) })
+            }
+            _ => self.inner.publish(outgoing, retain),
+        }
+    }
+}
+
+impl Bus for Lossy {
+    fn open(&self, session: Session) -> Connection {
+        let (sender, events) = tokio::sync::mpsc::channel(1);
+        let (mut inner, reconnect) = (self.inner.open(session).events, self.reconnect.clone());
+        tokio::spawn(async move {
+            while let Ok(permit) = sender.reserve().await {
+                permit.send(tokio::select! {
+                    Some(event) = inner.recv() => event,
+                    () = reconnect.notified() => BusEvent::Subscribed,
+                });
+            }
+        });
+        let publisher = Publisher::new(self.clone());
+        Connection { publisher, events }
+    }
+}
+
+/// Labels and annotations keep the version, which is all that a resync compares.
+#[tokio::test(start_paused = true)]
+async fn a_lost_metadata_change_is_repeated_until_it_arrives() {
+    for (field, losses) in [("labels", 1), ("annotations", 4)] {
+        let (bus, api) = (Lossy::default(), hub_api().await);
+        let _hub = Hub::start(&bus, api.client()).await;
+        let edge = Edge::start(&bus.inner, "edge-a", None).await;
+        let there = on_hub(&api, "edge-a");
+        create(&there, "one", "first").await;
+        until(&there, "applied", |works| is_done(&works["one"])).await;
+
+        bus.is_dropping.store(true, Ordering::SeqCst);
+        change(&there, "one", json!({"metadata": {field: {"a": "new"}}})).await;
+        bus.until_dropped(losses).await;
+        bus.is_dropping.store(false, Ordering::SeqCst);
+        until(&edge.api("edge-a"), field, |works| {
+            json!(works["one"].metadata)[field]["a"] == "new"
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_unconfirmed_works_are_resent_after_a_reconnect() {
+    let (bus, api) = (Lossy::default(), hub_api().await);
+    let _hub = Hub::start(&bus, api.client()).await;
+    let edge = Edge::start(&bus.inner, "edge-a", None).await;
+    let there = on_hub(&api, "edge-a");
+    for name in ["confirmed", "changed", "amended", "deleted"] {
+        create(&there, name, "first").await;
+        until(&there, "applied", |works| works.values().all(is_done)).await;
+    }
+    // An agent would request what it is missing.
+    edge.stop().await;
+
+    bus.is_dropping.store(true, Ordering::SeqCst);
+    change(&there, "changed", json!({"spec": spec("second")})).await;
+    change(
+        &there,
+        "amended",
+        json!({"metadata": {"labels": {"a": "2"}}}),
+    )
+    .await;
+    delete(&there, "deleted").await;
+    let lost = BTreeSet::from_iter(bus.until_dropped(3).await);
+    bus.reconnect.notify_one();
+    // The confirmed work is the oldest, and would be the first.
+    assert_eq!(
+        BTreeSet::from_iter(bus.until_dropped(6).await.split_off(3)),
+        lost
+    );
 }
 
 /// A bus that never connects.

@@ -20,6 +20,9 @@ pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     waiting: Coalescer<ResourceId, ()>,
+    /// Specs that changed without a new version. Neither a newer request nor a status shows that
+    /// the agent has them. They go last, because they rarely cause a status.
+    amended: Coalescer<ResourceId, ()>,
     /// The released specs, with the end of their timeout.
     unanswered: Coalescer<ResourceId, Instant>,
 }
@@ -33,6 +36,13 @@ impl Backlog {
         missing.sort_by_cached_key(|uid| (self.is_released(uid), waited.get(uid).is_none()));
         for uid in missing {
             self.waiting.push(uid, ());
+        }
+    }
+
+    /// Adds specs that are sent even if the agent has their version.
+    pub(super) fn add_amended(&mut self, amended: Vec<ResourceId>) {
+        for uid in amended {
+            self.amended.push(uid, ());
         }
     }
 
@@ -58,7 +68,8 @@ impl Backlog {
         if self.unanswered.len() >= WINDOW {
             return None;
         }
-        let (uid, ()) = self.waiting.pop()?;
+        let (uid, ()) = self.waiting.pop().or_else(|| self.amended.pop())?;
+        self.amended.remove(&uid);
         self.unanswered
             .merge(uid.clone(), now + STATUS_TIMEOUT, |_, _| {});
         Some(uid)
@@ -71,6 +82,6 @@ impl Backlog {
 
     /// Returns the number of specs that have not been released.
     pub(super) fn waiting(&self) -> usize {
-        self.waiting.len()
+        self.waiting.len() + self.amended.len()
     }
 }

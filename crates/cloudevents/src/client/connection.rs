@@ -272,7 +272,7 @@ impl<S: Side> Core<S> {
     fn resend_recent(&self) {
         let recent = std::mem::take(&mut *self.recent());
         for (sent_at, uid) in recent {
-            if sent_at.elapsed() <= RESEND_WINDOW {
+            if sent_at.elapsed() <= RESEND_WINDOW && !self.side.is_delivered(&uid) {
                 self.outbox
                     .add(&uid, OutboxEntry::Change(Action::ResyncResponse));
             }

@@ -176,8 +176,14 @@ impl Outbox {
         self.entry_added.notify_one();
     }
 
-    /// Queues the specs that a cluster is missing, at the pace of its statuses.
-    pub(super) fn add_missing(&self, cluster: &ClusterName, missing: Vec<ResourceId>) {
+    /// Queues the specs that a cluster is missing, at the pace of its statuses. The `amended` ones
+    /// changed without a new version, so it may be missing them too.
+    pub(super) fn add_missing(
+        &self,
+        cluster: &ClusterName,
+        missing: Vec<ResourceId>,
+        amended: Vec<ResourceId>,
+    ) {
         let mut state = self.state();
         let mut paced = state.paced.remove(cluster).unwrap_or_default();
         for uid in &missing {
@@ -189,6 +195,7 @@ impl Outbox {
             }
         }
         paced.specs.replace(missing);
+        paced.specs.add_amended(amended);
         state.release(cluster.clone(), paced);
         self.entry_added.notify_one();
     }
@@ -359,12 +366,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn missing_specs_wait_for_a_status_or_its_timeout() {
         let outbox = Outbox::default();
-        outbox.add_missing(&"a".into(), numbered(0..WINDOW + 2));
+        outbox.add_missing(&"a".into(), numbered(0..WINDOW + 2), vec![]);
         assert_eq!(sent(&outbox), numbered(0..WINDOW));
         assert_eq!(outbox.len(), 2);
 
         outbox.add("new", CREATE);
-        outbox.add_missing(&"b".into(), vec!["other".into()]);
+        outbox.add_missing(&"b".into(), vec!["other".into()], vec![]);
         outbox.answered("b", "0", true);
         outbox.release_overdue();
         assert_eq!(sent(&outbox), ["new", "other"]);
@@ -381,13 +388,34 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_second_request_gets_the_unanswered_specs_last() {
         let outbox = Outbox::default();
-        outbox.add_missing(&"a".into(), numbered(0..WINDOW + 2));
+        outbox.add_missing(&"a".into(), numbered(0..WINDOW + 2), vec![]);
         sent(&outbox);
-        outbox.add_missing(&"a".into(), numbered([0, 2 * WINDOW, WINDOW].into_iter()));
+        outbox.add_missing(
+            &"a".into(),
+            numbered([0, 2 * WINDOW, WINDOW].into_iter()),
+            vec![],
+        );
         for uid in ["1", "2", "3"] {
             outbox.answered("a", uid, true);
         }
         assert_eq!(sent(&outbox), numbered([WINDOW, 2 * WINDOW, 0].into_iter()));
+        assert_eq!(outbox.len(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn amended_specs_go_last_and_outlast_requests_and_statuses() {
+        let outbox = Outbox::default();
+        outbox.add_missing(
+            &"a".into(),
+            numbered(0..WINDOW),
+            vec!["amended".into(), "0".into()],
+        );
+        assert_eq!(sent(&outbox), numbered(0..WINDOW));
+        outbox.add_missing(&"a".into(), vec![], vec![]);
+        outbox.answered("a", "amended", true);
+        assert!(sent(&outbox).is_empty());
+        outbox.answered("a", "0", true);
+        assert_eq!(sent(&outbox), ["amended"]);
         assert_eq!(outbox.len(), 0);
     }
 
@@ -397,7 +425,7 @@ mod tests {
         for uid in numbered(0..=WINDOW) {
             outbox.add(&uid, OutboxEntry::Change(Action::ResyncResponse));
         }
-        outbox.add_missing(&"a".into(), numbered(0..=WINDOW));
+        outbox.add_missing(&"a".into(), numbered(0..=WINDOW), vec![]);
         assert_eq!(sent(&outbox), numbered(0..WINDOW));
         assert_eq!(outbox.len(), 1);
     }
@@ -405,7 +433,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn orphans_wait_for_the_missing_specs_of_their_own_cluster() {
         let outbox = Outbox::default();
-        outbox.add_missing(&"a".into(), numbered(0..=WINDOW));
+        outbox.add_missing(&"a".into(), numbered(0..=WINDOW), vec![]);
         sent(&outbox);
         for (uid, cluster) in [("held", "a"), ("back", "a"), ("other", "b")] {
             let (cluster, version) = (cluster.into(), 1);
@@ -421,7 +449,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_orphans_that_wait_for_specs_are_bounded() {
         let outbox = Outbox::default();
-        outbox.add_missing(&"a".into(), numbered(0..=WINDOW));
+        outbox.add_missing(&"a".into(), numbered(0..=WINDOW), vec![]);
         for number in 0..=MAX_HELD_ORPHANS {
             let (cluster, version) = ("a".into(), 1);
             outbox.add(

@@ -93,6 +93,10 @@ pub(super) trait Side: Send + Sync + 'static {
         resource: &Self::Resource,
         outbox: &Outbox,
     ) -> impl Future<Output = ()> + Send;
+    /// Returns whether the recipient is known to have what was last sent for a resource.
+    fn is_delivered(&self, _uid: &str) -> bool {
+        false
+    }
     /// Reports that a resource cannot be sent until it changes.
     fn unsendable(&self, uid: &str, reason: &str) -> impl Future<Output = ()> + Send;
     /// Runs whenever the connection is established or lost.

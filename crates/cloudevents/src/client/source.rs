@@ -117,6 +117,17 @@ pub trait SourceStore: Send + Sync + 'static {
     fn sent(&self, _resource: &Self::Resource) -> impl Future<Output = bool> + Send {
         async { false }
     }
+    /// Returns whether the agent is known to have a resource as it was last sent. After a reconnect,
+    /// the client resends the other recent ones.
+    fn is_delivered(&self, _uid: &str) -> bool {
+        false
+    }
+    /// Returns resources of a cluster that have changed without a new version. Called for each spec
+    /// resync request, whose answer then includes them. Do not return hundreds every time: a large
+    /// answer causes another request.
+    fn amended(&self, _cluster: &str) -> impl Future<Output = Vec<ResourceId>> + Send {
+        async { Vec::new() }
+    }
     /// Reports that a resource cannot be sent until it changes.
     fn unsendable(&self, _uid: &str, _why: &str) -> impl Future<Output = ()> + Send {
         async {}
@@ -427,7 +438,13 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
     }
 
     /// Queues the answers to an agent's list of versions.
-    fn answer_resync(&self, cluster: &ClusterName, reported: &ResourceVersions, outbox: &Outbox) {
+    async fn answer_resync(
+        &self,
+        cluster: &ClusterName,
+        reported: &ResourceVersions,
+        outbox: &Outbox,
+    ) {
+        let amended = self.store.amended(cluster).await;
         let own = self.store.cluster_entries(cluster);
         let answers = answer_specs(&own, reported, self.store.is_complete());
         // These go first, because the deletions of orphans must wait for them.
@@ -435,7 +452,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
             SpecAnswer::Send(known) => Some(known.uid.clone()),
             _ => None,
         });
-        outbox.add_missing(cluster, missing.collect());
+        outbox.add_missing(cluster, missing.collect(), amended);
         for answer in answers {
             match answer {
                 SpecAnswer::Send(_) => {}
@@ -545,7 +562,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
                 self.handle_status(*resource, mark, outbox).await
             }
             Ok(ToSource::ResyncRequest { cluster, reported }) => {
-                self.answer_resync(&cluster, &reported, outbox);
+                self.answer_resync(&cluster, &reported, outbox).await;
                 Ok("asked")
             }
             Ok(ToSource::Part) => Ok("part"),
@@ -612,6 +629,10 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         if self.store.sent(resource).await {
             outbox.request_resync(self.source.codec().cluster_of(resource));
         }
+    }
+
+    fn is_delivered(&self, uid: &str) -> bool {
+        self.store.is_delivered(uid)
     }
 
     async fn unsendable(&self, uid: &str, reason: &str) {

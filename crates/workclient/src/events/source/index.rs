@@ -12,6 +12,7 @@ use muster_cloudevents::client::{SourceEntry, StatusOutcome};
 use muster_cloudevents::resync::{StatusHash, StatusHashes};
 use tracing::warn;
 
+use super::delivery::Delivery;
 use super::status_patch::{StatusPatch, Update, mark_unsendable};
 use super::summary::{WorkSummary, is_reported};
 use crate::events::compact_hash::CompactHash;
@@ -47,6 +48,7 @@ struct Entry {
     version: i64,
     deleting: bool,
     has_status: bool,
+    delivery: Delivery,
     /// Digest of the labels and annotations.
     metadata_digest: u64,
     /// Digest of the status in the hub's API.
@@ -148,6 +150,28 @@ impl SourceIndex {
         }
     }
 
+    /// Returns whether the agent is known to have the work. An ordinary status does not confirm a
+    /// deletion.
+    pub(super) fn is_delivered(&self, uid: &str) -> bool {
+        let entry = self.works.get(uid);
+        entry.is_some_and(|entry| entry.delivery == Delivery::Confirmed && !entry.deleting)
+    }
+
+    pub(super) fn has_amended(&self, cluster: &str) -> bool {
+        self.works_of(cluster)
+            .any(|(_, entry)| matches!(entry.delivery, Delivery::Amended { .. }))
+    }
+
+    /// Records a spec resync request. Returns the amended works that are due for a repeat.
+    pub(super) fn record_request(&mut self, cluster: &str) -> Vec<ResourceId> {
+        let positions = self.clusters.get(cluster).into_iter().flatten();
+        let due = positions.filter_map(|position| {
+            let (uid, entry) = self.works.get_index_mut(*position)?;
+            entry.delivery.count_request().then(|| uid.clone())
+        });
+        due.collect()
+    }
+
     /// Builds the deletion for a work that is no longer in the hub API.
     pub(super) fn lost(&self, uid: &str) -> Option<ManifestWork> {
         let entry = self.works.get(uid)?;
@@ -215,6 +239,11 @@ impl SourceIndex {
             }
             let same = (entry.version, entry.deleting, entry.metadata_digest)
                 == (version, deleting, metadata_digest);
+            if (entry.version, entry.deleting) != (version, deleting) {
+                entry.delivery = Delivery::Unconfirmed;
+            } else if !same {
+                entry.delivery = Delivery::Amended { requests: 0 };
+            }
             entry.version = version;
             entry.deleting = deleting;
             entry.metadata_digest = metadata_digest;
@@ -233,6 +262,11 @@ impl SourceIndex {
             version,
             deleting,
             has_status: status.reported,
+            delivery: if listing {
+                Delivery::Unknown
+            } else {
+                Delivery::Unconfirmed
+            },
             metadata_digest,
             stored: work.status_digest,
             hash: status.hash.as_str().into(),
@@ -349,6 +383,7 @@ impl SourceIndex {
     pub(super) fn record_status(
         &mut self,
         uid: &str,
+        version: i64,
         mut status: ManifestWorkStatus,
         hash: &str,
         sequence_id: Option<String>,
@@ -356,6 +391,9 @@ impl SourceIndex {
         let Some(entry) = self.works.get_mut(uid).filter(|entry| entry.lost.is_none()) else {
             return;
         };
+        if version == entry.version {
+            entry.delivery.confirm();
+        }
         entry.last_sequence_id = sequence_id.map(Box::from);
         let hash = CompactHash::from(hash);
         if hash == entry.hash {
@@ -374,6 +412,7 @@ impl SourceIndex {
     pub(super) fn record_sent(&mut self, uid: &str) -> bool {
         let mut needs_resync = false;
         if let Some(entry) = self.works.get_mut(uid) {
+            entry.delivery.sent();
             entry.unsendable = None;
             if entry.send_failure.take().is_some() {
                 // The stored status is not the agent's, so a resync has to fetch that.
@@ -458,7 +497,7 @@ mod tests {
     fn the_echo_of_a_write_is_not_decoded() {
         let mut index = SourceIndex::default();
         index.observe(&work("Old"));
-        index.record_status("a", ManifestWorkStatus::default(), "new", None);
+        index.record_status("a", 0, ManifestWorkStatus::default(), "new", None);
         let echo = work("New");
         assert!(!index.needs_status(&echo));
         index.record_write(&index.pending("a").unwrap(), Some(echo.status_digest));
@@ -470,9 +509,9 @@ mod tests {
     fn a_status_received_during_a_write_stays_pending() {
         let mut index = SourceIndex::default();
         index.observe(&work("Old"));
-        index.record_status("a", ManifestWorkStatus::default(), "1", None);
+        index.record_status("a", 0, ManifestWorkStatus::default(), "1", None);
         let first = index.pending("a").unwrap();
-        index.record_status("a", ManifestWorkStatus::default(), "2", None);
+        index.record_status("a", 0, ManifestWorkStatus::default(), "2", None);
         index.record_write(&first, Some(1));
         assert!(index.pending("a").is_some());
     }

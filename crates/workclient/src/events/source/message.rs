@@ -1,7 +1,7 @@
 //! The messages that drive a source session.
 
-use muster_api::ResourceId;
 use muster_api::work::ManifestWorkStatus;
+use muster_api::{ClusterName, ResourceId};
 use muster_cloudevents::client::StatusOutcome;
 use muster_cloudevents::presence::Presence;
 use tokio::sync::oneshot;
@@ -40,6 +40,8 @@ pub enum SourceMessage {
     StatusReceived {
         /// The work's UID.
         uid: ResourceId,
+        /// The version of the spec that the agent has.
+        version: i64,
         /// The decoded status.
         status: ManifestWorkStatus,
         /// The hash that resyncs compare.
@@ -53,6 +55,13 @@ pub enum SourceMessage {
         uid: ResourceId,
         /// Receives whether the work must be sent again.
         reply: oneshot::Sender<StatusOutcome>,
+    },
+    /// An agent has requested a spec resync.
+    ResyncRequested {
+        /// The agent's cluster.
+        cluster: ClusterName,
+        /// Receives the works to send even if the agent has their version.
+        reply: oneshot::Sender<Vec<ResourceId>>,
     },
     /// An agent connected or disconnected.
     PresenceReceived(Presence),

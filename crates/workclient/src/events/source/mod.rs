@@ -1,5 +1,6 @@
 //! The source side: publishes the hub's works and writes received statuses back.
 
+mod delivery;
 mod finalizer;
 mod in_transit;
 mod index;

@@ -226,6 +226,7 @@ impl SourceSession {
             }
             SourceMessage::StatusReceived {
                 uid,
+                version,
                 status,
                 hash,
                 sequence_id,
@@ -234,12 +235,15 @@ impl SourceSession {
                 if let Some(id) = &sequence_id {
                     self.store.in_transit.arrived(&uid, id);
                 }
-                index.record_status(&uid, status, &hash, sequence_id);
+                index.record_status(&uid, version, status, &hash, sequence_id);
                 self.queue_write(index, uid);
             }
             SourceMessage::DeletionReceived { uid, reply } => {
                 let _ = reply.send(index.record_deletion(&uid));
                 self.queue_write(index, uid);
+            }
+            SourceMessage::ResyncRequested { cluster, reply } => {
+                let _ = reply.send(index.record_request(&cluster));
             }
             SourceMessage::PresenceReceived(presence) => self.record_presence(presence),
             SourceMessage::WriteFinished { patch, stored } => {

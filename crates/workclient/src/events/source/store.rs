@@ -212,6 +212,7 @@ impl SourceStore for HubWorks {
             let message = |reply| SourceMessage::DeletionReceived { uid, reply };
             return self.session.request(message).await.map_err(WriteError::new);
         }
+        let version = work.version();
         let status = work.status.unwrap_or_default();
         let hash = mark.hash.unwrap_or_else(|| status_hash(&status));
         if let Some(id) = &mark.sequence_id {
@@ -221,6 +222,7 @@ impl SourceStore for HubWorks {
         self.session
             .send(SourceMessage::StatusReceived {
                 uid,
+                version,
                 status,
                 hash,
                 sequence_id,
@@ -236,6 +238,20 @@ impl SourceStore for HubWorks {
             reply,
         };
         self.session.request(message).await.unwrap_or(true)
+    }
+
+    fn is_delivered(&self, uid: &str) -> bool {
+        self.index.borrow().is_delivered(uid)
+    }
+
+    async fn amended(&self, cluster: &str) -> Vec<ResourceId> {
+        // Most clusters have none, and need not wait for the session.
+        if !self.index.borrow().has_amended(cluster) {
+            return Vec::new();
+        }
+        let cluster = cluster.into();
+        let message = |reply| SourceMessage::ResyncRequested { cluster, reply };
+        self.session.request(message).await.unwrap_or_default()
     }
 
     async fn unsendable(&self, uid: &str, why: &str) {

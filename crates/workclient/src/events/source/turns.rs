@@ -59,6 +59,7 @@ mod tests {
             session.handle(session.store().summarize(event).unwrap());
             session.handle(SourceMessage::StatusReceived {
                 uid: uid.into(),
+                version: 1,
                 status: ManifestWorkStatus::default(),
                 hash: "new".to_owned(),
                 sequence_id: None,
