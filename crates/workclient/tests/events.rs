@@ -314,20 +314,29 @@ async fn statuses_are_flushed_at_shutdown() {
     }
     until(&there, "applied", |works| works.values().all(is_done)).await;
     edge.hand.abort();
+    report(&edge, &names, "Last").await;
+    edge.stop().await;
+    until_reported(&there, "Last").await;
+}
+
+/// Changes the statuses of works on `edge-a`.
+async fn report(edge: &Edge, names: impl IntoIterator<Item = &String>, reason: &str) {
     let here = edge.api("edge-a");
-    for name in &names {
+    for name in names {
         let mut status = done(&here.get(name).await.unwrap());
-        status["conditions"][0]["reason"] = "Last".into();
+        status["conditions"][0]["reason"] = reason.into();
         let patch = Patch::Merge(json!({ "status": status }));
         let params = PatchParams::default();
         here.patch_status(name, &params, &patch).await.unwrap();
     }
-    edge.stop().await;
+}
+
+async fn until_reported(there: &Api<ManifestWork>, reason: &str) {
     let is_last = |work: &ManifestWork| {
         let conditions = work.status.iter().flat_map(|status| &status.conditions);
-        conditions.last().is_some_and(|last| last.reason == "Last")
+        conditions.last().is_some_and(|last| last.reason == reason)
     };
-    until(&there, "told", |works| works.values().all(is_last)).await;
+    until(there, reason, |works| works.values().all(is_last)).await;
 }
 
 /// Runs both with and without a persistent store.
@@ -369,6 +378,12 @@ async fn an_agent_that_was_away_catches_up() {
     }
 }
 
+/// Returns the UID of the work whose spec or status this is.
+fn uid_of(outgoing: &Outgoing) -> Option<&String> {
+    let mut properties = outgoing.message.properties.iter();
+    properties.find_map(|(name, uid)| (name == "ce-resourceid").then_some(uid))
+}
+
 /// The hub's side of a broker that acknowledges every spec, but may not deliver it.
 #[derive(Clone, Default)]
 struct Lossy {
@@ -393,9 +408,8 @@ impl Lossy {
 
 impl Publish for Lossy {
     fn publish(&self, outgoing: Outgoing, retain: bool) -> BoxFuture<'_, Result<(), PublishError>> {
-        let mut properties = outgoing.message.properties.iter();
-        match properties.find(|(name, _)| name == "ce-resourceid") {
-            Some((_, uid)) if self.is_dropping.load(Ordering::SeqCst) => {
+        match uid_of(&outgoing) {
+            Some(uid) if self.is_dropping.load(Ordering::SeqCst) => {
                 self.dropped.send_modify(|uids| uids.push(uid.clone()));
                 Box::pin(async { Ok(()) })
             }
@@ -472,6 +486,66 @@ async fn only_unconfirmed_works_are_resent_after_a_reconnect() {
         BTreeSet::from_iter(bus.until_dropped(6).await.split_off(3)),
         lost
     );
+}
+
+/// An agent's side of a broker whose acknowledgements take time.
+#[derive(Clone, Default)]
+struct Distant {
+    inner: Loopback,
+    round_trip: Duration,
+    in_flight: Arc<AtomicUsize>,
+    peak: Arc<AtomicUsize>,
+}
+
+impl Publish for Distant {
+    fn publish(&self, outgoing: Outgoing, retain: bool) -> BoxFuture<'_, Result<(), PublishError>> {
+        Box::pin(async move {
+            if uid_of(&outgoing).is_some() {
+                let others = self.in_flight.fetch_add(1, Ordering::SeqCst);
+                self.peak.fetch_max(others + 1, Ordering::SeqCst);
+                // The clock is paused.
+                tokio::time::sleep(self.round_trip).await;
+                self.in_flight.fetch_sub(1, Ordering::SeqCst);
+            }
+            self.inner.publish(outgoing, retain).await
+        })
+    }
+}
+
+impl Bus for Distant {
+    fn open(&self, session: Session) -> Connection {
+        Connection {
+            publisher: Publisher::new(self.clone()),
+            ..self.inner.open(session)
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_statuses_in_flight_follow_the_round_trip() {
+    for (millis, expected) in [(1, 8), (100, 64)] {
+        let bus = Distant {
+            round_trip: Duration::from_millis(millis),
+            ..Distant::default()
+        };
+        let api = hub_api().await;
+        let there = on_hub(&api, "edge-a");
+        let _hub = Hub::start(&bus.inner, api.client()).await;
+        let edge = Edge::start(&bus, "edge-a", None).await;
+        for number in 0..80 {
+            create(&there, &format!("w{number}"), "first").await;
+        }
+        let works = until(&there, "applied", |works| works.values().all(is_done)).await;
+        assert_eq!(bus.peak.load(Ordering::SeqCst), 64, "answers to specs");
+        edge.hand.abort();
+        // The first rounds use up the room of any specs that were repeated.
+        for reason in ["First", "Second", "Third"] {
+            bus.peak.store(0, Ordering::SeqCst);
+            report(&edge, works.keys(), reason).await;
+            until_reported(&there, reason).await;
+        }
+        assert_eq!(bus.peak.load(Ordering::SeqCst), expected, "{millis} ms");
+    }
 }
 
 /// A bus that never connects.

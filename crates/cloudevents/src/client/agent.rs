@@ -16,6 +16,7 @@ use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
 use super::repeats::{Fingerprint, Repeats};
 use super::side::{Encoded, Handled, Recipients, Requests, Side};
+use super::window::Window;
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::presence::SourcePresence;
@@ -158,7 +159,13 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
             drop_log: DropLog::default(),
             repeats: Repeats::default(),
         };
-        let core = Core::new(side, options, meter);
+        // A direct source sets the pace with its acknowledgements.
+        let window = if options.is_direct {
+            Window::fixed(options.max_in_flight)
+        } else {
+            Window::adaptive(options.max_in_flight)
+        };
+        let core = Core::new(side, options, window, meter);
         Self { core }
     }
 

@@ -22,6 +22,7 @@ use super::metrics::{Meter, event_name};
 use super::outbox::{Outbox, OutboxEntry};
 use super::retries::{INITIAL_BACKOFF, MAX_BACKOFF, Parked, RetryQueue, backoff};
 use super::side::{Encoded, Handled, Recipients, Side};
+use super::window::Window;
 use super::{ClientOptions, ConnectionState};
 use crate::bus::{Bus, BusEvent, Connection, Delivery, PublishError, Publisher};
 use crate::{Action, Outgoing};
@@ -46,6 +47,7 @@ pub(super) struct Core<S> {
     pub(super) outbox: Outbox,
     pub(super) meter: Meter,
     options: ClientOptions,
+    window: Window,
     publisher: Mutex<Option<Publisher>>,
     state: watch::Sender<ConnectionState>,
     /// Counts resync triggers, including subscriptions.
@@ -76,12 +78,13 @@ impl Drop for Subscription {
 }
 
 impl<S: Side> Core<S> {
-    pub(super) fn new(side: S, options: ClientOptions, meter: Meter) -> Arc<Self> {
+    pub(super) fn new(side: S, options: ClientOptions, window: Window, meter: Meter) -> Arc<Self> {
         Arc::new(Self {
             side,
             outbox: Outbox::default(),
             meter,
             options,
+            window,
             publisher: Mutex::new(None),
             state: watch::Sender::new(ConnectionState::Connecting),
             resync_triggers: watch::Sender::new(0),
@@ -180,6 +183,7 @@ impl<S: Side> Core<S> {
             match event {
                 BusEvent::Subscribed => {
                     self.side.connected(true);
+                    self.window.reset();
                     self.resend_recent();
                     self.first_resync_due.send_replace(true);
                     self.set_publisher(Some(publisher.clone()));
@@ -201,6 +205,9 @@ impl<S: Side> Core<S> {
                     // A dropped request needs no resync, because its sender will repeat it.
                     if !event.ends_with("resync_request") {
                         burst.add(bytes);
+                    }
+                    if event.starts_with("spec.") {
+                        self.window.spec_received();
                     }
                     working_on(delivery.topic.as_str());
                     // Boxed, so that an idle client does not hold its memory.
@@ -461,7 +468,7 @@ impl<S: Side> Core<S> {
         let mut paused_until = None;
         loop {
             let publisher = self.publisher().filter(|_| paused_until.is_none());
-            let has_capacity = in_flight.len() < self.options.max_in_flight;
+            let has_capacity = in_flight.len() < self.window.size();
             if let Some(publisher) = publisher.clone().filter(|_| has_capacity)
                 && let Some((uid, entry)) = self.outbox.pop()
             {
@@ -543,6 +550,7 @@ impl<S: Side> Core<S> {
         refusal: Option<String>,
     ) -> SendOutcome {
         working_on(uid.as_str());
+        let started = Instant::now();
         let encoded = self.side.encode(&uid, &entry, refusal.as_deref()).await;
         let (outgoing, event, resource) = match encoded {
             Encoded::Message(outgoing, event, resource) => (outgoing, event, resource),
@@ -566,6 +574,7 @@ impl<S: Side> Core<S> {
         };
         match publisher.publish(outgoing).await {
             Ok(()) => {
+                self.window.record(started.elapsed());
                 self.meter.sent(event, "sent");
                 if let Some(resource) = resource {
                     self.remember(&uid);

@@ -23,6 +23,7 @@ mod repeats;
 mod retries;
 mod side;
 mod source;
+mod window;
 
 pub use agent::{AgentClient, AgentEntry, AgentStore, SpecOutcome};
 pub use connection::Subscription;

@@ -8,7 +8,7 @@ pub struct ClientOptions {
     /// Interval between resyncs, with ±10% jitter. `None` disables periodic resyncs. As in sdk-go,
     /// the client still resyncs after each subscription.
     pub resync_interval: Option<Duration>,
-    /// Maximum number of concurrent sends.
+    /// Maximum number of concurrent sends. An agent uses fewer if its broker is close.
     pub max_in_flight: usize,
     /// Whether to publish presence and subscribe to that of peers.
     pub presence: bool,

@@ -15,6 +15,7 @@ use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
 use super::repeats::{Fingerprint, Repeats};
 use super::side::{Encoded, Handled, Recipients, Requests, Side};
+use super::window::Window;
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::presence::Presence;
@@ -196,7 +197,8 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceClient<C, S> {
             drop_log: DropLog::default(),
             repeats: Repeats::default(),
         };
-        let core = Core::new(side, options, meter);
+        // A source shares its window among all clusters.
+        let core = Core::new(side, options, Window::fixed(options.max_in_flight), meter);
         Self { core }
     }
 
