@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use muster_cloudevents::client::{AgentClient, ClientOptions, SourceClient, Subscription};
 use muster_cloudevents::{Agent, Codec as _, Dialect, Source};
 use muster_grpc::client::{Grpc, GrpcOptions};
-use muster_testing::eventually;
+use muster_testing::{Wait, eventually};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::site::Site;
@@ -53,7 +54,9 @@ impl Hub {
                 .map(|thing| (thing.uid.clone(), thing.version))
                 .collect()
         };
-        eventually("hub and agents to agree", async || {
+        // A probe copies thousands of resources, and frequent ones would starve the transfer.
+        let wait = Wait::with_backoff(Duration::from_secs(180));
+        wait.eventually("hub and agents to agree", async || {
             let theirs: BTreeMap<_, _> = edges
                 .iter()
                 .flat_map(|edge| versions(&edge.store))
