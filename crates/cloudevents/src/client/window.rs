@@ -9,7 +9,7 @@ use super::backlog;
 
 /// The sends that keep a broker on the same network busy.
 const MIN_SENDS: usize = 4;
-/// The share of a round trip that allows one more send, for at least 4,000 sends a second.
+/// The share of a round trip that allows one more send.
 const SEND_INTERVAL: Duration = Duration::from_micros(250);
 const UNMEASURED: usize = usize::MAX;
 
