@@ -13,10 +13,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::work::{Manifest, ManifestCondition, ManifestConfigOption, ManifestWork};
 use muster_cloudevents::work::WorkCodec;
 use muster_cloudevents::{Action, Agent, Message, Outgoing, Source, ToAgent, ToSource};
+use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
 use crate::support::events::{CODEC, SOURCE, agent_of, bytes_of, dialect};
 use crate::support::figure::{Figure, Report};
@@ -171,7 +171,7 @@ fn write_each(message: &Message, hashed: bool) -> Result<f64> {
         json.clear();
         if hashed {
             drop(serde_json::to_writer(&mut json, black_box(&data)));
-            black_box(Sha256::digest(&json));
+            black_box(digest(&SHA256, &json));
         }
         drop(serde_json::to_writer(
             &mut json,

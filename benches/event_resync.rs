@@ -17,8 +17,8 @@ use kube::Client;
 use muster_api::work::ManifestWorkStatus;
 use muster_broker::Broker;
 use muster_cloudevents::{Action, Message, Source};
+use ring::digest::{SHA256, digest};
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep};
 
 use crate::event_codec::parse_spec;
@@ -271,7 +271,7 @@ impl Pair {
         let status: ManifestWorkStatus = serde_json::from_value(fixtures::event_status(1))?;
         let encode = || {
             let payload = serde_json::to_vec(&status).unwrap_or_default();
-            black_box(Sha256::digest(&payload));
+            black_box(digest(&SHA256, &payload));
             Message {
                 payload: payload.into(),
                 ..Message::default()

@@ -10,10 +10,10 @@
 
 use std::io::{self, Write};
 
+use ring::digest::{Context, Digest, SHA256, digest};
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::ser::Formatter;
-use sha2::{Digest, Sha256};
 
 /// Serializes a value as canonical JSON.
 pub fn canonical_json(value: &Value) -> String {
@@ -26,17 +26,38 @@ pub fn canonical_json(value: &Value) -> String {
 
 /// Returns the SHA-256 of a value's canonical JSON, in lowercase hex.
 pub fn canonical_hash(value: &Value) -> String {
-    format!("{:x}", Sha256::digest(canonical_json(value)))
+    hex(digest(&SHA256, canonical_json(value).as_bytes()))
 }
 
 /// Like [`canonical_hash`], for a value that serializes its keys in byte order.
 pub(crate) fn hash_of_sorted(value: &impl Serialize) -> String {
     // Enough for a status with one manifest. A larger one is hashed in pieces.
-    let mut hasher = io::BufWriter::with_capacity(4096, Sha256::new());
-    write(&mut hasher, value);
-    let (hasher, rest) = hasher.into_parts();
-    let digest = hasher.chain_update(rest.unwrap_or_default()).finalize();
-    format!("{digest:x}")
+    let mut writer = io::BufWriter::with_capacity(4096, Hasher(Context::new(&SHA256)));
+    write(&mut writer, value);
+    let (Hasher(mut hasher), rest) = writer.into_parts();
+    hasher.update(&rest.unwrap_or_default());
+    hex(hasher.finish())
+}
+
+/// `ring` is twice as fast as `sha2` on processors without SHA instructions.
+struct Hasher(Context);
+
+impl Write for Hasher {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn hex(digest: Digest) -> String {
+    let mut text = String::with_capacity(64);
+    let nibbles = digest.as_ref().iter().flat_map(|it| [it >> 4, it & 15]);
+    text.extend(nibbles.filter_map(|it| char::from_digit(it.into(), 16)));
+    text
 }
 
 fn write(writer: impl Write, value: &impl Serialize) {

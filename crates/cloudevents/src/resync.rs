@@ -12,14 +12,15 @@
 //! # Ok::<(), serde_json::Error>(())
 //! ```
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 
+use foldhash::fast::RandomState;
 use muster_api::ResourceId;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::Value;
 
-use crate::go_fields::fields;
+use crate::go_fields::{Scalar, fields};
 
 /// The properties of a resource that a resync compares.
 pub trait Resource {
@@ -69,6 +70,61 @@ pub struct StatusHashes {
     pub hashes: Vec<StatusHash>,
 }
 
+/// Encodes a spec resync request, as serde does for [`ResourceVersions`].
+pub(crate) fn encode_versions(versions: &[ResourceVersion]) -> Vec<u8> {
+    encode_list("resourceVersions", versions, |json, entry| {
+        write_text(json, &entry.id);
+        json.extend_from_slice(br#","resourceVersion":"#);
+        // Writing a number to memory cannot fail.
+        let _ = serde_json::to_writer(json, &entry.version);
+    })
+}
+
+/// Encodes a status resync request, as serde does for [`StatusHashes`].
+pub(crate) fn encode_hashes(hashes: &[StatusHash]) -> Vec<u8> {
+    encode_list("statusHashes", hashes, |json, entry| {
+        write_text(json, &entry.id);
+        json.extend_from_slice(br#","statusHash":"#);
+        write_text(json, &entry.hash);
+    })
+}
+
+/// `write` continues an entry after the key `resourceID`. serde_json would look for escapes byte by
+/// byte, which is most of the cost of a large request.
+fn encode_list<T>(name: &str, entries: &[T], write: impl Fn(&mut Vec<u8>, &T)) -> Vec<u8> {
+    let mut json = format!(r#"{{"{name}":["#).into_bytes();
+    for (at, entry) in entries.iter().enumerate() {
+        if at == 1 {
+            // Entries are about as long as the first.
+            json.reserve(json.len().min(USUAL_ENTRY_BYTES) * entries.len());
+        }
+        if at > 0 {
+            json.push(b',');
+        }
+        json.extend_from_slice(br#"{"resourceID":"#);
+        write(&mut json, entry);
+        json.push(b'}');
+    }
+    json.extend_from_slice(b"]}");
+    json
+}
+
+/// More than an entry with a UUID and a SHA-256 takes.
+const USUAL_ENTRY_BYTES: usize = 160;
+
+fn write_text(json: &mut Vec<u8>, text: &str) {
+    // Without an early exit, this is vectorized.
+    let is_escaped = |byte| matches!(byte, ..0x20 | b'"' | b'\\');
+    if text.bytes().fold(false, |any, byte| any | is_escaped(byte)) {
+        // Writing a string to memory cannot fail.
+        let _ = serde_json::to_writer(json, text);
+    } else {
+        json.push(b'"');
+        json.extend_from_slice(text.as_bytes());
+        json.push(b'"');
+    }
+}
+
 // Parsing is as lenient as Go's: keys are case-insensitive, a null or missing list is empty, and
 // unknown keys are ignored. Versions may be strings, as in the enhancement proposal.
 
@@ -76,12 +132,12 @@ impl<'de> Deserialize<'de> for ResourceVersion {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let [id, version] = fields(deserializer, ["resourceID", "resourceVersion"])?;
         let version = version.and_then(|version| match version {
-            Value::String(text) => text.parse().ok(),
-            other => other.as_i64(),
+            Scalar::Text(text) => text.parse().ok(),
+            Scalar::Integer(version) => Some(version),
         });
         let missing = || D::Error::custom("resourceVersion is missing or not an integer");
         Ok(Self {
-            id: text(id, "resourceID")?.into(),
+            id: text(id, "resourceID")?.as_ref().into(),
             version: version.ok_or_else(missing)?,
         })
     }
@@ -91,8 +147,8 @@ impl<'de> Deserialize<'de> for StatusHash {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let [id, hash] = fields(deserializer, ["resourceID", "statusHash"])?;
         Ok(Self {
-            id: text(id, "resourceID")?.into(),
-            hash: text(hash, "statusHash")?,
+            id: text(id, "resourceID")?.as_ref().into(),
+            hash: text(hash, "statusHash")?.into_owned(),
         })
     }
 }
@@ -118,9 +174,9 @@ where
     Ok(list.flatten().unwrap_or_default())
 }
 
-fn text<E: Error>(value: Option<Value>, name: &str) -> Result<String, E> {
+fn text<'a, E: Error>(value: Option<Scalar<'a>>, name: &str) -> Result<Cow<'a, str>, E> {
     match value {
-        Some(Value::String(text)) => Ok(text),
+        Some(Scalar::Text(text)) => Ok(text),
         _ => Err(E::custom(format!("{name} is missing or not a string"))),
     }
 }
@@ -147,11 +203,18 @@ pub fn answer_specs<'a, T: Resource>(
     reported: &'a ResourceVersions,
     complete: bool,
 ) -> Vec<SpecAnswer<'a, T>> {
-    let all = reported.versions.iter();
-    let mut unknown: HashMap<_, _> = all.map(|it| (it.id.as_str(), it)).collect();
+    // The agent chooses none of these keys, so it cannot make them collide.
+    let positions: HashMap<_, usize, RandomState> = own.iter().map(T::uid).zip(0..).collect();
+    let (mut known, mut orphans) = (vec![None; own.len()], Vec::new());
+    for entry in &reported.versions {
+        match positions.get(entry.id.as_str()) {
+            Some(&at) => known[at] = Some(entry),
+            None => orphans.push(entry),
+        }
+    }
     let mut answers = Vec::new();
-    for resource in own {
-        let (last, version) = (unknown.remove(resource.uid()), resource.version());
+    for (resource, last) in own.iter().zip(known) {
+        let version = resource.version();
         if resource.is_deleting() || version == 0 || version > last.map_or(0, |it| it.version) {
             answers.push(SpecAnswer::Send(resource));
         } else {
@@ -161,10 +224,8 @@ pub fn answer_specs<'a, T: Resource>(
             );
         }
     }
-    if complete && !unknown.is_empty() {
-        let orphans = reported.versions.iter();
-        let orphans = orphans.filter(|it| unknown.contains_key(it.id.as_str()));
-        answers.extend(orphans.map(SpecAnswer::Forget));
+    if complete {
+        answers.extend(orphans.into_iter().map(SpecAnswer::Forget));
     }
     answers
 }
@@ -222,23 +283,19 @@ pub fn split_hashes(request: StatusHashes, max_bytes: usize) -> Vec<StatusHashes
 /// Unlike with [`split_hashes`], an unlisted resource counts as missing, so a source reassembles
 /// the request. A source without that support answers each part with everything listed in the
 /// others, which is wasteful but correct.
-pub fn split_versions(own: &ResourceVersions, max_bytes: usize) -> Vec<ResourceVersions> {
+pub fn split_versions(own: &ResourceVersions, max_bytes: usize) -> Vec<&[ResourceVersion]> {
     /// `{"resourceID":"","resourceVersion":},` and the digits of a version.
     const ENTRY_OVERHEAD: usize = 38 + 19;
-    let mut parts = vec![ResourceVersions::default()];
-    let mut bytes = 0;
-    for entry in &own.versions {
+    let (mut parts, mut start, mut bytes) = (Vec::new(), 0, 0);
+    for (at, entry) in own.versions.iter().enumerate() {
         let entry_bytes = ENTRY_OVERHEAD + entry.id.len();
-        let has_entries = parts.last().is_some_and(|part| !part.versions.is_empty());
-        if has_entries && bytes + entry_bytes > max_bytes {
-            parts.push(ResourceVersions::default());
-            bytes = 0;
+        if at > start && bytes + entry_bytes > max_bytes {
+            parts.push(&own.versions[start..at]);
+            (start, bytes) = (at, 0);
         }
         bytes += entry_bytes;
-        if let Some(part) = parts.last_mut() {
-            part.versions.push(entry.clone());
-        }
     }
+    parts.push(&own.versions[start..]);
     parts
 }
 
@@ -364,6 +421,11 @@ mod tests {
         assert_eq!(versions(odd).unwrap(), reported(&[("a", 3)]));
         let error = |json: &str| versions(json).unwrap_err().to_string();
         assert!(error(r#"{"resourceVersions": 7}"#).contains("resourceVersions: invalid type"));
+        for odd in ["null", "1.5", "[]", "9223372036854775808"] {
+            let entry = format!(r#"{{"resourceID": "a", "resourceVersion": {odd}}}"#);
+            let error = error(&format!(r#"{{"resourceVersions": [{entry}]}}"#));
+            assert!(error.contains("resourceVersion: "), "{error}");
+        }
         let missing = r#"{"resourceVersions": [{"resourceID": "a"}]}"#;
         assert!(error(missing).contains("resourceVersion is missing"));
         let hashes = serde_json::from_str::<StatusHashes>(r#"{"statusHashes": [{}]}"#);
@@ -373,6 +435,22 @@ mod tests {
                 .to_string()
                 .contains("resourceID is missing")
         );
+    }
+
+    #[test]
+    fn requests_are_encoded_as_serde_does() {
+        let ids = ["plain", "", "a\"b", "a\\b", "a\u{1f}", "é<\u{7f}"];
+        for count in 0..=ids.len() {
+            let ids = ids[..count].iter().copied();
+            let versions = reported(&ids.clone().zip(-1..).collect::<Vec<_>>());
+            let json = encode_versions(&versions.versions);
+            assert_eq!(json, serde_json::to_vec(&versions).unwrap());
+            assert_eq!(serde_json::from_slice(&json).ok(), Some(versions));
+            let hashes = request(&ids.map(|id| (id, id)).collect::<Vec<_>>());
+            let json = encode_hashes(&hashes.hashes);
+            assert_eq!(json, serde_json::to_vec(&hashes).unwrap());
+            assert_eq!(serde_json::from_slice(&json).ok(), Some(hashes));
+        }
     }
 
     #[test]

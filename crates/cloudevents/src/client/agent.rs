@@ -64,6 +64,15 @@ pub enum SpecOutcome {
     SendStatus,
 }
 
+/// A resource whose status is about to be sent.
+#[derive(Debug)]
+pub struct Hashed<R> {
+    /// The resource.
+    pub resource: Arc<R>,
+    /// The result of [`Codec::status_hash`] for it, if the store has computed that.
+    pub status_hash: Option<String>,
+}
+
 /// Storage for an agent's resources.
 pub trait AgentStore: Send + Sync + 'static {
     /// The resource type.
@@ -82,6 +91,23 @@ pub trait AgentStore: Send + Sync + 'static {
         &self,
         uid: &str,
     ) -> impl Future<Output = Result<Option<Arc<Self::Resource>>, ReadError>> + Send;
+    /// Reads a resource to send its status. A store that keeps hashes can return the one it
+    /// computes, so that the codec does not compute it again.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::get`].
+    fn get_hashed(
+        &self,
+        uid: &str,
+    ) -> impl Future<Output = Result<Option<Hashed<Self::Resource>>, ReadError>> + Send {
+        async move {
+            Ok(self.get(uid).await?.map(|resource| Hashed {
+                resource,
+                status_hash: None,
+            }))
+        }
+    }
     /// Returns the hash of a resource's current status. Every resync calls it for every resource
     /// whose status is not about to be sent. For an unknown resource, any result will do.
     fn status_hash(&self, uid: &str) -> String;
@@ -421,8 +447,8 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         };
         // Allocate the ID before reading the status, so that a later read gets a later ID.
         let sequence_id = self.agent.next_sequence_id();
-        let mut resource = match self.store.get(uid).await {
-            Ok(Some(resource)) => resource,
+        let (mut resource, mut hash) = match self.store.get_hashed(uid).await {
+            Ok(Some(read)) => (read.resource, read.status_hash),
             Ok(None) => return Encoded::Nothing,
             Err(error) => return error.into(),
         };
@@ -430,13 +456,16 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
             let Some(reduced) = self.agent.codec().reduce_status(&resource, reason) else {
                 return Encoded::Nothing;
             };
-            resource = Arc::new(reduced);
+            (resource, hash) = (Arc::new(reduced), None);
         }
         let event = match action {
             Action::ResyncResponse => "status.resync_response",
             _ => "status.update_request",
         };
-        match self.agent.send(action.clone(), &sequence_id, &resource) {
+        match self
+            .agent
+            .send_hashed(action.clone(), &sequence_id, &resource, hash)
+        {
             Ok(outgoing) => Encoded::Message(outgoing, event, Some(resource)),
             Err(error) => Encoded::Unsendable(error.to_string()),
         }

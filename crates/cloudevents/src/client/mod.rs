@@ -25,7 +25,7 @@ mod side;
 mod source;
 mod window;
 
-pub use agent::{AgentClient, AgentEntry, AgentStore, SpecOutcome};
+pub use agent::{AgentClient, AgentEntry, AgentStore, Hashed, SpecOutcome};
 pub use connection::Subscription;
 pub use connection_state::ConnectionState;
 pub use error::{ClientError, ReadError, WriteError};

@@ -74,7 +74,7 @@ pub trait SourceStore: Send + Sync + 'static {
     fn is_complete(&self) -> bool {
         true
     }
-    /// Lists the resources of a cluster.
+    /// Lists the resources of a cluster. Their sequence IDs are not used, and may be left out.
     fn cluster_entries(&self, cluster: &str) -> Vec<SourceEntry>;
     /// Returns the summary of a resource.
     fn find(&self, uid: &str) -> Option<SourceEntry>;

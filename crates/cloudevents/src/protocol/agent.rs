@@ -9,7 +9,7 @@ use crate::event::extension::{
     CLUSTER_NAME, ORIGINAL_SOURCE, REPLACES_VERSION, RESYNC_ID, RESYNC_PART,
 };
 use crate::presence::{Presence, SourcePresence};
-use crate::resync::{ResourceVersions, StatusHashes, split_versions};
+use crate::resync::{ResourceVersions, StatusHashes, encode_versions, split_versions};
 use crate::sequence::Sequence;
 use crate::{Action, Dialect, Event, EventType, Message, Stamp, SubResource, TopicError};
 
@@ -201,10 +201,20 @@ impl<C: Codec> Agent<C> {
         sequence_id: &str,
         resource: &C::Resource,
     ) -> Result<Outgoing, SendError<C::Error>> {
-        let stamp = (self.stamps)();
-        let event = self
-            .codec
-            .encode_status(stamp, &self.id, action, sequence_id, resource);
+        self.send_hashed(action, sequence_id, resource, None)
+    }
+
+    /// Like [`Self::send`], for a status whose hash may be known.
+    pub(crate) fn send_hashed(
+        &self,
+        action: Action,
+        sequence_id: &str,
+        resource: &C::Resource,
+        hash: Option<String>,
+    ) -> Result<Outgoing, SendError<C::Error>> {
+        let (stamp, codec) = ((self.stamps)(), &self.codec);
+        let event =
+            codec.encode_hashed_status(stamp, &self.id, action, sequence_id, resource, hash);
         Ok(self.outgoing(event.map_err(SendError::Codec)?)?)
     }
 
@@ -226,12 +236,10 @@ impl<C: Codec> Agent<C> {
             .iter()
             .zip(1..)
             .map(|(part, number)| {
-                // Serializing strings and numbers cannot fail.
-                let data = serde_json::to_vec(part).unwrap_or_default();
                 let mut event = Event::new((self.stamps)(), &*self.id, &event_type)
                     .with(CLUSTER_NAME, &*self.cluster)
                     .with(ORIGINAL_SOURCE, "")
-                    .with_json(data);
+                    .with_json(encode_versions(part));
                 if total > 1 {
                     event = event
                         .with(RESYNC_ID, &*id)

@@ -81,6 +81,22 @@ pub trait Codec: Send + Sync + 'static {
         sequence_id: &str,
         resource: &Self::Resource,
     ) -> Result<Event, Self::Error>;
+    /// Like [`Self::encode_status`]. If `hash` is set, it is the result of [`Self::status_hash`].
+    ///
+    /// # Errors
+    ///
+    /// Fails if the status cannot be represented as an event.
+    fn encode_hashed_status(
+        &self,
+        stamp: Stamp,
+        agent: &str,
+        action: Action,
+        sequence_id: &str,
+        resource: &Self::Resource,
+        _hash: Option<String>,
+    ) -> Result<Event, Self::Error> {
+        self.encode_status(stamp, agent, action, sequence_id, resource)
+    }
     /// Returns the resource with a smaller status, to send when the broker refuses the full one.
     /// The same input must give the same result, or every resync would look like a change.
     fn reduce_status(&self, _resource: &Self::Resource, _why: &str) -> Option<Self::Resource> {

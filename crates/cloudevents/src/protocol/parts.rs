@@ -121,7 +121,7 @@ fn parse(part: &str) -> Option<(usize, usize)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resync::split_versions;
+    use crate::resync::{encode_versions, split_versions};
 
     fn versions(ids: impl IntoIterator<Item = String>) -> ResourceVersions {
         let versions = ids.into_iter().map(|id| ResourceVersion {
@@ -147,11 +147,12 @@ mod tests {
         let parts = split_versions(&all, 120 * 1024);
         assert_eq!(parts.len(), 4);
         for part in &parts {
-            assert!(serde_json::to_vec(part).unwrap().len() < 121 * 1024);
+            assert!(encode_versions(part).len() < 121 * 1024);
         }
         let mut collected = Parts::default();
         let mut add = |cluster: &str, id: &str, index: usize| {
-            let part = parts[index].clone();
+            let versions = parts[index].to_vec();
+            let part = ResourceVersions { versions };
             collected.add(cluster, id, &format!("{}/4", index + 1), part)
         };
         // Parts may be reordered, duplicated, or mixed with those of other clusters and requests.
@@ -160,7 +161,7 @@ mod tests {
             assert_eq!(add(cluster, id, index), Ok(None));
         }
         assert_eq!(add("a", "x", 3), Ok(None));
-        assert_eq!(add("a", "x", 1), Ok(Some(all)));
+        assert_eq!(add("a", "x", 1), Ok(Some(all.clone())));
         assert_eq!(add("a", "x", 1), Ok(None), "the next request");
         for wrong in ["", "1", "0/3", "4/3", "1/x", "1/100000000"] {
             let none = ResourceVersions::default();
@@ -168,7 +169,7 @@ mod tests {
             assert!(error.to_string().ends_with("a part such as 1/3"), "{error}");
         }
         let none = ResourceVersions::default();
-        assert_eq!(split_versions(&none, 10), [none]);
+        assert_eq!(split_versions(&none, 10), [&none.versions[..]]);
     }
 
     #[test]

@@ -171,18 +171,24 @@ impl Codec for WorkCodec {
         sequence_id: &str,
         work: &ManifestWork,
     ) -> Result<Event, CodecError> {
+        self.encode_hashed_status(stamp, agent, action, sequence_id, work, None)
+    }
+
+    fn encode_hashed_status(
+        &self,
+        stamp: Stamp,
+        agent: &str,
+        action: Action,
+        sequence_id: &str,
+        work: &ManifestWork,
+        hash: Option<String>,
+    ) -> Result<Event, CodecError> {
         // Reply in the form that the source used.
         let annotations = work.metadata.annotations.as_ref();
         let received_as = annotations.and_then(|annotations| annotations.get(DATA_TYPE_ANNOTATION));
         let form = received_as.and_then(|name| Form::from_name(name));
-        encode_status(
-            form.unwrap_or(self.0),
-            stamp,
-            agent,
-            action,
-            sequence_id,
-            work,
-        )
+        let form = form.unwrap_or(self.0);
+        status_event(form, stamp, agent, action, sequence_id, work, hash)
     }
 
     /// Keeps only the work's own conditions, and adds one that explains why.
@@ -378,6 +384,19 @@ pub fn encode_status(
     sequence_id: &str,
     work: &ManifestWork,
 ) -> Result<Event, CodecError> {
+    status_event(form, stamp, agent, action, sequence_id, work, None)
+}
+
+/// Like [`encode_status`], for a status whose hash may be known.
+fn status_event(
+    form: Form,
+    stamp: Stamp,
+    agent: &str,
+    action: Action,
+    sequence_id: &str,
+    work: &ManifestWork,
+    hash: Option<String>,
+) -> Result<Event, CodecError> {
     let labels = work.metadata.labels.as_ref();
     let source = labels.and_then(|labels| labels.get(SOURCE_LABEL));
     let source = source.ok_or_else(|| CodecError::NoSource(work.uid().to_owned()))?;
@@ -401,7 +420,7 @@ pub fn encode_status(
         };
         event = event
             .with(SEQUENCE_ID, sequence_id)
-            .with(STATUS_HASH, status_hash(&status))
+            .with(STATUS_HASH, hash.unwrap_or_else(|| status_hash(&status)))
             .with(METADATA, metadata::encode_within(&work.metadata, limit)?)
             .with(LOG_TRACING, log_tracing(work, limit));
     }

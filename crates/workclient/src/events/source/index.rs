@@ -133,7 +133,10 @@ impl SourceIndex {
 
     pub(super) fn find(&self, uid: &str) -> Option<SourceEntry> {
         let (uid, entry) = self.works.get_key_value(uid)?;
-        Some(entry.known(uid))
+        Some(SourceEntry {
+            last_sequence_id: entry.last_sequence_id.as_deref().map(str::to_owned),
+            ..entry.known(uid)
+        })
     }
 
     pub(super) fn clusters(&self) -> BTreeSet<ClusterName> {
@@ -443,13 +446,14 @@ impl Entry {
         self.pending.is_none() && self.stored != work.status_digest
     }
 
+    /// Returns the summary without the sequence ID, which a resync would copy for nothing.
     fn known(&self, uid: &ResourceId) -> SourceEntry {
         SourceEntry {
             uid: uid.clone(),
             cluster: self.cluster.clone(),
             version: self.version,
             deleting: self.deleting,
-            last_sequence_id: self.last_sequence_id.as_deref().map(str::to_owned),
+            last_sequence_id: None,
         }
     }
 }
