@@ -61,6 +61,7 @@ pub use server::credentials::Revocation;
 pub use server::https::{Handler, ServeError, ServeOptions, Serving};
 pub use server::memory::Memory;
 pub use server::mirror::{Mirror, MirrorError, RawObject};
+pub use server::mirror_watch::{MirrorEvent, MirrorWatch, MirroredObject};
 pub use server::setup::BuildError;
 pub use server::storage::Storage;
 pub use store::durable::OpenError;

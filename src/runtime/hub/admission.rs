@@ -32,6 +32,10 @@ impl Admission for WorkAdmission {
     fn needs_unchanged_fields(&self) -> bool {
         false
     }
+
+    fn reviews_status(&self) -> bool {
+        false
+    }
 }
 
 /// The reason for rejecting a write.

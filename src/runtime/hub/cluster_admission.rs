@@ -91,6 +91,10 @@ impl Admission for ClusterAdmission {
     fn needs_unchanged_fields(&self) -> bool {
         false
     }
+
+    fn reviews_status(&self) -> bool {
+        false
+    }
 }
 
 fn may(

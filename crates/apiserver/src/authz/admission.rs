@@ -93,6 +93,12 @@ pub trait Admission: Send + Sync {
     fn needs_unchanged_fields(&self) -> bool {
         true
     }
+
+    /// Returns whether the hook is called for the `status` subresource. If no hook is, a status can
+    /// be patched without decoding its object.
+    fn reviews_status(&self) -> bool {
+        true
+    }
 }
 
 impl fmt::Debug for dyn Admission {

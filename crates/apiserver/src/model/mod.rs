@@ -1,6 +1,7 @@
 //! Basics shared by all resource types: JSON objects, metadata validation, selectors and errors.
 
 pub(crate) mod api_error;
+pub(crate) mod borrowed;
 pub(crate) mod budget;
 pub(crate) mod field_error;
 pub(crate) mod go_types;

@@ -6,6 +6,7 @@
 
 mod cel;
 mod compile;
+mod conformance;
 mod defaulting;
 mod format;
 mod patterns;
@@ -18,6 +19,7 @@ pub(crate) use cel::{rule_problems, validate_rules};
 #[cfg(test)]
 pub(crate) use compile::compile;
 pub(crate) use compile::{CompileError, compile_builtin, compile_version};
+pub(crate) use conformance::{conforms, has_distinct_keys};
 pub(crate) use defaulting::{Nulls, apply_defaults};
 pub(crate) use patterns::Patterns;
 pub(crate) use pruning::prune;

@@ -105,6 +105,12 @@ pub(crate) struct Counts {
     pub(crate) max: Option<u64>,
 }
 
+impl Counts {
+    pub(super) fn allows(self, count: usize) -> bool {
+        (self.min.unwrap_or(0)..=self.max.unwrap_or(u64::MAX)).contains(&(count as u64))
+    }
+}
+
 /// A compiled schema.
 #[derive(Debug, Default)]
 pub(crate) struct Schema {
@@ -140,11 +146,15 @@ pub(crate) struct Schema {
 }
 
 impl Schema {
+    /// Returns whether a value must also match, or not match, other schemas.
+    pub(super) fn has_combinations(&self) -> bool {
+        let combinations = [&self.all_of, &self.any_of, &self.one_of];
+        combinations.iter().any(|schemas| !schemas.is_empty()) || self.not.is_some()
+    }
+
     /// Returns whether the rest of an update cannot be checked without this unchanged field.
     pub(crate) fn depends_on_unchanged(&self, field: &str) -> bool {
-        let combinations = [&self.all_of, &self.any_of, &self.one_of];
-        combinations.iter().any(|schemas| !schemas.is_empty())
-            || self.not.is_some()
+        self.has_combinations()
             || !self.allowed.is_empty()
             || self
                 .property_count

@@ -21,7 +21,7 @@ const STEP_BYTES: usize = 64;
 const FEW_ITEMS: usize = 8;
 
 /// The errors so far, and the remaining budget.
-struct Errors {
+pub(super) struct Errors {
     found: Vec<FieldError>,
     most: usize,
     steps: usize,
@@ -30,6 +30,16 @@ struct Errors {
 }
 
 impl Errors {
+    /// Returns a budget that also ends with the first error.
+    pub(super) const fn until_first(steps: usize) -> Self {
+        Self {
+            found: Vec::new(),
+            most: 1,
+            steps,
+            ran_out: None,
+        }
+    }
+
     fn push(&mut self, error: FieldError) {
         if self.found.len() < self.most && self.ran_out.is_none() {
             // Errors quote values, and every failed alternative builds one.
@@ -38,12 +48,12 @@ impl Errors {
         }
     }
 
-    fn is_done(&self) -> bool {
+    pub(super) fn is_done(&self) -> bool {
         self.found.len() >= self.most || self.ran_out.is_some()
     }
 
     /// Charges for some work. Returns false once validation should stop.
-    fn step(&mut self, steps: usize, path: Path<'_>) -> bool {
+    pub(super) fn step(&mut self, steps: usize, path: Path<'_>) -> bool {
         if self.is_done() {
             return false;
         }
@@ -112,16 +122,16 @@ fn invalid(path: Path<'_>, value: &Value, text: &str) -> FieldError {
     FieldError::invalid(path, value, &format!("{path} in body {text}"))
 }
 
-fn check_string(schema: &Schema, text: &str, path: Path<'_>, errors: &mut Errors) {
+pub(super) fn check_string(schema: &Schema, text: &str, path: Path<'_>, errors: &mut Errors) {
     if !errors.step(text.len() / STEP_BYTES, path) {
         return;
     }
     let value = || Value::String(text.to_owned());
-    let characters = text.chars().count() as u64;
-    if let Some(max) = schema.length.max.filter(|max| characters > *max) {
+    let characters = || text.chars().count() as u64;
+    if let Some(max) = schema.length.max.filter(|max| characters() > *max) {
         errors.push(FieldError::too_long(path, max));
     }
-    if let Some(min) = schema.length.min.filter(|min| characters < *min) {
+    if let Some(min) = schema.length.min.filter(|min| characters() < *min) {
         errors.push(invalid(
             path,
             &value(),
@@ -147,7 +157,12 @@ fn check_string(schema: &Schema, text: &str, path: Path<'_>, errors: &mut Errors
     }
 }
 
-fn check_number(schema: &Schema, number: &serde_json::Number, path: Path<'_>, errors: &mut Errors) {
+pub(super) fn check_number(
+    schema: &Schema,
+    number: &serde_json::Number,
+    path: Path<'_>,
+    errors: &mut Errors,
+) {
     let bounds = &schema.bounds;
     let value = Value::Number(number.clone());
     let compare = |bound: &serde_json::Number| match (number.as_i64(), bound.as_i64()) {
@@ -355,10 +370,8 @@ fn check_object(schema: &Schema, value: &Value, path: Path<'_>, errors: &mut Err
 fn check_combinations(schema: &Schema, value: &Value, path: Path<'_>, errors: &mut Errors) {
     let passes = |schema: &Schema, errors: &mut Errors| {
         let mut alone = Errors {
-            found: Vec::new(),
-            most: 1,
-            steps: errors.steps,
             ran_out: errors.ran_out.take(),
+            ..Errors::until_first(errors.steps)
         };
         check(schema, value, path, &mut alone);
         (errors.steps, errors.ran_out) = (alone.steps, alone.ran_out);

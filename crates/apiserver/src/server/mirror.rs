@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::mirror_watch::MirrorWatch;
 use crate::model::object::{self, MAX_DEPTH, equal_except};
 use crate::resources::registry::ResourceDef;
 use crate::store::{Expect, ObjectKey, Scope, Stored, WriteError, head};
@@ -122,6 +123,18 @@ impl Mirror {
         decoded
             .filter_map(|stored| serde_json::from_slice(&stored.bytes()).ok())
             .collect()
+    }
+
+    /// Starts a watch on a namespace. Returns `None` if the server has stopped.
+    pub fn watch(&self, namespace: &str) -> Option<MirrorWatch> {
+        let (scope, server) = (Scope::Namespace(namespace.into()), &self.server);
+        let capacity = server.watch_queues.local;
+        let subscription = server.store.watch(&self.resource, scope, None, capacity);
+        // A shutdown only ends the watches that are registered by then.
+        let subscription = subscription
+            .ok()
+            .filter(|_| !server.stopping.is_cancelled());
+        subscription.map(MirrorWatch::new)
     }
 
     /// Atomically replaces an object with the result of `change`, and returns the new state. `None`
@@ -258,6 +271,7 @@ mod tests {
 
     use super::*;
     use crate::server::api_server::ApiServer;
+    use crate::server::mirror_watch::MirrorEvent;
 
     fn map(text: &str) -> Value {
         json!({
@@ -305,6 +319,45 @@ mod tests {
         ));
         assert_eq!(mirror.get::<ConfigMap>("far", "one"), None);
         assert_eq!(mirror.update("far", "one", |_| None).await.unwrap(), None);
+    }
+
+    async fn next_step(watch: &mut MirrorWatch) -> Option<(&'static str, Value)> {
+        let (step, object) = match watch.next().await? {
+            MirrorEvent::ListFinished => return Some(("finished", Value::Null)),
+            MirrorEvent::Listed(object) => ("listed", object),
+            MirrorEvent::Changed(object) => ("changed", object),
+            MirrorEvent::Removed(object) => ("removed", object),
+        };
+        assert_eq!(object.uid(), "u-1");
+        let mut object: Value = serde_json::from_slice(&object.json()).unwrap();
+        Some((step, object["data"]["text"].take()))
+    }
+
+    #[tokio::test]
+    async fn a_watch_lists_and_follows_until_it_falls_behind_or_the_server_stops() {
+        let server = ApiServer::builder().watch_queue(2).build().await.unwrap();
+        let mirror = server.mirror::<ConfigMap>().unwrap();
+        let put = |text: Option<&'static str>| mirror.update("far", "one", move |_| text.map(map));
+        put(Some("a")).await.unwrap();
+        let mut watch = mirror.watch("far").unwrap();
+        for text in [Some("b"), None, Some("c")] {
+            put(text).await.unwrap();
+        }
+        for step in [
+            Some(("listed", json!("a"))),
+            Some(("finished", Value::Null)),
+            Some(("changed", json!("b"))),
+            Some(("removed", json!("b"))),
+            None,
+        ] {
+            assert_eq!(next_step(&mut watch).await, step);
+        }
+
+        let mut watch = mirror.watch("near").unwrap();
+        assert_eq!(next_step(&mut watch).await.unwrap().0, "finished");
+        server.shutdown().await;
+        assert_eq!(next_step(&mut watch).await, None);
+        assert!(mirror.watch("far").is_none());
     }
 
     #[tokio::test]

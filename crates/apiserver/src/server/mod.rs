@@ -5,5 +5,6 @@ pub(crate) mod credentials;
 pub(crate) mod https;
 pub(crate) mod memory;
 pub(crate) mod mirror;
+pub(crate) mod mirror_watch;
 pub(crate) mod setup;
 pub(crate) mod storage;

@@ -313,7 +313,10 @@ impl Call {
             self.dry_run(),
             &self.warnings,
         )?;
-        server.admission.iter().try_for_each(|hook| {
+        let is_status = request.subresource == Some("status");
+        let hooks = server.admission.iter();
+        let mut hooks = hooks.filter(|hook| !is_status || hook.reviews_status());
+        hooks.try_for_each(|hook| {
             hook.admit(&request).map_err(|why| {
                 let message = format!(
                     "admission webhook {:?} denied the request: {why}",

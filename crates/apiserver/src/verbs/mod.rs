@@ -26,6 +26,7 @@ pub(crate) mod read;
 pub(crate) mod scale;
 pub(crate) mod state;
 pub(crate) mod stats;
+mod status_text;
 pub(crate) mod table;
 pub(crate) mod token_request;
 pub(crate) mod watch;

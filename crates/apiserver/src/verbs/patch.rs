@@ -7,11 +7,13 @@ use super::apply;
 use super::call::{Answer, Call};
 use super::decode::{self, FieldValidation};
 use super::previous;
+use super::status_text::{self, Patched};
 use super::write::{check_name, check_uid, finish, update_object};
 use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::field_error::FieldError;
 use crate::resources::patch::{Patch, PatchKind};
 use crate::resources::strategy::Part;
+use crate::store::{Expect, WriteError};
 
 pub(crate) async fn patch(call: &Call, part: Part) -> ApiResult<Answer> {
     if call.is_apply() {
@@ -19,6 +21,11 @@ pub(crate) async fn patch(call: &Call, part: Part) -> ApiResult<Answer> {
     }
     let kind = PatchKind::of(&call.content_type, call.def.builtin.is_some())?;
     call.reserve_for(&call.body, usize::MAX)?;
+    if part == Part::Status
+        && let Some(answer) = patch_status_text(call, kind).await?
+    {
+        return Ok(answer);
+    }
     loop {
         // A retry is rare, so it parses again instead of every patch keeping a copy.
         let (patch, duplicates) = Patch::parse(kind, &call.body)?;
@@ -41,6 +48,26 @@ pub(crate) async fn patch(call: &Call, part: Part) -> ApiResult<Answer> {
             other => return finish(call, other?, StatusCode::OK).await,
         }
     }
+}
+
+/// Tries the shortcut for statuses. Returns `None` if the patch has to take the general path.
+async fn patch_status_text(call: &Call, kind: PatchKind) -> ApiResult<Option<Answer>> {
+    let (Ok(_), Ok(current)) = (FieldValidation::of(call), call.stored()) else {
+        return Ok(None);
+    };
+    let stored = match status_text::patch(call, kind, &current) {
+        None => return Ok(None),
+        Some(Patched::Unchanged) => current,
+        Some(Patched::Draft(draft)) => {
+            let unchanged = Expect::Revision(current.revision);
+            match call.server.store.put(&call.def.key, unchanged, draft).await {
+                Ok(stored) => stored,
+                Err(WriteError::Modified | WriteError::Missing) => return Ok(None),
+                Err(error) => return Err(call.write_error(call.name(), error)),
+            }
+        }
+    };
+    Ok(Some(Answer::Object(StatusCode::OK, stored)))
 }
 
 /// If the result does not decode, the patch is invalid rather than malformed.

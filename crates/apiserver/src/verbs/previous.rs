@@ -35,7 +35,7 @@ pub(super) fn for_patch(call: &Call, stored: &Stored, patch: &Patch) -> ApiResul
 }
 
 /// Returns whether any step of the write looks at fields that have not changed.
-fn needs_whole_object(call: &Call) -> bool {
+pub(super) fn needs_whole_object(call: &Call) -> bool {
     // These respond with the decoded object.
     let responds_with_tree = call.dry_run() || call.media.encoding != Encoding::Json;
     responds_with_tree

@@ -8,6 +8,7 @@
 mod compare;
 mod conflict;
 mod entries;
+pub(crate) mod excerpt;
 mod fields;
 mod last_applied;
 mod merge;

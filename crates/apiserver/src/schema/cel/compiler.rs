@@ -46,6 +46,11 @@ impl Rules {
         self.root.applies_to(object)
     }
 
+    /// Returns whether there are rules within a top-level field.
+    pub(crate) fn cover(&self, field: &str) -> bool {
+        self.root.properties.iter().any(|(name, _)| name == field)
+    }
+
     /// Returns whether a rule spans all fields, or is a transition rule, which can reject a value
     /// for not having changed.
     pub(crate) fn need_whole_objects(&self) -> bool {
