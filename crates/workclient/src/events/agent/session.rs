@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use kube::Api;
 use muster_api::work::ManifestWork;
 use muster_apiserver::{ApiServer, MirrorError};
 use muster_cloudevents::Agent;
@@ -63,7 +62,6 @@ impl AgentSession {
         let (session, receiver) = Mailbox::new();
         let store = Arc::new(LocalWorks {
             mirror,
-            api: Api::namespaced(server.uncounted_client(), &cluster),
             cluster: cluster.into(),
             codec: *agent.codec(),
             index: index.subscribe(),

@@ -2,17 +2,16 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures::StreamExt;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::Api;
-use kube::api::ListParams;
-use kube::runtime::{WatchStreamExt, watcher};
 use muster_api::metadata::without_managed_fields;
-use muster_api::work::{ManifestWork, ManifestWorkSpec, RawManifestWork};
+use muster_api::work::{ManifestWork, ManifestWorkSpec};
 use muster_api::{ClusterName, ResourceId, WorkName};
-use muster_apiserver::{Mirror, MirrorError};
-use muster_cloudevents::client::{AgentEntry, AgentStore, ReadError, SpecOutcome, WriteError};
+use muster_apiserver::{Mirror, MirrorError, MirrorEvent, MirroredObject};
+use muster_cloudevents::client::{
+    AgentEntry, AgentStore, Hashed, ReadError, SpecOutcome, WriteError,
+};
 use muster_cloudevents::protocol::Codec;
 use muster_cloudevents::resync::Resource;
 use muster_cloudevents::work::WorkCodec;
@@ -20,7 +19,7 @@ use muster_watchdog::Task;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::watch;
-use tracing::{debug, warn};
+use tracing::debug;
 
 use super::claims::Claims;
 use super::incoming::Incoming;
@@ -29,6 +28,20 @@ use super::message::AgentMessage;
 use super::naming::restore_source_identity;
 use crate::events::digest::status_digest;
 use crate::events::mailbox::{Mailbox, NoReply};
+
+/// The pause after a watch has fallen behind, which keeps a short history from causing a busy loop.
+const RELIST_DELAY: Duration = Duration::from_millis(100);
+
+/// Returns the digest of a stored work's status, and decodes nothing.
+fn stored_status_digest(json: &[u8]) -> u64 {
+    #[derive(Deserialize)]
+    struct OnlyStatus<'a> {
+        #[serde(borrow)]
+        status: Option<&'a RawValue>,
+    }
+    let work = serde_json::from_slice::<OnlyStatus<'_>>(json);
+    status_digest(work.ok().and_then(|work| work.status))
+}
 
 /// A stored work with its spec skipped, since neither the index nor a status event needs it.
 #[derive(Deserialize)]
@@ -67,7 +80,6 @@ enum ReceiveError {
 /// change to it with an [`AgentMessage`].
 pub(super) struct LocalWorks {
     pub(super) mirror: Mirror,
-    pub(super) api: Api<RawManifestWork>,
     pub(super) cluster: ClusterName,
     pub(super) codec: WorkCodec,
     pub(super) index: watch::Receiver<AgentIndex>,
@@ -78,59 +90,53 @@ pub(super) struct LocalWorks {
 }
 
 impl LocalWorks {
-    /// Reports the statuses and deletions in the local API to the session.
+    /// Reports the statuses and deletions in the local API to the session, until that API stops.
     pub(super) async fn watch(self: Arc<Self>) {
-        let mut missing: HashSet<ResourceId> = HashSet::new();
-        let mut events = watcher(self.api.clone(), watcher::Config::default())
-            .default_backoff()
-            .boxed();
-        while let Some(event) = events.next().await {
-            match event {
-                Ok(watcher::Event::Init) => {
-                    missing = self.index.borrow().expected().into_iter().collect();
-                    // The list may not show these yet.
-                    missing.retain(|uid| !self.uids.contains(uid));
-                }
-                Ok(watcher::Event::InitApply(work)) => {
-                    missing.remove(work.metadata.uid.as_deref().unwrap_or_default());
-                    self.report_status(work).await;
-                }
-                Ok(watcher::Event::InitDone) => {
-                    for uid in missing.drain() {
-                        debug!(uid = uid.as_str(), "relist found that a work was deleted");
-                        self.report_removal(uid, None).await;
+        loop {
+            let mut missing: HashSet<_> = self.index.borrow().expected().into_iter().collect();
+            // The list may not show these yet.
+            missing.retain(|uid| !self.uids.contains(uid));
+            let Some(mut events) = self.mirror.watch(&self.cluster) else {
+                return;
+            };
+            while let Some(event) = events.next().await {
+                match event {
+                    MirrorEvent::Listed(work) => {
+                        missing.remove(work.uid());
+                        self.report_status(&work).await;
+                    }
+                    MirrorEvent::ListFinished => {
+                        for uid in std::mem::take(&mut missing) {
+                            debug!(uid = uid.as_str(), "relist found that a work was deleted");
+                            self.report_removal(uid, None).await;
+                        }
+                    }
+                    MirrorEvent::Changed(work) => self.report_status(&work).await,
+                    MirrorEvent::Removed(work) => {
+                        let last = serde_json::from_slice::<WithoutSpec>(&work.json());
+                        let metadata = last.ok().map(|last| Box::new(last.metadata));
+                        self.report_removal(work.uid().into(), metadata).await;
                     }
                 }
-                Ok(watcher::Event::Apply(work)) => self.report_status(work).await,
-                Ok(watcher::Event::Delete(work)) => {
-                    let uid = work.metadata.uid.clone().unwrap_or_default();
-                    self.report_removal(uid.into(), Some(Box::new(work.metadata)))
-                        .await;
-                }
-                Err(error) => warn!(%error, "work store watch failed, retrying"),
             }
+            tokio::time::sleep(RELIST_DELAY).await;
         }
     }
 
     /// Reports all statuses, including those that the watch has not delivered yet.
     pub(super) async fn report_all(&self) {
-        if let Ok(works) = self.api.list(&ListParams::default()).await {
-            for work in works {
-                self.report_status(work).await;
+        if let Some(mut events) = self.mirror.watch(&self.cluster) {
+            while let Some(MirrorEvent::Listed(work)) = events.next().await {
+                self.report_status(&work).await;
             }
         }
         self.barrier().await;
     }
 
-    async fn report_status(&self, work: RawManifestWork) {
-        let uid = work.metadata.uid.unwrap_or_default();
-        let digest = status_digest(work.status.as_deref());
-        self.session
-            .send(AgentMessage::StatusObserved {
-                uid: uid.into(),
-                digest,
-            })
-            .await;
+    async fn report_status(&self, work: &MirroredObject) {
+        let (uid, digest) = (work.uid().into(), stored_status_digest(&work.json()));
+        let observed = AgentMessage::StatusObserved { uid, digest };
+        self.session.send(observed).await;
     }
 
     async fn report_removal(&self, uid: ResourceId, metadata: Option<Box<ObjectMeta>>) {
@@ -227,15 +233,26 @@ impl AgentStore for LocalWorks {
     }
 
     async fn get(&self, uid: &str) -> Result<Option<Arc<ManifestWork>>, ReadError> {
-        let Some((work, digest)) = self.work(uid) else {
+        Ok(self.work(uid).map(|(work, _)| work))
+    }
+
+    async fn get_hashed(&self, uid: &str) -> Result<Option<Hashed<ManifestWork>>, ReadError> {
+        let Some((resource, digest)) = self.work(uid) else {
             return Ok(None);
         };
-        // Hashing costs little now, but a resync would have to decode every work for it.
-        let (uid, hash) = (uid.into(), self.codec.status_hash(&work));
-        self.session
-            .send(AgentMessage::StatusHashed { uid, digest, hash })
-            .await;
-        Ok(Some(work))
+        // The index keeps the hash, or a resync would have to decode every work for it.
+        let hash = self.codec.status_hash(&resource);
+        let hashed = AgentMessage::StatusHashed {
+            uid: uid.into(),
+            digest,
+            hash: hash.clone(),
+        };
+        self.session.send(hashed).await;
+        let status_hash = Some(hash);
+        Ok(Some(Hashed {
+            resource,
+            status_hash,
+        }))
     }
 
     fn status_hash(&self, uid: &str) -> String {
