@@ -1,4 +1,4 @@
-//! A JSON tree that borrows its strings from the text. It takes a tenth of the allocations of a
+//! A JSON tree that borrows its strings from the text. It takes fewer allocations than a
 //! [`Value`], and holds only what statuses commonly do.
 
 use std::borrow::Cow;
