@@ -70,59 +70,10 @@ pub struct StatusHashes {
     pub hashes: Vec<StatusHash>,
 }
 
-/// Encodes a spec resync request, as serde does for [`ResourceVersions`].
+/// Encodes a part of a spec resync request like [`ResourceVersions`], without copying it first.
 pub(crate) fn encode_versions(versions: &[ResourceVersion]) -> Vec<u8> {
-    encode_list("resourceVersions", versions, |json, entry| {
-        write_text(json, &entry.id);
-        json.extend_from_slice(br#","resourceVersion":"#);
-        // Writing a number to memory cannot fail.
-        let _ = serde_json::to_writer(json, &entry.version);
-    })
-}
-
-/// Encodes a status resync request, as serde does for [`StatusHashes`].
-pub(crate) fn encode_hashes(hashes: &[StatusHash]) -> Vec<u8> {
-    encode_list("statusHashes", hashes, |json, entry| {
-        write_text(json, &entry.id);
-        json.extend_from_slice(br#","statusHash":"#);
-        write_text(json, &entry.hash);
-    })
-}
-
-/// `write` continues an entry after the key `resourceID`. serde_json would look for escapes byte by
-/// byte, which is most of the cost of a large request.
-fn encode_list<T>(name: &str, entries: &[T], write: impl Fn(&mut Vec<u8>, &T)) -> Vec<u8> {
-    let mut json = format!(r#"{{"{name}":["#).into_bytes();
-    for (at, entry) in entries.iter().enumerate() {
-        if at == 1 {
-            // Entries are about as long as the first.
-            json.reserve(json.len().min(USUAL_ENTRY_BYTES) * entries.len());
-        }
-        if at > 0 {
-            json.push(b',');
-        }
-        json.extend_from_slice(br#"{"resourceID":"#);
-        write(&mut json, entry);
-        json.push(b'}');
-    }
-    json.extend_from_slice(b"]}");
-    json
-}
-
-/// More than an entry with a UUID and a SHA-256 takes.
-const USUAL_ENTRY_BYTES: usize = 160;
-
-fn write_text(json: &mut Vec<u8>, text: &str) {
-    // Without an early exit, this is vectorized.
-    let is_escaped = |byte| matches!(byte, ..0x20 | b'"' | b'\\');
-    if text.bytes().fold(false, |any, byte| any | is_escaped(byte)) {
-        // Writing a string to memory cannot fail.
-        let _ = serde_json::to_writer(json, text);
-    } else {
-        json.push(b'"');
-        json.extend_from_slice(text.as_bytes());
-        json.push(b'"');
-    }
+    // Serializing strings and numbers cannot fail.
+    serde_json::to_vec(&HashMap::from([("resourceVersions", versions)])).unwrap_or_default()
 }
 
 // Parsing is as lenient as Go's: keys are case-insensitive, a null or missing list is empty, and
@@ -438,19 +389,11 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_encoded_as_serde_does() {
-        let ids = ["plain", "", "a\"b", "a\\b", "a\u{1f}", "é<\u{7f}"];
-        for count in 0..=ids.len() {
-            let ids = ids[..count].iter().copied();
-            let versions = reported(&ids.clone().zip(-1..).collect::<Vec<_>>());
-            let json = encode_versions(&versions.versions);
-            assert_eq!(json, serde_json::to_vec(&versions).unwrap());
-            assert_eq!(serde_json::from_slice(&json).ok(), Some(versions));
-            let hashes = request(&ids.map(|id| (id, id)).collect::<Vec<_>>());
-            let json = encode_hashes(&hashes.hashes);
-            assert_eq!(json, serde_json::to_vec(&hashes).unwrap());
-            assert_eq!(serde_json::from_slice(&json).ok(), Some(hashes));
-        }
+    fn a_part_is_encoded_like_a_whole_request() {
+        let versions = reported(&[("plain", 1), ("a\"b", -1)]);
+        let json = encode_versions(&versions.versions);
+        assert_eq!(json, serde_json::to_vec(&versions).unwrap());
+        assert_eq!(serde_json::from_slice(&json).ok(), Some(versions));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::event::extension::{
     STATUS_HASH,
 };
 use crate::presence::{Presence, SourcePresence};
-use crate::resync::{ResourceVersion, ResourceVersions, StatusHashes, encode_hashes, split_hashes};
+use crate::resync::{ResourceVersion, ResourceVersions, StatusHashes, split_hashes};
 use crate::{Action, Dialect, Event, EventType, Message, Stamp, SubResource, TopicError};
 
 /// Maximum payload size of a status resync request: the lowest message limit among common brokers,
@@ -215,10 +215,12 @@ impl<C: Codec> Source<C> {
         let parts = split_hashes(known, MAX_REQUEST_BYTES);
         let total = parts.len();
         parts.into_iter().zip(1..).map(move |(part, number)| {
+            // Serializing strings cannot fail.
+            let data = serde_json::to_vec(&part).unwrap_or_default();
             let mut event = Event::new((self.stamps)(), &*self.id, &event_type)
                 .with(CLUSTER_NAME, &*cluster)
                 .with(ORIGINAL_SOURCE, "")
-                .with_json(encode_hashes(&part.hashes));
+                .with_json(data);
             if total > 1 {
                 event = event.with(RESYNC_PART, format!("{number}/{total}"));
             }
