@@ -1,7 +1,7 @@
 //! Recognizes a value that pruning, defaulting and validation would all leave alone.
 
 use super::structural::{Additional, ListType, MapType, Schema, Type};
-use super::validate::{Errors, check_number, check_string};
+use super::validate::{Errors, check_number, check_string, has_distinct_names};
 use crate::model::borrowed::Borrowed;
 use crate::model::path::Path;
 
@@ -53,15 +53,7 @@ fn check_list(schema: &Schema, items: &[Borrowed<'_>], errors: &mut Errors) -> b
 
 /// Returns whether a short list has one key field, whose text differs in all items.
 pub(crate) fn has_distinct_keys(items: &[Borrowed<'_>], keys: &[String]) -> bool {
-    let ([key], 0..=MAX_KEYED_ITEMS) = (keys, items.len()) else {
-        return false;
-    };
-    let mut names = [""; MAX_KEYED_ITEMS];
-    items.iter().enumerate().all(|(at, item)| {
-        let name = item.get(key).and_then(Borrowed::as_str);
-        names[at] = name.unwrap_or_default();
-        name.is_some_and(|name| !names[..at].contains(&name))
-    })
+    has_distinct_names::<MAX_KEYED_ITEMS, _>(items, keys, |item, key| item.get(key)?.as_str())
 }
 
 fn check_map(schema: &Schema, map: &Borrowed<'_>, errors: &mut Errors) -> bool {

@@ -292,12 +292,23 @@ fn check_array(schema: &Schema, items: &[Value], path: Path<'_>, errors: &mut Er
 
 /// A shortcut for lists such as conditions, whose few items differ in one short string.
 fn has_few_distinct_names(items: &[Value], keys: &[String]) -> bool {
-    let ([key], 0..=FEW_ITEMS) = (keys, items.len()) else {
+    has_distinct_names::<FEW_ITEMS, _>(items, keys, |item, key| {
+        item[key].as_str().filter(|name| name.len() <= STEP_BYTES)
+    })
+}
+
+/// Returns whether a list has at most `MAX` items and one key field, whose text differs in all.
+pub(super) fn has_distinct_names<'a, const MAX: usize, T>(
+    items: &'a [T],
+    keys: &[String],
+    text_of: impl Fn(&'a T, &str) -> Option<&'a str>,
+) -> bool {
+    let ([key], true) = (keys, items.len() <= MAX) else {
         return false;
     };
-    let mut names = [""; FEW_ITEMS];
+    let mut names = [""; MAX];
     items.iter().enumerate().all(|(at, item)| {
-        let name = item[key].as_str().filter(|name| name.len() <= STEP_BYTES);
+        let name = text_of(item, key);
         names[at] = name.unwrap_or_default();
         name.is_some_and(|name| !names[..at].contains(&name))
     })
