@@ -212,6 +212,27 @@ async fn the_shortcut_equals_the_general_path() {
     assert!(counts.iter().all(|count| *count > 100), "{counts:?}");
 }
 
+/// A change to these schemas could slow down every hub without failing any other test.
+#[tokio::test]
+async fn the_statuses_of_works_and_replica_sets_take_the_shortcut() {
+    let conditions = json!([{"type": "Applied", "status": "True", "reason": "Done", "message": "",
+        "lastTransitionTime": "2026-01-01T00:00:00Z", "observedGeneration": 1}]);
+    let value = json!({"name": "ready", "fieldValue": {"type": "Integer", "integer": 1}});
+    let manifest = json!({"resourceMeta": {"ordinal": 0, "name": "web"},
+        "conditions": conditions, "statusFeedback": {"values": [value]}});
+    let work = json!({"conditions": conditions, "resourceStatus": {"manifests": [manifest]}});
+    let set = json!({"conditions": conditions, "summary": {"total": 1}});
+    for (plural, status) in [("manifestworks", work), ("manifestworkreplicasets", set)] {
+        let file = format!("../../deploy/crds/{plural}.work.open-cluster-management.io.yaml");
+        let crd: Value = serde_saphyr::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
+        let mut schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].clone();
+        schema["properties"]["spec"] = json!({"type": "object"});
+        let widget = Widget::start(ApiServer::builder(), schema).await;
+        let patched = widget.shortcut("hub", MERGE, &json!({"status": status}));
+        assert_eq!(patched.expect(plural)[STATUS], status);
+    }
+}
+
 fn count() -> Value {
     json!({"status": {"count": 1}})
 }

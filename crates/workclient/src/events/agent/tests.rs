@@ -3,19 +3,21 @@
 
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, WatchEvent, WatchParams};
 use kube::{Api, ResourceExt};
 use muster_api::work::ManifestWork;
 use muster_apiserver::Storage;
 use muster_cloudevents::bus::{Bus, Loopback, Session};
-use muster_cloudevents::client::ClientOptions;
+use muster_cloudevents::client::{AgentStore, ClientOptions};
 use muster_cloudevents::work::{Form, WorkCodec};
 use muster_cloudevents::{Action, Agent, Dialect, Outgoing, Source, ToAgent, Topics};
 use muster_fuzz::Corpus;
 use serde_json::{Value, json};
 
+use super::session::AgentSession;
 use super::{AgentEvents, AgentWorks};
+use crate::store::agent_store;
 
 const CODEC: WorkCodec = WorkCodec(Form::Bundles);
 const CONFIG_MAP: &str = r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"m"}}"#;
@@ -202,6 +204,38 @@ async fn a_work_with_invalid_metadata_completes() {
     ] {
         assert_completes(&metadata, CONFIG_MAP).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_that_falls_behind_finds_the_deletion_that_it_missed() {
+    let server = agent_store(Storage::Memory).watch_queue(1).build();
+    let (server, bus) = (server.await.unwrap(), Loopback::new());
+    let agent = Agent::new("agent", "edge", dialect(), CODEC).unwrap();
+    let session = AgentSession::connect(agent, ClientOptions::default(), &server, &bus).unwrap();
+    let store = session.store();
+    tokio::spawn(session.run());
+    idle().await;
+    let source = bus.open(Session::default());
+    source.publisher.publish(event(None)).await.unwrap();
+    idle().await;
+    assert!(store.find("u").is_some());
+
+    // Without a yield in between, the first write fills the watch's queue.
+    let name = store.index.borrow().get("u").unwrap().name.clone();
+    let labeled = |work: Option<Value>| {
+        let mut work = work?;
+        work["metadata"]["labels"]["a"] = json!("b");
+        Some(work)
+    };
+    for change in [labeled, |_| None] {
+        let write = store.mirror.update("edge", &name, change);
+        write.now_or_never().expect("it does not yield").unwrap();
+    }
+    idle().await;
+    assert!(store.find("u").is_some());
+    // The paused clock skips the delay of the relist. The entry goes once `Deleted` is sent.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(store.find("u").is_none());
 }
 
 #[test]
