@@ -10,7 +10,7 @@
 
 use std::io::{self, Write};
 
-use ring::digest::{Context, Digest, SHA256, digest};
+use ring::digest::{Context, SHA256, digest};
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::ser::Formatter;
@@ -26,7 +26,7 @@ pub fn canonical_json(value: &Value) -> String {
 
 /// Returns the SHA-256 of a value's canonical JSON, in lowercase hex.
 pub fn canonical_hash(value: &Value) -> String {
-    hex(digest(&SHA256, canonical_json(value).as_bytes()))
+    hex::encode(digest(&SHA256, canonical_json(value).as_bytes()))
 }
 
 /// Like [`canonical_hash`], for a value that serializes its keys in byte order.
@@ -36,7 +36,7 @@ pub(crate) fn hash_of_sorted(value: &impl Serialize) -> String {
     write(&mut writer, value);
     let (Hasher(mut hasher), rest) = writer.into_parts();
     hasher.update(&rest.unwrap_or_default());
-    hex(hasher.finish())
+    hex::encode(hasher.finish())
 }
 
 /// `ring` is twice as fast as `sha2` on processors without SHA instructions.
@@ -51,13 +51,6 @@ impl Write for Hasher {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
-}
-
-fn hex(digest: Digest) -> String {
-    let mut text = String::with_capacity(64);
-    let nibbles = digest.as_ref().iter().flat_map(|it| [it >> 4, it & 15]);
-    text.extend(nibbles.filter_map(|it| char::from_digit(it.into(), 16)));
-    text
 }
 
 fn write(writer: impl Write, value: &impl Serialize) {

@@ -6,7 +6,6 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::FromDer;
 use x509_parser::time::ASN1Time;
 
-use crate::key::hex;
 use crate::{Key, PkiError, Subject, der};
 
 pub(crate) const LABEL: &str = "CERTIFICATE";
@@ -86,11 +85,11 @@ impl Certificate {
 
     /// Returns the identifier of its key in hex, or the empty string.
     pub fn key_id(&self) -> String {
-        hex(&self.key_id)
+        hex::encode(&self.key_id)
     }
 
     /// Returns the [`key_id`](Self::key_id) of its issuer, or the empty string.
     pub fn issuer_key_id(&self) -> String {
-        hex(&self.issuer_key_id)
+        hex::encode(&self.issuer_key_id)
     }
 }

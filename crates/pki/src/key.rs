@@ -45,7 +45,7 @@ impl Key {
 
     /// Returns 16 hex digits that identify the public key.
     pub fn fingerprint(&self) -> String {
-        hex(&digest(&SHA256, &self.public_key()).as_ref()[..8])
+        hex::encode(&digest(&SHA256, &self.public_key()).as_ref()[..8])
     }
 
     /// Returns the `SubjectPublicKeyInfo` as DER.
@@ -58,13 +58,6 @@ impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Key({})", self.fingerprint())
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits
-        .filter_map(|digit| char::from_digit(digit.into(), 16))
-        .collect()
 }
 
 #[cfg(test)]

@@ -141,7 +141,7 @@ impl Identity {
         Ok(Self {
             ca: Authority::generate().map_err(made)?,
             next_ca: None,
-            token: crate::model::object::hex(&secret),
+            token: hex::encode(secret),
             signer: Signer::new(signing_key).map_err(made)?,
         })
     }
@@ -200,7 +200,7 @@ impl Identity {
     /// long as the administrator's token, and does not reveal it.
     pub fn derive_token(&self, purpose: &str) -> String {
         let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, self.token.as_bytes());
-        crate::model::object::hex(ring::hmac::sign(&key, purpose.as_bytes()).as_ref())
+        hex::encode(ring::hmac::sign(&key, purpose.as_bytes()))
     }
 
     pub(crate) fn client_issuer(&self) -> &Authority {

@@ -111,7 +111,7 @@ pub(super) fn annotate(manifest: &mut Object, spec: Spec) {
     };
     let mut text = String::new();
     write_struct(&mut text, spec, fields);
-    let hash = hex(&Sha256::digest(text));
+    let hash = hex::encode(Sha256::digest(text));
     if let Some(annotations) =
         entries(manifest, "metadata").and_then(|metadata| entries(metadata, "annotations"))
     {
@@ -123,14 +123,6 @@ pub(super) fn annotate(manifest: &mut Object, spec: Spec) {
 pub(super) fn matches_recorded(live: &Object, desired: &Object) -> Option<bool> {
     let hash = |object| metadata_value(object, "annotations", ANNOTATION);
     hash(live).map(|recorded| hash(desired) == Some(recorded))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for byte in bytes {
-        let _ = write!(text, "{byte:02x}"); // Writing to a String cannot fail.
-    }
-    text
 }
 
 /// Serializes `object` the way Go serializes a struct with these fields.

@@ -153,19 +153,13 @@ impl IgnoreFields {
     ///
     /// The hash matches upstream's, so taking over a cluster causes no writes.
     pub fn spec_hash(&self, manifest: &Value) -> Result<String, IgnoreFieldsError> {
-        use std::fmt::Write as _; // Writing to a String cannot fail.
-
         let mut remaining = manifest.clone();
         strip_null_timestamps(&mut remaining);
         self.remove(&mut remaining, Ignored::Always)?;
         let mut text = "&{".to_owned();
         write_value(&mut text, &remaining, usize::MAX);
         text.push('}');
-        let digest = Md5::digest(text);
-        Ok(digest.iter().fold(String::new(), |mut hex, byte| {
-            let _ = write!(hex, "{byte:02x}");
-            hex
-        }))
+        Ok(hex::encode(Md5::digest(text)))
     }
 }
 
