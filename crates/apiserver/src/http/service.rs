@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
-use http::{HeaderMap, Method, Request, Response, request};
+use http::{HeaderMap, Method, Request, Response, Version, header, request};
 use http_body::Body;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use muster_watchdog::Task;
@@ -39,6 +39,9 @@ const MAX_BODY_BYTES: usize = 3 * 1024 * 1024;
 
 /// The time until the response has to begin, as in kube-apiserver.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long the response to a failed request waits for the rest of its body.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The memory of any request.
 const REQUEST_BYTES: usize = 8 << 10;
@@ -99,12 +102,17 @@ where
             let (warnings, budget) = (Warnings::default(), service.budget());
             let remote = service.remote.as_ref();
             let mut record = remote.and_then(|remote| remote.record(&service.user, &parts));
-            let handling = service.handle(&parts, body, &budget, &warnings, record.as_mut());
+            let mut body = std::pin::pin!(body);
+            let handling =
+                service.handle(&parts, body.as_mut(), &budget, &warnings, record.as_mut());
             let handled = if remote.is_some() {
                 tokio::time::timeout(REQUEST_TIMEOUT, handling).await
             } else {
                 Ok(handling.await)
             };
+            if remote.is_some() && matches!(handled, Ok(Err(_))) {
+                discard(&parts, body).await;
+            }
             let mut response = handled
                 .unwrap_or_else(|_| {
                     Err(ApiError::timed_out(
@@ -183,7 +191,7 @@ impl ApiService {
         mut record: Option<&mut Record>,
     ) -> ApiResult<Response<ApiBody>>
     where
-        B: Body + Send + 'static,
+        B: Body + Send,
         B::Data: Send,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
@@ -284,6 +292,21 @@ fn media(headers: &HeaderMap, def: &ResourceDef, watch: bool) -> ApiResult<Media
     })
 }
 
+/// Drops the unread body of a failed request. Otherwise an HTTP/1 connection closes while the client
+/// is still writing, and it sees a broken pipe instead of the response.
+async fn discard<B>(parts: &request::Parts, body: B)
+where
+    B: Body,
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    // HTTP/2 ends only the stream, and a client that expects `100 Continue` has sent nothing yet.
+    if parts.version < Version::HTTP_2 && !parts.headers.contains_key(header::EXPECT) {
+        let no_memory = &mut Budget::new(0).charge(0);
+        // The request has failed already, whatever its body is like.
+        let _ = tokio::time::timeout(DISCARD_TIMEOUT, collect(body, no_memory)).await;
+    }
+}
+
 /// Reads a body. One that exceeds the budget is read and dropped, or the client might see a broken
 /// connection instead of the response.
 async fn collect<B>(body: B, memory: &mut Lease) -> ApiResult<Bytes>
@@ -324,6 +347,7 @@ mod tests {
 
     use http::StatusCode;
     use http_body::Frame;
+    use http_body_util::StreamBody;
 
     use super::*;
 
@@ -342,20 +366,61 @@ mod tests {
         }
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_stalled_body_times_out() {
-        let began = tokio::time::Instant::now();
-        let server = crate::ApiServer::builder().build().await.unwrap().inner;
-        let mut service = ApiService {
+    async fn remote_service() -> ApiService {
+        ApiService {
             remote: Some(Remote {
                 address: [127, 0, 0, 1].into(),
                 audit: None,
                 is_valid: None,
             }),
-            server,
+            server: crate::ApiServer::builder().build().await.unwrap().inner,
             counted: false,
             user: Arc::new(UserInfo::admin()),
-        };
+        }
+    }
+
+    #[tokio::test]
+    async fn the_body_of_a_refused_request_is_read_up_to_the_size_limit() {
+        let mut service = remote_service().await;
+        for (sent, unread) in [(3, 0), (10, 6)] {
+            let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
+            let mebibyte = || Ok::<_, Infallible>(Frame::data(Bytes::from(vec![0; 1 << 20])));
+            (0..sent).for_each(|_| sender.send(mebibyte()).unwrap());
+            drop(sender);
+            let (remaining, seen) = tokio::sync::watch::channel(sent);
+            let frames = futures::stream::poll_fn(move |cx| {
+                let frame = receiver.poll_recv(cx);
+                remaining.send_replace(receiver.len());
+                frame
+            });
+            let request = Request::post("/api/v1/nothings").body(StreamBody::new(frames));
+            let response = tower::Service::call(&mut service, request.unwrap()).await;
+            assert_eq!(response.unwrap().status(), StatusCode::NOT_FOUND);
+            assert_eq!(*seen.borrow(), unread);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refusal_waits_briefly_for_a_body_that_is_on_its_way() {
+        let mut service = remote_service().await;
+        let post = || Request::post("/api/v1/nothings");
+        let expecting = post().header(header::EXPECT, "100-continue");
+        for (request, wait) in [
+            (post(), DISCARD_TIMEOUT),
+            (post().version(Version::HTTP_2), Duration::ZERO),
+            (expecting, Duration::ZERO),
+        ] {
+            let began = tokio::time::Instant::now();
+            let response = tower::Service::call(&mut service, request.body(Silent).unwrap()).await;
+            assert_eq!(response.unwrap().status(), StatusCode::NOT_FOUND);
+            assert_eq!(began.elapsed(), wait);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_body_times_out() {
+        let began = tokio::time::Instant::now();
+        let mut service = remote_service().await;
         let request = Request::post("/api/v1/namespaces").body(Silent).unwrap();
         let response = tower::Service::call(&mut service, request).await.unwrap();
         assert_eq!(response.status(), StatusCode::GATEWAY_TIMEOUT);
