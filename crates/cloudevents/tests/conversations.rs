@@ -362,3 +362,19 @@ fn trace_context_is_propagated() {
         assert_eq!(event.unwrap().get(extension::TRACE_PARENT), Some(trace));
     }
 }
+
+#[test]
+fn a_status_is_hashed_only_if_its_store_has_not() {
+    let (codec, stamp) = (WorkCodec(Form::Bundles), muster_cloudevents::Stamp::now);
+    let work = work_of_source("spec-create.json");
+    let event = codec.encode_spec(stamp(), "hub-one", Action::CreateRequest, &work);
+    let work = codec.decode_spec(&event.unwrap()).unwrap();
+    let sent = |hash: Option<&str>| {
+        let (action, hash) = (Action::UpdateRequest, hash.map(str::to_owned));
+        let event = codec.encode_hashed_status(stamp(), "a", action, "1", &work, hash);
+        let event = event.unwrap();
+        event.get(extension::STATUS_HASH).unwrap().to_owned()
+    };
+    assert_eq!(sent(None), codec.status_hash(&work));
+    assert_eq!(sent(Some("known")), "known");
+}
