@@ -1,16 +1,19 @@
 //! The dashboard, in a real browser.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
-use muster_hub::register_cluster;
+use kube::Api;
+use kube::api::PostParams;
+use muster_api::cluster::ManagedCluster;
 use serde_json::json;
 
 use super::rollout::{Fleet, config_map, deployment, placement, set};
 use crate::support::agent::Agent;
 use crate::support::browser::Browser;
-use crate::support::{Backend, Servers, Story, World, client_of};
+use crate::support::{Backend, Servers, Story, World, client_of, within};
 
 pub(crate) fn stories() -> Vec<Story> {
     once![
@@ -165,6 +168,22 @@ async fn an_agent_alone_shows_what_it_has(servers: Arc<Servers>) -> Result<()> {
     browser.close().await
 }
 
+/// Adds a cluster without a namespace, which it would need only for works.
+async fn add_cluster(clusters: &Api<ManagedCluster>, index: usize) -> Result<()> {
+    let mut cluster = ManagedCluster::default();
+    cluster.metadata.name = Some(format!("c{index}"));
+    cluster.metadata.labels = Some([("rack".to_owned(), format!("r{}", index / 2))].into());
+    cluster.spec.hub_accepts_client = true;
+    let (what, params) = (format!("the hub to create c{index}"), PostParams::default());
+    within(
+        Duration::from_secs(180),
+        &what,
+        clusters.create(&params, &cluster),
+    )
+    .await??;
+    Ok(())
+}
+
 /// Only the canary has an agent. It fails, so the other clusters wait.
 async fn waves_and_failures_are_found_among_many_clusters(servers: Arc<Servers>) -> Result<()> {
     let browser = servers.browser().await?;
@@ -184,12 +203,9 @@ async fn waves_and_failures_are_found_among_many_clusters(servers: Arc<Servers>)
     fleet.create(&web).await?;
     browser.open(&fleet.muster.url("/")).await?;
 
-    let (hub, mut known) = (&client_of(&fleet.hub).await?, 2);
+    let (hub, mut known) = (&Api::all(client_of(&fleet.hub).await?), 2);
     for (clusters, rest) in [(3, "2"), (200, "199"), (10_000, "9,999")] {
-        let added = stream::iter(known..clusters).map(|index| async move {
-            let labels = [("rack".to_owned(), format!("r{}", index / 2))].into();
-            register_cluster(hub, &format!("c{index}"), &labels).await
-        });
+        let added = stream::iter(known..clusters).map(|index| add_cluster(hub, index));
         added.buffer_unordered(16).try_collect::<Vec<_>>().await?;
         if std::mem::replace(&mut known, clusters) == 2 {
             fleet.create(&placement).await?;

@@ -12,9 +12,11 @@ use tokio::net::TcpStream;
 use super::parts::{Part, Parts};
 use super::ports::on_free_ports;
 use super::process::Process;
-use super::waiting::eventually;
+use super::waiting::{eventually, within};
 
 const LIMIT: Duration = Duration::from_secs(60);
+/// The timeout of one command, which may have to start the browser on a busy machine.
+const COMMAND_LIMIT: Duration = Duration::from_secs(300);
 
 /// Disables the network, first-run setup, and the sandbox, which containers do not allow.
 const FLAGS: [&str; 9] = [
@@ -155,6 +157,11 @@ async fn post(port: u16, path: &str, body: &Value) -> Result<Value> {
 }
 
 async fn request(port: u16, method: &str, path: &str, body: &str) -> Result<Value> {
+    let what = format!("chromedriver to answer {method} {path} {body}");
+    within(COMMAND_LIMIT, &what, exchange(port, method, path, body)).await?
+}
+
+async fn exchange(port: u16, method: &str, path: &str, body: &str) -> Result<Value> {
     let mut connection = TcpStream::connect(("127.0.0.1", port)).await?;
     let head = format!(
         "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\
