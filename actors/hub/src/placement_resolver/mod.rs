@@ -30,6 +30,7 @@ use muster_runtime::supervision::{Backoff, BackoffPolicy, IoError, Registry, Sna
 use muster_runtime::watching::{WatchEvent, watch};
 use muster_workclient::api_text;
 use serde::Serialize;
+use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use self::cluster_sets::ClusterSets;
@@ -41,6 +42,12 @@ use crate::views::ObjectName;
 const MAILBOX_CAPACITY: usize = 16;
 /// Batches a burst of events, such as at startup, into one reconcile.
 const BATCH_WINDOW: Duration = Duration::from_millis(5);
+/// After its writes, a placement with several decisions pauses this many times as long as they took
+/// to plan and send. One new cluster can shift all of its decisions, and each changed decision makes
+/// every set plan its rollout again, so a fleet that joins would otherwise keep the hub busy.
+const PAUSE_RATIO: u32 = 3;
+/// The most that the pause delays the next change.
+const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// Counting the clusters of the sets takes a pass over the fleet, so it is done at most this often.
 const SETS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -97,6 +104,7 @@ pub struct PlacementResolver {
     synced: [bool; 3],
     /// Placements to reconcile.
     waiting: HashSet<ObjectName>,
+    /// Placements that are being written, or pause after that.
     in_flight: HashSet<ObjectName>,
     backoffs: HashMap<ObjectName, Backoff>,
     scheduled: bool,
@@ -242,6 +250,7 @@ impl PlacementResolver {
                 self.waiting.insert(id); // reconciled when its writes are done
                 continue;
             }
+            let started = Instant::now();
             let existing = self.decisions.get(&id).cloned().unwrap_or_default();
             let Some(plan) = self.plan(&id, &existing) else {
                 continue;
@@ -255,7 +264,11 @@ impl PlacementResolver {
                 {
                     return Ok(()); // the event that is on its way requeues the placement
                 }
-                plan.apply(client, placement.namespace).await
+                plan.apply(client, placement.namespace).await?;
+                if existing.len() > 1 {
+                    sleep(MAX_PAUSE.min(started.elapsed() * PAUSE_RATIO)).await;
+                }
+                Ok::<_, kube::Error>(())
             });
             let done = async move {
                 task.await??;

@@ -10,6 +10,7 @@
 )]
 
 mod departures;
+mod large_placements;
 mod late_responses;
 mod revisions;
 mod rollouts;
