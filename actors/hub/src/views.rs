@@ -24,6 +24,7 @@ use muster_core::blueprint::Stamp;
 use muster_core::departures::is_unanswered;
 use muster_core::explain::work_problem;
 use muster_core::feedback::is_truncated;
+use muster_core::interner::Interner;
 use muster_core::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
 use muster_core::rollout::WorkConditions;
 use serde::{Deserialize, Deserializer};
@@ -255,7 +256,7 @@ pub(super) struct OwnedWork {
 pub(super) struct WorkReducer {
     /// For each work, a hash of its UID and generation, and the matching spec hash.
     hashes: HashMap<WorkKey, (u64, SpecHash)>,
-    labels: Option<Arc<BTreeMap<String, String>>>,
+    labels: Interner<BTreeMap<String, String>>,
 }
 
 impl WorkReducer {
@@ -293,10 +294,8 @@ impl WorkReducer {
             .get(names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY)
             .cloned()
             .unwrap_or_default();
-        let labels = match &self.labels {
-            Some(shared) if **shared == labels => Arc::clone(shared),
-            _ => Arc::clone(self.labels.insert(Arc::new(labels))),
-        };
+        let mut labels = Arc::new(labels);
+        self.labels.intern(&mut labels);
         let facts = WorkFacts {
             placement,
             generation,
@@ -542,5 +541,19 @@ mod tests {
         }
         set.remove_work(&truncated.key);
         assert!(!set.status().message.contains("StatusTruncated"));
+    }
+
+    /// A list is ordered by cluster, so the works of different sets alternate.
+    #[test]
+    fn works_of_alternating_sets_share_their_labels() {
+        let mut reducer = WorkReducer::default();
+        let [first, other, second] = ["a", "b", "a"].map(|app| {
+            let mut view = work(1, &json!({}));
+            let labels = view.metadata.labels.get_or_insert_default();
+            labels.insert("app".to_owned(), app.to_owned());
+            reducer.reduce(view).unwrap().facts.labels
+        });
+        assert!(Arc::ptr_eq(&first, &second));
+        assert_ne!(first, other);
     }
 }

@@ -22,6 +22,7 @@ pub mod feedback;
 pub mod finished_works;
 pub mod fleet;
 pub mod health;
+pub mod interner;
 pub mod inventory;
 pub mod manifest;
 pub mod manifest_config;

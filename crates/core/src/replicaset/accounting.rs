@@ -96,17 +96,17 @@ impl ReplicaSet {
         for cluster in &changed {
             self.recount_cluster(cluster);
         }
-        self.dirty.extend(
-            changed
-                .into_iter()
-                .map(|cluster| (name.to_owned(), cluster)),
-        );
+        // Merging sorted sets takes linear time, like the comparison above.
+        let dirty = changed
+            .into_iter()
+            .map(|cluster| (name.to_owned(), cluster));
+        self.dirty.append(&mut dirty.collect());
         self.replan.get_or_insert(Replan::Clusters);
     }
 
     /// Adds or updates a work.
     pub fn set_work(&mut self, key: WorkKey, mut facts: WorkFacts) {
-        self.shapes.intern(&mut facts.report);
+        self.shapes.intern(&mut facts.report.shape);
         self.intern_problem(&mut facts.problem);
         let Some(facts) = self.update_status(&key, facts) else {
             return;

@@ -1,6 +1,5 @@
 //! Feedback values of one work.
 
-use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -41,14 +40,14 @@ impl fmt::Display for Value {
 }
 
 /// The layout of a report: its objects and the names of their values.
-type Shape = Vec<(ResourceKey, Vec<String>)>;
+pub(super) type Shape = Vec<(ResourceKey, Vec<String>)>;
 
 /// The feedback of one cluster.
 ///
 /// Names are stored separately from values so that clusters can share them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
-    shape: Arc<Shape>,
+    pub(super) shape: Arc<Shape>,
     /// The values of all objects, in the order of `shape`.
     values: Box<[Value]>,
     pub(super) truncated: bool,
@@ -98,29 +97,5 @@ impl FromIterator<(ResourceKey, Vec<(String, Value)>)> for Report {
             values: values.into(),
             truncated: false,
         }
-    }
-}
-
-/// Interns the shapes of a set's reports.
-#[derive(Debug, Default)]
-pub(super) struct Shapes {
-    known: HashSet<Arc<Shape>>,
-}
-
-impl Shapes {
-    /// Minimum number of shapes before unused ones are pruned.
-    const PRUNE_THRESHOLD: usize = 16;
-
-    /// Replaces the report's shape with an equal interned one, or interns it.
-    pub(super) fn intern(&mut self, report: &mut Report) {
-        if let Some(known) = self.known.get(&report.shape) {
-            report.shape = Arc::clone(known);
-            return;
-        }
-        // Prune only when the table is full, to amortize the cost.
-        if self.known.len() >= Self::PRUNE_THRESHOLD && self.known.len() == self.known.capacity() {
-            self.known.retain(|shape| Arc::strong_count(shape) > 1);
-        }
-        self.known.insert(Arc::clone(&report.shape));
     }
 }

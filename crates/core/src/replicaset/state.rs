@@ -9,7 +9,7 @@ use muster_api::{ClusterName, WorkName};
 
 use super::counts::{Counts, PackedCounts};
 use super::course::{Course, Policy};
-use super::feedback_report::Shapes;
+use super::feedback_report::Shape;
 use super::gate_wait::Wait;
 use super::hub_state::HubState;
 use super::inputs::{Inputs, Pause, PlacementFacts, PlanError, Template, WorkFacts};
@@ -18,6 +18,7 @@ use super::overlap::Overlap;
 use super::problems::{ProblemIndex, WorkProblem};
 use super::sums::FeedbackSums;
 use super::work_key::WorkKey;
+use crate::interner::Interner;
 use crate::rollout::{PlacedGates, Rollout};
 
 /// The reason rollouts must be rebuilt.
@@ -83,7 +84,7 @@ pub struct ReplicaSet {
     pub(super) sums: FeedbackSums,
     /// The works in `sums` whose status is truncated.
     pub(super) truncated: BTreeSet<WorkKey>,
-    pub(super) shapes: Shapes,
+    pub(super) shapes: Interner<Shape>,
     pub(super) overlap: Overlap,
     pub(super) problems: ProblemIndex,
     /// The last reported problem, kept for interning. Clusters usually fail the same way.
@@ -146,7 +147,7 @@ impl ReplicaSet {
             deletions: None,
             sums: FeedbackSums::default(),
             truncated: BTreeSet::new(),
-            shapes: Shapes::default(),
+            shapes: Interner::default(),
             overlap: Overlap::default(),
             problems: ProblemIndex::default(),
             last_problem: None,
