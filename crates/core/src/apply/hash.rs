@@ -10,6 +10,10 @@ use sha2::{Digest, Sha256};
 
 use crate::recent::Recent;
 
+/// Specs up to this size are remembered by their text, which is much faster to compare than to hash.
+/// That takes at most 512 KiB per thread.
+const MAX_REMEMBERED_BYTES: usize = 16 << 10;
+
 /// Returns a hash that is equal only for equal values, ignoring key order.
 pub(crate) fn value_hash(value: &impl Serialize) -> [u8; 32] {
     // serde_json keeps map keys sorted. Hashing its many small writes one by one is slower.
@@ -46,9 +50,10 @@ pub fn raw_spec_hash(spec: Option<&RawValue>) -> [u8; 32] {
     let Some(text) = spec.map(RawValue::get) else {
         return [0; 32];
     };
-    let key: [u8; 32] = Sha256::digest(text).into();
+    let digest = (text.len() > MAX_REMEMBERED_BYTES).then(|| Sha256::digest(text));
+    let key = digest.as_deref().unwrap_or(text.as_bytes());
     RECENT.with_borrow_mut(|recent| {
-        if let Some(hash) = recent.get(&key) {
+        if let Some(hash) = recent.get(key) {
             return *hash;
         }
         let hash = serde_json::from_str(text).and_then(|spec| spec_hash(&spec));
@@ -155,5 +160,16 @@ mod tests {
     #[test]
     fn a_malformed_spec_is_an_error() {
         assert!(canonical_spec_hash(&json!({"workload": {"manifests": 5}})).is_err());
+    }
+
+    #[test]
+    fn remembered_hashes_equal_computed_ones() {
+        for size in [1, MAX_REMEMBERED_BYTES] {
+            for letter in ["a", "b", "a", "b"] {
+                let spec = json!({"workload": {"manifests": [{"data": letter.repeat(size)}]}});
+                let raw = serde_json::value::to_raw_value(&spec).unwrap();
+                assert_eq!(raw_spec_hash(Some(&raw)), hash(&spec));
+            }
+        }
     }
 }

@@ -113,7 +113,7 @@ impl FeedbackPlan {
         RECENT.with_borrow_mut(|recent| {
             recent.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
                 let plan = Arc::new(Self::compile(rules));
-                recent.insert(key, Arc::downgrade(&plan));
+                recent.insert(&key, Arc::downgrade(&plan));
                 plan
             })
         })

@@ -135,40 +135,33 @@ impl PlacementFacts {
         decision_groups: usize,
         decisions: impl IntoIterator<Item = &'a Decision>,
     ) -> Self {
-        let mut facts = Self {
-            selected,
-            decision_groups,
-            ..Self::default()
-        };
+        let (mut all, mut groups) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut invalid = None;
         for decision in decisions {
-            let clusters: Vec<ClusterName> = decision
-                .clusters
-                .iter()
-                .map(|cluster| match facts.clusters.get(cluster.as_str()) {
-                    Some(known) => known.clone(),
-                    None => ClusterName::from(cluster.as_str()),
-                })
-                .collect();
-            facts.clusters.extend(clusters.iter().cloned());
+            let start = all.len();
+            all.extend(decision.clusters.iter().map(ClusterName::from));
             let index = decision.group_index.as_deref().unwrap_or_default();
-            match (index.parse(), &mut facts.groups) {
-                (Ok(index), Ok(groups)) => {
-                    let name = decision.group_name.clone();
-                    groups
-                        .entry(Group { index, name })
-                        .or_default()
-                        .extend(clusters);
-                }
-                (Err(_), Ok(_)) => {
-                    facts.groups = Err(PlanError::GroupIndex {
-                        decision: decision.name.clone(),
-                        index: index.to_owned(),
-                    });
-                }
-                (_, Err(_)) => {}
+            if let Ok(index) = index.parse() {
+                let name = decision.group_name.clone();
+                let group = groups.entry(Group { index, name }).or_default();
+                group.extend_from_slice(&all[start..]);
+            } else {
+                invalid.get_or_insert_with(|| PlanError::GroupIndex {
+                    decision: decision.name.clone(),
+                    index: index.to_owned(),
+                });
             }
         }
-        facts
+        // The lists are nearly sorted, so collecting them is much faster than inserting each name.
+        let groups = groups
+            .into_iter()
+            .map(|(group, clusters)| (group, BTreeSet::from_iter(clusters)));
+        Self {
+            selected,
+            decision_groups,
+            clusters: BTreeSet::from_iter(all),
+            groups: invalid.map_or_else(|| Ok(groups.collect()), Err),
+        }
     }
 
     /// Returns the groups to use with `strategy`.

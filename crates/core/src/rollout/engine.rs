@@ -198,10 +198,16 @@ impl Rollout {
             in_flight: BTreeSet::new(),
             timers: BTreeSet::new(),
         };
-        for (cluster, stage) in members {
-            rollout.stages[stage].waiting.insert(cluster.clone());
-            rollout.stages[stage].clusters += 1;
+        // Collecting a set is much faster than inserting its items one by one.
+        for run in members.chunk_by(|(_, a), (_, b)| a == b) {
+            let (stage, clusters) = (run[0].1, run.iter().map(|(cluster, _)| cluster.clone()));
+            rollout.stages[stage]
+                .waiting
+                .append(&mut clusters.collect());
             rollout.busy.insert(stage);
+        }
+        for (cluster, stage) in members {
+            rollout.stages[stage].clusters += 1;
             rollout.tally.waiting += 1;
             let member = Member {
                 stage,

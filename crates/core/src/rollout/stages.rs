@@ -114,7 +114,7 @@ pub(super) fn plan(strategy: &Strategy, groups: &Groups) -> Plan {
     let mut claim = |clusters: &BTreeSet<ClusterName>| -> Vec<ClusterName> {
         let new = clusters
             .iter()
-            .filter(|cluster| placed.insert((*cluster).clone()));
+            .filter(|cluster| groups.len() == 1 || placed.insert((*cluster).clone()));
         new.cloned().collect()
     };
     for (group, clusters) in groups.iter().filter(|(group, _)| is_mandatory(group)) {
