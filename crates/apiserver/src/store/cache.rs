@@ -252,7 +252,7 @@ impl State {
             return;
         };
         for object in collection.objects.values_mut() {
-            let indexed = Stored::new(object.value(), &collection.selectable);
+            let indexed = object.with_selectable(&collection.selectable);
             self.object_bytes = self.object_bytes + indexed.size() - object.size();
             object.supersede(&self.history_budget);
             *object = Arc::new(indexed);

@@ -4,6 +4,7 @@
 //! watches return the stored bytes. With a [`Driver`], a write is neither visible nor
 //! acknowledged before its commit.
 
+mod abridged;
 mod cache;
 mod change;
 mod compressor;

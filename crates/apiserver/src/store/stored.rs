@@ -10,10 +10,11 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::abridged::Abridged;
 use super::page_file::{Extent, PageFile};
 use super::partial::{Omitted, Partial};
 use crate::model::budget::{Budget, Lease};
-use crate::model::object::Json;
+use crate::model::object::{Json, MANAGED_FIELDS};
 
 /// The memory that an object takes beside its JSON and labels, including its entry in the store.
 const OVERHEAD_BYTES: usize = 512;
@@ -144,7 +145,8 @@ impl Content {
 
     /// Returns a copy of the indexed fields with `uid`, and the span of `block` after them.
     fn excerpt(&self, uid: &[u8], block: &[u8]) -> (Self, Span) {
-        let mut bytes = Vec::new();
+        // Enough for the labels of a replica set's work.
+        let mut bytes = Vec::with_capacity(512 + block.len());
         let mut keep = |part: &[u8]| {
             let start = bytes.len();
             bytes.extend_from_slice(part);
@@ -188,6 +190,16 @@ impl Stored {
         let stored = Self::encode(&object, &Omitted::default(), selectable);
         // Without the spare capacity.
         stored.edit(|content| content.bytes = Bytes::copy_from_slice(&content.bytes))
+    }
+
+    /// Returns a copy that is indexed by other selectable fields.
+    pub(super) fn with_selectable(&self, selectable: &[Arc<str>]) -> Self {
+        let object = self
+            .without(&[MANAGED_FIELDS])
+            .map_or_else(|_| self.value(), |partial| partial.object);
+        let stored =
+            Self::index(self.bytes(), self.metadata.0 as usize).expect("it was indexed before");
+        stored.edit(|content| content.fields = select(&object, selectable))
     }
 
     /// Changes an object that has just been encoded or parsed.
@@ -255,14 +267,16 @@ impl Stored {
         fn unquoted(raw: &RawValue) -> &str {
             raw.get().trim_matches('"')
         }
-        let mut parser = serde_json::Deserializer::from_slice(&bytes[start..]).into_iter();
+        let abridged = Abridged::new(&bytes[start..]);
+        let mut parser = serde_json::Deserializer::from_slice(&abridged.json).into_iter();
         let metadata: Metadata<'_> = parser.next().transpose()?.unwrap_or_default();
-        let range = |start: usize, length: usize| {
-            let [start, end] =
-                [start, start + length].map(|at| u32::try_from(at).unwrap_or(u32::MAX));
-            Span(start, end)
+        let locate = |part: &[u8]| {
+            let part = abridged.locate(part);
+            let [from, to] =
+                [part.start, part.end].map(|at| u32::try_from(start + at).unwrap_or(u32::MAX));
+            Span(from, to)
         };
-        let span = |part: &str| range(part.as_ptr().addr() - bytes.as_ptr().addr(), part.len());
+        let span = |part: &str| locate(part.as_bytes());
         let labels: Option<BTreeMap<&str, &RawValue>> = metadata
             .labels
             .and_then(|raw| serde_json::from_str(raw.get()).ok());
@@ -277,7 +291,7 @@ impl Stored {
                 .and_then(|raw| unquoted(raw).parse().ok())
                 .unwrap_or_default(),
             deleting: metadata.deletion_timestamp.is_some(),
-            metadata: range(start, parser.byte_offset()),
+            metadata: locate(&abridged.json[..parser.byte_offset()]),
             superseded: OnceLock::new(),
             body: Body::Resident(Box::new(Content {
                 uid: metadata.uid.map(unquoted).map(span).unwrap_or_default(),
@@ -572,5 +586,19 @@ mod tests {
                 "{text}"
             );
         }
+    }
+
+    #[test]
+    fn fields_on_both_sides_of_the_managed_fields_are_indexed() {
+        let object = serde_json::json!({"kind": "Pod", "apiVersion": "v1", "status": {"phase": "Up"},
+            "metadata": {"labels": {"app": "web"}, "managedFields": [{"manager": "]", "uid": "x"}],
+                "name": "web", "ownerReferences": [{"uid": "o"}], "resourceVersion": "7", "uid": "u"}});
+        let stored = Stored::new(object.clone(), &[]).with_selectable(&["status.phase".into()]);
+        assert_eq!((stored.revision, stored.uid()), (7, "u"));
+        assert_eq!(stored.label("app"), Some("web"));
+        assert_eq!(stored.owners_json(), br#"[{"uid":"o"}]"#);
+        assert_eq!(stored.field("status.phase"), "Up");
+        assert_eq!(stored.metadata(), object["metadata"].to_string());
+        assert_eq!(stored.value(), object);
     }
 }
