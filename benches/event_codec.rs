@@ -236,6 +236,11 @@ pub(crate) fn run() -> Result<()> {
         "a work comes out other than it went in"
     );
 
+    // The codec would reuse the payload of a repeated spec.
+    let mut other = work.clone();
+    other.spec.manifest_configs[0].resource_identifier.name = "app".into();
+    let mut works = [&work, &other];
+
     let mut ways = [
         Way::new("encoding the spec", 11.3, None, false),
         Way::new("decoding the spec", 46.3, Some((1.8, 25.0)), true),
@@ -250,7 +255,10 @@ pub(crate) fn run() -> Result<()> {
             parse_each::<StatusData>(&status)?,
         ];
         let ours = [
-            encode_each(|| Ok(source.send(Action::UpdateRequest, black_box(&work))?))?,
+            encode_each(|| {
+                works.reverse();
+                Ok(source.send(Action::UpdateRequest, black_box(works[0]))?)
+            })?,
             decode_each(&spec, |topic, message| {
                 slow::spin(SLOWDOWN);
                 matches!(

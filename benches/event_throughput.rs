@@ -3,7 +3,8 @@
 //! All works change at once. Each agent decodes its specs into a store that keeps only versions. A
 //! round ends when all are acknowledged and stored. The baseline, in alternating rounds, sends bare
 //! QoS 1 messages of the same size to 100 subscribers that discard them. For the ceiling, `serde_json`
-//! also writes and reads the spec and the metadata of each.
+//! also writes the metadata of each, and reads that and the spec. All works have one template, so
+//! the spec is not written again.
 //!
 //! A second figure leaves out the agents, which would not share a real hub's cores: the source sends
 //! to the baseline's subscribers.
@@ -382,7 +383,7 @@ async fn compare(
     let (mut cpu, mut ceilings) = (Vec::new(), Vec::new());
     let work = fixtures::event_work("uid", "web", "c0")?;
     let encode = || {
-        drop(black_box(serde_json::to_vec(&(&work.metadata, &work.spec))));
+        drop(black_box(serde_json::to_vec(&work.metadata)));
         message.clone()
     };
     for _ in 0..ROUNDS {
@@ -401,8 +402,10 @@ async fn compare(
         ratio,
     );
     let is = match read {
-        Some(_) => "the same messages, with their JSON written and read by serde_json",
-        None => "the same messages, with their JSON written by serde_json",
+        Some(_) => {
+            "the same messages, with their metadata written and their JSON read by serde_json"
+        }
+        None => "the same messages, with their metadata written by serde_json",
     };
     let figure = figure.floor(MIN_RATIO * median(&messages), median(&ceilings), is);
     Ok(figure.met_in_full(ratio.median >= MIN_RATIO).params(json!({

@@ -30,7 +30,7 @@ pub(super) async fn measure(report: &mut Report) -> Result<()> {
     let (message, _) = message()?;
     let work = fixtures::event_work("uid", "web", "c0")?;
     let encode = || {
-        drop(black_box(serde_json::to_vec(&(&work.metadata, &work.spec))));
+        drop(black_box(serde_json::to_vec(&work.metadata)));
         message.clone()
     };
     let rate = |seconds: f64| WORKS as f64 / seconds;
@@ -44,7 +44,7 @@ pub(super) async fn measure(report: &mut Report) -> Result<()> {
     let name = format!("works to {AGENTS} agents over gRPC");
     let figure = |name: String| Figure::new("GRPC", name, median(&grpc), "works/s");
     let ratio = Ratio::of(&grpc, &bare);
-    let is = "the same streams, with the JSON written and read by serde_json";
+    let is = "the same streams, with the metadata written and the JSON read by serde_json";
     report.add(
         figure(name.clone())
             .in_rounds(

@@ -21,8 +21,8 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::Event;
+use crate::extensions::{Extensions, PREFIX};
 
-const PREFIX: &str = "ce-";
 const VERSION: &str = "1.0";
 const STRUCTURED: &str = "application/cloudevents+json";
 
@@ -72,7 +72,8 @@ impl From<&Event> for Message {
 impl From<Event> for Message {
     fn from(event: Event) -> Self {
         let property = |name: &str, value: String| ([PREFIX, name].concat(), value);
-        let mut properties = Vec::with_capacity(5 + event.extensions.len());
+        let mut properties = event.extensions.into_properties();
+        let extensions = properties.len();
         properties.extend([
             property("id", event.id),
             property("source", event.source),
@@ -80,8 +81,7 @@ impl From<Event> for Message {
             property("type", event.kind),
         ]);
         properties.extend(event.time.map(|time| property("time", time)));
-        let extensions = event.extensions.into_iter();
-        properties.extend(extensions.map(|(name, value)| property(&name, value)));
+        properties.rotate_left(extensions);
         Self {
             content_type: event.content_type,
             properties,
@@ -98,27 +98,29 @@ struct Attributes {
     source: Option<String>,
     kind: Option<String>,
     time: Option<String>,
-    extensions: BTreeMap<String, String>,
-}
-
-impl FromIterator<(String, String)> for Attributes {
-    fn from_iter<I: IntoIterator<Item = (String, String)>>(attributes: I) -> Self {
-        let mut all = Self::default();
-        for (name, value) in attributes {
-            match name.as_str() {
-                "specversion" => all.version.replace(value),
-                "id" => all.id.replace(value),
-                "source" => all.source.replace(value),
-                "type" => all.kind.replace(value),
-                "time" => all.time.replace(value),
-                _ => all.extensions.insert(name, value),
-            };
-        }
-        all
-    }
+    extensions: Extensions,
 }
 
 impl Attributes {
+    /// Reads the properties that are attributes, and drops the others.
+    fn read(mut properties: Vec<(String, String)>) -> Self {
+        let mut all = Self::default();
+        properties.retain_mut(|(name, value)| {
+            let field = match name.strip_prefix(PREFIX) {
+                Some("specversion") => &mut all.version,
+                Some("id") => &mut all.id,
+                Some("source") => &mut all.source,
+                Some("type") => &mut all.kind,
+                Some("time") => &mut all.time,
+                extension => return extension.is_some(),
+            };
+            *field = Some(std::mem::take(value));
+            false
+        });
+        all.extensions = Extensions::from_properties(properties);
+        all
+    }
+
     fn into_event(self, content_type: Option<String>, data: Bytes) -> Result<Event, BindingError> {
         let version = self.version.ok_or(BindingError::Missing("specversion"))?;
         if version != VERSION {
@@ -140,15 +142,7 @@ impl TryFrom<Message> for Event {
     type Error = BindingError;
 
     fn try_from(message: Message) -> Result<Self, BindingError> {
-        let attributes: Attributes = message
-            .properties
-            .into_iter()
-            .filter(|(name, _)| name.starts_with(PREFIX))
-            .map(|(mut name, value)| {
-                name.drain(..PREFIX.len());
-                (name, value)
-            })
-            .collect();
+        let attributes = Attributes::read(message.properties);
         if attributes.version.is_some() {
             return attributes.into_event(message.content_type, message.payload);
         }
@@ -181,14 +175,14 @@ fn parse_structured(payload: &[u8]) -> Result<Event, BindingError> {
         Value::Null => None,
         other => Some(other.to_string()),
     };
-    let attributes: Attributes = values
+    let properties = values
         .into_iter()
-        .filter_map(|(name, value)| Some((name, text(value)?)))
+        .filter_map(|(name, value)| Some(([PREFIX, &name].concat(), text(value)?)))
         .collect();
     let data = data.map_or_else(Bytes::new, |data| {
         Bytes::copy_from_slice(data.get().as_bytes())
     });
-    attributes.into_event(content_type.and_then(text), data)
+    Attributes::read(properties).into_event(content_type.and_then(text), data)
 }
 
 #[cfg(test)]
@@ -221,7 +215,7 @@ mod tests {
         properties.reverse();
         assert_eq!(Event::try_from(message(&properties)).unwrap(), in_order);
         assert_eq!(in_order.get("clustername"), Some(""));
-        assert_eq!(in_order.extensions.len(), 1);
+        assert_eq!(in_order.extensions.to_map().len(), 1);
     }
 
     #[test]

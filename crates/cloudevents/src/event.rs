@@ -1,13 +1,15 @@
 //! An event: its attributes, its extensions and its data.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
 use bytes::Bytes;
 use jiff::Timestamp;
 
-use crate::EventType;
+use crate::{EventType, Extensions};
+
+/// Room for all attributes of a status event, which has the most.
+const USUAL_ATTRIBUTES: usize = 13;
 
 /// Names of the extensions.
 pub mod extension {
@@ -89,8 +91,8 @@ pub struct Event {
     pub time: Option<String>,
     /// The content type of the data.
     pub content_type: Option<String>,
-    /// Extensions by lowercase name.
-    pub extensions: BTreeMap<String, String>,
+    /// The extension attributes.
+    pub extensions: Extensions,
     /// The payload, which may be empty.
     pub data: Bytes,
 }
@@ -98,11 +100,8 @@ pub struct Event {
 /// Omits the metadata and shows only the length of the data, which may contain Secrets.
 impl fmt::Debug for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let extensions: Vec<_> = self
-            .extensions
-            .iter()
-            .filter(|(name, _)| *name != extension::METADATA)
-            .collect();
+        let mut extensions = self.extensions.to_map();
+        extensions.remove(extension::METADATA);
         f.debug_struct("Event")
             .field("id", &self.id)
             .field("source", &self.source)
@@ -140,7 +139,7 @@ impl Event {
             kind: event_type.name(),
             time: Some(stamp.time.to_string()),
             content_type: None,
-            extensions: BTreeMap::new(),
+            extensions: Extensions::from_properties(Vec::with_capacity(USUAL_ATTRIBUTES)),
             data: Bytes::new(),
         }
     }
@@ -148,7 +147,7 @@ impl Event {
     /// Sets an extension.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
-        self.extensions.insert(name.to_owned(), value.into());
+        self.extensions.insert(name, value);
         self
     }
 
@@ -171,7 +170,7 @@ impl Event {
 
     /// Returns the value of an extension.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.extensions.get(name).map(String::as_str)
+        self.extensions.get(name)
     }
 
     /// Returns the value of a required extension, which may be empty.

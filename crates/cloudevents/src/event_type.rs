@@ -185,15 +185,25 @@ pub enum TypeError {
     SubResource(String),
 }
 
+/// Splits a text at its last two dots.
+fn split_last_two(text: &str) -> Option<[&str; 3]> {
+    let mut bytes = text.bytes();
+    let second = bytes.rposition(|byte| byte == b'.')?;
+    let first = bytes.rposition(|byte| byte == b'.')?;
+    Some([
+        &text[..first],
+        &text[first + 1..second],
+        &text[second + 1..],
+    ])
+}
+
 impl FromStr for DataType {
     type Err = TypeError;
 
     fn from_str(text: &str) -> Result<Self, TypeError> {
-        let mut parts = text.rsplitn(3, '.');
-        match (parts.next(), parts.next(), parts.next()) {
-            (Some(resource), Some(version), Some(group)) => Ok(Self::new(group, version, resource)),
-            _ => Err(TypeError::Data(text.to_owned())),
-        }
+        let [group, version, resource] =
+            split_last_two(text).ok_or_else(|| TypeError::Data(text.to_owned()))?;
+        Ok(Self::new(group, version, resource))
     }
 }
 
@@ -201,20 +211,41 @@ impl FromStr for EventType {
     type Err = TypeError;
 
     fn from_str(text: &str) -> Result<Self, TypeError> {
+        let parts = TypeParts::parse(text)?;
+        Ok(Self::new(
+            parts.data_type.parse()?,
+            parts.sub_resource,
+            parts.action,
+        ))
+    }
+}
+
+/// A valid event type whose data type is still text, which saves its three allocations.
+pub(crate) struct TypeParts<'a> {
+    pub(crate) data_type: &'a str,
+    pub(crate) sub_resource: SubResource,
+    action: Action,
+}
+
+impl<'a> TypeParts<'a> {
+    pub(crate) fn is_resync_request(&self) -> bool {
+        self.action == Action::ResyncRequest
+    }
+
+    pub(crate) fn parse(text: &'a str) -> Result<Self, TypeError> {
         let bad = || TypeError::Event(text.to_owned());
-        let mut parts = text.rsplitn(3, '.');
-        let (Some(action), Some(sub_resource), Some(data_type)) =
-            (parts.next(), parts.next(), parts.next())
-        else {
-            return Err(bad());
-        };
-        let data_type = data_type.parse().map_err(|_| bad())?;
+        let [data_type, sub_resource, action] = split_last_two(text).ok_or_else(bad)?;
+        split_last_two(data_type).ok_or_else(bad)?;
         let sub_resource = match sub_resource {
             "spec" => SubResource::Spec,
             "status" => SubResource::Status,
             other => return Err(TypeError::SubResource(other.to_owned())),
         };
-        Ok(Self::new(data_type, sub_resource, action.into()))
+        Ok(Self {
+            data_type,
+            sub_resource,
+            action: action.into(),
+        })
     }
 }
 

@@ -175,7 +175,7 @@ mod tests {
         };
         assert_eq!(Presence::read(&work).unwrap(), None);
         let mut without_cluster = event.clone();
-        without_cluster.extensions.clear();
+        without_cluster.extensions.remove(CLUSTER_NAME);
         assert!(Presence::read(&without_cluster).is_err());
         let malformed = Event {
             data: b"?".as_slice().into(),

@@ -18,6 +18,7 @@
 use serde::Deserialize;
 
 use crate::event::extension::{CLUSTER_NAME, ORIGINAL_SOURCE};
+use crate::event_type::TypeParts;
 use crate::{Event, ExtensionError, SubResource, TypeError};
 
 /// The topics in an sdk-go configuration.
@@ -112,15 +113,25 @@ fn has_form(topic: &str, pairs: usize, end: &str) -> bool {
             .all(|pair| is_word(pair[0]) && (pair[1] == "+" || is_name(pair[1])))
 }
 
-fn fill_last_wildcard(topic: &str, name: &str) -> String {
-    match topic.rsplit_once("/+/") {
-        Some((before, after)) => format!("{before}/{name}/{after}"),
+/// Returns the positions of the `+` levels between two others.
+fn wildcards(topic: &str) -> impl DoubleEndedIterator<Item = usize> {
+    let windows = topic.as_bytes().windows(3).enumerate();
+    windows.filter_map(|(at, window)| (window == b"/+/").then_some(at + 1))
+}
+
+fn fill(topic: &str, wildcard: Option<usize>, name: &str) -> String {
+    match wildcard {
+        Some(at) => [&topic[..at], name, &topic[at + 1..]].concat(),
         None => topic.to_owned(),
     }
 }
 
+fn fill_last_wildcard(topic: &str, name: &str) -> String {
+    fill(topic, wildcards(topic).next_back(), name)
+}
+
 fn fill_first_wildcard(topic: &str, name: &str) -> String {
-    topic.replacen("/+/", &format!("/{name}/"), 1)
+    fill(topic, wildcards(topic).next(), name)
 }
 
 impl Topics {
@@ -281,8 +292,13 @@ impl Dialect {
 
     /// Extracts the source and the cluster from a topic, where present.
     pub fn names<'a>(&self, topic: &'a str) -> (Option<&'a str>, Option<&'a str>) {
-        let words: Vec<_> = topic.split('/').collect();
-        match (self, words.as_slice()) {
+        // One more than the longest known topic has, so that a longer one matches nothing.
+        let (mut levels, mut count) = ([""; 7], 0);
+        for level in topic.splitn(levels.len(), '/') {
+            levels[count] = level;
+            count += 1;
+        }
+        match (self, &levels[..count]) {
             (Self::SdkGo(_), [_, source, _, cluster, "sourceevents" | "agentevents"])
             | (Self::Enhancement, ["", "sources", source, "clusters", cluster, _]) => {
                 (Some(source), Some(cluster))
@@ -319,7 +335,7 @@ impl Dialect {
     ///
     /// Fails if the event has no valid type or recipient, or the dialect has no topic for it.
     pub fn source_topic(&self, source: &str, event: &Event) -> Result<String, TopicError> {
-        let event_type = event.event_type()?;
+        let event_type = TypeParts::parse(&event.kind)?;
         let cluster = event.require(CLUSTER_NAME)?;
         let to_all = event_type.is_resync_request() && cluster.is_empty();
         match self {
@@ -352,7 +368,7 @@ impl Dialect {
     ///
     /// Fails if the event has no valid type or recipient.
     pub fn agent_topic(&self, cluster: &str, event: &Event) -> Result<String, TopicError> {
-        let event_type = event.event_type()?;
+        let event_type = TypeParts::parse(&event.kind)?;
         let source = event.require(ORIGINAL_SOURCE)?;
         let resync = event_type.is_resync_request() && event_type.sub_resource == SubResource::Spec;
         match self {

@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use muster_api::ClusterName;
 use muster_cloudevents::bus::{Bus, Connection, Publisher, Session};
-use muster_cloudevents::{Message, Outgoing};
+use muster_cloudevents::{Extensions, Message, Outgoing};
 use muster_core::rule_events::{Event, Operation};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -151,7 +151,7 @@ impl MqttSink {
             kind: format!("dev.muster.rules.v1alpha1.{operation}"),
             time: Some(stamp.time.to_string()),
             content_type: None,
-            extensions: BTreeMap::new(),
+            extensions: Extensions::default(),
             data: bytes::Bytes::new(),
         }
         .with("subject", event.key.to_string())

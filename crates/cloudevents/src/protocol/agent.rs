@@ -302,8 +302,7 @@ impl<C: Codec> Agent<C> {
             (SubResource::Spec, false) => {
                 // Our subscription only matches this cluster's topic.
                 if self.dialect == Dialect::Enhancement {
-                    let extensions = &mut event.extensions;
-                    extensions.insert(CLUSTER_NAME.to_owned(), self.cluster.to_string());
+                    event.extensions.insert(CLUSTER_NAME, &*self.cluster);
                 }
                 let resource = self.codec.decode_spec(&event).map_err(Dropped::Codec)?;
                 let resource = Box::new(resource);

@@ -1,6 +1,5 @@
 //! The payload formats of work events.
 
-use super::codec_error::CodecError;
 use crate::DataType;
 
 const GROUP: &str = "io.open-cluster-management.works";
@@ -42,12 +41,9 @@ impl Form {
         forms.find_map(|(form, name)| (name == resource).then_some(form))
     }
 
-    pub(super) fn from_data_type(data_type: &DataType) -> Result<Self, CodecError> {
+    pub(super) fn from_data_type(data_type: &DataType) -> Option<Self> {
         let mut forms = FORMS.into_iter();
-        let known = forms.find(|(_, resource)| data_type.resource == *resource);
-        match known {
-            Some((form, _)) if data_type.group == GROUP && data_type.version == VERSION => Ok(form),
-            _ => Err(CodecError::DataType(data_type.clone())),
-        }
+        let (form, _) = forms.find(|(_, resource)| data_type.resource == *resource)?;
+        (data_type.group == GROUP && data_type.version == VERSION).then_some(form)
     }
 }

@@ -26,9 +26,9 @@ struct Ordered<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     generation: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    creation_timestamp: Option<Time>,
+    creation_timestamp: Option<WholeSeconds>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    deletion_timestamp: Option<Time>,
+    deletion_timestamp: Option<WholeSeconds>,
     #[serde(skip_serializing_if = "Option::is_none")]
     deletion_grace_period_seconds: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -40,6 +40,9 @@ struct Ordered<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     finalizers: Option<&'a [String]>,
 }
+
+#[derive(Serialize)]
+struct WholeSeconds(#[serde(with = "super::time")] Time);
 
 /// Truncates a time to whole seconds, as Kubernetes does.
 pub(super) fn time(time: Timestamp) -> Time {
@@ -97,9 +100,12 @@ pub(super) fn encode_within(meta: &ObjectMeta, limit: usize) -> Result<String, C
 }
 
 fn to_json(ordered: &Ordered<'_>) -> Result<String, CodecError> {
-    serde_json::to_string(ordered)
-        .map(escape_for_mqtt)
-        .map_err(|error| CodecError::malformed(METADATA, error))
+    // Enough for the work of a replica set.
+    let mut json = Vec::with_capacity(768);
+    serde_json::to_writer(&mut json, ordered)
+        .map_err(|error| CodecError::malformed(METADATA, error))?;
+    let json = String::from_utf8(json).map_err(|error| CodecError::malformed(METADATA, error))?;
+    Ok(escape_for_mqtt(json))
 }
 
 /// Escapes control characters and Unicode noncharacters in compact JSON. A broker may close the
@@ -135,7 +141,7 @@ fn sent_annotations(meta: &ObjectMeta) -> impl Iterator<Item = (&str, &str)> {
 
 /// Selects the fields to send. Managed fields are omitted, because they are large and unused.
 fn ordered(meta: &ObjectMeta) -> Ordered<'_> {
-    let truncate = |at: &Option<Time>| at.as_ref().map(|at| time(at.0));
+    let truncate = |at: &Option<Time>| at.as_ref().map(|at| WholeSeconds(time(at.0)));
     Ordered {
         name: text(meta.name.as_ref()),
         generate_name: text(meta.generate_name.as_ref()),

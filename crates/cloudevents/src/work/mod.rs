@@ -6,6 +6,7 @@
 mod codec_error;
 mod form;
 mod hash;
+mod last_spec;
 mod metadata;
 mod payload;
 mod time;
@@ -30,6 +31,7 @@ use crate::event::extension::{
     CLUSTER_NAME, DELETION_TIMESTAMP, LOG_TRACING, METADATA, ORIGINAL_SOURCE, RESOURCE_ID,
     RESOURCE_VERSION, SEQUENCE_ID, STATUS_HASH, TRACE_PARENT, TRACE_STATE,
 };
+use crate::event_type::TypeParts;
 use crate::protocol::Codec;
 use crate::resync::{Resource, ResourceVersion};
 use crate::{Action, DataType, Event, EventType, ExtensionError, Stamp, SubResource};
@@ -106,7 +108,7 @@ impl Codec for WorkCodec {
     /// Treats the two forms of the enhancement proposal as compatible.
     fn accepts(&self, data_type: &DataType) -> bool {
         let form = Form::from_data_type(data_type);
-        form.is_ok_and(|form| (form == Form::Bundles) == (self.0 == Form::Bundles))
+        form.is_some_and(|form| (form == Form::Bundles) == (self.0 == Form::Bundles))
     }
 
     fn cluster_of<'a>(&self, work: &'a ManifestWork) -> &'a str {
@@ -289,8 +291,11 @@ pub fn encode_spec(
         }
         return Ok(event);
     }
-    check_manifests(&work.spec.workload.manifests).map_err(CodecError::Manifests)?;
-    Ok(event.with_json(payload::encode_spec(form, work.uid(), &work.spec)?))
+    let data = last_spec::reuse_or_encode(form, &work.spec, || {
+        check_manifests(&work.spec.workload.manifests).map_err(CodecError::Manifests)?;
+        payload::encode_spec(form, work.uid(), &work.spec)
+    })?;
+    Ok(event.with_json(data))
 }
 
 /// Encodes the deletion of a work that only the agent has, at the agent's version.
@@ -467,16 +472,14 @@ fn namespace_of(work: &ManifestWork) -> &str {
 
 /// Returns the form of an event, and the name of its data type.
 fn form_of(event: &Event, expected: SubResource) -> Result<(Form, &str), CodecError> {
-    let EventType {
-        data_type,
-        sub_resource,
-        ..
-    } = event.event_type()?;
-    if sub_resource != expected {
-        return Err(CodecError::SubResource(sub_resource));
+    let parts = TypeParts::parse(&event.kind)?;
+    if parts.sub_resource != expected {
+        return Err(CodecError::SubResource(parts.sub_resource));
     }
-    let name = event.kind.rsplitn(3, '.').last().unwrap_or_default();
-    Ok((Form::from_data_type(&data_type)?, name))
+    match Form::from_name(parts.data_type) {
+        Some(form) => Ok((form, parts.data_type)),
+        None => Err(CodecError::DataType(parts.data_type.parse()?)),
+    }
 }
 
 /// Adds the work's trace context to an event.
@@ -508,7 +511,10 @@ fn log_tracing(work: &ManifestWork, limit: usize) -> String {
 }
 
 fn tracing_of(event: &Event) -> Result<BTreeMap<String, String>, CodecError> {
-    let Some(text) = event.get(LOG_TRACING).filter(|text| !text.is_empty()) else {
+    let Some(text) = event
+        .get(LOG_TRACING)
+        .filter(|text| !matches!(*text, "" | "{}"))
+    else {
         return Ok(BTreeMap::new());
     };
     let mut tracing: BTreeMap<String, String> =

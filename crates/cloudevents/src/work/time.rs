@@ -1,4 +1,4 @@
-//! Encodes the times of conditions.
+//! Encodes the times in conditions and metadata.
 
 use jiff::fmt::temporal::DateTimePrinter;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;

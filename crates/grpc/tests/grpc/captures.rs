@@ -178,10 +178,9 @@ async fn the_hub_serves_ocms_work_agent() {
             Frame::Publish(event) => {
                 let mut event = to_event(event);
                 for (recorded, own) in &uids {
-                    event
-                        .extensions
-                        .entry(RESOURCE_ID.to_owned())
-                        .and_modify(|id| id.clone_from(own));
+                    if event.get(RESOURCE_ID).is_some() {
+                        event.extensions.insert(RESOURCE_ID, own.as_str());
+                    }
                     event.data = str::from_utf8(&event.data)
                         .unwrap()
                         .replace(recorded, own)
