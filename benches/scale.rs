@@ -2,8 +2,9 @@
 //!
 //! Ten replica sets select all clusters. The hub runs in a process of its own with durable storage,
 //! together with a fake agent for all clusters. It is then restarted after a status has changed, and
-//! must show that status. For the floors, a third process uses the same file without a hub. A
-//! fourth one deletes a set.
+//! must show that status. For the floors, other processes use the same file without a hub. The
+//! restart alternates with its floor, and the median round of each counts. A last process deletes a
+//! set.
 
 use std::future::ready;
 use std::path::PathBuf;
@@ -30,7 +31,7 @@ use crate::support::figure::{Figure, Report};
 use crate::support::hub::{self, Hub, SET, cluster};
 use crate::support::instant_agents::{self, CONCURRENCY, InstantAgents};
 use crate::support::process::Process;
-use crate::support::rounds::exponent;
+use crate::support::rounds::{exponent, median};
 use crate::support::size::sized;
 use crate::support::{fixtures, machine, servers, slow};
 
@@ -39,6 +40,8 @@ pub(crate) const HUB: &str = "scale_hub";
 
 const SETS: usize = sized(10, 2);
 const CLUSTERS: [usize; 3] = [sized(1_000, 10), sized(10_000, 30), sized(100_000, 90)];
+/// The restarts of the size that has a goal for their time. The others have one.
+const RESTARTS: usize = sized(7, 2);
 const BARE_WORK: &str = "bare";
 const LIMIT: Duration = Duration::from_secs(3600);
 const STEPS: [&str; 6] = [
@@ -49,7 +52,7 @@ const STEPS: [&str; 6] = [
     "a restart",
     "the deletion of a set",
 ];
-/// The steps that also run without a hub, in the order of [`bare`].
+/// The steps that also run without a hub, in the order of [`bare_list`] and [`bare_writes`].
 const BARE_STEPS: [usize; 4] = [4, 2, 1, 3];
 
 /// The goals: growth, the restart at the middle size, and memory at the largest.
@@ -82,10 +85,17 @@ pub(crate) fn run() -> Result<()> {
                 hub.kill().await?;
                 Ok(costs)
             };
-            let mut costs = [run("fill").await?, run("restart").await?].concat();
-            let bare = run("bare").await?;
+            let mut costs = run("fill").await?;
+            let (mut restarts, mut lists) = (Vec::new(), Vec::new());
+            let rounds = if clusters == CLUSTERS[1] { RESTARTS } else { 1 };
+            for round in 0..rounds {
+                restarts.extend(run(&round.to_string()).await?);
+                lists.extend(run("list").await?);
+            }
+            costs.push(typical(&restarts));
+            let bare = [vec![typical(&lists)], run("write").await?].concat();
             costs.extend(run("delete").await?);
-            add_size(&mut report, clusters, &costs, bare[0]);
+            add_size(&mut report, clusters, &costs, &restarts, &lists);
             floors.push(((clusters * SETS) as f64, bare));
             sizes.push(((clusters * SETS) as f64, costs));
         }
@@ -127,7 +137,27 @@ fn peak_mb(costs: &[Cost]) -> f64 {
     costs.iter().map(|cost| cost.peak_mb).fold(0.0, f64::max)
 }
 
-fn add_size(report: &mut Report, clusters: usize, costs: &[Cost], bare_restart: Cost) {
+fn seconds(rounds: &[Cost]) -> Vec<f64> {
+    rounds.iter().map(|cost| cost.seconds).collect()
+}
+
+/// Returns the median times of several rounds, and the most memory.
+fn typical(rounds: &[Cost]) -> Cost {
+    let cpu: Vec<_> = rounds.iter().map(|cost| cost.cpu_seconds).collect();
+    Cost {
+        seconds: median(&seconds(rounds)),
+        cpu_seconds: median(&cpu),
+        peak_mb: peak_mb(rounds),
+    }
+}
+
+fn add_size(
+    report: &mut Report,
+    clusters: usize,
+    costs: &[Cost],
+    restarts: &[Cost],
+    lists: &[Cost],
+) {
     let size = format!("{} works in {clusters} clusters", clusters * SETS);
     for (step, cost) in STEPS.into_iter().zip(costs) {
         let figure = Figure::new("P14", format!("{step}, {size}"), cost.seconds, "s");
@@ -137,7 +167,9 @@ fn add_size(report: &mut Report, clusters: usize, costs: &[Cost], bare_restart: 
             continue;
         }
         let is = "opening the file and listing the works, without a hub";
-        let figure = figure.floor(MAX_RESTART_SECONDS, bare_restart.seconds, is);
+        let figure = figure
+            .floor(MAX_RESTART_SECONDS, typical(lists).seconds, is)
+            .params(json!({"s_of_rounds": seconds(restarts), "floor_s_of_rounds": seconds(lists)}));
         report.add(figure.met_in_full(cost.seconds <= MAX_RESTART_SECONDS));
         let name = format!("peak memory of {step}, {size}");
         let figure = Figure::new("P14", name, cost.peak_mb, "MB");
@@ -151,7 +183,8 @@ fn add_size(report: &mut Report, clusters: usize, costs: &[Cost], bare_restart: 
     });
 }
 
-/// Runs `scale_hub fill|restart|bare|delete FILE CLUSTERS`, and prints the cost of each step.
+/// Runs `scale_hub PHASE FILE CLUSTERS`, and prints the cost of each step. The phase is `fill`,
+/// `list`, `write`, `delete` or the number of a restart.
 pub(crate) fn run_hub() -> Result<()> {
     let arguments: Vec<_> = std::env::args()
         .skip_while(|arg| arg != HUB)
@@ -164,9 +197,10 @@ pub(crate) fn run_hub() -> Result<()> {
     servers::block_on_for(LIMIT, async {
         let costs = match phase.as_str() {
             "fill" => Box::pin(fill(storage, clusters)).await?,
-            "bare" => Box::pin(bare(storage, clusters)).await?,
+            "list" => vec![Box::pin(bare_list(storage)).await?],
+            "write" => Box::pin(bare_writes(storage, clusters)).await?,
             "delete" => vec![Box::pin(delete_set(storage, clusters)).await?],
-            _ => vec![measure(Box::pin(restart(storage, clusters))).await?],
+            round => vec![measure(Box::pin(restart(storage, clusters, round.parse()?))).await?],
         };
         println!("{}", serde_json::to_string(&costs)?);
         // The parent kills it, which is faster than freeing everything.
@@ -265,19 +299,19 @@ async fn fill(storage: Storage, clusters: usize) -> Result<Vec<Cost>> {
     Ok(costs)
 }
 
-async fn restart(storage: Storage, clusters: usize) -> Result<()> {
+async fn restart(storage: Storage, clusters: usize, round: usize) -> Result<()> {
     let api = servers::hub_api_in(storage).await?;
     let name = work_name(&api.client()).await?;
     // The stored status of the set is now out of date.
     instant_agents::report(
         api.client(),
-        &cluster(0),
+        &cluster(round),
         &name,
         &fixtures::status_patch_with(3),
     )
     .await?;
     let hub = Hub::on(api);
-    hub::until_set(&hub.client, SET, |set| shows(set, 2 * clusters + 1)).await
+    hub::until_set(&hub.client, SET, |set| shows(set, 2 * clusters + round + 1)).await
 }
 
 async fn delete_set(storage: Storage, clusters: usize) -> Result<Cost> {
@@ -316,9 +350,9 @@ async fn write_everywhere(client: &Client, clusters: usize, generation: i64) -> 
     .await
 }
 
-/// Opens the file and lists the works. Then writes a status, a new work and a change of it in each
-/// cluster. No hub runs.
-async fn bare(storage: Storage, clusters: usize) -> Result<Vec<Cost>> {
+/// Opens the file and lists the works. No hub runs.
+async fn bare_list(storage: Storage) -> Result<Cost> {
+    // It outlives the measurement, which must not include freeing it.
     let mut api = None;
     let list = async {
         let client = api.insert(servers::hub_api_in(storage).await?).client();
@@ -330,11 +364,16 @@ async fn bare(storage: Storage, clusters: usize) -> Result<Vec<Cost>> {
         ensure!(listed.await?, "the list has not ended");
         Ok(())
     };
-    let listed = measure(Box::pin(list)).await?;
-    let client = api.as_ref().context("the file is open")?.client();
+    measure(Box::pin(list)).await
+}
+
+/// Writes a status, a new work and a change of it in each cluster. No hub runs.
+async fn bare_writes(storage: Storage, clusters: usize) -> Result<Vec<Cost>> {
+    let api = servers::hub_api_in(storage).await?;
+    let client = api.client();
     let name = work_name(&client).await?;
     let written = measure(report_everywhere(&client, clusters, &name, 1)).await?;
     let created = measure(write_everywhere(&client, clusters, 1)).await?;
     let changed = measure(write_everywhere(&client, clusters, 2)).await?;
-    Ok(vec![listed, written, created, changed])
+    Ok(vec![written, created, changed])
 }
