@@ -8,6 +8,7 @@
 
 mod cluster_sets;
 mod decision_plan;
+mod pause;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
@@ -30,11 +31,12 @@ use muster_runtime::supervision::{Backoff, BackoffPolicy, IoError, Registry, Sna
 use muster_runtime::watching::{WatchEvent, watch};
 use muster_workclient::api_text;
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tracing::warn;
 
 use self::cluster_sets::ClusterSets;
 use self::decision_plan::{DecisionPlan, decide, is_current};
+use self::pause::Pause;
 use crate::HubDeps;
 use crate::views::ObjectName;
 
@@ -42,12 +44,6 @@ use crate::views::ObjectName;
 const MAILBOX_CAPACITY: usize = 16;
 /// Batches a burst of events, such as at startup, into one reconcile.
 const BATCH_WINDOW: Duration = Duration::from_millis(5);
-/// After its writes, a placement with several decisions pauses this many times as long as they took
-/// to plan and send. One new cluster can shift all of its decisions, and each changed decision makes
-/// every set plan its rollout again, so a fleet that joins would otherwise keep the hub busy.
-const PAUSE_RATIO: u32 = 3;
-/// The most that the pause delays the next change.
-const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// Counting the clusters of the sets takes a pass over the fleet, so it is done at most this often.
 const SETS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -104,8 +100,9 @@ pub struct PlacementResolver {
     synced: [bool; 3],
     /// Placements to reconcile.
     waiting: HashSet<ObjectName>,
-    /// Placements that are being written, or pause after that.
+    /// Placements that are being written.
     in_flight: HashSet<ObjectName>,
+    pauses: HashMap<ObjectName, Pause>,
     backoffs: HashMap<ObjectName, Backoff>,
     scheduled: bool,
 }
@@ -128,6 +125,7 @@ impl PlacementResolver {
             synced: [false; 3],
             waiting: HashSet::new(),
             in_flight: HashSet::new(),
+            pauses: HashMap::new(),
             backoffs: HashMap::new(),
             scheduled: false,
         }
@@ -246,8 +244,8 @@ impl PlacementResolver {
             return; // a relist has begun; its end schedules another reconcile
         }
         for id in std::mem::take(&mut self.waiting) {
-            if self.in_flight.contains(&id) {
-                self.waiting.insert(id); // reconciled when its writes are done
+            if self.in_flight.contains(&id) || self.is_paused(&id) {
+                self.waiting.insert(id); // reconciled when its writes and its pause are over
                 continue;
             }
             let started = Instant::now();
@@ -255,6 +253,7 @@ impl PlacementResolver {
             let Some(plan) = self.plan(&id, &existing) else {
                 continue;
             };
+            let large = self.placements.get(&id).and_then(pause::spec_if_large);
             self.in_flight.insert(id.clone());
             let client = self.deps.client.clone();
             let placement = id.clone();
@@ -262,23 +261,20 @@ impl PlacementResolver {
                 if !existing.is_empty()
                     && !is_current(client.clone(), &placement, &existing).await?
                 {
-                    return Ok(()); // the event that is on its way requeues the placement
+                    return Ok(None); // the event that is on its way requeues the placement
                 }
                 plan.apply(client, placement.namespace).await?;
-                if existing.len() > 1 {
-                    sleep(MAX_PAUSE.min(started.elapsed() * PAUSE_RATIO)).await;
-                }
-                Ok::<_, kube::Error>(())
+                Ok::<_, kube::Error>(large.map(|spec| Pause::after(started.elapsed(), spec)))
             });
-            let done = async move {
-                task.await??;
-                Ok::<_, ResolveError>(())
-            };
+            let done = async move { Ok::<_, ResolveError>(task.await??) };
             ctx.spawn(done.into_actor(self).map(move |result, actor, ctx| {
                 actor.in_flight.remove(&id);
                 match result {
-                    Ok(()) => {
+                    Ok(pause) => {
                         actor.backoffs.remove(&id);
+                        if let Some(pause) = pause {
+                            actor.pause(id, pause, ctx);
+                        }
                         actor.schedule_reconcile(ctx);
                     }
                     Err(error) => {
@@ -296,6 +292,19 @@ impl PlacementResolver {
                 }
             }));
         }
+    }
+
+    fn pause(&mut self, id: ObjectName, pause: Pause, ctx: &mut Context<Self>) {
+        ctx.run_later(pause.remaining(), |actor, ctx| {
+            actor.pauses.retain(|_, it| !it.remaining().is_zero());
+            actor.schedule_reconcile(ctx);
+        });
+        self.pauses.insert(id, pause);
+    }
+
+    fn is_paused(&self, id: &ObjectName) -> bool {
+        let both = self.pauses.get(id).zip(self.placements.get(id));
+        both.is_some_and(|(pause, placement)| pause.applies_to(placement))
     }
 
     /// Returns the writes that a placement needs, or `None` if it is up to date.
