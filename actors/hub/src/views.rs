@@ -250,18 +250,16 @@ pub(super) struct OwnedWork {
     pub(super) deletion_pending: bool,
 }
 
-/// Reduces works to facts on a worker. Caches each spec hash by generation, so that a status update
-/// does not parse the spec. Shares equal label maps.
-#[derive(Debug, Default)]
-pub(super) struct WorkReducer {
-    /// For each work, a hash of its UID and generation, and the matching spec hash.
-    hashes: HashMap<WorkKey, (u64, SpecHash)>,
-    labels: Interner<BTreeMap<String, String>>,
-}
-
-impl WorkReducer {
+impl OwnedWork {
     /// Returns the facts of `work`, or only its key if it belongs to no replica set.
-    pub(super) fn reduce(&mut self, work: WorkView) -> Result<OwnedWork, WorkKey> {
+    pub(super) fn new(work: WorkView) -> Result<Self, WorkKey> {
+        Self::with_hash(work, |_, spec| raw_spec_hash(spec))
+    }
+
+    fn with_hash(
+        work: WorkView,
+        hash: impl FnOnce(&WorkKey, Option<&RawValue>) -> SpecHash,
+    ) -> Result<Self, WorkKey> {
         let key = work_key(&work.metadata);
         let version = parse_version(&work.metadata);
         let deletion_pending = is_unanswered(&work.metadata, &work.status.conditions);
@@ -276,33 +274,19 @@ impl WorkReducer {
         let deleting = work.metadata.deletion_timestamp.is_some();
         let annotations = work.metadata.annotations.unwrap_or_default();
         let started = annotations.get(names::ROLLOUT_STARTED_ANNOTATION);
-        // A recreated work starts at generation 1 again, possibly with another spec.
-        let revision = self
-            .hashes
-            .hasher()
-            .hash_one((&work.metadata.uid, generation));
-        let spec_hash = match self.hashes.get(&key) {
-            Some((known, hash)) if *known == revision => *hash,
-            _ => {
-                let hash = raw_spec_hash(work.spec.as_deref());
-                self.hashes.insert(key.clone(), (revision, hash));
-                hash
-            }
-        };
+        let spec_hash = hash(&key, work.spec.as_deref());
         let (spec_hash, inputs) = Stamp::origin(Some(&annotations), spec_hash);
         let placement = labels
             .get(names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY)
             .cloned()
             .unwrap_or_default();
-        let mut labels = Arc::new(labels);
-        self.labels.intern(&mut labels);
         let facts = WorkFacts {
             placement,
             generation,
             version,
             spec_hash,
             inputs,
-            labels,
+            labels: Arc::new(labels),
             started: started.and_then(|text| text.parse().ok()),
             unannotated: annotations
                 .is_empty()
@@ -315,12 +299,40 @@ impl WorkReducer {
             problem: work_problem(&work.status.conditions, generation).map(Arc::new),
             report: report(work.status),
         };
-        Ok(OwnedWork {
+        Ok(Self {
             owner,
             key,
             facts,
             deletion_pending,
         })
+    }
+}
+
+/// Reduces works to facts on a worker. Caches each spec hash by generation, so that a status update
+/// does not parse the spec. Shares equal label maps.
+#[derive(Debug, Default)]
+pub(super) struct WorkReducer {
+    /// For each work, a hash of its UID and generation, and the matching spec hash.
+    hashes: HashMap<WorkKey, (u64, SpecHash)>,
+    labels: Interner<BTreeMap<String, String>>,
+}
+
+impl WorkReducer {
+    /// Like [`OwnedWork::new`], for one of many works.
+    pub(super) fn reduce(&mut self, work: WorkView) -> Result<OwnedWork, WorkKey> {
+        // A recreated work starts at generation 1 again, possibly with another spec.
+        let revision = (&work.metadata.uid, work.metadata.generation);
+        let revision = self.hashes.hasher().hash_one(revision);
+        let mut owned = OwnedWork::with_hash(work, |key, spec| {
+            let hash = || (revision, raw_spec_hash(spec));
+            let known = self.hashes.entry(key.clone()).or_insert_with(hash);
+            if known.0 != revision {
+                *known = hash();
+            }
+            known.1
+        })?;
+        self.labels.intern(&mut owned.facts.labels);
+        Ok(owned)
     }
 
     /// Forgets a deleted work.
@@ -429,7 +441,7 @@ mod tests {
 
     #[test]
     fn a_work_is_reduced_to_facts() {
-        let owned = WorkReducer::default().reduce(work(2, &json!({}))).unwrap();
+        let owned = OwnedWork::new(work(2, &json!({}))).unwrap();
         assert_eq!(
             (owned.owner.as_str(), owned.key.cluster.as_str()),
             ("default.web", "c1")
@@ -480,7 +492,7 @@ mod tests {
             view.metadata.deletion_timestamp =
                 serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
             view.metadata.finalizers = Some(vec![finalizer.to_owned()]);
-            let owned = WorkReducer::default().reduce(view).unwrap();
+            let owned = OwnedWork::new(view).unwrap();
             assert_eq!(owned.deletion_pending, expected, "{finalizer}");
         }
     }
@@ -490,7 +502,7 @@ mod tests {
         let view: WorkView =
             serde_json::from_value(json!({"metadata": {"namespace": "c1", "name": "mine"}}))
                 .unwrap();
-        let key = WorkReducer::default().reduce(view).unwrap_err();
+        let key = OwnedWork::new(view).unwrap_err();
         assert_eq!((key.cluster.as_str(), key.name.as_str()), ("c1", "mine"));
     }
 
@@ -508,11 +520,11 @@ mod tests {
     #[test]
     fn a_set_reports_works_with_a_truncated_status() {
         let mut view = work(2, &json!({}));
-        let whole = WorkReducer::default().reduce(view.clone()).unwrap();
+        let whole = OwnedWork::new(view.clone()).unwrap();
         let mut condition = view.status.conditions[0].clone();
         condition.type_ = names::STATUS_TRUNCATED.into();
         view.status.conditions.push(condition);
-        let truncated = WorkReducer::default().reduce(view).unwrap();
+        let truncated = OwnedWork::new(view).unwrap();
 
         let mut set = ReplicaSet::new("default", "web");
         set.set_template(Template {

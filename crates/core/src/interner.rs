@@ -8,11 +8,20 @@ use std::sync::Arc;
 const PRUNE_THRESHOLD: usize = 16;
 
 /// A set of values that forgets those that are no longer in use.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Interner<T> {
     known: HashSet<Arc<T>>,
     /// Equal values often come in runs, which then need no hashing.
     last: Option<Arc<T>>,
+}
+
+impl<T> Default for Interner<T> {
+    fn default() -> Self {
+        Self {
+            known: HashSet::new(),
+            last: None,
+        }
+    }
 }
 
 impl<T: Eq + Hash> Interner<T> {

@@ -171,7 +171,7 @@ impl ReplicaSetAggregator {
             Ok(WriteOutcome::Work(facts)) => {
                 self.recovered(&key);
                 if let Some(mut facts) = facts.filter(|_| !is_gone) {
-                    self.share_labels(&mut facts);
+                    self.written_labels.intern(&mut facts.labels);
                     self.work_changed(key, Some(*facts));
                 }
             }

@@ -10,6 +10,7 @@ use muster_api::ClusterName;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::{conditions, constants as names};
 use muster_core::blueprint::{Blueprint, template_id};
+use muster_core::interner::Interner;
 use muster_core::replicaset::{
     HubState, Inputs, Pause, PlacementRef, Policy, ReplicaSet, StatusDraft, Template, WorkFacts,
     WorkKey, approved_groups, retried,
@@ -80,8 +81,8 @@ pub struct ReplicaSetAggregator {
     /// Resends the set's state after a restart.
     pub(super) router: Recipient<ResendSetState>,
     pub(super) set: ReplicaSet,
-    /// The label map of the last work written.
-    shared_labels: Arc<BTreeMap<String, String>>,
+    /// The labels in the responses to writes. The router shares those in watch events.
+    pub(super) written_labels: Interner<BTreeMap<String, String>>,
     pub(super) view: Option<Arc<SetView>>,
     pub(super) compiled: Option<Arc<Compiled>>,
     pub(super) values: ValuesByCluster,
@@ -127,7 +128,7 @@ impl ReplicaSetAggregator {
             deps,
             id,
             router,
-            shared_labels: Arc::default(),
+            written_labels: Interner::default(),
             view: None,
             compiled: None,
             values,
@@ -334,15 +335,6 @@ impl ReplicaSetAggregator {
         let known = self.set.work(&key);
         if known.is_none_or(|known| !facts.is_before(known)) {
             self.set.set_work(key, facts);
-        }
-    }
-
-    /// Makes `facts` share the label map of the last work written, if equal, to save memory.
-    pub(super) fn share_labels(&mut self, facts: &mut WorkFacts) {
-        if facts.labels == self.shared_labels {
-            facts.labels = Arc::clone(&self.shared_labels);
-        } else {
-            self.shared_labels = Arc::clone(&facts.labels);
         }
     }
 

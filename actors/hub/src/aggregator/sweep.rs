@@ -123,7 +123,7 @@ impl ReplicaSetAggregator {
         let name = key.name.clone();
         let task = self.deps.io.run(async move {
             let work = works.get_opt(&name).await?;
-            let owned = work.and_then(|work| WorkReducer::default().reduce(work).ok());
+            let owned = work.and_then(|work| OwnedWork::new(work).ok());
             Ok::<_, kube::Error>(owned.map(|owned| owned.facts))
         });
         ctx.spawn(task.into_actor(self).map(move |result, actor, ctx| {

@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use crate::views::{WorkReducer, WorkView};
+use crate::views::{OwnedWork, WorkView};
 use crate::write_error::WriteError;
 
 /// The result of a successful write.
@@ -34,7 +34,7 @@ pub(super) enum WriteOutcome {
 
 impl WriteOutcome {
     fn stored(work: WorkView) -> Self {
-        let owned = WorkReducer::default().reduce(work).ok();
+        let owned = OwnedWork::new(work).ok();
         Self::Work(owned.map(|owned| Box::new(owned.facts)))
     }
 }

@@ -8,7 +8,6 @@ use muster_api::ClusterName;
 use super::counts::{Counts, PackedCounts};
 use super::inputs::{Inputs, PlacementFacts, Template, WorkFacts};
 use super::naming::work_labels;
-use super::problems::WorkProblem;
 use super::scheduling;
 use super::state::{Replan, ReplicaSet, Work};
 use super::sums::FeedbackSums;
@@ -107,7 +106,9 @@ impl ReplicaSet {
     /// Adds or updates a work.
     pub fn set_work(&mut self, key: WorkKey, mut facts: WorkFacts) {
         self.shapes.intern(&mut facts.report.shape);
-        self.intern_problem(&mut facts.problem);
+        if let Some(problem) = &mut facts.problem {
+            self.known_problems.intern(problem);
+        }
         let Some(facts) = self.update_status(&key, facts) else {
             return;
         };
@@ -187,15 +188,6 @@ impl ReplicaSet {
             self.measure_overlap(&key.cluster);
         }
         None
-    }
-
-    /// Reuses the previous problem's allocation if this one is equal.
-    fn intern_problem(&mut self, problem: &mut Option<Arc<WorkProblem>>) {
-        let Some(incoming) = problem else { return };
-        match &self.last_problem {
-            Some(last) if last == incoming => *incoming = Arc::clone(last),
-            _ => self.last_problem = Some(Arc::clone(incoming)),
-        }
     }
 
     /// Removes a deleted work.

@@ -35,7 +35,7 @@ impl fmt::Display for ProblemKind {
 }
 
 /// The reason a work is unhealthy.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct WorkProblem {
     /// The kind of problem.
     pub kind: ProblemKind,

@@ -87,8 +87,8 @@ pub struct ReplicaSet {
     pub(super) shapes: Interner<Shape>,
     pub(super) overlap: Overlap,
     pub(super) problems: ProblemIndex,
-    /// The last reported problem, kept for interning. Clusters usually fail the same way.
-    pub(super) last_problem: Option<Arc<WorkProblem>>,
+    /// Clusters usually fail in only a few ways.
+    pub(super) known_problems: Interner<WorkProblem>,
     /// Number of selected clusters.
     pub(super) desired: usize,
     pub(super) hub_state: HubState,
@@ -150,7 +150,7 @@ impl ReplicaSet {
             shapes: Interner::default(),
             overlap: Overlap::default(),
             problems: ProblemIndex::default(),
-            last_problem: None,
+            known_problems: Interner::default(),
             desired: 0,
             hub_state: HubState::default(),
             offline: Arc::default(),
