@@ -89,7 +89,7 @@ pub struct HubSettings {
     /// How long an agent may be offline before its cluster counts as unknown.
     pub away_after: Duration,
     /// Interval at which counters are checked against a recount, and cached works and revisions
-    /// against the API.
+    /// against the API. A large hub checks counters and works less often.
     pub self_check: Duration,
     /// Grace period in which the agent of an abandoned cluster can still clean up.
     pub abandon_after: Duration,

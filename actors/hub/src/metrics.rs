@@ -85,7 +85,7 @@ const RECOUNT_DIFFERENCES: Metric = Metric::counter(
 );
 const SWEEP_DIFFERENCES: Metric = Metric::counter(
     "muster_mwrs_sweep_differences_total",
-    "Stale cached works found by the sweep that runs every 10 minutes. Each indicates a bug.",
+    "Stale cached works found by the periodic sweep. Each indicates a bug.",
 );
 const FINISHED_DELETIONS: Metric = Metric::counter(
     "muster_finished_work_deletions_total",

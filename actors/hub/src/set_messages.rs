@@ -101,3 +101,8 @@ impl SetUpdate {
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub(super) struct ResendSetState(pub(super) ObjectName);
+
+/// Makes an aggregator check its counters and its cached works. It replies when it is done.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub(super) struct SelfCheck;

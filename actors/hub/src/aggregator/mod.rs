@@ -35,7 +35,7 @@ use tracing::{debug, error};
 
 use self::state::Listing;
 pub use self::state::ReplicaSetAggregator;
-use crate::set_messages::{ResendSetState, SetUpdate, ValuesByCluster};
+use crate::set_messages::{ResendSetState, SelfCheck, SetUpdate, ValuesByCluster};
 use crate::views::ObjectName;
 use crate::{HubDeps, metrics};
 
@@ -71,7 +71,7 @@ impl ReplicaSetAggregator {
         }
     }
 
-    fn self_check(&self) {
+    fn check_counters(&self) {
         let (running, recount) = (self.set.status(), self.set.recount());
         if running != recount {
             error!(
@@ -90,9 +90,7 @@ impl Actor for ReplicaSetAggregator {
         ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
         let check = self.deps.settings.self_check;
         ctx.run_interval(check, |actor, ctx| {
-            actor.self_check();
             actor.refresh_phase_gauge();
-            actor.sweep(ctx);
             actor.relist_revisions(ctx);
         });
         if self.listing == Listing::Initial {
@@ -139,6 +137,15 @@ impl Handler<SetUpdate> for ReplicaSetAggregator {
         }
         self.status_schedule.dirty = true;
         self.reconcile(ctx);
+    }
+}
+
+impl Handler<SelfCheck> for ReplicaSetAggregator {
+    type Result = ResponseActFuture<Self, ()>;
+
+    fn handle(&mut self, _: SelfCheck, _: &mut Self::Context) -> Self::Result {
+        self.check_counters();
+        self.sweep()
     }
 }
 

@@ -5,12 +5,16 @@
 
 use std::collections::HashMap;
 
-use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
+use actix::{
+    ActorFutureExt, ActorStreamExt, AsyncContext, Context, ResponseActFuture, WrapFuture,
+    WrapStream, fut,
+};
+use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use kube::Api;
 use kube::api::ListParams;
 use muster_api::constants as names;
-use muster_core::replicaset::{WorkKey, owner_label};
+use muster_core::replicaset::{WorkFacts, WorkKey, owner_label};
 use muster_runtime::listing::list_each;
 use tracing::{debug, warn};
 
@@ -18,6 +22,9 @@ use super::state::{Listing, ReplicaSetAggregator};
 use crate::metrics;
 use crate::views::{MetadataView, OwnedWork, WorkReducer, WorkView, parse_version, work_key};
 use crate::write_error::WriteError;
+
+/// Maximum concurrent reads of stale works. After a restore from backup, all may be stale.
+const MAX_REFETCHES: usize = 32;
 
 /// The works of a set, each with its resource version.
 type Versions = HashMap<WorkKey, Option<u64>>;
@@ -68,89 +75,93 @@ impl ReplicaSetAggregator {
         }));
     }
 
-    /// Lists the metadata of the set's works and compares it with the cache.
-    pub(super) fn sweep(&mut self, ctx: &mut Context<Self>) {
+    /// Lists the metadata of the set's works, and refetches those that differ from the cache.
+    pub(super) fn sweep(&mut self) -> ResponseActFuture<Self, ()> {
         if !self.can_reconcile() || self.listing != Listing::Idle {
-            return;
+            return Box::pin(fut::ready(()));
         }
         self.listing = Listing::Sweep;
         self.changed_during_list.clear();
         let works = Api::all(self.deps.client.clone());
         let task = self.deps.io.run(list_versions(works, self.work_selector()));
-        ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
-            let listed = result.map_err(WriteError::from);
-            match listed.and_then(|response| response.map_err(Into::into)) {
-                Ok(listed) => actor.compare(&listed, ctx),
+        let listed = async move { Ok::<_, WriteError>(task.await??) };
+        Box::pin(listed.into_actor(self).then(|listed, actor, _| {
+            let stale = match listed {
+                Ok(listed) => actor.stale_works(&listed),
                 // The next sweep serves as the retry.
                 Err(error) => {
                     debug!(replica_set = %actor.id, error = error.text(), "periodic sweep failed");
+                    Versions::new()
                 }
-            }
+            };
             actor.listing = Listing::Idle;
             actor.changed_during_list.clear();
-        }));
+            actor.refetch(stale)
+        }))
     }
 
-    fn compare(&mut self, listed: &Versions, ctx: &mut Context<Self>) {
-        let mut stale = Vec::new();
-        for (key, version) in listed {
-            let known = self.set.work(key);
-            if known.is_none_or(|known| known.version != *version) {
-                stale.push((key.clone(), known.and_then(|known| known.version)));
-            }
-        }
-        let gone = self
-            .set
-            .work_keys()
-            .filter(|key| !listed.contains_key(*key));
-        stale.extend(gone.map(|key| (key.clone(), self.cached_version(key))));
-        // Updates received since the list began are newer than the list.
-        stale.retain(|(key, _)| {
-            !self.changed_during_list.contains(key) && !self.in_flight.contains(key)
+    /// Returns the works that differ from `listed`, with their cached versions.
+    fn stale_works(&self, listed: &Versions) -> Versions {
+        let changed = listed.iter().filter_map(|(key, version)| {
+            let known = self.set.work(key).map(|known| known.version);
+            (known != Some(*version)).then_some(key)
         });
-        for (key, known) in stale {
-            self.refetch(key, known, ctx);
-        }
+        let gone = self.set.work_keys().filter(|key| !listed.contains_key(key));
+        changed
+            .chain(gone)
+            // Updates received since the list began are newer than the list.
+            .filter(|key| !self.changed_during_list.contains(key) && !self.in_flight.contains(key))
+            .map(|key| (key.clone(), self.cached_version(key)))
+            .collect()
     }
 
     fn cached_version(&self, key: &WorkKey) -> Option<u64> {
         self.set.work(key).and_then(|known| known.version)
     }
 
-    /// Refetches a work that differs from its cached version, `known`.
-    fn refetch(&self, key: WorkKey, known: Option<u64>, ctx: &mut Context<Self>) {
-        let works: Api<WorkView> = Api::namespaced(self.deps.client.clone(), &key.cluster);
-        let name = key.name.clone();
-        let task = self.deps.io.run(async move {
-            let work = works.get_opt(&name).await?;
-            let owned = work.and_then(|work| OwnedWork::new(work).ok());
-            Ok::<_, kube::Error>(owned.map(|owned| owned.facts))
+    fn refetch(&self, stale: Versions) -> ResponseActFuture<Self, ()> {
+        let (client, io) = (self.deps.client.clone(), self.deps.io.clone());
+        let reads = stream::iter(stale).map(move |(key, known)| {
+            let task = io.run(fetch(client.clone(), key.clone()));
+            async move { (key, known, task.await) }
         });
-        ctx.spawn(task.into_actor(self).map(move |result, actor, ctx| {
-            let Ok(Ok(facts)) = result else {
-                return; // the next sweep finds it again
-            };
-            if actor.cached_version(&key) != known {
-                return; // an update arrived in the meantime
+        let reads = reads.buffer_unordered(MAX_REFETCHES).into_actor(self);
+        let repairs = reads.map(|(key, known, result), actor, ctx| {
+            // The next sweep retries a failed read. An update in the meantime supersedes it.
+            if let Ok(Ok(facts)) = result
+                && actor.cached_version(&key) == known
+            {
+                actor.replace_stale(key, facts);
+                actor.reconcile(ctx);
             }
-            warn!(
-                replica_set = %actor.id, cluster = key.cluster.as_str(), work = key.name.as_str(),
-                "sweep found a stale work in the cache"
-            );
-            metrics::stale_work_found();
-            // Skip the version check: a hub restored from a backup has lower versions.
-            actor.set.tick(Timestamp::now());
-            match facts {
-                Some(facts) => actor.set.set_work(key, facts),
-                None => actor.work_changed(key, None),
-            }
-            actor.status_schedule.dirty = true;
-            actor.reconcile(ctx);
-        }));
+        });
+        Box::pin(repairs.finish())
+    }
+
+    fn replace_stale(&mut self, key: WorkKey, facts: Option<WorkFacts>) {
+        warn!(
+            replica_set = %self.id, cluster = key.cluster.as_str(), work = key.name.as_str(),
+            "sweep found a stale work in the cache"
+        );
+        metrics::stale_work_found();
+        // Skip the version check: a hub restored from a backup has lower versions.
+        self.set.tick(Timestamp::now());
+        match facts {
+            Some(facts) => self.set.set_work(key, facts),
+            None => self.work_changed(key, None),
+        }
+        self.status_schedule.dirty = true;
     }
 }
 
-/// Keeps nothing else of a work, because all sets of a hub may be listing at the same time.
+/// Returns `None` if the work is gone or belongs to no set.
+async fn fetch(client: kube::Client, key: WorkKey) -> kube::Result<Option<WorkFacts>> {
+    let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
+    let work = works.get_opt(&key.name).await?;
+    let owned = work.and_then(|work| OwnedWork::new(work).ok());
+    Ok(owned.map(|owned| owned.facts))
+}
+
 async fn list_versions(works: Api<MetadataView>, selector: String) -> kube::Result<Versions> {
     let (mut versions, params) = (Versions::new(), ListParams::default().labels(&selector));
     list_each(&works, &params, |MetadataView { metadata }| {

@@ -6,6 +6,7 @@
 
 mod cluster_values;
 mod placement_cache;
+mod self_checks;
 mod watches;
 mod work_owners;
 
@@ -26,10 +27,12 @@ use muster_runtime::supervision::{Outbox, Snapshot, Stop, stop};
 use muster_runtime::watching::WatchEvent;
 use serde::Serialize;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use self::cluster_values::ValueStore;
 use self::placement_cache::PlacementCache;
+use self::self_checks::check_in_turn;
 use self::watches::{AgentsChanged, Event, open_watches, presence_changes};
 use self::work_owners::WorkOwners;
 use crate::HubDeps;
@@ -309,6 +312,16 @@ impl ReplicaSets {
         }
     }
 
+    /// Checks all sets, then schedules the next round.
+    fn check_sets(&mut self, ctx: &mut Context<Self>) {
+        let (started, interval) = (Instant::now(), self.deps.settings.self_check);
+        let sets = self.sets.values().map(|set| set.addr.downgrade().into());
+        let round = check_in_turn(sets.collect(), interval);
+        ctx.spawn(round.into_actor(self).map(move |(), _, ctx| {
+            ctx.run_later(interval.saturating_sub(started.elapsed()), Self::check_sets);
+        }));
+    }
+
     /// Recomputes the offline agents after a presence change or the end of a grace period.
     fn agents_changed(&mut self, ctx: &mut Context<Self>) {
         let Some(agents) = &self.deps.agents else {
@@ -483,6 +496,7 @@ impl Actor for ReplicaSets {
             ctx.add_stream(presence_changes(agents));
             self.agents_changed(ctx);
         }
+        ctx.run_later(self.deps.settings.self_check, Self::check_sets);
         ctx.run_interval(FLUSH_INTERVAL, |router, _| {
             // Send placements before the works are listed, or each work is counted again.
             if router.placements.synced() {

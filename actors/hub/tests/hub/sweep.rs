@@ -1,5 +1,9 @@
 //! Recovery from lost watch events.
 
+use std::num::NonZeroUsize;
+
+use muster_testing::Wait;
+
 use super::*;
 
 impl Hub {
@@ -89,5 +93,81 @@ async fn the_sweep_recovers_from_lost_watch_events() {
         }
     })
     .await;
+    hub.stop().await;
+}
+
+const INTERVAL: Duration = Duration::from_secs(20);
+const WAIT: Wait = Wait::new(Duration::from_secs(600), Duration::from_secs(1));
+
+/// Pauses time and starts a hub whose `sets` have their works.
+async fn settled_hub(clusters: u8, sets: &[&str]) -> Hub {
+    tokio::time::pause();
+    let settings = HubSettings {
+        self_check: INTERVAL,
+        ..HubSettings::default()
+    };
+    let hub = Hub::start_with(clusters.into(), Gate::default(), settings).await;
+    hub.create_placement("all", json!({})).await;
+    for set in sets {
+        hub.create_set(set, &["all"], json!({})).await;
+        hub.wait_for_summary(set, 0, clusters.into()).await;
+    }
+    hub.world.gate.clear();
+    hub
+}
+
+/// Returns the whole seconds from the first sweep of two sets to the next two. Lists get `fault`.
+async fn gaps_between_sweeps(fault: Fault) -> [u64; 2] {
+    let hub = Box::pin(settled_hub(1, &["a", "b"])).await;
+    let is_list = |path: &str| path.ends_with("/v1/manifestworks");
+    let gate = &hub.world.gate;
+    gate.fail(move |_, path| is_list(path).then(|| fault.clone()));
+    let sweeps = WAIT.eventually("three sweeps have begun", || async {
+        let lists = gate.log().into_iter().filter(|it| is_list(&it.path));
+        let sent: Vec<_> = lists.map(|it| it.sent).collect();
+        sent.first_chunk::<3>().copied().ok_or(sent.len())
+    });
+    let [first, second, third] = sweeps.await;
+    hub.stop().await;
+    [second - first, third - first].map(|gap| gap.as_secs())
+}
+
+#[actix::test]
+async fn sets_take_turns_within_the_interval() {
+    let fault = Fault::Slow(Duration::from_millis(100));
+    assert_eq!(gaps_between_sweeps(fault).await, [5, 20]);
+}
+
+#[actix::test]
+async fn expensive_sweeps_stretch_the_interval() {
+    let fault = Fault::Slow(Duration::from_millis(300));
+    assert_eq!(gaps_between_sweeps(fault).await, [15, 30]);
+}
+
+#[actix::test]
+async fn a_slow_sweep_delays_the_next_by_at_most_the_interval() {
+    let fault = Fault::Slow(Duration::from_secs(30));
+    assert_eq!(gaps_between_sweeps(fault).await, [20, 40]);
+}
+
+#[actix::test]
+async fn the_sweep_limits_its_concurrent_reads() {
+    let hub = Box::pin(settled_hub(40, &["web"])).await;
+    let gate = &hub.world.gate;
+    gate.mute_resource("manifestworks");
+    for work in hub.all_works().await {
+        hub.report(&work, &[("Applied", "True"), ("Available", "True")], 1)
+            .await;
+    }
+    gate.fail(|_, path| path.contains("/manifestworks/").then_some(Fault::Held));
+    let held = WAIT.eventually("the sweep reads works", || async {
+        NonZeroUsize::new(gate.held()).ok_or("no reads")
+    });
+    held.await;
+    tokio::time::sleep(INTERVAL / 4).await;
+    assert_eq!(gate.held(), 32);
+    gate.fail(|_, _| None);
+    gate.release();
+    hub.wait_for_summary("web", 40, 40).await;
     hub.stop().await;
 }
