@@ -107,6 +107,9 @@ impl<K: Eq + Hash + Clone, V> Coalescer<K, V> {
     where
         K: Borrow<Q>,
     {
+        if self.is_empty() {
+            return None; // unlike `get`, `HashMap::remove` would hash the key anyway
+        }
         let (_, value) = self.queue.remove(&self.positions.remove(key)?)?;
         self.release_if_empty();
         Some(value)

@@ -290,13 +290,13 @@ impl<S: Side> Core<S> {
         self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn remember(&self, uid: &str) {
+    fn remember(&self, uid: ResourceId, now: Instant) {
         let mut recent = self.recent();
-        recent.push_back((Instant::now(), uid.into()));
+        recent.push_back((now, uid));
         while recent.len() > MAX_RECENT
             || recent
                 .front()
-                .is_some_and(|(sent_at, _)| sent_at.elapsed() > RESEND_WINDOW)
+                .is_some_and(|(sent_at, _)| now - *sent_at > RESEND_WINDOW)
         {
             recent.pop_front();
         }
@@ -574,10 +574,11 @@ impl<S: Side> Core<S> {
         };
         match publisher.publish(outgoing).await {
             Ok(()) => {
-                self.window.record(started.elapsed());
+                let now = Instant::now();
+                self.window.record(now - started);
                 self.meter.sent(event, "sent");
                 if let Some(resource) = resource {
-                    self.remember(&uid);
+                    self.remember(uid.clone(), now);
                     self.side.on_sent(&resource, &self.outbox).await;
                 }
                 SendOutcome::Done(uid)

@@ -344,9 +344,9 @@ pub fn decode_spec(event: &Event) -> Result<ManifestWork, CodecError> {
         Some(text) => metadata::decode(text)?,
         None => ObjectMeta::default(),
     };
-    meta.uid = Some(uid.to_owned());
+    uid.clone_into(meta.uid.get_or_insert_default());
     meta.name.get_or_insert_with(|| uid.to_owned());
-    meta.namespace = Some(cluster.to_owned());
+    cluster.clone_into(meta.namespace.get_or_insert_default());
     meta.resource_version = None;
     meta.generation = Some(version);
     let labels = meta.labels.get_or_insert_default();
