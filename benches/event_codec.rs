@@ -31,6 +31,7 @@ const TIMES: usize = sized(1_000, 100);
 const NS_PER_US: f64 = 1_000.0;
 const CLUSTER: &str = "edge-a";
 const UID: &str = "feff1176-ace6-586b-a395-3f189c8ed350";
+const DECODING_FLOOR: &str = "serde_json decoding its data and metadata, and freeing the message";
 
 /// One of the four operations: encoding or decoding a spec or a status.
 struct Way {
@@ -47,7 +48,7 @@ struct Way {
 impl Way {
     fn new(name: &'static str, peer: f64, goal: Option<(f64, f64)>, decodes: bool) -> Self {
         let floor_is = if decodes {
-            "serde_json decoding its data and metadata, and freeing the message"
+            DECODING_FLOOR
         } else {
             "serde_json writing its data and metadata, and for a status the hashed text and its SHA-256"
         };
@@ -198,10 +199,18 @@ fn large_work(
         slow::spin(SLOWDOWN);
         black_box(agent.receive(topic, message)).is_ok()
     };
-    let rounds: Result<Vec<_>> = (0..ROUNDS).map(|_| decode_each(&spec, decode)).collect();
-    let rate = spec.message.payload.len() as f64 / median(&rounds?) / 1e3;
-    report
-        .add(Figure::new("P6", "decoding a spec of 50 KB", rate, "GB/s").met(rate >= MIN_GB_PER_S));
+    let (mut ours, mut floor) = (Vec::new(), Vec::new());
+    for _ in 0..ROUNDS {
+        ours.push(decode_each(&spec, decode)?);
+        floor.push(parse_each::<SpecData>(&spec)?);
+    }
+    let [rate, floor] =
+        [ours, floor].map(|us| spec.message.payload.len() as f64 / median(&us) / NS_PER_US);
+    report.add(
+        Figure::new("P6", "decoding a spec of 50 KB", rate, "GB/s")
+            .met(rate >= MIN_GB_PER_S)
+            .floor(MIN_GB_PER_S, floor, DECODING_FLOOR),
+    );
     Ok(())
 }
 

@@ -53,7 +53,7 @@ const STEPS: [&str; 6] = [
     "the deletion of a set",
 ];
 /// The steps that also run without a hub, in the order of [`bare_list`] and [`bare_writes`].
-const BARE_STEPS: [usize; 4] = [4, 2, 1, 3];
+const BARE_STEPS: [usize; 5] = [4, 2, 1, 3, 5];
 
 /// The goals: growth, the restart at the middle size, and memory at the largest.
 const MAX_EXPONENT: f64 = 1.05;
@@ -367,7 +367,7 @@ async fn bare_list(storage: Storage) -> Result<Cost> {
     measure(Box::pin(list)).await
 }
 
-/// Writes a status, a new work and a change of it in each cluster. No hub runs.
+/// Writes a status, a new work and a change of it in each cluster, and deletes it. No hub runs.
 async fn bare_writes(storage: Storage, clusters: usize) -> Result<Vec<Cost>> {
     let api = servers::hub_api_in(storage).await?;
     let client = api.client();
@@ -375,5 +375,12 @@ async fn bare_writes(storage: Storage, clusters: usize) -> Result<Vec<Cost>> {
     let written = measure(report_everywhere(&client, clusters, &name, 1)).await?;
     let created = measure(write_everywhere(&client, clusters, 1)).await?;
     let changed = measure(write_everywhere(&client, clusters, 2)).await?;
-    Ok(vec![written, created, changed])
+    let delete = for_each_cluster(clusters, |cluster| {
+        let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &cluster);
+        async move {
+            works.delete(BARE_WORK, &DeleteParams::default()).await?;
+            Ok(())
+        }
+    });
+    Ok(vec![written, created, changed, measure(delete).await?])
 }
