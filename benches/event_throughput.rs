@@ -82,8 +82,11 @@ impl SourceStore for Works {
 
     fn cluster_entries(&self, cluster: &str) -> Vec<SourceEntry> {
         let works = self.lock();
-        let known = works.values().map(|work| known(work));
-        known.filter(|known| known.cluster == cluster).collect()
+        works
+            .values()
+            .filter(|work| work.metadata.namespace.as_deref() == Some(cluster))
+            .map(|work| known(work))
+            .collect()
     }
 
     fn find(&self, uid: &str) -> Option<SourceEntry> {
@@ -328,23 +331,29 @@ impl Fleet {
 pub(crate) fn run() -> Result<()> {
     servers::block_on(async {
         let mut report = Report::start();
-        let embedded = broker(0).await?;
-        let address = embedded.address().to_string();
-        measure(&mut report, "muster's broker", &address).await?;
-        embedded.stop().await;
-        let shared = Servers::new()?;
-        match shared.mosquitto(MosquittoConf::default()).await {
-            Ok(mosquitto) => {
-                let measured = measure(&mut report, "mosquitto", &mosquitto.address()).await;
-                mosquitto.stop().await?;
-                measured?;
-            }
-            Err(error) if std::env::var("CI").as_deref() == Ok("true") => return Err(error),
-            Err(error) => eprintln!("no mosquitto to go through: {error:#}"),
-        }
-        shared.stop(false).await?;
-        Ok(())
+        with_each_broker(async |name, broker| measure(&mut report, name, broker).await).await
     })
+}
+
+/// Calls `bench` with the name and address of muster's broker, and then with those of mosquitto.
+pub(crate) async fn with_each_broker(
+    mut bench: impl AsyncFnMut(&str, &str) -> Result<()>,
+) -> Result<()> {
+    let embedded = broker(0).await?;
+    bench("muster's broker", &embedded.address().to_string()).await?;
+    embedded.stop().await;
+    let shared = Servers::new()?;
+    match shared.mosquitto(MosquittoConf::default()).await {
+        Ok(mosquitto) => {
+            let measured = bench("mosquitto", &mosquitto.address()).await;
+            mosquitto.stop().await?;
+            measured?;
+        }
+        Err(error) if std::env::var("CI").as_deref() == Ok("true") => return Err(error),
+        Err(error) => eprintln!("no mosquitto to go through: {error:#}"),
+    }
+    shared.stop(false).await?;
+    Ok(())
 }
 
 async fn measure(report: &mut Report, name: &str, broker: &str) -> Result<()> {

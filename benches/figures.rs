@@ -7,6 +7,7 @@ mod builds;
 mod event_codec;
 mod event_hub;
 mod event_resync;
+mod event_rollout;
 mod event_throughput;
 mod feedback;
 mod feedback_burst;
@@ -57,6 +58,7 @@ fn main() -> Result<()> {
         Some("event_codec") => event_codec::run(),
         Some("event_hub") => event_hub::run(),
         Some("event_resync") => event_resync::run(),
+        Some("event_rollout") => event_rollout::run(),
         Some("event_throughput") => event_throughput::run(),
         Some("feedback") => feedback::run(),
         Some("feedback_burst") => feedback_burst::run(),

@@ -15,14 +15,15 @@ use tokio::time::Instant;
 use super::events;
 
 /// The same number in flight as in a work client.
-const CONCURRENCY: usize = 64;
+pub const CONCURRENCY: usize = 64;
 
 /// Timeout for delivery to the subscribers.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// One publisher, and subscribers that discard messages.
 pub struct Bare {
-    publisher: Publisher,
+    /// Sends messages without waiting for the subscribers.
+    pub publisher: Publisher,
     /// Its end is the end of the connection.
     _events: mpsc::Receiver<BusEvent>,
     topics: Vec<String>,
