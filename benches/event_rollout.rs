@@ -32,7 +32,7 @@ use crate::support::size::sized;
 use crate::support::{fixtures, machine, servers, slow};
 
 const CLUSTERS: usize = sized(10_000, 40);
-const ROUNDS: usize = sized(7, 1);
+const ROUNDS: usize = sized(7, 3);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 /// The goal, as a fraction of the broker's raw throughput.
 const MIN_RATIO: f64 = 0.9;

@@ -343,7 +343,7 @@ pub(crate) async fn with_each_broker(
     bench("muster's broker", &embedded.address().to_string()).await?;
     embedded.stop().await;
     let shared = Servers::new()?;
-    match shared.mosquitto(MosquittoConf::default()).await {
+    match Box::pin(shared.mosquitto(MosquittoConf::default())).await {
         Ok(mosquitto) => {
             let measured = bench("mosquitto", &mosquitto.address()).await;
             mosquitto.stop().await?;
@@ -352,7 +352,7 @@ pub(crate) async fn with_each_broker(
         Err(error) if std::env::var("CI").as_deref() == Ok("true") => return Err(error),
         Err(error) => eprintln!("no mosquitto to go through: {error:#}"),
     }
-    shared.stop(false).await?;
+    Box::pin(shared.stop(false)).await?;
     Ok(())
 }
 
