@@ -34,6 +34,8 @@ impl<T: Eq + Hash> Interner<T> {
             // Prune only when the table is full, to amortize the cost.
             if self.known.len() >= PRUNE_THRESHOLD && self.known.len() == self.known.capacity() {
                 self.known.retain(|known| Arc::strong_count(known) > 1);
+                // If most are still in use, the next value must not prune again.
+                self.known.reserve(self.known.len());
             }
             self.known.insert(Arc::clone(value));
         }
@@ -56,5 +58,24 @@ mod tests {
         interner.intern(&mut second);
         assert!(Arc::ptr_eq(&first, &second));
         assert!(interner.known.len() < 1_000);
+    }
+
+    #[test]
+    fn pruning_stays_rare_however_many_values_are_in_use() {
+        const NEW_VALUES: usize = 1_000;
+        for in_use in 100..=224 {
+            let mut interner = Interner::default();
+            let mut kept: Vec<_> = (0..in_use).map(Arc::new).collect();
+            for value in &mut kept {
+                interner.intern(value);
+            }
+            let mut prunes = 0;
+            for value in (in_use..).take(NEW_VALUES) {
+                let before = interner.known.len();
+                interner.intern(&mut Arc::new(value));
+                prunes += usize::from(interner.known.len() <= before);
+            }
+            assert!(prunes <= 1 + NEW_VALUES / in_use, "{in_use}: {prunes}");
+        }
     }
 }
