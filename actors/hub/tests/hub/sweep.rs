@@ -129,25 +129,21 @@ async fn gaps_between_sweeps(fault: Fault) -> [u64; 2] {
     });
     let [first, second, third] = sweeps.await;
     hub.stop().await;
+    tokio::time::resume();
     [second - first, third - first].map(|gap| gap.as_secs())
 }
 
 #[actix::test]
-async fn sets_take_turns_within_the_interval() {
-    let fault = Fault::Slow(Duration::from_millis(100));
-    assert_eq!(gaps_between_sweeps(fault).await, [5, 20]);
-}
-
-#[actix::test]
-async fn expensive_sweeps_stretch_the_interval() {
-    let fault = Fault::Slow(Duration::from_millis(300));
-    assert_eq!(gaps_between_sweeps(fault).await, [15, 30]);
-}
-
-#[actix::test]
-async fn a_slow_sweep_delays_the_next_by_at_most_the_interval() {
-    let fault = Fault::Slow(Duration::from_secs(30));
-    assert_eq!(gaps_between_sweeps(fault).await, [20, 40]);
+async fn sets_take_turns_and_pause_in_proportion_to_their_sweeps() {
+    for (millis, expected, case) in [
+        (100, [5, 20], "a round fits into the interval"),
+        (300, [15, 30], "a round stretches the interval"),
+        (1_000, [21, 42], "a pause lasts at most the interval"),
+        (30_000, [20, 40], "a turn lasts at most the interval"),
+    ] {
+        let fault = Fault::Slow(Duration::from_millis(millis));
+        assert_eq!(gaps_between_sweeps(fault).await, expected, "{case}");
+    }
 }
 
 #[actix::test]
