@@ -21,16 +21,17 @@ use muster_runtime::supervision::{Health, Io, Refused, Running, Snapshot, Stop, 
 use muster_runtime::watching::WATCH_TIMEOUT_SECONDS;
 use serde::Serialize;
 use tokio::sync::{Notify, mpsc};
-use tokio_util::sync::DropGuard;
 
 use super::messages::{GetScope, ScopeSnapshot, Status, StatusChanged};
+use super::slot::Slot;
 use super::worker::{Counters, Worker};
 use crate::api::watch_request;
 use crate::batches::RESEND_DELAY;
 
 /// How long the API server may take to notice a dropped request, because a separate task closes the
-/// connection. The slot is not reused before then.
-pub(crate) const CLOSE_DELAY: Duration = Duration::from_millis(250);
+/// connection. The slot is not reused before then. A kube-apiserver on two saturated cores has
+/// needed at most 10 ms for 50 watches.
+pub(crate) const CLOSE_DELAY: Duration = Duration::from_millis(100);
 
 /// A snapshot of a [`WatchedResource`].
 #[derive(Debug, Clone, Serialize)]
@@ -78,7 +79,7 @@ pub struct WatchedResource {
     id: u64,
     key: WatchKey,
     /// Its slot under the watch limit. Every task that may have a request open holds a clone.
-    slot: Arc<DropGuard>,
+    slot: Arc<Slot>,
     scopes: Recipient<GetScope>,
     statuses: Recipient<StatusChanged>,
     /// Whether to check that watching is allowed before listing.
@@ -93,7 +94,7 @@ impl WatchedResource {
         deps: InformerDeps,
         id: u64,
         key: WatchKey,
-        slot: DropGuard,
+        slot: Slot,
         scopes: Recipient<GetScope>,
         statuses: Recipient<StatusChanged>,
         probe_first: bool,
@@ -121,7 +122,7 @@ impl WatchedResource {
         };
         let slot = Arc::clone(&self.slot);
         let refusal = self.deps.io.run(async move {
-            let _slot = slot;
+            slot.granted().await;
             let error = api.watch(&params, "0").await.err();
             if let Some(kube::Error::Api(response)) = error {
                 return Status::refused(&response);
@@ -163,9 +164,8 @@ impl WatchedResource {
         let (sender, mut statuses) = mpsc::channel(2);
         let (slot, counters) = (Arc::clone(&self.slot), Arc::clone(&self.counters));
         self.worker = Some(self.deps.io.run(async move {
-            let _slot = slot;
             let worker = Worker::new(id, key, scope, sender, counters);
-            worker.run(api, config, health).await;
+            worker.run(api, config, health, &slot).await;
         }));
         ctx.add_stream(futures::stream::poll_fn(move |cx| statuses.poll_recv(cx)));
     }

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::area_forwarder::AreaForwarder;
 use super::messages::{ScopeDelta, ScopeSnapshot, Status};
 use super::object_router::ObjectRouter;
+use super::slot::Slot;
 use crate::area::AreaEvent;
 use crate::batches::RESEND_DELAY;
 use crate::metrics;
@@ -89,9 +90,10 @@ impl Worker {
         api: Api<WatchedObject>,
         config: watcher::Config,
         health: StreamHealth,
+        slot: &Slot,
     ) {
         loop {
-            let watch = AssertUnwindSafe(self.watch(&api, &config, &health));
+            let watch = AssertUnwindSafe(self.watch(&api, &config, &health, slot));
             let Err(panic) = watch.catch_unwind().await else {
                 return;
             };
@@ -106,12 +108,15 @@ impl Worker {
         api: &Api<WatchedObject>,
         config: &watcher::Config,
         health: &StreamHealth,
+        slot: &Slot,
     ) {
         let mut events = watch_inline(api, config, health, |event| match event {
             Ok(event) => Some(Ok(event)),
             Err(error) => Status::refused(answer_of(error)?).map(Err),
         });
         let mut resend_at = None;
+        // After a list, the next poll of `events` sends the watch request.
+        let mut needs_slot = false;
         loop {
             if resend_at.is_none() && self.objects.batches.has_refused() {
                 resend_at = Some(Instant::now() + RESEND_DELAY);
@@ -135,13 +140,15 @@ impl Worker {
                     resend_at = None;
                     self.objects.batches.resend();
                 }
-                event = events.next(), if self.batch_len < MAX_BATCH => {
+                () = slot.granted(), if needs_slot => needs_slot = false,
+                event = events.next(), if !needs_slot && self.batch_len < MAX_BATCH => {
                     let status = match event {
                         Some(Ok(event)) => self.route(event),
                         Some(Err(refused)) => Some(refused),
                         None => return,
                     };
                     if let Some(status) = status {
+                        needs_slot = status == Status::Synced;
                         // The supervisor may close an informer in response, so deliver first.
                         self.flush().await;
                         if self.statuses.send(status).await.is_err() {

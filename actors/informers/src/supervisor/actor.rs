@@ -1,11 +1,11 @@
 //! `WatchSupervisor`: owns the subscriptions of a cluster and runs the informers that serve them.
 //!
 //! It computes a watch plan ([`muster_core::watch_plan`]) and opens, replaces and closes informers
-//! to match. At most `watch.max_watches` requests are ever open, because a slot is only reused
+//! to match. At most `watch.max_watches` watches are ever open, because a slot is only reused
 //! after its request has been dropped.
 //!
-//! - A replacement syncs before the old informer closes, unless it needs that informer's slot. No
-//!   change is lost either way, since subscribers compare the new list with what they know.
+//! - A replacement syncs before the old informer closes. A list needs no slot, so at the limit the
+//!   replacement lists first, and watches from that version once it gets the old informer's slot.
 //! - A refused watch is closed and retried with backoff. Narrower watches are tried in the meantime.
 //!   When one recovers, the other refused watches of its type are retried at once.
 //! - An informer is replaced if it missed a change, or if an area in its scope needs a list.
@@ -27,7 +27,6 @@ use muster_core::watch_plan::{WatchKey, WatchLimits, WatchPlan, plan};
 use muster_runtime::supervision::{Health, Io, Registry, Snapshot, Stop, stop};
 use serde::Serialize;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::informer_state::Event as InformerEvent;
@@ -44,7 +43,7 @@ use crate::area::SetAreas;
 use crate::batches::RESEND_DELAY;
 use crate::coverage::{Coverage, Denial, Unwatched};
 use crate::informer::{
-    CLOSE_DELAY, GetScope, InformerDeps, ScopeDelta, ScopeSnapshot, Status, StatusChanged,
+    CLOSE_DELAY, GetScope, InformerDeps, ScopeDelta, ScopeSnapshot, Slot, Status, StatusChanged,
     WatchedResource,
 };
 use crate::metrics;
@@ -181,7 +180,14 @@ impl WatchSupervisor {
             self.close(id, ctx);
         }
         for key in steps.open {
+            let id = self.open(key, ctx);
+            self.pool.grant(id);
+        }
+        for key in steps.list {
             self.open(key, ctx);
+        }
+        for id in steps.grant {
+            self.pool.grant(id);
         }
         for key in steps.postpone {
             self.refusals.postpone(&key);
@@ -209,23 +215,24 @@ impl WatchSupervisor {
         }));
     }
 
-    fn open(&mut self, key: WatchKey, ctx: &Context<Self>) {
+    /// Starts an informer without a slot, and returns its ID.
+    fn open(&mut self, key: WatchKey, ctx: &Context<Self>) -> u64 {
+        metrics::opened();
         self.pool.add(|id| {
-            let released = CancellationToken::new();
+            let (slot, handle) = Slot::new();
             let actor = WatchedResource::new(
                 self.deps.clone(),
                 id,
                 key.clone(),
-                released.clone().drop_guard(),
+                slot,
                 ctx.address().recipient(),
                 ctx.address().recipient(),
                 self.refusals.get(&key).is_some_and(|it| it.after_list),
             );
             let name = format!("{} {key}", self.deps.cluster);
             let addr = self.actors.start("WatchedResource", name, actor);
-            Informer::new(key, addr, released)
-        });
-        metrics::opened();
+            Informer::new(key, addr, handle)
+        })
     }
 
     /// Stops an informer, and frees its slot once its request has been dropped.
@@ -234,11 +241,11 @@ impl WatchSupervisor {
             return;
         };
         informer.step(InformerEvent::Close);
-        let (addr, released) = (informer.addr.clone(), informer.released.clone());
+        let (addr, released) = (informer.addr.clone(), informer.slot.released());
         let closed = wrap_future::<_, Self>(async move {
             let in_time = stop(&addr, STOP_TIMEOUT).await;
             drop(addr);
-            released.cancelled().await;
+            released.await;
             tokio::time::sleep(CLOSE_DELAY).await;
             in_time
         });
@@ -528,7 +535,7 @@ impl Handler<Snapshot> for WatchSupervisor {
         let refusals = self.refusals.iter();
         Snapshot::of(&WatchSupervisorState {
             max_watches: self.limits.max_watches,
-            open: self.pool.len(),
+            open: self.pool.slots(),
             connected: self.pool.connected(),
             lent: self.loans.len(),
             waiting: self.plan.waiting.iter().map(ToString::to_string).collect(),

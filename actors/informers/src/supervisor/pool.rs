@@ -1,4 +1,4 @@
-//! The informers that hold a slot, and the steps that take them to the watch plan.
+//! The informers and their slots, and the steps that take them to the watch plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,12 +7,11 @@ use std::time::Duration;
 use actix::Addr;
 use muster_core::watch_plan::WatchKey;
 use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::informer_state::{Connection, Event, State};
 use crate::coverage::{Coverage, Unwatched};
-use crate::informer::{InformerDeps, ScopeDelta, WatchedResource};
+use crate::informer::{InformerDeps, ScopeDelta, SlotHandle, WatchedResource};
 use crate::object::ObjectPath;
 use crate::subscription::Subscription;
 
@@ -30,8 +29,7 @@ pub(super) struct Informer {
     pub(super) key: WatchKey,
     pub(super) state: State,
     pub(super) addr: Addr<WatchedResource>,
-    /// Cancelled once its last request has been dropped.
-    pub(super) released: CancellationToken,
+    pub(super) slot: SlotHandle,
     /// The first error, once it has failed for [`FAILURE_GRACE`].
     error: Option<Arc<str>>,
     /// `None` until it has fetched its snapshot, which will include all changes so far.
@@ -41,20 +39,20 @@ pub(super) struct Informer {
 }
 
 impl Informer {
-    pub(super) const fn new(
-        key: WatchKey,
-        addr: Addr<WatchedResource>,
-        released: CancellationToken,
-    ) -> Self {
+    pub(super) const fn new(key: WatchKey, addr: Addr<WatchedResource>, slot: SlotHandle) -> Self {
         Self {
             key,
             state: State::Current(Connection::Listing),
             addr,
-            released,
+            slot,
             error: None,
             deltas: None,
             unsubscribed: Vec::new(),
         }
+    }
+
+    fn has_slot(&self) -> bool {
+        self.slot.is_granted()
     }
 
     pub(super) const fn step(&mut self, event: Event) {
@@ -95,7 +93,12 @@ impl Informer {
 /// The steps toward a plan that are possible now.
 #[derive(Debug)]
 pub(super) struct Steps {
+    /// Informers to start, each with a slot.
     pub(super) open: Vec<WatchKey>,
+    /// Informers to start without a slot.
+    pub(super) list: Vec<WatchKey>,
+    /// Informers that have listed and now get a slot.
+    pub(super) grant: Vec<u64>,
     pub(super) close: Vec<u64>,
     /// Refused watches that are due for a retry but have no free slot.
     pub(super) postpone: Vec<WatchKey>,
@@ -109,10 +112,18 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    /// Adds the informer that `start` returns for a new ID.
-    pub(super) fn add(&mut self, start: impl FnOnce(u64) -> Informer) {
+    /// Adds the informer that `start` returns for a new ID, and returns that ID.
+    pub(super) fn add(&mut self, start: impl FnOnce(u64) -> Informer) -> u64 {
         self.last_id += 1;
         self.informers.insert(self.last_id, start(self.last_id));
+        self.last_id
+    }
+
+    /// Gives an informer a slot, which must be free.
+    pub(super) fn grant(&self, id: u64) {
+        if let Some(informer) = self.informers.get(&id) {
+            informer.slot.grant();
+        }
     }
 
     pub(super) fn remove(&mut self, id: u64) -> Option<Informer> {
@@ -124,8 +135,8 @@ impl Pool {
     }
 
     /// Returns the number of slots in use.
-    pub(super) fn len(&self) -> usize {
-        self.informers.len()
+    pub(super) fn slots(&self) -> usize {
+        self.iter().filter(|informer| informer.has_slot()).count()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Informer> {
@@ -158,7 +169,7 @@ impl Pool {
     /// Returns the number of open watch requests.
     pub(super) fn connected(&self) -> usize {
         self.iter()
-            .filter(|informer| informer.state.connection() == Connection::Open)
+            .filter(|it| it.has_slot() && it.state.connection() == Connection::Open)
             .count()
     }
 
@@ -214,7 +225,7 @@ impl Pool {
     pub(super) fn slots_for(&self, plan: &[WatchKey]) -> usize {
         let current = self.iter().filter(|informer| informer.state.is_current());
         let current: BTreeSet<_> = current.map(|informer| &informer.key).collect();
-        self.len() + plan.iter().filter(|key| !current.contains(key)).count()
+        self.informers.len() + plan.iter().filter(|key| !current.contains(key)).count()
     }
 
     /// Decides which informers to open and close, without ever exceeding `limit`. Of the slots,
@@ -243,34 +254,39 @@ impl Pool {
             .informers
             .iter()
             .filter(|(_, informer)| !informer.state.is_closing() && !stays(informer))
-            .partition(|(_, informer)| unsynced.iter().any(|key| overlap(key, &informer.key)));
+            .partition(|(_, it)| it.has_slot() && unsynced.iter().any(|key| overlap(key, &it.key)));
 
         let mut missing = plan
             .iter()
             .filter(|key| !staying.contains_key(key))
             .cloned();
-        let free = limit.saturating_sub(self.len() + lent);
-        let open: Vec<_> = missing.by_ref().take(free).collect();
-        let soon_returned = returning.min(limit.saturating_sub(self.len() + open.len()));
+        let unclaimed = limit.saturating_sub(self.informers.len());
+        let open: Vec<_> = missing
+            .by_ref()
+            .take(unclaimed.saturating_sub(lent))
+            .collect();
         // Never close a working informer to retry a watch that will probably be refused again.
-        let (postpone, blocked): (Vec<_>, Vec<_>) =
-            missing.skip(soon_returned).partition(is_refused);
+        let (retries, list): (Vec<_>, Vec<_>) = missing.partition(is_refused);
+        let soon_returned = returning.min(unclaimed.saturating_sub(open.len() + list.len()));
+        let postpone = retries.into_iter().skip(soon_returned).collect();
 
-        // Free a few slots at a time, so that most objects stay watched during a full restart.
-        let kept = needed
+        // A working informer gives up its slot only to one that has listed.
+        let taken = self.slots() + open.len() + lent;
+        let mut grant: Vec<_> = self
+            .informers
             .iter()
-            .map(|(_, informer)| &informer.state)
-            .chain(staying.values());
-        let listing = open.len() + kept.filter(|state| !state.has_synced()).count();
-        let portion = (limit / 4)
-            .max(1)
-            .saturating_sub(listing)
-            .min(blocked.len());
-        let excess = self.len().saturating_sub(limit);
-        let soon_free = self.closing().len() + unneeded.len();
+            .filter(|(_, it)| stays(it) && it.state.has_synced() && !it.has_slot())
+            .map(|(id, _)| *id)
+            .collect();
+        let leaving = self
+            .iter()
+            .filter(|it| it.state.is_closing())
+            .chain(unneeded.iter().map(|(_, it)| *it));
+        let soon_free = leaving.filter(|it| it.has_slot()).count() + returning;
         let displaced = needed
             .iter()
-            .take(excess.max(portion).saturating_sub(soon_free));
+            .take((taken + grant.len() - soon_free).saturating_sub(limit));
+        grant.truncate(limit.saturating_sub(taken));
         let close = unneeded
             .iter()
             .chain(displaced)
@@ -278,6 +294,8 @@ impl Pool {
             .collect();
         Steps {
             open,
+            list,
+            grant,
             close,
             postpone,
         }

@@ -4,6 +4,7 @@
 mod areas;
 mod delivery;
 pub(crate) mod recorder;
+mod restarts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -537,57 +538,6 @@ async fn resubscribing_retries_a_missing_type_at_once() {
     x.watched().await;
     assert!(before.elapsed() < Duration::from_secs(1));
     world.end().await;
-}
-
-#[actix::test]
-async fn a_restart_overlaps_when_slots_are_free() {
-    let world = WatchFixture::start(8).await;
-    assert_eq!(restart_under_load(&world).await, 6);
-    world.end().await;
-}
-
-#[actix::test]
-async fn a_restart_at_the_limit_replaces_one_at_a_time() {
-    let world = WatchFixture::start(3).await;
-    assert_eq!(restart_under_load(&world).await, 3);
-    world.end().await;
-}
-
-/// Replaces three watches while an object changes. Returns the peak number of open watches.
-async fn restart_under_load(world: &WatchFixture) -> usize {
-    let subscribers = [
-        world.config_map("a", "x").await,
-        world
-            .subscribe(&Resource::new("", "v1", "secrets"), "a", "x")
-            .await,
-        world
-            .subscribe(&Resource::new("", "v1", "services"), "a", "x")
-            .await,
-    ];
-    for subscriber in &subscribers {
-        subscriber.watched().await;
-    }
-    world.write("a", "x", "first").await;
-    subscribers[0].receives(Some("first")).await;
-    let open: Vec<_> = world.gate.open().into_iter().collect();
-    assert_eq!((open.len(), world.gate.opened()), (3, 3));
-    world.supervisor.send(RESTART_ALL).await.unwrap();
-    for value in 0..20 {
-        world.write("a", "x", &value.to_string()).await;
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    subscribers[0].receives(Some("19")).await;
-    eventually(|| world.gate.opened(), |opened| *opened == 6).await;
-    let open: Vec<_> = open.iter().map(String::as_str).collect();
-    world.open(&open).await;
-    eventually(|| world.gate.open_count(), |open: &usize| *open == 3).await;
-    for subscriber in &subscribers {
-        subscriber.watched().await;
-        assert_eq!(subscriber.recorder.received().coverage_changes, 0);
-    }
-    // Only the list before its creation reported it absent.
-    assert_eq!(subscribers[0].recorder.received().removals, 1);
-    world.gate.most()
 }
 
 /// Once the churn ends, every remaining subscription is watched.
