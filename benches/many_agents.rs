@@ -1,8 +1,8 @@
 //! P12: the memory of an agent among many in one process.
 //!
 //! The agents have no works, and share a hub, a few clusters and the clients for them, without
-//! sockets. The figure includes what their watches cost those servers. The floor is the two watches
-//! of an agent alone.
+//! sockets. The figure includes what their watches cost those servers. For comparison, kube's
+//! watcher runs the two watches of an agent alone.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub(crate) fn run() -> Result<()> {
         let hub = Hub::start(0).await?;
         let mut spokes = vec![servers::spoke_api().await?];
         let mut spoke = spokes[0].client();
-        let floor = bare_watches(&hub.client, &spoke).await?;
+        let of_kube = bare_watches(&hub.client, &spoke).await?;
         let (mut agents, mut points) = (Vec::new(), Vec::new());
         for _ in 0..STEPS {
             for _ in 0..STEP {
@@ -62,7 +62,7 @@ pub(crate) fn run() -> Result<()> {
             Figure::new("P12", name, each, "KB")
                 .below(OCM_KB, "OCM work agents in one process, recorded")
                 .met_in_full(each <= MAX_KB)
-                .floor(MAX_KB, floor, "two bare kube watchers")
+                .params(json!({"kb_of_two_kube_watchers": of_kube}))
                 .params(json!({"allocator": "mimalloc", "resident_kb_by_agents": points})),
         );
         // Stopping them would take longer than starting them.

@@ -3,7 +3,9 @@
 //! Requests, decoding and retries run on the workers ([`Io`]). The actor receives only the fields
 //! it needs, through a bounded channel, so a slow actor slows down its own watch and nothing else.
 
-mod accepted;
+mod collection;
+mod event_reader;
+mod list_watch;
 mod read_ahead;
 
 use std::any::Any;
@@ -15,7 +17,6 @@ use std::time::Duration;
 
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
-use kube::core::Status;
 use kube::runtime::watcher;
 use kube::{Api, Resource};
 use muster_workqueue::{Backoff, BackoffPolicy};
@@ -25,8 +26,11 @@ use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{debug, error, warn};
 
-use self::accepted::tracked_watcher;
-use self::read_ahead::{Events, read_ahead};
+use self::collection::Collection;
+pub use self::event_reader::EventReader;
+pub use self::list_watch::answer_of;
+use self::list_watch::{Events, list_watch};
+use self::read_ahead::read_ahead;
 use crate::supervision::{Io, StreamHealth, metrics, panic_text};
 use muster_workclient::api_text::{text, with_cause};
 
@@ -138,12 +142,14 @@ where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
     T: Send + 'static,
 {
+    // Events are boxed, because even an idle channel has room for 32 of them.
     let (events, receiver) = mpsc::channel(BUFFER);
+    let collection = Arc::new(Collection::new(api, config));
     let task = io.run(async move {
         loop {
             let follow = async {
-                let mut watch = retrying(&api, &config, &health, read_ahead, &mut pick);
-                while let Some(picked) = watch.next().await {
+                let mut watch = retrying(Arc::clone(&collection), &health, read_ahead, &mut pick);
+                while let Some(picked) = watch.next().await.map(Box::new) {
                     if events.send(picked).await.is_err() {
                         break;
                     }
@@ -154,7 +160,7 @@ where
             };
             report_panic(&health, panic.as_ref());
             // Signal the gap to the actor now, as at the start of any list.
-            let gap = AssertUnwindSafe(|| pick(Ok(watcher::Event::Init)));
+            let gap = AssertUnwindSafe(|| pick(Ok(watcher::Event::Init)).map(Box::new));
             if let Ok(Some(gap)) = std::panic::catch_unwind(gap)
                 && events.send(gap).await.is_err()
             {
@@ -192,13 +198,13 @@ where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
     T: Send + 'a,
 {
-    retrying(api, config, health, |events| events, pick)
+    let collection = Arc::new(Collection::new(api.clone(), config.clone()));
+    retrying(collection, health, |events| events, pick)
 }
 
 /// Starts a [`RetryingWatch`] that reads its watcher through `adapt`.
 fn retrying<'a, K, T>(
-    api: &Api<K>,
-    config: &watcher::Config,
+    collection: Arc<Collection>,
     health: &'a StreamHealth,
     adapt: fn(Events<K>) -> Events<K>,
     pick: impl FnMut(Result<watcher::Event<K>, &watcher::Error>) -> Option<T> + Send + 'a,
@@ -208,17 +214,17 @@ where
     T: Send + 'a,
 {
     let accepted = Arc::new(AtomicBool::new(false));
-    let events = tracked_watcher(api.clone(), config.clone(), Arc::clone(&accepted));
-    let watch = RetryingWatch {
-        events: adapt(events.boxed()),
+    let events = list_watch(collection, Arc::clone(&accepted));
+    let watch = Box::new(RetryingWatch {
+        events: adapt(events),
         accepted,
         health,
         backoff: Backoff::new(BackoffPolicy::REQUEST),
         delay: None,
         failed: false,
         logged: None,
-    };
-    let next = |(mut watch, mut pick): (RetryingWatch<'a, K>, _)| async move {
+    });
+    let next = |(mut watch, mut pick): (Box<RetryingWatch<'a, K>>, _)| async move {
         let picked = watch.next(&mut pick).await?;
         Some((picked, (watch, pick)))
     };
@@ -304,17 +310,6 @@ impl<K> RetryingWatch<'_, K> {
     }
 }
 
-/// Returns the API server's status in a watch error, if it has one.
-pub fn answer_of(error: &watcher::Error) -> Option<&Status> {
-    match error {
-        watcher::Error::InitialListFailed(kube::Error::Api(status))
-        | watcher::Error::WatchStartFailed(kube::Error::Api(status))
-        | watcher::Error::WatchFailed(kube::Error::Api(status))
-        | watcher::Error::WatchError(status) => Some(status),
-        _ => None,
-    }
-}
-
 /// Describes a watch error in one line.
 fn describe(error: &watcher::Error) -> String {
     let (what, why) = match error {
@@ -334,7 +329,7 @@ fn describe(error: &watcher::Error) -> String {
 
 /// Keeps the watching task alive exactly as long as the stream.
 struct Watching<T> {
-    receiver: ReceiverStream<T>,
+    receiver: ReceiverStream<Box<T>>,
     _task: crate::supervision::Running<()>,
 }
 
@@ -345,7 +340,7 @@ impl<T> Stream for Watching<T> {
         mut self: std::pin::Pin<&mut Self>,
         cx: &mut std::task::Context<'_>,
     ) -> std::task::Poll<Option<Self::Item>> {
-        self.receiver.poll_next_unpin(cx)
+        self.receiver.poll_next_unpin(cx).map(|event| Some(*event?))
     }
 }
 

@@ -4,17 +4,15 @@
 //! leave the other workers idle. Short lists and watch events stay in the caller's task, where they
 //! need no extra wake-up.
 
-use futures::StreamExt;
-use futures::stream::{self, BoxStream};
+use futures::{StreamExt, stream};
 use kube::runtime::watcher::{self, Event};
 use tokio::sync::mpsc;
 
+use super::list_watch::Events;
 use crate::supervision::{Io, IoError, Running};
 
 /// The number of objects in a page. At most this many wait beside the page that is being fetched.
 const PAGE: usize = 500;
-
-pub(super) type Events<K> = BoxStream<'static, watcher::Result<Event<K>>>;
 
 enum Reader<K> {
     /// The caller polls the watcher, which has returned this many list items in a row.

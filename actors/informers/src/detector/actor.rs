@@ -329,8 +329,9 @@ impl Supervised for ChangeDetector {
     }
 }
 
-impl StreamHandler<(u64, SourceEvent)> for ChangeDetector {
-    fn handle(&mut self, (id, event): (u64, SourceEvent), ctx: &mut Self::Context) {
+impl StreamHandler<Box<(u64, SourceEvent)>> for ChangeDetector {
+    fn handle(&mut self, message: Box<(u64, SourceEvent)>, ctx: &mut Self::Context) {
+        let (id, event) = *message;
         let Some(key) = self.keys.get(&id) else {
             return;
         };

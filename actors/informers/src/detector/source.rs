@@ -1,12 +1,10 @@
 //! The task that follows the metadata of one scope: by a watch while it can borrow a slot, and
 //! otherwise by one list per poll round.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
-use futures::StreamExt;
 use http_body_util::BodyExt;
 use kube::Client;
 use kube::api::{ListParams, WatchEvent, WatchParams};
@@ -14,7 +12,7 @@ use kube::client::Body;
 use kube::core::Request;
 use muster_core::watch_plan::WatchKey;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
-use muster_runtime::watching::WATCH_TIMEOUT_SECONDS;
+use muster_runtime::watching::{EventReader, WATCH_TIMEOUT_SECONDS};
 use serde::Deserialize;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -136,7 +134,8 @@ pub(super) struct SourceDeps {
     pub(super) supervisor: Addr<WatchSupervisor>,
     /// One permit per list in progress, which bounds their memory.
     pub(super) lists: Arc<Semaphore>,
-    pub(super) events: mpsc::Sender<(u64, SourceEvent)>,
+    /// Boxed, because even an idle channel has room for 32 events.
+    pub(super) events: mpsc::Sender<Box<(u64, SourceEvent)>>,
 }
 
 pub(super) struct Source {
@@ -198,7 +197,7 @@ impl Source {
 
     async fn send(&self, event: SourceEvent) {
         // If the detector is gone, this task is about to be cancelled.
-        let _ = self.deps.events.send((self.id, event)).await;
+        let _ = self.deps.events.send(Box::new((self.id, event))).await;
     }
 
     async fn failed(&self, error: &SourceError, is_poll: bool) {
@@ -286,9 +285,8 @@ impl Source {
             ..WatchParams::default()
         };
         let request = requests.watch_metadata(&params, version)?;
-        let events = self.deps.client.request_events::<PartialObject>(request);
-        let mut events = pin!(events.await?);
-        while let Some(event) = events.next().await.transpose()? {
+        let mut events = EventReader::open(&self.deps.client, request).await?;
+        while let Some(event) = events.next::<PartialObject>().await.transpose()? {
             churn.count(&event)?;
             let (object, exists) = match event {
                 WatchEvent::Added(object) | WatchEvent::Modified(object) => (object, true),

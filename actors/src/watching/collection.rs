@@ -1,0 +1,82 @@
+//! The list and watch requests for one collection of objects.
+
+use std::time::Duration;
+
+use kube::api::{ListParams, ObjectList, Request, WatchParams};
+use kube::runtime::watcher::Config;
+use kube::{Api, Client, Error, Resource, Result};
+use serde::de::DeserializeOwned;
+
+use super::event_reader::EventReader;
+
+/// The server-side timeout of a watch whose [`Config`] has none, in seconds.
+const DEFAULT_TIMEOUT_SECONDS: u32 = 290;
+/// A watch that is silent for this much longer than its timeout has lost its connection.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// The objects of an [`Api`] that match the selectors of a [`Config`].
+pub(super) struct Collection {
+    client: Client,
+    requests: Request,
+    only_metadata: bool,
+    config: Config,
+}
+
+impl Collection {
+    pub(super) fn new<K: Resource>(api: Api<K>, config: Config) -> Self {
+        Self {
+            requests: Request::new(api.resource_url()),
+            client: api.into_client(),
+            only_metadata: K::metadata_api(),
+            config,
+        }
+    }
+
+    /// Requests a page of a consistent list, whatever list strategy the [`Config`] names.
+    pub(super) async fn list<K: Clone + DeserializeOwned>(
+        &self,
+        continue_token: Option<String>,
+    ) -> Result<ObjectList<K>> {
+        let params = ListParams {
+            label_selector: self.config.label_selector.clone(),
+            field_selector: self.config.field_selector.clone(),
+            limit: self.config.page_size,
+            continue_token,
+            ..ListParams::default()
+        };
+        let request = if self.only_metadata {
+            self.requests.list_metadata(&params)
+        } else {
+            self.requests.list(&params)
+        };
+        self.client
+            .request(request.map_err(Error::BuildRequest)?)
+            .await
+    }
+
+    /// Requests the changes after a resource version.
+    pub(super) async fn watch(&self, version: &str) -> Result<EventReader> {
+        let params = WatchParams {
+            label_selector: self.config.label_selector.clone(),
+            field_selector: self.config.field_selector.clone(),
+            timeout: Some(self.timeout_seconds()),
+            bookmarks: self.config.bookmarks,
+            ..WatchParams::default()
+        };
+        let request = if self.only_metadata {
+            self.requests.watch_metadata(&params, version)
+        } else {
+            self.requests.watch(&params, version)
+        };
+        EventReader::open(&self.client, request.map_err(Error::BuildRequest)?).await
+    }
+
+    /// Returns how long a working watch can be silent.
+    pub(super) fn max_silence(&self) -> Duration {
+        Duration::from_secs(self.timeout_seconds().into()) + GRACE
+    }
+
+    fn timeout_seconds(&self) -> u32 {
+        self.config.timeout.unwrap_or(DEFAULT_TIMEOUT_SECONDS)
+    }
+}

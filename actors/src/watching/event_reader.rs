@@ -1,0 +1,212 @@
+//! Decodes the response to a watch request, which has one event per line.
+//!
+//! A line is decoded in the buffer that it arrived in, and is copied only if it spans several. An
+//! idle watch therefore needs no buffer of its own.
+
+use std::error::Error;
+use std::io::{self, ErrorKind};
+use std::pin::Pin;
+use std::{fmt, iter, mem};
+
+use futures::{AsyncBufRead, AsyncBufReadExt};
+use http::header::{ACCEPT_ENCODING, HeaderValue};
+use kube::Client;
+use kube::api::WatchEvent;
+use serde::de::DeserializeOwned;
+
+/// The most bytes in one event. API servers accept objects of 3 MiB, and JSON may write a byte as six.
+const MAX_EVENT_BYTES: usize = 32 << 20;
+
+/// An open watch request. Dropping it ends the request.
+pub struct EventReader {
+    /// `None` once it has ended or failed.
+    body: Option<Pin<Box<dyn AsyncBufRead + Send>>>,
+    /// The start of a line whose end has not arrived yet.
+    partial: Vec<u8>,
+}
+
+/// Omits the text, which can contain Secrets.
+impl fmt::Debug for EventReader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EventReader").finish_non_exhaustive()
+    }
+}
+
+impl EventReader {
+    /// Sends a watch request.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server cannot be reached or rejects the request.
+    pub async fn open(client: &Client, mut request: http::Request<Vec<u8>>) -> kube::Result<Self> {
+        let uncompressed = HeaderValue::from_static("identity");
+        request.headers_mut().insert(ACCEPT_ENCODING, uncompressed);
+        Ok(Self::new(client.request_stream(request).await?))
+    }
+
+    fn new(body: impl AsyncBufRead + Send + 'static) -> Self {
+        Self {
+            body: Some(Box::pin(body)),
+            partial: Vec::new(),
+        }
+    }
+
+    /// Returns the next event, or `None` at the end of the response. Cancel safe.
+    ///
+    /// # Errors
+    ///
+    /// After a malformed event, the next call continues with the following one. A broken connection
+    /// or an event of more than 32 MiB ends the response.
+    pub async fn next<K: DeserializeOwned>(&mut self) -> Option<kube::Result<WatchEvent<K>>> {
+        loop {
+            let body = self.body.as_mut()?;
+            let chunk = match body.fill_buf().await {
+                Ok([]) => return decode(&self.close()),
+                Ok(chunk) => chunk,
+                Err(error) => {
+                    self.close();
+                    return (!is_cut_short(&error)).then_some(Err(kube::Error::ReadEvents(error)));
+                }
+            };
+            let end = memchr::memchr(b'\n', chunk);
+            let line = &chunk[..end.unwrap_or(chunk.len())];
+            if self.partial.len() + line.len() > MAX_EVENT_BYTES {
+                self.close();
+                return Some(Err(kube::Error::LinesCodecMaxLineLengthExceeded));
+            }
+            let event = if end.is_some() && self.partial.is_empty() {
+                decode(line)
+            } else {
+                self.partial.extend_from_slice(line);
+                end.and_then(|_| decode(&mem::take(&mut self.partial)))
+            };
+            let consumed = end.map_or(chunk.len(), |end| end + 1);
+            body.consume_unpin(consumed);
+            if event.is_some() {
+                return event;
+            }
+        }
+    }
+
+    /// Ends the request and returns the unfinished line.
+    fn close(&mut self) -> Vec<u8> {
+        self.body = None;
+        mem::take(&mut self.partial)
+    }
+}
+
+/// Returns `None` for a blank or truncated line.
+fn decode<K: DeserializeOwned>(line: &[u8]) -> Option<kube::Result<WatchEvent<K>>> {
+    // One check of the whole line is faster than one for each string in it.
+    let line = match str::from_utf8(line) {
+        Ok(line) => line,
+        Err(error) if error.error_len().is_none() => return None,
+        Err(error) => return Some(Err(kube::Error::ReadEvents(io::Error::other(error)))),
+    };
+    match serde_json::from_str(line) {
+        Ok(event) => Some(Ok(event)),
+        Err(error) if error.is_eof() => None,
+        Err(error) => Some(Err(malformed(line, error))),
+    }
+}
+
+/// Some servers report a failure as a bare status instead of an event.
+fn malformed(line: &str, error: serde_json::Error) -> kube::Error {
+    match serde_json::from_str::<kube::core::Status>(line) {
+        Ok(status) if status.code != 0 => kube::Error::Api(status.boxed()),
+        _ => kube::Error::SerdeError(error),
+    }
+}
+
+/// Returns whether the peer closed the connection in the middle of the response. Proxies do that to
+/// long requests, so it counts as a normal end.
+fn is_cut_short(error: &(dyn Error + 'static)) -> bool {
+    let causes = iter::successors(Some(error), |&error| error.source());
+    let mut causes = causes.filter_map(|cause| cause.downcast_ref::<io::Error>());
+    // `source` skips the error that an `io::Error` wraps.
+    causes.any(|cause| {
+        cause.kind() == ErrorKind::UnexpectedEof
+            || cause.get_ref().is_some_and(|inner| is_cut_short(inner))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{TryStreamExt, stream};
+
+    use super::*;
+
+    const ADDED: &str = r#"{"type":"ADDED","object":"é"}"#;
+
+    /// Returns the objects and errors in a response.
+    async fn read(chunks: impl IntoIterator<Item = io::Result<Vec<u8>>>) -> Vec<String> {
+        let chunks: Vec<_> = chunks.into_iter().collect();
+        let mut reader = EventReader::new(stream::iter(chunks).into_async_read());
+        let mut seen = Vec::new();
+        while let Some(event) = reader.next().await {
+            assert_eq!(reader.partial.capacity(), 0);
+            seen.push(match event {
+                Ok(WatchEvent::Added(object)) => object,
+                Err(kube::Error::Api(status)) => status.code.to_string(),
+                Err(kube::Error::SerdeError(_)) => "malformed".to_owned(),
+                Err(kube::Error::ReadEvents(_)) => "unreadable".to_owned(),
+                Err(kube::Error::LinesCodecMaxLineLengthExceeded) => "too large".to_owned(),
+                other => panic!("{other:?}"),
+            });
+        }
+        seen
+    }
+
+    #[tokio::test]
+    async fn chunk_boundaries_do_not_matter() {
+        let text = format!("{ADDED}\n\n{ADDED}\r\n{ADDED}");
+        for size in 1..=text.len() {
+            let chunks = text.as_bytes().chunks(size);
+            let chunks = chunks.flat_map(|chunk| [Ok(chunk.to_vec()), Ok(Vec::new())]);
+            assert_eq!(read(chunks).await, ["é"; 3], "{size}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_truncated_last_event_is_dropped() {
+        for length in 0..ADDED.len() {
+            let text = [ADDED.as_bytes(), b"\n", &ADDED.as_bytes()[..length]].concat();
+            assert_eq!(read([Ok(text)]).await, ["é"], "{length}");
+        }
+    }
+
+    #[tokio::test]
+    async fn events_continue_after_a_bad_line() {
+        for (line, error) in [
+            (&br#"{"type":"ADDED","object":7}"#[..], "malformed"),
+            (b"<html>", "malformed"),
+            (b"\xff", "unreadable"),
+            (br#"{"kind":"Status","code":503}"#, "503"),
+        ] {
+            let text = [line, b"\n", ADDED.as_bytes()].concat();
+            assert_eq!(read([Ok(text)]).await, [error, "é"]);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_reset_is_an_error_and_an_early_close_is_not() {
+        let after = |error: io::Error| {
+            let error = io::Error::other(kube::Error::Service(error.into()));
+            read([Err(error), Ok(ADDED.into())])
+        };
+        let closed = || io::Error::from(ErrorKind::UnexpectedEof);
+        assert_eq!(
+            after(ErrorKind::ConnectionReset.into()).await,
+            ["unreadable"]
+        );
+        assert!(after(closed()).await.is_empty());
+        assert!(after(io::Error::other(closed())).await.is_empty());
+    }
+
+    #[tokio::test]
+    async fn an_oversized_event_ends_the_watch() {
+        let half = || Ok(vec![b' '; MAX_EVENT_BYTES / 2]);
+        let rest = Ok(format!("{ADDED}\n{ADDED}\n").into());
+        assert_eq!(read([half(), half(), rest]).await, ["too large"]);
+    }
+}

@@ -1,0 +1,282 @@
+//! Lists objects and then watches them. See ADR 0035 for why this is not kube's watcher.
+//!
+//! ```text
+//! Start ──► Listing ──► Resuming ◄──► Watching
+//!   ▲──────────┴───────────┴─────────────┘  a list has failed, or a watch cannot resume
+//! ```
+//!
+//! The rules are those of "Efficient detection of changes" in the Kubernetes API concepts.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::vec;
+
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
+use kube::Resource;
+use kube::api::WatchEvent;
+use kube::runtime::watcher::{Error, Event, Result};
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+
+use super::collection::Collection;
+use super::event_reader::EventReader;
+
+pub(super) type Events<K> = BoxStream<'static, Result<Event<K>>>;
+
+/// Returns an endless stream that sends requests only while it is polled, and retries at the next
+/// poll after an error. `accepted` is true while the server has a watch open for it.
+pub(super) fn list_watch<K>(collection: Arc<Collection>, accepted: Arc<AtomicBool>) -> Events<K>
+where
+    K: Resource + Clone + DeserializeOwned + Send + 'static,
+{
+    let watch = Box::new(ListWatch {
+        collection,
+        accepted,
+        version: String::new(),
+        state: State::Start,
+    });
+    stream::unfold(watch, |mut watch| async {
+        let event = watch.next().await;
+        if event.as_ref().is_err_and(needs_relist) {
+            watch.enter(State::Start);
+        }
+        Some((event, watch))
+    })
+    .boxed()
+}
+
+enum State<K> {
+    Start,
+    /// The rest of a page, and the one that follows it.
+    Listing(vec::IntoIter<K>, Option<Page>),
+    Resuming,
+    Watching(EventReader),
+}
+
+/// A page of a list, by its continue token. The first has none.
+struct Page(Option<String>);
+
+struct ListWatch<K> {
+    collection: Arc<Collection>,
+    accepted: Arc<AtomicBool>,
+    /// The resource version to resume from.
+    version: String,
+    state: State<K>,
+}
+
+impl<K: Resource + Clone + DeserializeOwned> ListWatch<K> {
+    /// Requests are boxed, so that an idle watch does not keep the room for them.
+    async fn next(&mut self) -> Result<Event<K>> {
+        loop {
+            match &mut self.state {
+                State::Start => {
+                    self.enter(State::Listing(vec::IntoIter::default(), Some(Page(None))));
+                    return Ok(Event::Init);
+                }
+                State::Listing(items, next) => {
+                    if let Some(item) = items.next() {
+                        return Ok(Event::InitApply(item));
+                    }
+                    let Some(page) = next.take() else {
+                        self.enter(State::Resuming);
+                        return Ok(Event::InitDone);
+                    };
+                    Box::pin(self.list(page)).await?;
+                }
+                State::Resuming => {
+                    let opened = Box::pin(self.collection.watch(&self.version)).await;
+                    self.enter(State::Watching(opened.map_err(Error::WatchStartFailed)?));
+                }
+                State::Watching(reader) => {
+                    let limit = self.collection.max_silence();
+                    let Ok(Some(event)) = timeout(limit, reader.next()).await else {
+                        self.enter(State::Resuming);
+                        continue;
+                    };
+                    if let Some(event) = self.follow(event.map_err(Error::WatchFailed)?)? {
+                        return Ok(event);
+                    }
+                }
+            }
+        }
+    }
+
+    fn enter(&mut self, state: State<K>) {
+        let is_watching = matches!(state, State::Watching(_));
+        self.accepted.store(is_watching, Ordering::Relaxed);
+        self.state = state;
+    }
+
+    async fn list(&mut self, Page(continue_token): Page) -> Result<()> {
+        let list = self.collection.list(continue_token).await;
+        let list = list.map_err(Error::InitialListFailed)?;
+        let token = list.metadata.continue_.filter(|token| !token.is_empty());
+        if token.is_none() {
+            self.advance(list.metadata.resource_version.as_deref())?;
+        }
+        let next = token.map(|token| Page(Some(token)));
+        self.enter(State::Listing(list.items.into_iter(), next));
+        Ok(())
+    }
+
+    /// Advances to an event's version. Returns `None` for a bookmark.
+    fn follow(&mut self, event: WatchEvent<K>) -> Result<Option<Event<K>>> {
+        let (object, event): (K, fn(K) -> Event<K>) = match event {
+            WatchEvent::Added(object) | WatchEvent::Modified(object) => (object, Event::Apply),
+            WatchEvent::Deleted(object) => (object, Event::Delete),
+            WatchEvent::Bookmark(bookmark) => {
+                self.advance(Some(&bookmark.metadata.resource_version))?;
+                return Ok(None);
+            }
+            WatchEvent::Error(status) => return Err(Error::WatchError(status)),
+        };
+        self.advance(object.meta().resource_version.as_deref())?;
+        Ok(Some(event(object)))
+    }
+
+    fn advance(&mut self, version: Option<&str>) -> Result<()> {
+        let version = version.filter(|version| !version.is_empty());
+        version
+            .ok_or(Error::NoResourceVersion)?
+            .clone_into(&mut self.version);
+        Ok(())
+    }
+}
+
+/// Returns the API server's status in a watch error, if it has one.
+pub fn answer_of(error: &Error) -> Option<&kube::core::Status> {
+    match error {
+        Error::InitialListFailed(kube::Error::Api(status))
+        | Error::WatchStartFailed(kube::Error::Api(status))
+        | Error::WatchFailed(kube::Error::Api(status))
+        | Error::WatchError(status) => Some(status),
+        _ => None,
+    }
+}
+
+fn needs_relist(error: &Error) -> bool {
+    match error {
+        Error::InitialListFailed(_)
+        | Error::NoResourceVersion
+        // A resumed watch would meet the same event again.
+        | Error::WatchFailed(kube::Error::LinesCodecMaxLineLengthExceeded) => true,
+        _ => answer_of(error).is_some_and(|status| status.code == 410),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::sync::Mutex;
+    use std::time::Duration;
+
+    use k8s_openapi::api::core::v1::ConfigMap;
+    use kube::Api;
+    use kube::client::Body;
+    use kube::core::PartialObjectMeta;
+    use kube::runtime::watcher::{Config, watcher};
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    type Response = (u16, String);
+
+    fn object(version: &str) -> Value {
+        json!({"apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": format!("x{version}"), "resourceVersion": version}})
+    }
+
+    fn page(version: &str, token: &str) -> Response {
+        let list = json!({"metadata": {"resourceVersion": version, "continue": token},
+            "items": [object("1"), object("2")]});
+        (200, list.to_string())
+    }
+
+    fn status(code: u16) -> Value {
+        json!({"kind": "Status", "status": "Failure", "code": code})
+    }
+
+    fn events(events: &[(&str, Value)]) -> Response {
+        let line = |(kind, object): &(&str, Value)| {
+            json!({"type": kind, "object": object}).to_string() + "\n"
+        };
+        (200, events.iter().map(line).collect())
+    }
+
+    fn ours<K>(api: Api<K>, config: Config) -> Events<K>
+    where
+        K: Resource + Clone + DeserializeOwned + Send + 'static,
+    {
+        list_watch(Arc::new(Collection::new(api, config)), Arc::default())
+    }
+
+    /// Returns the requests, events and errors of a watcher, up to the first request without a response.
+    async fn transcript<K: Resource<DynamicType = ()>>(
+        start: fn(Api<K>, Config) -> Events<K>,
+        responses: &[Response],
+    ) -> Vec<String> {
+        let log = Arc::new(Mutex::new(Vec::new()));
+        let (requests, mut responses) = (Arc::clone(&log), Vec::from(responses).into_iter());
+        let server = tower::service_fn(move |request: http::Request<Body>| {
+            let line = format!("{} {:?}", request.uri(), request.headers());
+            requests.lock().unwrap().push(line);
+            let response = responses.next();
+            async {
+                let Some((code, body)) = response else {
+                    return std::future::pending().await;
+                };
+                let response = http::Response::builder().status(code);
+                Ok::<_, Infallible>(response.body(Body::from(body.into_bytes())).unwrap())
+            }
+        });
+        let config = Config::default().labels("a=b").fields("c=d");
+        let mut events = start(Api::all(kube::Client::new(server, "default")), config);
+        while let Ok(Some(event)) = timeout(Duration::from_secs(1), events.next()).await {
+            let line = event.map_or_else(|error| error.to_string(), |event| event.to_string());
+            log.lock().unwrap().push(line);
+        }
+        log.lock().unwrap().clone()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_and_events_match_those_of_kube() {
+        let responses = [
+            (500, status(500).to_string()),
+            page("3", "more"),
+            (410, status(410).to_string()),
+            page("", ""),
+            page("4", "more"),
+            page("4", ""),
+            (403, status(403).to_string()),
+            (502, "bad gateway".to_owned()),
+            events(&[]),
+            events(&[("ADDED", object("5")), ("MODIFIED", object("6"))]),
+            events(&[("DELETED", object("7"))]),
+            events(&[("BOOKMARK", object("8"))]),
+            events(&[("ERROR", status(500)), ("ADDED", object("9"))]),
+            events(&[("ERROR", status(410)), ("ADDED", object("10"))]),
+            page("11", ""),
+            events(&[("ADDED", object(""))]),
+            page("12", ""),
+        ];
+        let whole = transcript::<ConfigMap>(ours, &responses).await;
+        assert!(whole.last().unwrap().contains("resourceVersion=12"));
+        let of_kube = transcript::<ConfigMap>(|api, it| watcher(api, it).boxed(), &responses);
+        assert_eq!(whole, of_kube.await);
+
+        let metadata = transcript::<PartialObjectMeta<ConfigMap>>;
+        assert_eq!(
+            metadata(ours, &responses).await,
+            metadata(|api, it| watcher(api, it).boxed(), &responses).await
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_watch_that_cannot_resume_relists() {
+        for response in [(410, status(410).to_string()), (200, " ".repeat(33 << 20))] {
+            let log = transcript::<ConfigMap>(ours, &[page("3", ""), response]).await;
+            assert_eq!(log[log.len() - 2..], log[..2], "{log:?}");
+        }
+    }
+}
