@@ -27,7 +27,6 @@ pub(crate) struct Env {
     /// Objects that works want but do not own yet.
     pub(crate) claims: Claims,
     current: watch::Sender<Current>,
-    liveness: watch::Sender<(HubLiveness, Clocks)>,
 }
 
 /// Whether our view of the hub is up to date.
@@ -58,19 +57,21 @@ impl Clocks {
     }
 }
 
-/// The reloadable settings.
+/// The parts that change while the agent runs.
 #[derive(Debug, Clone)]
 struct Current {
     settings: Arc<AgentSettings>,
     /// One permit per concurrent reconcile.
     workers: Arc<Semaphore>,
+    liveness: (HubLiveness, Clocks),
 }
 
 impl Current {
-    fn new(settings: AgentSettings) -> Self {
+    fn new(settings: AgentSettings, liveness: (HubLiveness, Clocks)) -> Self {
         Self {
             workers: Arc::new(Semaphore::new(settings.workers.max(1))),
             settings: Arc::new(settings),
+            liveness,
         }
     }
 }
@@ -93,15 +94,17 @@ impl Env {
             records: Records::default(),
             access: Access::default(),
             claims: Claims::default(),
-            current: watch::Sender::new(Current::new(deps.settings.clone())),
-            liveness: watch::Sender::new((liveness, Clocks::now())),
+            current: watch::Sender::new(Current::new(
+                deps.settings.clone(),
+                (liveness, Clocks::now()),
+            )),
         }
     }
 
     /// A jump of the wall clock does not change how long a source has been active. It could
     /// otherwise evict the works that the source is about to send.
     pub(crate) fn liveness(&self) -> HubLiveness {
-        match *self.liveness.borrow() {
+        match self.current.borrow().liveness {
             (HubLiveness::Since(since), then) => {
                 HubLiveness::Since(then.adjust(since, Clocks::now()))
             }
@@ -110,7 +113,8 @@ impl Env {
     }
 
     pub(crate) fn set_liveness(&self, liveness: HubLiveness) {
-        self.liveness.send_replace((liveness, Clocks::now()));
+        self.current
+            .send_modify(|it| it.liveness = (liveness, Clocks::now()));
     }
 
     pub(crate) fn settings(&self) -> Arc<AgentSettings> {
@@ -123,7 +127,8 @@ impl Env {
 
     /// Replaces the settings. Running passes keep the old ones.
     pub(crate) fn change_settings(&self, settings: AgentSettings) {
-        self.current.send_replace(Current::new(settings));
+        self.current
+            .send_modify(|it| *it = Current::new(settings, it.liveness));
     }
 }
 

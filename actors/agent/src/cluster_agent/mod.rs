@@ -70,7 +70,7 @@ impl ClusterAgent {
                 self.outbox.tell(name, addr, WorkChanged(work));
                 self.flush_later(ctx);
             }
-            Some(Child::Stopping { next, .. }) => *next = Some(work),
+            Some(Child::Stopping { next, .. }) => *next = Some(Box::new(work)),
             None => self.start_child(work, ctx),
         }
     }
@@ -121,7 +121,7 @@ impl ClusterAgent {
             next: Some(work), ..
         }) = self.children.remove(name)
         {
-            self.start_child(work, ctx);
+            self.start_child(*work, ctx);
         } else {
             self.env.claims.forget(name);
             self.sync_eviction_of(name, ctx);

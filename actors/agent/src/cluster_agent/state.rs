@@ -32,7 +32,7 @@ pub(super) enum Child {
     Stopping {
         addr: Addr<ManifestWork>,
         /// The new state, if the work reappears in the meantime.
-        next: Option<Work>,
+        next: Option<Box<Work>>,
     },
 }
 

@@ -212,7 +212,8 @@ impl ManifestWork {
             let workers = env.workers();
             let _permit = workers.acquire().await;
             let begin = Instant::now();
-            let outcome = reconcile(&env, work, memory, &informers, purpose).await;
+            // Boxed only now, because all works may be waiting for a permit at once.
+            let outcome = Box::pin(reconcile(&env, work, memory, &informers, purpose)).await;
             metrics::reconciled(outcome.result, begin.elapsed());
             outcome
         });
