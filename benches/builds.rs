@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use serde_json::json;
 
 use crate::support::figure::{Figure, Report};
 use crate::support::machine::{children_cpu, monotonic};
@@ -42,18 +43,25 @@ pub(crate) fn run() -> Result<()> {
         return Ok(());
     }
     let dir = tempfile::tempdir()?;
-    let target = format!("--target-dir {}", dir.path().display());
-    let build = || {
-        let (started, before) = (monotonic(), children_cpu()?);
-        cargo(&format!("build {DEMO} {target}"))?;
-        let cpu = children_cpu()?.saturating_sub(before);
-        anyhow::Ok((monotonic().saturating_sub(started), cpu))
+    let target = format!("--profile quick --target-dir {}", dir.path().display());
+    let cpu_of = |command: &str| {
+        let before = children_cpu()?;
+        cargo(&format!("{command} {DEMO} {target}"))?;
+        anyhow::Ok(children_cpu()?.saturating_sub(before))
     };
-    let (took, all_cpu) = build()?;
-    cargo(&format!("clean --workspace {target}"))?;
-    let (_, own_cpu) = build()?;
+    let own_cpu_of = |command: &str| {
+        cargo(&format!("clean --workspace {target}"))?;
+        cpu_of(command)
+    };
+    let started = monotonic();
+    let all = cpu_of("build")?;
+    let took = monotonic().saturating_sub(started);
+    cargo(&format!("run {DEMO} {target} -- demo --once"))?;
+    let dependencies = all.saturating_sub(own_cpu_of("build")?);
+    // The first check includes the dependencies.
+    cpu_of("check")?;
     let cores = std::thread::available_parallelism()?.get() as f64;
-    let floor = all_cpu.saturating_sub(own_cpu).as_secs_f64() / cores;
+    let floor = (dependencies + own_cpu_of("check")?).as_secs_f64() / cores;
     let name = "first build of the quick start, with its crates downloaded";
     report.add(
         Figure::new("START", name, took.as_secs_f64(), "s")
@@ -61,10 +69,10 @@ pub(crate) fn run() -> Result<()> {
             .floor(
                 MAX_BUILD.as_secs_f64(),
                 floor,
-                "the CPU time of its dependencies, spread over all cores",
-            ),
+                "the CPU time to build its dependencies and only type-check muster, spread over all cores",
+            )
+            .params(json!({"cpu_s": all.as_secs(), "cpu_s_of_dependencies": dependencies.as_secs()})),
     );
-    cargo(&format!("run {DEMO} {target} -- demo --once"))?;
 
     cargo(&format!(
         "rustc --profile edge {EDGE} --bin muster --target-dir target -- {SMALLEST_LINK}"

@@ -193,7 +193,7 @@ async fn the_readme_can_be_followed(servers: Arc<Servers>) -> Result<()> {
     let settings = fleet.settings().display().to_string();
     let shell = Shell::new(&dir, &world.kubectl()?, &dir.join("hub.kubeconfig"))?
         .with(
-            "cargo run --no-default-features --features demo -- demo",
+            "cargo run --profile quick --no-default-features --features demo -- demo",
             "muster demo --once",
         )
         .with("--config FILE", &format!("--config {settings}"));
