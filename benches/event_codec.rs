@@ -158,6 +158,25 @@ pub(crate) fn parse_spec(message: &Message) {
     drop(black_box(parse::<SpecData>(message)));
 }
 
+/// The least that a source does with a status event.
+pub(crate) fn parse_status(message: &Message) {
+    drop(black_box(parse::<StatusData>(message)));
+}
+
+/// Returns a work as its agent has it, with a status, and the event of that status.
+pub(crate) fn reported_work() -> Result<(ManifestWork, Outgoing)> {
+    let source = Source::new(SOURCE, dialect(), CODEC)?;
+    let agent = Agent::new(agent_of(CLUSTER), CLUSTER, dialect(), CODEC)?;
+    let work = fixtures::event_work(UID, "web", CLUSTER)?;
+    let spec = source.send(Action::UpdateRequest, &work)?;
+    let ToAgent::Spec(mut received) = agent.receive(&spec.topic, spec.message)? else {
+        anyhow::bail!("the agent did not receive a spec");
+    };
+    received.status = work.status;
+    let status = agent.send(Action::UpdateRequest, &agent.next_sequence_id(), &received)?;
+    Ok((*received, status))
+}
+
 fn parse_each<T: DeserializeOwned>(outgoing: &Outgoing) -> Result<f64> {
     decode_each(outgoing, |_, message| {
         black_box(parse::<T>(&message)).is_ok()
@@ -221,20 +240,11 @@ pub(crate) fn run() -> Result<()> {
     let agent = Agent::new(agent_of(CLUSTER), CLUSTER, dialect(), CODEC)?;
     let work = fixtures::event_work(UID, "web", CLUSTER)?;
     let spec = source.send(Action::UpdateRequest, &work)?;
-    let there = match agent.receive(&spec.topic, spec.message.clone())? {
-        ToAgent::Spec(there) => ManifestWork {
-            status: work.status.clone(),
-            ..*there
-        },
-        other @ (ToAgent::Rewind { .. } | ToAgent::ResyncRequest { .. } | ToAgent::Presence(_)) => {
-            anyhow::bail!("an agent reads {other:?}")
-        }
-    };
+    let (there, status) = reported_work()?;
     let status_of = |work: &ManifestWork| {
         let sequence_id = agent.next_sequence_id();
         agent.send(Action::UpdateRequest, &sequence_id, work)
     };
-    let status = status_of(&there)?;
     let ToSource::Status { resource, .. } =
         source.receive(&status.topic, status.message.clone())?
     else {

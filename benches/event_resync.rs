@@ -14,14 +14,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use kube::Client;
-use muster_api::work::ManifestWorkStatus;
 use muster_broker::Broker;
 use muster_cloudevents::{Action, Message, Source};
 use ring::digest::{SHA256, digest};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::event_codec::parse_spec;
+use crate::event_codec::{parse_spec, parse_status, reported_work};
 use crate::support::bare_mqtt::Bare;
 use crate::support::event_side::{CLUSTER, EventSide, State, hub_with_works, write_statuses};
 use crate::support::events::{CODEC, SOURCE, Traffic, broker, dialect};
@@ -50,8 +49,7 @@ const MAX_CHANGED_MILLIS: f64 = 1_000.0;
 const MAX_OF_MESSAGES: f64 = 3.0;
 /// How many times as long as usual a new spec may take meanwhile.
 const MAX_DELAY: f64 = 5.0;
-const CHANGED_FLOOR: &str =
-    "for each status: JSON and its hash, a bare message, a bare patch and a watch event";
+const CHANGED_FLOOR: &str = "for each status: JSON and its hash, a message with its attributes, a bare patch and a watch event";
 const EMPTY_FLOOR: &str = "for each spec and each status: JSON and a bare message";
 const IDLE_PINGS: usize = sized(100, 2);
 /// What sdk-go takes for this many statuses: it sends 50 a second after the first 100.
@@ -268,22 +266,19 @@ impl Pair {
     /// side by side in one process, and no step waits for another.
     async fn statuses_beside<T>(&self, other: impl Future<Output = Result<T>>) -> Result<f64> {
         let bare = Bare::start(&self.address, 1).await?;
-        let status: ManifestWorkStatus = serde_json::from_value(fixtures::event_status(1))?;
+        let (work, event) = reported_work()?;
+        // The wire format has attributes, and hashes a status in another shape than it sends it.
         let encode = || {
-            let payload = serde_json::to_vec(&status).unwrap_or_default();
-            black_box(digest(&SHA256, &payload));
-            Message {
-                payload: payload.into(),
-                ..Message::default()
-            }
-        };
-        let decode = |message: &Message| {
-            drop(black_box(serde_json::from_slice::<ManifestWorkStatus>(
-                &message.payload,
-            )));
+            let hashed = serde_json::to_vec(&work.status).unwrap_or_default();
+            black_box(digest(&SHA256, &hashed));
+            drop(black_box(serde_json::to_vec(&(
+                &work.metadata,
+                &work.status,
+            ))));
+            event.message.clone()
         };
         let started = Instant::now();
-        tokio::try_join!(bare.exchange(encode, Some(decode), WORKS), other)?;
+        tokio::try_join!(bare.exchange(encode, Some(parse_status), WORKS), other)?;
         Ok(millis(started.elapsed()))
     }
 

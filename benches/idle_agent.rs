@@ -6,17 +6,19 @@
 
 use std::time::Duration;
 
+use actix::{Actor, Context};
 use anyhow::Result;
 use kube::Api;
 use muster_api::work::RawManifestWork;
 use serde_json::json;
+use serde_json::value::RawValue;
 
 use crate::support::agent::{CLUSTER, Servers};
 use crate::support::figure::{Figure, Report};
 use crate::support::idle::{
     Backend, IDLE_POLL, Load, Measured, WINDOW, WINDOW_WITHOUT, measure, windows_in,
 };
-use crate::support::machine::Calibration;
+use crate::support::machine::{Calibration, resident_kib};
 use crate::support::rounds::slope;
 use crate::support::servers;
 use crate::support::size::{SMOKE_RUN, lasting, sized};
@@ -32,6 +34,8 @@ const LOAD: Load = Load {
     manifests: 2,
     poll: lasting(3_000, 500),
 };
+/// Bare actors in a step: enough to outgrow the memory that the servers have freed.
+const FLOOR_STEP: u32 = if SMOKE_RUN { 200 } else { 20_000 };
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// The goals: a work, and an idle minute with 1,000 works.
@@ -51,22 +55,42 @@ pub(crate) fn run() -> Result<()> {
         let measured = measure(&Backend::Embedded { hub, spoke }, servers.dir(), LOAD).await?;
         let works: Api<RawManifestWork> = Api::namespaced(servers.hub.client(), CLUSTER);
         let work = works.get("work-0000").await?;
-        let parts = [work.spec, work.status].into_iter().flatten();
-        report_memory(
-            &mut report,
-            &measured,
-            parts.map(|json| json.get().len()).sum(),
-        );
+        let floor = bare_actors(&work).await?;
+        report_memory(&mut report, &measured, floor);
         report_idle(&mut report, &measured, calibration);
         Ok(())
     })
+}
+
+/// The least that the actor of a work can be.
+struct BareWork {
+    _json: [Option<Box<RawValue>>; 2],
+}
+
+impl Actor for BareWork {
+    type Context = Context<Self>;
+}
+
+/// Returns the resident bytes of each [`BareWork`].
+async fn bare_actors(work: &RawManifestWork) -> Result<f64> {
+    let (mut actors, mut points) = (Vec::new(), Vec::new());
+    for step in 1..=5 {
+        for _ in 0..FLOOR_STEP {
+            let json = [work.spec.clone(), work.status.clone()];
+            actors.push(BareWork { _json: json }.start());
+        }
+        tokio::task::yield_now().await;
+        let kib = u32::try_from(resident_kib()?)?;
+        points.push((f64::from(step * FLOOR_STEP), f64::from(kib) * 1024.0));
+    }
+    Ok(slope(&points))
 }
 
 #[allow(
     clippy::cast_precision_loss,
     reason = "bytes of memory are far below 2^52"
 )]
-fn report_memory(report: &mut Report, measured: &Measured, text_bytes: usize) {
+fn report_memory(report: &mut Report, measured: &Measured, floor_bytes: f64) {
     let Measured { resident, .. } = measured;
     let params = json!({"allocator": "mimalloc", "works": LOAD.steps,
         "poll_interval_s": LOAD.poll.as_secs()});
@@ -100,8 +124,8 @@ fn report_memory(report: &mut Report, measured: &Measured, text_bytes: usize) {
             .met_in_full(per_work <= MAX_WORK_BYTES)
             .floor(
                 MAX_WORK_BYTES / 1e3,
-                text_bytes as f64 / 1e3,
-                "the JSON of its spec and status",
+                floor_bytes / 1e3,
+                "a bare actor that holds the JSON of its spec and status",
             )
             .params(params)
             .params(json!({"resident_bytes_by_works": resident})),

@@ -37,7 +37,7 @@ use crate::support::instant_agents::{CONCURRENCY, InstantAgents};
 use crate::support::requests::Requests;
 use crate::support::rounds::{Ratio, exponent, median};
 use crate::support::size::sized;
-use crate::support::{fixtures, machine, servers, slow};
+use crate::support::{bare_agent, fixtures, machine, servers, slow};
 
 /// Numbers of clusters, and of rounds.
 const SIZES: [(usize, usize); 3] = [
@@ -302,7 +302,7 @@ async fn watch_answers(
         let mut conditions = status.conditions.iter();
         conditions.any(|condition| condition.observed_generation == generation)
     };
-    let mut events = client.request_events(request).await?.boxed();
+    let mut events = bare_agent::watch_events(&client, request).await?;
     let (sender, mut received) = mpsc::channel(1_000);
     let watch = AbortOnDropHandle::new(tokio::spawn(async move {
         while let Some(Ok(event)) = events.next().await

@@ -2,9 +2,11 @@
 
 use anyhow::Result;
 use futures::StreamExt;
+use futures::stream::{self, BoxStream};
 use kube::Client;
 use kube::api::{Patch, PatchParams, PostParams, Request, WatchEvent, WatchParams};
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
+use muster_runtime::watching::EventReader;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::json;
@@ -28,6 +30,16 @@ fn works() -> Request {
     Request::new(format!("{WORK_API}/namespaces/{NAMESPACE}/manifestworks"))
 }
 
+/// Sends a watch request. A floor must not use kube's reader, which is slower than muster's.
+pub async fn watch_events<K: DeserializeOwned + Send + 'static>(
+    client: &Client,
+    request: http::Request<Vec<u8>>,
+) -> Result<BoxStream<'static, kube::Result<WatchEvent<K>>>> {
+    let reader = EventReader::open(client, request).await?;
+    let next = |mut reader: EventReader| async { Some((reader.next().await?, reader)) };
+    Ok(stream::unfold(reader, next).boxed())
+}
+
 /// Counts the events of a watch that `handle` acts on, after it has done so.
 async fn for_each_event<K, F>(
     client: &Client,
@@ -41,7 +53,7 @@ where
 {
     // From version 0, existing objects arrive as added.
     let request = objects.watch(&WatchParams::default().disable_bookmarks(), "0")?;
-    let events = client.request_events::<K>(request).await?;
+    let events = watch_events::<K>(client, request).await?;
     let handled = events.filter_map(move |event| {
         let handled = event.map(&mut handle).transpose();
         std::future::ready(handled.map(|handled| async { handled?.await }))

@@ -27,6 +27,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use super::bare_agent::watch_events;
 use super::bare_ping::BarePing;
 use super::events::{
     Counted, Meter, SOURCE, Traffic, agent_events, agent_of, mqtt, source_session,
@@ -257,8 +258,8 @@ pub async fn write_statuses(client: &Client, works: usize, number: usize) -> Res
     let list = api.list_metadata(&ListParams::default().limit(1)).await?;
     let version = list.metadata.resource_version.unwrap_or_default();
     let request = Request::new(api.resource_url()).watch(&WatchParams::default(), &version)?;
-    let events = client.request_events::<IgnoredAny>(request).await?;
-    let echoes = tokio::spawn(events.into_stream().take(works).count());
+    let events = watch_events::<IgnoredAny>(client, request).await?;
+    let echoes = tokio::spawn(events.take(works).count());
     let write = async |number| -> Result<()> {
         let (name, params) = (work_name(number), PatchParams::default());
         let request = Request::new(api.resource_url());
