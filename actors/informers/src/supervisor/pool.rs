@@ -192,7 +192,7 @@ impl Pool {
         });
         let working = self
             .active()
-            .filter(|informer| informer.state.has_synced() && informer.error.is_none())
+            .filter(|it| it.has_slot() && it.state.has_synced() && it.error.is_none())
             .map(|informer| (&informer.key, Coverage::Watched));
         failing.chain(working)
     }
