@@ -421,7 +421,7 @@ async fn start_rules(dir: &Path, spoke: &Cluster) -> Result<Muster> {
         sink("flaky", "sink"),
         sink("never", "full"),
     );
-    let rules = Muster::start_unready(&dir.join("rules"), "agent", &settings).await?;
+    // A rule that the agent's first plan misses would restart its watches.
     for sink in ["flaky", "never"] {
         let rule = json!({"apiVersion": "rules.muster.dev/v1alpha1", "kind": "WatchRule",
             "metadata": {"namespace": "default", "name": sink},
@@ -430,7 +430,7 @@ async fn start_rules(dir: &Path, spoke: &Cluster) -> Result<Muster> {
                 {"resources": ["namespaces"]}]}});
         create(spoke, &rule).await?;
     }
-    Ok(rules)
+    Muster::start_unready(&dir.join("rules"), "agent", &settings).await
 }
 
 /// A hub with a broker, and an agent there.
