@@ -1,19 +1,16 @@
-//! The server commands, and `crds`, `kubeconfig` and `config check`.
+//! The server commands and `config check`.
 
 use std::process::ExitCode;
 
-use clap::ValueEnum;
 use tokio::sync::watch;
 use tracing::{debug, error, info, warn};
 
-use super::access::running_hub_kubeconfig;
-use super::error::finish;
 use super::output::show;
 use super::table::table;
 use crate::exit::{FAILED, USAGE_ERROR, fail};
 use crate::features::ENABLED;
 use crate::runtime::{Hangups, Reloader, Roles, RunError, Runtime, SettingsFile};
-use crate::settings::{ActiveSettings, Settings, SettingsError, Sources, Store, effective};
+use crate::settings::{ActiveSettings, Settings, SettingsError, Sources, effective};
 use crate::{reference, runtime, telemetry};
 
 /// Runs `roles` until a stop signal arrives.
@@ -115,65 +112,6 @@ pub(super) fn serve_with(
             ExitCode::from(FAILED)
         }
     })
-}
-
-/// Which CRDs to print.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum CrdSet {
-    /// CRDs for the hub.
-    Hub,
-    /// CRDs for a spoke.
-    Spoke,
-    /// Additional CRDs for watch rules.
-    Rules,
-    /// All CRDs.
-    All,
-}
-
-pub(super) fn crds(set: CrdSet) -> ExitCode {
-    let crds = match set {
-        CrdSet::Hub => muster_api::crds::hub(),
-        CrdSet::Spoke => muster_api::crds::spoke(),
-        CrdSet::Rules => muster_api::crds::rules(),
-        CrdSet::All => muster_api::crds::all(),
-    };
-    match muster_api::crds::to_yaml_stream(&crds) {
-        Ok(yaml) => show(yaml),
-        Err(error) => fail(FAILED, &error),
-    }
-}
-
-/// Prints the kubeconfig of the hub's own API server, or with `works` one that only reads works.
-pub(super) fn kubeconfig(sources: &Sources, works: bool) -> ExitCode {
-    let settings = match Settings::load(sources) {
-        Ok(settings) => settings,
-        Err(error) => return fail(USAGE_ERROR, &error),
-    };
-    if works && settings.works.store == Store::Hub {
-        let error = "--works needs works.store; these works are in the hub's API";
-        return fail(USAGE_ERROR, &error);
-    }
-    let Some(dir) = settings.hub.data_dir else {
-        return match running_hub_kubeconfig(settings.hub.listen) {
-            Ok((_, text)) => show(text),
-            Err(error) => finish(Err(error.into())),
-        };
-    };
-    let file = if works {
-        runtime::works_kubeconfig_file(&dir)
-    } else {
-        runtime::kubeconfig_file(&dir)
-    };
-    match std::fs::read_to_string(&file) {
-        Ok(text) => show(text),
-        Err(error) => fail(
-            FAILED,
-            &format!(
-                "failed to read {}: {error} (has the hub been started?)",
-                file.display()
-            ),
-        ),
-    }
 }
 
 /// Validates the settings as a start of `roles` would. With `files`, also checks referenced files.

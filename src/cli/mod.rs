@@ -1,53 +1,46 @@
 //! The command-line interface.
 
+#![cfg_attr(
+    not(feature = "client"),
+    allow(
+        dead_code,
+        reason = "some errors and parsers only serve the client commands"
+    )
+)]
+
 mod access;
 mod agent;
 mod check;
+#[cfg_attr(not(feature = "client"), path = "no_client.rs")]
+mod client;
 mod commands;
-mod completion;
 mod config_args;
-mod diff;
 mod error;
-mod explain;
-mod fleet;
-mod get;
 #[cfg(feature = "broker")]
 mod hash_password;
-mod init;
-mod manual;
+mod join;
 mod names;
+#[cfg(all(test, feature = "client"))]
+mod no_client;
 mod ocm_flags;
 mod output;
-mod pagination;
-mod rollout;
-mod set;
-mod status;
-mod store;
 mod table;
 mod value_parsers;
-mod wrap;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
-use clap_complete::CompleteEnv;
 
 use crate::exit::{USAGE_ERROR, fail};
 use crate::features::{ENABLED, Feature, MissingFeature};
-use crate::reference;
 use crate::runtime::Roles;
-use store::StoreCommand;
+use client::ClientCommand;
 use value_parsers::duration;
 
 pub use agent::AgentArgs;
-pub use commands::CrdSet;
 pub use config_args::ConfigArgs;
-
-/// Branching on a constant leaves the client commands out of the binary, while their arguments
-/// still parse.
-const HAS_CLIENT: bool = cfg!(feature = "client");
 
 /// Delivers Kubernetes manifests to many clusters and musters their live status back.
 #[derive(Debug, Parser)]
@@ -67,79 +60,17 @@ enum Command {
     Agent(AgentArgs),
     /// Run a demo rollout on simulated clusters (no Kubernetes required).
     Demo(DemoArgs),
-    /// Write the settings, and a systemd unit or manifests, for a hub or an agent.
-    Init(init::InitArgs),
-    /// Manage the tokens with which clusters ask to join.
-    #[command(subcommand)]
-    Token(fleet::token::TokenCommand),
     /// Join a cluster to a hub, and run its agent.
-    Join(fleet::join::JoinArgs),
-    /// Accept a cluster that has asked to join.
-    Accept(fleet::accept::AcceptArgs),
-    /// List the clusters and their heartbeats.
-    Clusters(fleet::clusters::ClustersArgs),
-    /// Take a cluster out of the fleet, together with its works.
-    Detach(fleet::detach::DetachArgs),
-    /// Replace the CA of an embedded hub.
-    #[command(subcommand)]
-    Ca(fleet::ca::CaCommand),
+    Join(join::JoinArgs),
     /// Check an installation; exit code 3 if something is wrong.
     Check(check::CheckArgs),
-    /// Print the CustomResourceDefinitions as YAML.
-    Crds {
-        /// CRDs to print.
-        #[arg(value_enum, default_value = "all")]
-        set: CrdSet,
-    },
-    /// Print a kubeconfig for an embedded hub, which must have a data directory or be running.
-    Kubeconfig {
-        /// Print one that can only read the works of a hub with `works.store`.
-        #[arg(long)]
-        works: bool,
-        #[command(flatten)]
-        config: ConfigArgs,
-    },
-    /// Move a hub's objects between a file, PostgreSQL and Kubernetes.
-    #[command(subcommand)]
-    Store(StoreCommand),
-    /// Save the objects of a running hub to a file. Short for `store export`.
-    Backup(store::ExportArgs),
-    /// Load a backup into the store of a stopped hub. Short for `store import`.
-    Restore(store::ImportArgs),
+    #[command(flatten)]
+    Client(ClientCommand),
     /// Read a password from standard input and print its hash for the broker's users file.
     HashPassword,
-    /// Show what a rollout would change in which cluster; exit code 1 if it would change something.
-    #[command(subcommand)]
-    Diff(diff::DiffCommand),
-    /// Follow and steer the rollout of a ManifestWorkReplicaSet.
-    #[command(subcommand)]
-    Rollout(rollout::RolloutCommand),
-    /// Explain what is blocking a set, work or rule, and for how long.
-    #[command(subcommand)]
-    Explain(explain::ExplainCommand),
-    /// Show the status of sets, clusters and works; exit code 3 if something has failed.
-    Status(status::StatusArgs),
-    /// List objects of the hub.
-    #[command(subcommand)]
-    Get(get::GetCommand),
     /// Inspect the settings.
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Generate shell completions.
-    Completions {
-        /// Shell to generate completions for.
-        #[arg(value_enum)]
-        shell: clap_complete::Shell,
-    },
-    /// Print the man page, or write one page per command.
-    Man {
-        /// Write the pages to this existing directory.
-        #[arg(long, value_name = "DIR")]
-        dir: Option<PathBuf>,
-    },
-    /// Print a generated reference page.
-    #[command(subcommand, hide = true)]
-    Reference(Page),
 }
 
 impl Command {
@@ -148,25 +79,16 @@ impl Command {
         let (name, feature) = match self {
             Self::Run(_) => ("muster run", Feature::Hub),
             Self::Hub(_) => ("muster hub", Feature::Hub),
-            Self::Restore(_) => ("muster restore", Feature::Hub),
-            Self::Store(StoreCommand::Import(_)) => ("muster store import", Feature::Hub),
             Self::Demo(_) => ("muster demo", Feature::Demo),
             Self::HashPassword => ("muster hash-password", Feature::Broker),
             Self::Config(ConfigCommand::Check(args)) if args.command.roles().hub() => {
                 ("muster config check --for run|hub", Feature::Hub)
             }
             Self::Agent(_) | Self::Join(_) | Self::Check(_) | Self::Config(_) => return Ok(()),
-            _ => ("this command", Feature::Client),
+            Self::Client(command) => command.required_feature(),
         };
         feature.require(name, enabled)
     }
-}
-
-/// A generated reference page.
-#[derive(Debug, Subcommand)]
-enum Page {
-    /// List all metrics and their labels.
-    Metrics,
 }
 
 #[derive(Debug, Subcommand)]
@@ -246,18 +168,16 @@ impl Cli {
     /// The program is a kubectl plugin under the name `kubectl-muster`, and that plugin's completer
     /// under the name `kubectl_complete-muster`.
     pub fn main() -> ExitCode {
-        if HAS_CLIENT {
-            let completer = CompleteEnv::with_factory(Self::command);
-            completer.var(completion::VARIABLE).complete();
-        }
         let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
-        let command = match program.file_stem().and_then(|name| name.to_str()) {
-            Some("kubectl_complete-muster") if HAS_CLIENT => {
-                return completion::for_kubectl(Self::command());
-            }
-            Some("kubectl-muster") => Self::command().bin_name("kubectl muster"),
-            _ => Self::command(),
-        };
+        let program = program.file_stem().unwrap_or_default();
+        #[cfg(feature = "client")]
+        if let Some(code) = client::complete(program, Self::command) {
+            return code;
+        }
+        let mut command = Self::command();
+        if program == "kubectl-muster" {
+            command = command.bin_name("kubectl muster");
+        }
         Self::from_arg_matches(&command.get_matches()).map_or_else(|error| error.exit(), Self::run)
     }
 
@@ -291,30 +211,7 @@ impl Cli {
             Command::HashPassword => unreachable!("hash-password is rejected above"),
             #[cfg(feature = "broker")]
             Command::HashPassword => hash_password::run(),
-            _ if !HAS_CLIENT => unreachable!("client commands are rejected above"),
-            Command::Init(args) => args.run(),
-            Command::Get(command) => command.run(),
-            Command::Token(command) => command.run(),
-            Command::Accept(args) => args.run(),
-            Command::Clusters(args) => args.run(),
-            Command::Detach(args) => args.run(),
-            Command::Ca(command) => command.run(),
-            Command::Backup(args) | Command::Store(StoreCommand::Export(args)) => args.run(),
-            #[cfg(not(feature = "hub"))]
-            Command::Restore(_) | Command::Store(StoreCommand::Import(_)) => {
-                unreachable!("restore is rejected above")
-            }
-            #[cfg(feature = "hub")]
-            Command::Restore(args) | Command::Store(StoreCommand::Import(args)) => args.run(),
-            Command::Crds { set } => commands::crds(set),
-            Command::Kubeconfig { works, config } => commands::kubeconfig(&config.sources(), works),
-            Command::Diff(command) => command.run(),
-            Command::Rollout(command) => command.run(),
-            Command::Explain(command) => command.run(),
-            Command::Status(args) => args.run(),
-            Command::Completions { shell } => completion::script(shell),
-            Command::Man { dir } => manual::man(Self::command(), dir.as_deref()),
-            Command::Reference(Page::Metrics) => output::show(reference::metrics_page()),
+            Command::Client(command) => command.run(Self::command),
         }
     }
 }
@@ -367,6 +264,33 @@ mod tests {
             assert_eq!(command(line).check_features(&[Feature::Client]), Ok(()));
             let error = command(line).check_features(&[]).unwrap_err();
             assert!(error.to_string().contains("feature \"client\""), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_build_without_the_client_recognizes_exactly_its_commands() {
+        let parse = |words: &[&str]| {
+            let command = no_client::ClientCommand::augment_subcommands(clap::Command::new("m"));
+            let matches = command.no_binary_name(true).try_get_matches_from(words)?;
+            no_client::ClientCommand::from_arg_matches(&matches)
+        };
+        for command in Cli::command().get_subcommands() {
+            let name = command.get_name();
+            for words in [
+                &[name][..],
+                &[name, "--help"],
+                &[name, "mwrs", "-n", "shop"],
+            ] {
+                let parsed = parse(words).ok();
+                let found =
+                    parsed.map(|command| (command.required_feature().1, command.run(Cli::command)));
+                let expected = (Feature::Client, ExitCode::from(USAGE_ERROR));
+                assert_eq!(
+                    found,
+                    ClientCommand::has_subcommand(name).then_some(expected),
+                    "{words:?}"
+                );
+            }
         }
     }
 

@@ -1,0 +1,8 @@
+//! The commands that admit clusters to the fleet and remove them.
+
+pub(super) mod accept;
+pub(super) mod ca;
+mod cluster;
+pub(super) mod clusters;
+pub(super) mod detach;
+pub(super) mod token;

@@ -1,0 +1,145 @@
+//! The commands that operate a hub, with completions and man pages: the `client` feature.
+
+mod completion;
+mod crds;
+mod diff;
+mod explain;
+mod fleet;
+mod get;
+mod init;
+mod kubeconfig;
+mod manual;
+mod pagination;
+mod rollout;
+mod set;
+mod status;
+mod store;
+mod wrap;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Command, Subcommand};
+
+pub(super) use self::completion::complete;
+use self::crds::CrdSet;
+use self::store::StoreCommand;
+use super::{ConfigArgs, output};
+use crate::features::Feature;
+use crate::reference;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ClientCommand {
+    /// Write the settings, and a systemd unit or manifests, for a hub or an agent.
+    Init(init::InitArgs),
+    /// Manage the tokens with which clusters ask to join.
+    #[command(subcommand)]
+    Token(fleet::token::TokenCommand),
+    /// Accept a cluster that has asked to join.
+    Accept(fleet::accept::AcceptArgs),
+    /// List the clusters and their heartbeats.
+    Clusters(fleet::clusters::ClustersArgs),
+    /// Take a cluster out of the fleet, together with its works.
+    Detach(fleet::detach::DetachArgs),
+    /// Replace the CA of an embedded hub.
+    #[command(subcommand)]
+    Ca(fleet::ca::CaCommand),
+    /// Print the CustomResourceDefinitions as YAML.
+    Crds {
+        /// CRDs to print.
+        #[arg(value_enum, default_value = "all")]
+        set: CrdSet,
+    },
+    /// Print a kubeconfig for an embedded hub, which must have a data directory or be running.
+    Kubeconfig {
+        /// Print one that can only read the works of a hub with `works.store`.
+        #[arg(long)]
+        works: bool,
+        #[command(flatten)]
+        config: ConfigArgs,
+    },
+    /// Move a hub's objects between a file, PostgreSQL and Kubernetes.
+    #[command(subcommand)]
+    Store(StoreCommand),
+    /// Save the objects of a running hub to a file. Short for `store export`.
+    Backup(store::ExportArgs),
+    /// Load a backup into the store of a stopped hub. Short for `store import`.
+    Restore(store::ImportArgs),
+    /// Show what a rollout would change in which cluster; exit code 1 if it would change something.
+    #[command(subcommand)]
+    Diff(diff::DiffCommand),
+    /// Follow and steer the rollout of a ManifestWorkReplicaSet.
+    #[command(subcommand)]
+    Rollout(rollout::RolloutCommand),
+    /// Explain what is blocking a set, work or rule, and for how long.
+    #[command(subcommand)]
+    Explain(explain::ExplainCommand),
+    /// Show the status of sets, clusters and works; exit code 3 if something has failed.
+    Status(status::StatusArgs),
+    /// List objects of the hub.
+    #[command(subcommand)]
+    Get(get::GetCommand),
+    /// Generate shell completions.
+    Completions {
+        /// Shell to generate completions for.
+        #[arg(value_enum)]
+        shell: clap_complete::Shell,
+    },
+    /// Print the man page, or write one page per command.
+    Man {
+        /// Write the pages to this existing directory.
+        #[arg(long, value_name = "DIR")]
+        dir: Option<PathBuf>,
+    },
+    /// Print a generated reference page.
+    #[command(subcommand, hide = true)]
+    Reference(Page),
+}
+
+/// A generated reference page.
+#[derive(Debug, Subcommand)]
+pub(super) enum Page {
+    /// List all metrics and their labels.
+    Metrics,
+}
+
+impl ClientCommand {
+    /// Returns what an error calls this command, and the feature that it needs.
+    pub(super) const fn required_feature(&self) -> (&'static str, Feature) {
+        match self {
+            Self::Restore(_) => ("muster restore", Feature::Hub),
+            Self::Store(StoreCommand::Import(_)) => ("muster store import", Feature::Hub),
+            _ => ("this command", Feature::Client),
+        }
+    }
+
+    /// Runs the command, whose [feature](Self::required_feature) the build must have. `program`
+    /// describes the whole command line, for the man pages.
+    pub(super) fn run(self, program: fn() -> Command) -> ExitCode {
+        match self {
+            Self::Init(args) => args.run(),
+            Self::Get(command) => command.run(),
+            Self::Token(command) => command.run(),
+            Self::Accept(args) => args.run(),
+            Self::Clusters(args) => args.run(),
+            Self::Detach(args) => args.run(),
+            Self::Ca(command) => command.run(),
+            Self::Backup(args) | Self::Store(StoreCommand::Export(args)) => args.run(),
+            #[cfg(not(feature = "hub"))]
+            Self::Restore(_) | Self::Store(StoreCommand::Import(_)) => {
+                unreachable!("this build lacks the required feature")
+            }
+            #[cfg(feature = "hub")]
+            Self::Restore(args) | Self::Store(StoreCommand::Import(args)) => args.run(),
+            Self::Crds { set } => crds::print(set),
+            Self::Kubeconfig { works, config } => kubeconfig::print(&config.sources(), works),
+            Self::Diff(command) => command.run(),
+            Self::Rollout(command) => command.run(),
+            Self::Explain(command) => command.run(),
+            Self::Status(args) => args.run(),
+            Self::Completions { shell } => completion::script(shell),
+            Self::Man { dir } => manual::man(program(), dir.as_deref()),
+            Self::Reference(Page::Metrics) => output::show(reference::metrics_page()),
+        }
+    }
+}

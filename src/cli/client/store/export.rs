@@ -1,0 +1,121 @@
+//! Writes a hub's objects to a file.
+
+use std::collections::BTreeSet;
+use std::io::{self, BufWriter, Write};
+use std::path::Path;
+
+use futures::AsyncBufReadExt;
+use kube::api::{ApiResource, DynamicObject, ListParams};
+use kube::{Api, Client};
+use muster_api::constants::REPLICA_SET_REVISION_LABEL;
+use muster_apiserver::{BACKUP_PATH, BackupEntry, BackupWriter};
+use serde_json::json;
+
+use super::kinds::{kinds, resource};
+use crate::cli::client::pagination::list_each;
+use crate::cli::error::{CommandError, failed_to};
+use crate::print;
+
+/// Replaces `path` only once the whole backup is on disk.
+pub(super) async fn export(hub: &Client, path: &Path) -> Result<(), CommandError> {
+    let failed = |source| CommandError::Backup {
+        file: path.to_owned(),
+        source,
+    };
+    if path.metadata().is_ok_and(|found| !found.is_file()) {
+        return Err(failed(io::Error::other("it is not a regular file")));
+    }
+    let version = hub.apiserver_version().await;
+    let version = version.map_err(failed_to("reach the hub"))?.git_version;
+    let draft = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path)).map_err(failed)?;
+    if version.contains("+muster") {
+        download(hub, draft.as_file(), failed).await?;
+    } else {
+        collect(hub, BufWriter::new(draft.as_file()), failed).await?;
+    }
+    draft.as_file().sync_all().map_err(failed)?;
+    draft.persist(path).map_err(|error| failed(error.into()))?;
+    Ok(())
+}
+
+/// Gets all objects of an embedded hub, at one revision.
+async fn download(
+    hub: &Client,
+    mut output: impl Write,
+    failed: impl Fn(io::Error) -> CommandError,
+) -> Result<(), CommandError> {
+    let mut request = http::Request::new(Vec::new());
+    *request.uri_mut() = http::Uri::from_static(BACKUP_PATH);
+    let backup = hub.request_stream(request).await;
+    let mut backup =
+        std::pin::pin!(backup.map_err(failed_to("get a backup from the embedded hub"))?);
+    while let chunk @ [_, ..] = backup.fill_buf().await.map_err(&failed)? {
+        let written = output.write(chunk).map_err(&failed)?;
+        backup.consume_unpin(written);
+    }
+    Ok(())
+}
+
+/// Lists muster's kinds in a Kubernetes cluster, one after the other, and adds their namespaces.
+async fn collect(
+    hub: &Client,
+    output: impl Write,
+    failed: impl Fn(io::Error) -> CommandError,
+) -> Result<(), CommandError> {
+    let mut backup = BackupWriter::new(output).map_err(&failed)?;
+    let (mut namespaces, mut written) = (BTreeSet::new(), Ok(()));
+    for kind in kinds() {
+        let add = |object: DynamicObject| {
+            let meta = &object.metadata;
+            let is_cluster = kind.plural == "managedclusters";
+            namespaces.extend(
+                if is_cluster {
+                    &meta.name
+                } else {
+                    &meta.namespace
+                }
+                .clone(),
+            );
+            let (resource, mut object) = (resource(&kind), json!(object));
+            (object["apiVersion"], object["kind"]) = (json!(kind.api_version), json!(kind.kind));
+            if written.is_ok() {
+                written = backup.add(BackupEntry { resource, object });
+            }
+        };
+        match list_each(&Api::all_with(hub.clone(), &kind), &selection(&kind), add).await {
+            // Without its works, a restored hub would remove them from all clusters.
+            Err(kube::Error::Api(status))
+                if status.code == 404 && kind.plural != "manifestworks" =>
+            {
+                print::note(format_args!(
+                    "skipped {}, which the hub does not serve",
+                    kind.plural
+                ));
+            }
+            listed => listed.map_err(failed_to(format!("list {}", kind.plural)))?,
+        }
+    }
+    written.map_err(&failed)?;
+    for name in namespaces {
+        let object = json!({
+            "apiVersion": "v1", "kind": "Namespace",
+            "metadata": {
+                "name": name, "labels": {"kubernetes.io/metadata.name": name},
+                "uid": muster_cloudevents::work::uid("export", &name, ""),
+            },
+            "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"},
+        });
+        let resource = "namespaces".to_owned();
+        backup
+            .add(BackupEntry { resource, object })
+            .map_err(&failed)?;
+    }
+    backup.finish().map(drop).map_err(failed)
+}
+
+fn selection(kind: &ApiResource) -> ListParams {
+    match &*kind.plural {
+        "controllerrevisions" => ListParams::default().labels(REPLICA_SET_REVISION_LABEL),
+        _ => ListParams::default(),
+    }
+}

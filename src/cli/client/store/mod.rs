@@ -1,0 +1,73 @@
+//! `muster store`, and its short forms `muster backup` and `muster restore`.
+
+mod export;
+#[cfg(feature = "hub")]
+mod import;
+mod kinds;
+#[cfg(feature = "hub")]
+mod recreate;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+
+use crate::cli::access::HubArgs;
+use crate::cli::config_args::ConfigArgs;
+use crate::cli::error::finish;
+use crate::runtime;
+
+#[derive(Debug, Subcommand)]
+pub(in crate::cli) enum StoreCommand {
+    /// Save the objects of a running hub to a file, with their statuses.
+    Export(ExportArgs),
+    /// Load such a file into the store that the settings name. The hub must be stopped.
+    Import(ImportArgs),
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ExportArgs {
+    /// File to write. It can contain Secrets, so only its owner can read it.
+    file: PathBuf,
+    #[command(flatten)]
+    hub: HubArgs,
+}
+
+impl ExportArgs {
+    pub(super) fn run(self) -> ExitCode {
+        finish(runtime::block_on(async {
+            Box::pin(export::export(&self.hub.client().await?, &self.file)).await
+        }))
+    }
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ImportArgs {
+    /// File that `muster store export` has written.
+    file: PathBuf,
+    #[command(flatten)]
+    config: ConfigArgs,
+}
+
+#[cfg(feature = "hub")]
+impl ImportArgs {
+    pub(super) fn run(self) -> ExitCode {
+        use crate::exit::{USAGE_ERROR, fail};
+        use crate::settings::{HubApi, Settings};
+
+        let settings = match Settings::load(&self.config.sources()) {
+            Ok(settings) => settings,
+            Err(error) => return fail(USAGE_ERROR, &error),
+        };
+        if settings.hub.api == HubApi::Embedded && settings.hub.data_dir.is_none() {
+            return fail(USAGE_ERROR, &"hub.data_dir is not set");
+        }
+        match runtime::block_on(Box::pin(import::import(&self.file, &settings))) {
+            Ok(report) => crate::cli::output::show(report),
+            Err(source) => finish(Err(crate::cli::error::CommandError::Import {
+                file: self.file,
+                source,
+            })),
+        }
+    }
+}
