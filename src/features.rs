@@ -5,7 +5,7 @@ use std::fmt;
 /// An optional component of the program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Feature {
-    /// The hub's API and controllers.
+    /// `muster run` and `muster hub`, with the hub's gRPC port.
     Hub,
     /// The commands that operate a hub, such as `muster status`.
     Client,

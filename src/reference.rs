@@ -22,9 +22,9 @@ pub const METRICS: &[(&str, &[&[Metric]])] = &[
     (
         "The hub",
         &[
-            #[cfg(feature = "hub")]
+            #[cfg(feature = "hub-core")]
             muster_hub::METRICS,
-            #[cfg(feature = "hub")]
+            #[cfg(feature = "hub-core")]
             crate::runtime::MEMORY_METRICS,
             muster_runtime::events::METRICS,
         ],

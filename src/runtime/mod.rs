@@ -21,7 +21,7 @@ mod context;
 pub(crate) mod crds;
 mod events;
 mod file_changes;
-#[cfg_attr(not(feature = "hub"), path = "no_hub.rs")]
+#[cfg_attr(not(feature = "hub-core"), path = "no_hub.rs")]
 mod hub;
 mod kubeconfig_files;
 mod lease;
@@ -46,7 +46,7 @@ pub use agents::SimulatedCluster;
 pub use agents::{ClusterError, enrollment};
 pub use events::LinkError;
 pub use file_changes::wait_for_change;
-#[cfg(feature = "hub")]
+#[cfg(feature = "hub-core")]
 pub use hub::{MEMORY_METRICS, create_data_dir, hub_config, storage, temporary_kubeconfig};
 pub use kubeconfig_files::{
     identity_dir, kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig,

@@ -1,4 +1,4 @@
-//! Replaces `hub` in builds without the `hub` feature.
+//! Replaces `hub` in builds without the `hub-core` feature.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};

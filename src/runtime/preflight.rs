@@ -47,7 +47,7 @@ async fn unusable(settings: &Settings, roles: Roles) -> Vec<Unusable> {
     {
         findings.add(key, &error);
     }
-    #[cfg(feature = "hub")]
+    #[cfg(feature = "hub-core")]
     if roles.hub()
         && let Err(error @ HubError::Store { key, .. }) = super::hub::storage(settings)
     {

@@ -1,7 +1,7 @@
 //! Revokes the certificates of deleted clusters, at the embedded API server and at the broker.
 
 #![cfg_attr(
-    not(all(feature = "hub", feature = "broker")),
+    not(all(feature = "hub-core", feature = "broker")),
     allow(dead_code, reason = "the hub and the broker each use a part")
 )]
 

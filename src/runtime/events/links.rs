@@ -131,7 +131,7 @@ impl Links {
 
     /// Returns the revocations that the broker follows, for the hub to provide.
     #[cfg_attr(
-        not(feature = "hub"),
+        not(feature = "hub-core"),
         allow(dead_code, reason = "only the hub revokes")
     )]
     pub(in crate::runtime) fn revocations(&self) -> Revocations {

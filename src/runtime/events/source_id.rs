@@ -142,7 +142,7 @@ fn load_or_create(dir: &Path, login: Option<&str>) -> Result<String, SourceIdErr
 /// Marks a data directory as new unless it has a store. Call this before creating the store.
 ///
 /// The id itself is chosen at the first external broker, because it depends on the login there.
-#[cfg(feature = "hub")]
+#[cfg(feature = "hub-core")]
 pub(in crate::runtime) fn mark_if_new(dir: &Path) -> io::Result<()> {
     if dir.join(STORE).try_exists()? {
         return Ok(());

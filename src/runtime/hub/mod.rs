@@ -7,6 +7,7 @@ mod auth;
 mod ca_bundle;
 mod cluster_admission;
 mod controllers;
+#[cfg_attr(not(feature = "hub"), path = "no_grpc.rs")]
 mod grpc;
 mod kubeconfig_writer;
 mod memory;
@@ -29,6 +30,7 @@ use tokio::sync::mpsc;
 
 pub use api::hub_config;
 pub(super) use auth::read_auth_files;
+#[cfg(feature = "hub")]
 pub(super) use grpc::check_files as check_grpc_files;
 pub use kubeconfig_writer::temporary_kubeconfig;
 pub use memory::METRICS as MEMORY_METRICS;
@@ -104,7 +106,7 @@ impl Hub {
         context: &Context,
     ) -> Result<(), StartError> {
         let notifications = self.notifications.clone();
-        let agents = self.grpc.as_ref().and_then(|grpc| grpc.agents.clone());
+        let agents = self.grpc.as_ref().and_then(|grpc| grpc.bus());
         let source = source_link::connect(links, agents, self.client())?;
         let plan = Plan::new(
             self.client(),
@@ -140,7 +142,7 @@ impl Hub {
 
     fn set_leading(&self, is_leading: bool) {
         if let Some(grpc) = &self.grpc {
-            grpc.server.set_leading(is_leading);
+            grpc.set_leading(is_leading);
         }
     }
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use kube::Client;
 use muster_cloudevents::access::Principal;
 use muster_cloudevents::bus::mqtt::Mqtt;
-use muster_grpc::server::Agents;
 use muster_workclient::Bus;
 use muster_workclient::events::{SourceEvents, SourceSession};
 use tracing::warn;
@@ -19,14 +18,14 @@ pub(super) type Source = (SourceSession, Arc<dyn Bus>);
 /// Creates the source, if works travel as CloudEvents. `agents` is the bus of the gRPC port.
 pub(super) fn connect(
     links: Option<&Links>,
-    agents: Option<Agents>,
+    agents: Option<Arc<dyn Bus>>,
     hub: Client,
 ) -> Result<Option<Source>, LinkError> {
     let Some(links) = links.filter(|it| it.config.settings.transport.driver.uses_events()) else {
         return Ok(None);
     };
     let bus: Arc<dyn Bus> = match agents {
-        Some(agents) => Arc::new(agents),
+        Some(agents) => agents,
         None => mqtt_bus(links)?,
     };
     let events = source_events(links, links.config.source());

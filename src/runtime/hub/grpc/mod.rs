@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use kube::Client;
 use muster_apiserver::Serving;
+use muster_cloudevents::bus::Bus;
 use muster_cloudevents::work::Form;
 use muster_grpc::server::{Agents, IsRevoked, Server, ServerOptions};
 use muster_net::http::{ConnectionLimits, Connections};
@@ -28,9 +29,8 @@ use crate::settings::{Driver, EventDialect, HubApi, Settings};
 /// A running gRPC server.
 #[derive(Debug)]
 pub(super) struct GrpcPort {
-    pub(super) server: Server,
-    /// The bus of the hub's source, if works go over gRPC.
-    pub(super) agents: Option<Agents>,
+    server: Server,
+    agents: Option<Agents>,
     /// Where other hubs reach this one.
     advertised: SocketAddr,
     serving: JoinHandle<()>,
@@ -90,6 +90,15 @@ impl GrpcPort {
             server,
             agents,
         }))
+    }
+
+    /// Returns the bus of the hub's source, if works go over gRPC.
+    pub(super) fn bus(&self) -> Option<Arc<dyn Bus>> {
+        Some(Arc::new(self.agents.clone()?))
+    }
+
+    pub(super) fn set_leading(&self, is_leading: bool) {
+        self.server.set_leading(is_leading);
     }
 
     /// Adds this hub's address to its identity, and relays to the lease's holder while on standby.
