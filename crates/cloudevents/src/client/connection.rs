@@ -649,7 +649,8 @@ fn jittered(interval: Duration) -> Duration {
 
 async fn sleep_until(due: Option<Instant>) {
     match due {
-        Some(due) => tokio::time::sleep_until(due).await,
+        // Boxed, because most timers of an idle client are not set.
+        Some(due) => Box::pin(tokio::time::sleep_until(due)).await,
         None => std::future::pending().await,
     }
 }

@@ -56,22 +56,23 @@ pub(super) async fn run(
 ) -> SessionEnd {
     // Boxed, so that a connection does not keep the memory of its TLS handshake.
     let dial = Box::pin(dial(options, tls.as_deref_mut(), session, retains));
-    let dialled = tokio::select! {
+    let (mut reader, writer, connack) = tokio::select! {
         biased;
         () = events.closed() => return SessionEnd::Closed,
-        dialled = timeout(options.dial_timeout, dial) => dialled,
-    };
-    if !matches!(dialled, Ok(Ok(_))) {
-        size_limit.record_outage();
-    }
-    let (mut reader, writer, connack) = match dialled {
-        Ok(Ok(parts)) => parts,
-        Ok(Err(ended)) => return ended,
-        Err(_) => {
-            return SessionEnd::DialTimeout {
-                broker: options.broker.clone(),
-                within: options.dial_timeout,
-            };
+        dialled = timeout(options.dial_timeout, dial) => {
+            if !matches!(dialled, Ok(Ok(_))) {
+                size_limit.record_outage();
+            }
+            match dialled {
+                Ok(Ok(parts)) => parts,
+                Ok(Err(ended)) => return ended,
+                Err(_) => {
+                    return SessionEnd::DialTimeout {
+                        broker: options.broker.clone(),
+                        within: options.dial_timeout,
+                    };
+                }
+            }
         }
     };
     // The broker's keep-alive overrides ours.
@@ -111,7 +112,7 @@ pub(super) async fn run(
     // Its properties take more memory than the buffers of an idle connection.
     drop(connack);
     let largest_acked = AtomicUsize::new(0);
-    let receiver = Receiver {
+    let mut receiver = Receiver {
         options,
         largest_acked: &largest_acked,
         filters: &session.filters,
@@ -122,7 +123,8 @@ pub(super) async fn run(
         backlog: VecDeque::new(),
         backlog_bytes: 0,
     };
-    let mut receiving = std::pin::pin!(receiver.run(reader));
+    // Both are borrowed, because a future keeps room for each copy of a moved argument.
+    let mut receiving = std::pin::pin!(receiver.run(&mut reader));
     let ended = tokio::select! {
         biased;
         () = events.closed() => SessionEnd::Closed,
@@ -246,13 +248,13 @@ struct Receiver<'a> {
 }
 
 impl Receiver<'_> {
-    async fn run(mut self, reader: Reader) -> SessionEnd {
+    async fn run(&mut self, reader: &mut Reader) -> SessionEnd {
         match self.receive(reader).await {
             Err(ended) => ended,
         }
     }
 
-    async fn receive(&mut self, mut reader: Reader) -> Result<Infallible, SessionEnd> {
+    async fn receive(&mut self, reader: &mut Reader) -> Result<Infallible, SessionEnd> {
         let mut deadline = std::pin::pin!(tokio::time::sleep(self.options.dial_timeout));
         let mut subscribed = self.filters.is_empty();
         if subscribed {
@@ -568,7 +570,7 @@ mod tests {
         const MIB: usize = 1024 * 1024;
         let (client, mut broker) = tokio::io::duplex(MIB);
         let stream: Box<dyn Stream> = Box::new(client);
-        let reader = Reader::new(tokio::io::split(stream).0, usize::MAX);
+        let mut reader = Reader::new(tokio::io::split(stream).0, usize::MAX);
         let options = MqttOptions::new("broker:1883", "me");
         let link = Link {
             commands: mpsc::unbounded_channel().0,
@@ -577,7 +579,7 @@ mod tests {
             ack_timeout: options.ack_timeout,
         };
         let (events, delivered) = mpsc::channel(1);
-        let receiver = Receiver {
+        let mut receiver = Receiver {
             options: &options,
             largest_acked: &AtomicUsize::new(0),
             filters: &["t".to_owned()],
@@ -603,7 +605,7 @@ mod tests {
         };
         let ended = tokio::select! {
             biased;
-            ended = receiver.run(reader) => ended,
+            ended = receiver.run(&mut reader) => ended,
             () = flood => panic!("the client read past its backlog limit"),
         };
         assert!(
