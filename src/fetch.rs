@@ -1,5 +1,10 @@
 //! Reads a set and what belongs to it, for the commands and the dashboard.
 
+#![cfg_attr(
+    not(any(feature = "client", feature = "dashboard")),
+    allow(dead_code, reason = "nothing else explains a set")
+)]
+
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
