@@ -3,21 +3,32 @@
 use std::cell::RefCell;
 
 use muster_api::work::ManifestWorkSpec;
+use ring::digest::{SHA256, digest};
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
-use sha2::{Digest, Sha256};
 
 use crate::recent::Recent;
 
 /// Specs up to this size are remembered by their text, which is much faster to compare than to hash.
 /// That takes at most 512 KiB per thread.
 const MAX_REMEMBERED_BYTES: usize = 16 << 10;
+/// Room for the JSON of a typical manifest.
+const TYPICAL_BYTES: usize = 2 << 10;
 
 /// Returns a hash that is equal only for equal values, ignoring key order.
 pub(crate) fn value_hash(value: &impl Serialize) -> [u8; 32] {
     // serde_json keeps map keys sorted. Hashing its many small writes one by one is slower.
-    Sha256::digest(serde_json::to_vec(value).expect("a JSON value serializes")).into()
+    let mut json = Vec::with_capacity(TYPICAL_BYTES);
+    serde_json::to_writer(&mut json, value).expect("a JSON value serializes");
+    sha256(&json)
+}
+
+/// `ring` is twice as fast as `sha2` on processors without SHA instructions.
+fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let mut hash = [0; 32];
+    hash.copy_from_slice(digest(&SHA256, bytes).as_ref());
+    hash
 }
 
 /// Hashes a work's spec, to check whether the work matches a template.
@@ -50,8 +61,8 @@ pub fn raw_spec_hash(spec: Option<&RawValue>) -> [u8; 32] {
     let Some(text) = spec.map(RawValue::get) else {
         return [0; 32];
     };
-    let digest = (text.len() > MAX_REMEMBERED_BYTES).then(|| Sha256::digest(text));
-    let key = digest.as_deref().unwrap_or(text.as_bytes());
+    let digest = (text.len() > MAX_REMEMBERED_BYTES).then(|| sha256(text.as_bytes()));
+    let key = digest.as_ref().map_or(text.as_bytes(), |digest| digest);
     RECENT.with_borrow_mut(|recent| {
         if let Some(hash) = recent.get(key) {
             return *hash;
@@ -112,6 +123,15 @@ mod tests {
 
     fn hash(spec: &Value) -> [u8; 32] {
         canonical_spec_hash(spec).unwrap()
+    }
+
+    /// State files and revisions store these hashes.
+    #[test]
+    fn a_value_hash_is_the_sha256_of_sorted_json() {
+        assert_eq!(
+            hex::encode(value_hash(&json!({"b": "<", "a": 1}))),
+            "1916728734c09642dee73328c82747204808c14ecd3aeb977d9f62cf2436fe4c"
+        );
     }
 
     #[test]
