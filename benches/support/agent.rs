@@ -94,7 +94,7 @@ async fn serve_commands(
         .first()
         .and_then(|named| named.cluster.as_ref()?.server.clone());
     let hub = servers::client(hub).await?;
-    let spoke = servers::client(spoke).await?;
+    let spoke = servers::spoke_client(spoke).await?;
     if slow::injected() {
         tokio::spawn(waste(hub.clone(), spoke.clone()));
     }

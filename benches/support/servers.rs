@@ -83,6 +83,13 @@ pub async fn client(kubeconfig: Kubeconfig) -> Result<Client> {
     Ok(Client::try_from(config)?)
 }
 
+/// Returns the client that an agent has for its cluster.
+pub async fn spoke_client(kubeconfig: Kubeconfig) -> Result<Client> {
+    let options = KubeConfigOptions::default();
+    let config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
+    Ok(muster::runtime::kube_client(config)?)
+}
+
 /// Polls until `look` returns true, and fails after `limit`.
 pub async fn until(
     limit: Duration,

@@ -86,7 +86,7 @@ pub fn run() -> Result<()> {
 
 async fn serve_commands(kind: Kind, dir: &Path) -> Result<()> {
     let [hub, spoke] = KUBECONFIGS.map(|name| dir.join(name));
-    let client = servers::client(Kubeconfig::read_from(spoke)?).await?;
+    let client = servers::spoke_client(Kubeconfig::read_from(spoke)?).await?;
     let (seen, mut seen_so_far) = watch::channel(0);
     let hub = async || servers::client(Kubeconfig::read_from(&hub)?).await;
     let mut observed = match kind {

@@ -9,6 +9,7 @@
 //! | `telemetry_server` | metrics, probes and the dashboard |
 //! | `revocation` | the end of a deleted cluster's certificates |
 //! | `checks` | what `muster check` and the dashboard find wrong |
+//! | `kube_client` | connections to Kubernetes API servers |
 //! | `lease` | leader election |
 //! | `preflight`, `reload` | checking settings before a start, and applying changes after it |
 //!
@@ -23,6 +24,7 @@ mod events;
 mod file_changes;
 #[cfg_attr(not(feature = "hub-core"), path = "no_hub.rs")]
 mod hub;
+mod kube_client;
 mod kubeconfig_files;
 mod lease;
 mod lifecycle;
@@ -48,6 +50,7 @@ pub use events::LinkError;
 pub use file_changes::wait_for_change;
 #[cfg(feature = "hub-core")]
 pub use hub::{MEMORY_METRICS, create_data_dir, hub_config, storage, temporary_kubeconfig};
+pub use kube_client::kube_client;
 pub use kubeconfig_files::{
     identity_dir, kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig,
     works_kubeconfig_file,

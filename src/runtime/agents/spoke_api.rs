@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use super::simulated_cluster::SimulatedCluster;
 use super::throttle::throttled;
 use crate::features::MissingFeature;
-use crate::runtime::crds;
+use crate::runtime::{crds, kube_client};
 use crate::settings::{self, ClusterAccess, Settings};
 
 /// The same user agent as OCM's. It becomes the field manager of the objects that the agent writes.
@@ -93,7 +93,7 @@ impl Cluster {
                 api: Api::Simulated(simulated),
             });
         };
-        let client = Client::try_from(config)?;
+        let client = kube_client(config)?;
         let agent = &settings.agent;
         let client = throttled(client, agent.spoke_qps, agent.spoke_burst.get());
         // Install in the background, so that an unreachable cluster does not block startup. The

@@ -10,7 +10,7 @@ use super::own_server::OwnServer;
 use super::storage::storage;
 use crate::runtime::context::Context;
 use crate::runtime::revocation::Revocations;
-use crate::runtime::{HubError, StartError};
+use crate::runtime::{HubError, StartError, kube_client};
 use crate::settings::{HubApi, Settings};
 
 /// The hub's API and the resources that keep it running.
@@ -82,9 +82,7 @@ impl Api {
 }
 
 async fn kubernetes(settings: &Settings) -> Result<Client, HubError> {
-    let mut config = hub_config(settings).await?;
-    // The hub's actors retry each write with its own backoff.
-    config.default_retry = false;
+    let config = hub_config(settings).await?;
     info!(server = %config.cluster_url, "using the hub API of a Kubernetes cluster");
-    Ok(Client::try_from(config)?)
+    Ok(kube_client(config)?)
 }
