@@ -1,7 +1,9 @@
 //! Stands in for the agents of all clusters, and reports every work as available at once.
 
 use anyhow::Result;
-use futures::StreamExt;
+use futures::channel::mpsc;
+use futures::future::join;
+use futures::{FutureExt, StreamExt};
 use kube::api::{Patch, PatchParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
@@ -27,24 +29,36 @@ impl InstantAgents {
         let works = watcher(works, watcher::Config::default())
             .default_backoff()
             .applied_objects();
-        let unanswered =
-            works.filter_map(|work| std::future::ready(work.ok().filter(is_unanswered)));
-        let task = unanswered.for_each_concurrent(CONCURRENCY, move |work| {
-            let (client, count) = (client.clone(), count.clone());
-            // Each in a task of its own, as the hub's writes are.
-            let answer = tokio::spawn(async move {
-                let cluster = work.namespace().unwrap_or_default();
-                let patch = status(work.metadata.generation.unwrap_or_default());
-                match report(client, &cluster, &work.name_any(), &patch).await {
-                    Ok(()) => count.send_modify(|count| *count += 1),
-                    Err(error) => eprintln!("{cluster}: {error}"),
+        // The watch must not wait for the writes. If it fell behind, it would relist the works of
+        // all clusters, which no real agent does, and the cost would count as the hub's.
+        let (queue, unanswered) = mpsc::unbounded();
+        let reads = works.for_each(move |work| {
+            match work {
+                Ok(work) if is_unanswered(&work) => {
+                    let cluster = work.namespace().unwrap_or_default();
+                    let generation = work.metadata.generation.unwrap_or_default();
+                    drop(queue.unbounded_send((cluster, work.name_any(), generation)));
                 }
-            });
-            async move { drop(answer.await) }
+                Ok(_) => {}
+                Err(error) => eprintln!("the watch of the instant agents failed: {error}"),
+            }
+            std::future::ready(())
         });
+        let writes =
+            unanswered.for_each_concurrent(CONCURRENCY, move |(cluster, name, generation)| {
+                let (client, count) = (client.clone(), count.clone());
+                // Each in a task of its own, as the hub's writes are.
+                let answer = tokio::spawn(async move {
+                    match report(client, &cluster, &name, &status(generation)).await {
+                        Ok(()) => count.send_modify(|count| *count += 1),
+                        Err(error) => eprintln!("{cluster}: {error}"),
+                    }
+                });
+                async move { drop(answer.await) }
+            });
         Self {
             written,
-            _task: AbortOnDropHandle::new(tokio::spawn(task)),
+            _task: AbortOnDropHandle::new(tokio::spawn(join(reads, writes).map(drop))),
         }
     }
 
