@@ -16,6 +16,7 @@ use serde_json::json;
 use crate::support::event_side::{EventSide, Started};
 use crate::support::events::broker;
 use crate::support::figure::{Figure, Report};
+use crate::support::machine::Calibration;
 use crate::support::rounds::{Ratio, median, slope};
 use crate::support::servers;
 use crate::support::size::sized;
@@ -114,6 +115,7 @@ async fn restart(report: &mut Report) -> Result<()> {
                 ratio,
             )
             .met(took <= MAX_SECONDS)
+            .params(Calibration::measure().params())
             .params(params.clone()),
     );
     let name = format!("start of a hub with {WORKS} works, until all are published once");

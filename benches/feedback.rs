@@ -246,7 +246,8 @@ fn filter_by_hand(object: &Value) -> usize {
         .count()
 }
 
-fn typed_by_hand(text: &str) -> usize {
+/// Decodes only the fields of a Deployment that the fixture's rules name, and counts them.
+pub(crate) fn typed_by_hand(text: &str) -> usize {
     #[derive(Deserialize)]
     struct Object<'a> {
         #[serde(borrow)]

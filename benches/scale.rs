@@ -30,9 +30,10 @@ use crate::support::bare_hub::VALUE;
 use crate::support::figure::{Figure, Report};
 use crate::support::hub::{self, Hub, SET, cluster};
 use crate::support::instant_agents::{self, CONCURRENCY, InstantAgents};
+use crate::support::machine::Calibration;
 use crate::support::process::Process;
 use crate::support::rounds::{exponent, median};
-use crate::support::size::sized;
+use crate::support::size::{SMOKE_RUN, sized};
 use crate::support::{fixtures, machine, servers, slow};
 
 /// The program's argument that makes it the hub.
@@ -40,6 +41,14 @@ pub(crate) const HUB: &str = "scale_hub";
 
 const SETS: usize = sized(10, 2);
 const CLUSTERS: [usize; 3] = [sized(1_000, 10), sized(10_000, 30), sized(100_000, 90)];
+/// The runs, as indexes of [`CLUSTERS`]. Steps of the smallest size can take less than a second, and
+/// weigh as much in an exponent as those of the largest. So it runs five times, around the others.
+const ORDER: &[usize] = if SMOKE_RUN {
+    &[0, 1, 2]
+} else {
+    &[0, 1, 0, 0, 2, 0, 0]
+};
+const CONTROL: &str = "linear work at the machine's speed during these steps";
 /// The restarts of the size that has a goal for their time. The others have one.
 const RESTARTS: usize = sized(7, 2);
 const BARE_WORK: &str = "bare";
@@ -68,40 +77,79 @@ struct Cost {
     cpu_seconds: f64,
     /// The most memory of the process so far.
     peak_mb: f64,
+    /// The [`Calibration`] during the step.
+    calibration_us: f64,
+}
+
+/// All steps at one size.
+struct Run {
+    /// In the order of [`STEPS`].
+    costs: Vec<Cost>,
+    /// In the order of [`BARE_STEPS`].
+    bare: Vec<Cost>,
+    /// The rounds of the restart and of its floor.
+    restarts: Vec<Cost>,
+    lists: Vec<Cost>,
+}
+
+impl Run {
+    async fn measure(clusters: usize) -> Result<Self> {
+        let dir = tempfile::tempdir()?;
+        let file = dir.path().join("hub.redb");
+        let run = async |phase: &str| -> Result<Vec<Cost>> {
+            let mut hub =
+                Process::start(&[HUB, phase, &file.to_string_lossy(), &clusters.to_string()])?;
+            let costs = hub.answer().await?;
+            hub.kill().await?;
+            Ok(costs)
+        };
+        let mut costs = run("fill").await?;
+        let (mut restarts, mut lists) = (Vec::new(), Vec::new());
+        let rounds = if clusters == CLUSTERS[1] { RESTARTS } else { 1 };
+        for round in 0..rounds {
+            restarts.extend(run(&round.to_string()).await?);
+            lists.extend(run("list").await?);
+        }
+        costs.push(typical(&restarts));
+        let bare = [vec![typical(&lists)], run("write").await?].concat();
+        costs.extend(run("delete").await?);
+        Ok(Self {
+            costs,
+            bare,
+            restarts,
+            lists,
+        })
+    }
 }
 
 #[allow(clippy::cast_precision_loss, reason = "a million at most")]
 pub(crate) fn run() -> Result<()> {
     servers::block_on_for(LIMIT, async {
         let mut report = Report::start();
+        let mut runs = [const { Vec::new() }; CLUSTERS.len()];
+        for &size in ORDER {
+            runs[size].push(Run::measure(CLUSTERS[size]).await?);
+        }
         let (mut sizes, mut floors) = (Vec::new(), Vec::new());
-        for clusters in CLUSTERS {
-            let dir = tempfile::tempdir()?;
-            let file = dir.path().join("hub.redb");
-            let run = async |phase: &str| -> Result<Vec<Cost>> {
-                let mut hub =
-                    Process::start(&[HUB, phase, &file.to_string_lossy(), &clusters.to_string()])?;
-                let costs = hub.answer().await?;
-                hub.kill().await?;
-                Ok(costs)
-            };
-            let mut costs = run("fill").await?;
-            let (mut restarts, mut lists) = (Vec::new(), Vec::new());
-            let rounds = if clusters == CLUSTERS[1] { RESTARTS } else { 1 };
-            for round in 0..rounds {
-                restarts.extend(run(&round.to_string()).await?);
-                lists.extend(run("list").await?);
-            }
-            costs.push(typical(&restarts));
-            let bare = [vec![typical(&lists)], run("write").await?].concat();
-            costs.extend(run("delete").await?);
-            add_size(&mut report, clusters, &costs, &restarts, &lists);
-            floors.push(((clusters * SETS) as f64, bare));
-            sizes.push(((clusters * SETS) as f64, costs));
+        for (clusters, runs) in CLUSTERS.into_iter().zip(&runs) {
+            let works = (clusters * SETS) as f64;
+            let costs = typical_steps(runs, |run| &run.costs);
+            add_size(
+                &mut report,
+                clusters,
+                &costs,
+                &runs[0].restarts,
+                &runs[0].lists,
+            );
+            floors.push((works, typical_steps(runs, |run| &run.bare)));
+            sizes.push((works, costs));
         }
         for (step, name) in STEPS.into_iter().enumerate() {
             let cpu = points(&sizes, |costs| costs[step].cpu_seconds);
-            let mut figure = growth(&format!("the CPU time of {name}"), &cpu);
+            let speeds = points(&sizes, |costs| costs[step].calibration_us);
+            let mut figure = growth(&format!("the CPU time of {name}"), &cpu)
+                .control(1.0 + exponent(&speeds), CONTROL)
+                .params(json!({"calibration_us_by_works": speeds}));
             if let Some(bare) = BARE_STEPS.iter().position(|bare| *bare == step) {
                 let cpu = points(&floors, |costs| costs[bare].cpu_seconds);
                 figure = figure
@@ -143,12 +191,21 @@ fn seconds(rounds: &[Cost]) -> Vec<f64> {
 
 /// Returns the median times of several rounds, and the most memory.
 fn typical(rounds: &[Cost]) -> Cost {
-    let cpu: Vec<_> = rounds.iter().map(|cost| cost.cpu_seconds).collect();
+    let median_of = |part: fn(&Cost) -> f64| median(&rounds.iter().map(part).collect::<Vec<_>>());
     Cost {
-        seconds: median(&seconds(rounds)),
-        cpu_seconds: median(&cpu),
+        seconds: median_of(|cost| cost.seconds),
+        cpu_seconds: median_of(|cost| cost.cpu_seconds),
         peak_mb: peak_mb(rounds),
+        calibration_us: median_of(|cost| cost.calibration_us),
     }
+}
+
+/// Returns the [`typical`] cost of each step.
+fn typical_steps(runs: &[Run], steps: fn(&Run) -> &[Cost]) -> Vec<Cost> {
+    let rounds = |step| -> Vec<Cost> { runs.iter().map(|run| steps(run)[step]).collect() };
+    (0..steps(&runs[0]).len())
+        .map(|step| typical(&rounds(step)))
+        .collect()
 }
 
 fn add_size(
@@ -211,12 +268,15 @@ pub(crate) fn run_hub() -> Result<()> {
 #[allow(clippy::cast_precision_loss, reason = "no machine has that much")]
 async fn measure(step: impl Future<Output = Result<()>>) -> Result<Cost> {
     let (started, cpu) = (Instant::now(), machine::process_cpu());
-    step.await?;
+    let (calibration, sampling) = Calibration::during(Box::pin(step)).await?;
     slow::spin(Duration::from_millis(100));
     Ok(Cost {
         seconds: started.elapsed().as_secs_f64(),
-        cpu_seconds: machine::process_cpu().saturating_sub(cpu).as_secs_f64(),
+        cpu_seconds: machine::process_cpu()
+            .saturating_sub(cpu + sampling)
+            .as_secs_f64(),
         peak_mb: machine::peak_kib()? as f64 * 1.024e-3,
+        calibration_us: calibration.now,
     })
 }
 

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::support::agent::{CLUSTER, KUBECONFIGS, Servers};
 use crate::support::figure::{Figure, Report};
-use crate::support::machine::{millis, own_kib};
+use crate::support::machine::{Calibration, millis, own_kib};
 use crate::support::rounds::median;
 use crate::support::size::{lasting, sized};
 use crate::support::{servers, slow};
@@ -31,7 +31,11 @@ pub(crate) fn run() -> Result<()> {
     servers::block_on(async {
         let mut report = Report::start();
         let mut starts = [Vec::new(), Vec::new()];
+        let mut floors = Vec::new();
         for _ in 0..ROUNDS {
+            let started = Instant::now();
+            Command::new(PROGRAM).arg("--version").output().await?;
+            floors.push(millis(started.elapsed()));
             let dir = tempfile::tempdir()?;
             let data = format!("hub.data_dir={}", dir.path().display());
             for (starts, more) in starts.iter_mut().zip([&[][..], &["--set", &data]]) {
@@ -44,7 +48,9 @@ pub(crate) fn run() -> Result<()> {
             }
         }
         let [in_memory, durable] = starts.map(|starts| median(&starts));
-        let figure = Figure::new("START", "start of a hub, until ready", in_memory, "ms");
+        let figure = Figure::new("START", "start of a hub, until ready", in_memory, "ms")
+            .floor(MAX_START_MILLIS, median(&floors), "`muster --version`")
+            .params(Calibration::measure().params());
         report.add(figure.met(in_memory <= MAX_START_MILLIS));
         report.add(Figure::new(
             "START",

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Namespace;
@@ -25,9 +25,10 @@ use muster_informers::WatchedObject;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use crate::feedback::typed_by_hand;
 use crate::support::agent::KUBECONFIGS;
 use crate::support::figure::{Figure, Report};
-use crate::support::machine::cpu_each;
+use crate::support::machine::{Calibration, cpu_each};
 use crate::support::process::Usage;
 use crate::support::rounds::{Ratio, exponent, median, slope};
 use crate::support::servers;
@@ -64,6 +65,9 @@ const MAX_CHANGE_MICROS: f64 = 10.0;
 const MAX_CHANGE_EXPONENT: f64 = 0.05;
 
 const FLOOR: &str = "bare watches over HTTPS that skip the objects";
+const STATE_FLOOR: &str = "serde_json decoding a struct of just the reported fields";
+/// A watch event up to its object, in the order of Kubernetes.
+const EVENT_START: &str = r#"{"type":"MODIFIED","object":"#;
 
 pub(crate) fn run() -> Result<()> {
     servers::block_on(async {
@@ -383,8 +387,7 @@ async fn one_state(report: &mut Report, mut object: Value) -> Result<()> {
         version += 1;
         object["metadata"]["resourceVersion"] = json!((1_000_000 + version).to_string());
         object["status"]["collisionCount"] = json!(version);
-        // In the order of Kubernetes.
-        format!(r#"{{"type":"MODIFIED","object":{object}}}"#)
+        format!("{EVENT_START}{object}}}")
     };
     let mut show = |text: &String| {
         slow::spin(Duration::from_micros(50));
@@ -398,7 +401,9 @@ async fn one_state(report: &mut Report, mut object: Value) -> Result<()> {
         drop(std::hint::black_box(event));
     };
     show(&state());
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let fields = |text: &String| typed_by_hand(&text[EVENT_START.len()..text.len() - 1]);
+    ensure!(fields(&state()) > 0, "the floor failed to decode an event");
+    let (mut ours, mut theirs, mut floors) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         let states: Vec<_> = (0..CHANGES).map(|_| state()).collect();
         let mut next = states.iter();
@@ -408,6 +413,10 @@ async fn one_state(report: &mut Report, mut object: Value) -> Result<()> {
         let mut next = states.iter();
         theirs.push(cpu_each(CHANGES, || {
             next.next().into_iter().for_each(decode);
+        }));
+        let mut next = states.iter();
+        floors.push(cpu_each(CHANGES, || {
+            std::hint::black_box(next.next().map(fields));
         }));
     }
     informer.flush();
@@ -423,6 +432,8 @@ async fn one_state(report: &mut Report, mut object: Value) -> Result<()> {
         )
         .in_rounds(median(&theirs), baseline, Ratio::of(&theirs, &ours))
         .met(value <= MAX_CHANGE_MICROS)
+        .floor(MAX_CHANGE_MICROS, median(&floors), STATE_FLOOR)
+        .params(Calibration::measure().params())
         .params(json!({"event_bytes": state().len(), "states_per_round": CHANGES})),
     );
     Ok(())

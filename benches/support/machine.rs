@@ -1,8 +1,10 @@
 //! Clocks of CPU time, memory of this process, and the calibration of recorded numbers.
 
 use std::hint::black_box;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
+use anyhow::Result;
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::Value;
 
@@ -120,6 +122,7 @@ pub fn forget_peak() -> std::io::Result<()> {
 /// CPU time in µs of the calibration when the peers were measured: `serde_json` into a `Value`
 /// from the 1,650 bytes of a work's spec.
 const CALIBRATION_RECORDED: f64 = 6.5;
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How much slower than the machine of the recorded numbers this one is now. A recorded CPU time
 /// of a peer is to be multiplied by it.
@@ -133,17 +136,38 @@ impl Calibration {
     /// Measures it: the median of 15 batches.
     pub fn measure() -> Self {
         let spec = fixtures::spec_1650();
-        let batches: Vec<f64> = (0..15)
-            .map(|_| {
-                cpu_each(400, || {
-                    let value: Result<Value, _> = serde_json::from_slice(black_box(&spec));
-                    drop(black_box(value));
-                })
-            })
-            .collect();
+        let batches: Vec<f64> = (0..15).map(|_| Self::batch(&spec, 400)).collect();
         Self {
             now: median(&batches),
         }
+    }
+
+    /// Measures it on a thread for as long as `work` runs, since a shared machine changes its speed.
+    /// Also returns the CPU time of that thread.
+    pub async fn during(work: impl Future<Output = Result<()>>) -> Result<(Self, Duration)> {
+        let (running, finished) = mpsc::channel::<()>();
+        let sampler = tokio::task::spawn_blocking(move || {
+            let (begin, spec) = (thread_cpu(), fixtures::spec_1650());
+            let (mut sum, mut samples) = (0.0, 0.0);
+            loop {
+                // The first batch refills the CPU's caches.
+                let [_, warm] = [5, 20].map(|count| Self::batch(&spec, count));
+                (sum, samples) = (sum + warm, samples + 1.0);
+                if finished.recv_timeout(SAMPLE_INTERVAL) != Err(RecvTimeoutError::Timeout) {
+                    let now = sum / samples;
+                    return (Self { now }, thread_cpu().saturating_sub(begin));
+                }
+            }
+        });
+        work.await?;
+        drop(running);
+        Ok(sampler.await?)
+    }
+
+    fn batch(spec: &[u8], count: usize) -> f64 {
+        cpu_each(count, || {
+            drop(black_box(serde_json::from_slice::<Value>(black_box(spec))));
+        })
     }
 
     /// Scales a recorded CPU time to this machine.
