@@ -9,8 +9,8 @@ use kube::{Client, Config};
 use tower::{BoxError, ServiceBuilder};
 use tracing::trace;
 
-/// The limit on a connection's read buffer, and thus on the headers of a response. A list would grow
-/// the buffer to hyper's default of 408 KiB, and the watch that follows would keep it.
+/// The limit on a connection's read buffer, and thus on the headers of a response. A list or a
+/// burst of events can grow the buffer to hyper's default of 408 KiB, and an idle watch keeps it.
 const BUFFER_BYTES: usize = 32 << 10;
 
 /// Returns a client with small buffers that never retries, whatever the [`Config`] says. Actors
