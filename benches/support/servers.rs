@@ -78,16 +78,16 @@ pub async fn serve(api: &ApiServer) -> Result<Serving> {
 
 /// A client over HTTPS.
 pub async fn client(kubeconfig: Kubeconfig) -> Result<Client> {
-    let options = KubeConfigOptions::default();
-    let config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
-    Ok(Client::try_from(config)?)
+    Ok(Client::try_from(config(kubeconfig).await?)?)
 }
 
 /// Returns the client that an agent has for its cluster.
 pub async fn spoke_client(kubeconfig: Kubeconfig) -> Result<Client> {
-    let options = KubeConfigOptions::default();
-    let config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
-    Ok(muster::runtime::kube_client(config)?)
+    Ok(muster::runtime::kube_client(config(kubeconfig).await?)?)
+}
+
+async fn config(kubeconfig: Kubeconfig) -> Result<Config> {
+    Ok(Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?)
 }
 
 /// Polls until `look` returns true, and fails after `limit`.
