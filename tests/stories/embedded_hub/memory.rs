@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::future::try_join_all;
+use kube::client::Body;
 use serde_json::json;
 
 use super::hub::{Hub, MAPS};
@@ -45,6 +46,31 @@ async fn post(hub: &Hub, json: &Bytes) -> Result<u16> {
     Ok(head.status.as_u16())
 }
 
+/// Opens lists and watches without reading them, and waits until the hub rejects a request.
+/// Buffered, they would take 2 GiB.
+async fn exhaust_request_budget(hub: &Hub) -> Result<Vec<http::Response<Body>>> {
+    let open = async |query: &str| {
+        let request = http::Request::get(format!("{MAPS}{query}")).body(Body::empty())?;
+        anyhow::Ok(hub.cluster.client().send(request).await?)
+    };
+    let mut unread = Vec::new();
+    for query in ["", "?watch=true"].repeat(70) {
+        unread.push(open(query).await?);
+    }
+    // A response holds memory only once its socket buffer is full, so a busy hub may admit all.
+    if unread.iter().all(|response| response.status() == 200) {
+        let rejected = eventually(LIMIT, "the hub to reject a list", || async {
+            let response = open("").await?;
+            ensure!(response.status() != 200, "it was admitted");
+            Ok(response)
+        });
+        unread.push(rejected.await?);
+    }
+    let codes: BTreeSet<_> = unread.iter().map(|r| r.status().as_u16()).collect();
+    ensure!(codes == [200, 429].into(), "reads got {codes:?}");
+    Ok(unread)
+}
+
 async fn the_process_stays_below_its_ceiling(servers: Arc<Servers>) -> Result<()> {
     let hub = Hub::start(&servers.new_dir(&unique_name("ceiling"))?, SETTINGS).await?;
     let (rest, idle) = (hub.cluster.rest(), peak_mib(&hub)?);
@@ -56,22 +82,15 @@ async fn the_process_stays_below_its_ceiling(servers: Arc<Servers>) -> Result<()
         answers.push(post(&hub, &encoded).await?);
     }
     ensure!(answers.last() == Some(&413), "the store never filled up");
+    // Only requests that overlap get 429, and those of a slow client do not.
+    let codes: BTreeSet<_> = answers.into_iter().filter(|code| *code != 429).collect();
+    ensure!(codes == [201, 413].into(), "creates got {codes:?}");
 
     // Parsed, each of these takes more than 200 MiB.
     let dense = json!({"x": vec![json!({"a": 1}); 350_000]});
     ensure!(rest.post(MAPS, &dense).await?.code == 413);
 
-    // Buffered, these unread lists and watches would take 2 GiB.
-    let mut unread = Vec::new();
-    for query in ["", "?watch=true"].repeat(70) {
-        let request =
-            http::Request::get(format!("{MAPS}{query}")).body(kube::client::Body::empty())?;
-        unread.push(hub.cluster.client().send(request).await?);
-    }
-    let codes = answers
-        .into_iter()
-        .chain(unread.iter().map(|r| r.status().as_u16()));
-    ensure!(codes.collect::<BTreeSet<_>>() == [200, 201, 413, 429].into());
+    let unread = exhaust_request_budget(&hub).await?;
     hub.get("/readyz").await?;
     let growth = peak_mib(&hub)? - idle;
     println!("the hub grew by {growth} MiB; its ceiling is {CEILING_MIB} MiB");
