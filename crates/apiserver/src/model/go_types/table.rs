@@ -7,7 +7,8 @@ use std::sync::{LazyLock, OnceLock};
 use serde_json::Value;
 
 static STRUCTS: LazyLock<HashMap<&str, Struct>> = LazyLock::new(|| {
-    let sections = include_str!("types.txt").split("\n@").skip(1);
+    // Only a struct's header has this character. A longer pattern takes half a millisecond more.
+    let sections = include_str!("types.txt").split('@').skip(1);
     sections
         .map(Struct::parse)
         .map(|ty| (ty.path, ty))
