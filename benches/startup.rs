@@ -5,7 +5,8 @@ use std::net::TcpListener;
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
@@ -30,7 +31,7 @@ const MAX_AGENT_MB: f64 = 8.0;
 pub(crate) fn run() -> Result<()> {
     servers::block_on(async {
         let mut report = Report::start();
-        let mut starts = [Vec::new(), Vec::new()];
+        let mut starts = [Vec::new(), Vec::new(), Vec::new()];
         let mut floors = Vec::new();
         for _ in 0..ROUNDS {
             let started = Instant::now();
@@ -38,26 +39,25 @@ pub(crate) fn run() -> Result<()> {
             floors.push(millis(started.elapsed()));
             let dir = tempfile::tempdir()?;
             let data = format!("hub.data_dir={}", dir.path().display());
-            for (starts, more) in starts.iter_mut().zip([&[][..], &["--set", &data]]) {
+            let durable = ["--set", &data];
+            for (starts, more) in starts.iter_mut().zip([&[][..], &durable, &durable]) {
                 let started = Instant::now();
                 slow::spin(Duration::from_millis(100));
-                let mut hub =
+                let hub =
                     ready(&[&["hub", "--set", "hub.listen=127.0.0.1:0"], more].concat()).await?;
                 starts.push(millis(started.elapsed()));
-                hub.kill().await?;
+                stop(hub).await?;
             }
         }
-        let [in_memory, durable] = starts.map(|starts| median(&starts));
+        let [in_memory, new, existing] = starts.map(|starts| median(&starts));
         let figure = Figure::new("START", "start of a hub, until ready", in_memory, "ms")
             .floor(MAX_START_MILLIS, median(&floors), "`muster --version`")
             .params(Calibration::measure().params());
         report.add(figure.met(in_memory <= MAX_START_MILLIS));
-        report.add(Figure::new(
-            "START",
-            "the same with a new data directory",
-            durable,
-            "ms",
-        ));
+        for (state, took) in [("a new", new), ("an existing", existing)] {
+            let name = format!("the same with {state} data directory");
+            report.add(Figure::new("START", name, took, "ms"));
+        }
 
         let servers = Servers::start(servers::spoke_api().await?).await?;
         let [hub, spoke] = KUBECONFIGS.map(|name| servers.dir().join(name).display().to_string());
@@ -77,6 +77,17 @@ pub(crate) fn run() -> Result<()> {
         report.add(Figure::new("P12", name, own, "MB").met_in_full(own <= MAX_AGENT_MB));
         Ok(())
     })
+}
+
+/// Stops the program cleanly, so that the next start does not have to repair its file.
+async fn stop(mut program: Child) -> Result<()> {
+    let pid = program
+        .id()
+        .and_then(|id| Pid::from_raw(id.try_into().ok()?));
+    kill_process(pid.context("muster has ended")?, Signal::TERM)?;
+    let status = program.wait().await?;
+    ensure!(status.success(), "muster ended with {status}");
+    Ok(())
 }
 
 /// Starts the program and waits until it is ready.

@@ -84,6 +84,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn our_crds_are_not_installed_again_at_a_restart() {
+        // An upgrade installs them like any other CRD, which normalizes them.
+        for first in [ApiServerBuilder::trusted_crd, ApiServerBuilder::crd] {
+            let dir = tempfile::tempdir().unwrap();
+            for add in [first, ApiServerBuilder::trusted_crd] {
+                let builder = ApiServer::builder().storage(Storage::Redb(dir.path().join("db")));
+                let crds = crds::hub().into_iter().chain(crds::cluster_sets());
+                let server = crds.fold(builder, add).build().await.unwrap();
+                assert_eq!(server.stats().count_verb("update"), 0);
+                server.shutdown().await;
+            }
+        }
+    }
+
+    #[tokio::test]
     async fn our_crds_are_valid_and_the_same_when_they_are_trusted() {
         for crd in [crds::hub(), crds::cluster_sets(), vec![work_definition()]].concat() {
             let name = crd.name_any();

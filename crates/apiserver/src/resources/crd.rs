@@ -345,37 +345,37 @@ fn columns(version: &Value) -> Vec<Column> {
         .collect()
 }
 
-/// The status that a CRD gets once its type is served. `None` when it is right already.
-pub(crate) fn served(types: &Types, crd: &Value) -> Option<Value> {
-    let mut new = crd.clone();
+/// Accepts a CRD's names unless they conflict, and returns whether its status has changed.
+pub(crate) fn update_status(types: &Types, crd: &mut Value) -> bool {
+    let before = crd["status"].clone();
     let conflict = name_conflict(types, crd);
     let names = crd.pointer("/spec/names").cloned().unwrap_or_default();
     let (accepted, reason, message) = match &conflict {
         None => ("True", "NoConflicts", "no conflicts found".to_owned()),
         Some((reason, message)) => ("False", *reason, message.clone()),
     };
-    set_condition(&mut new, "NamesAccepted", accepted, reason, &message);
+    set_condition(crd, "NamesAccepted", accepted, reason, &message);
     if conflict.is_none() {
         set_condition(
-            &mut new,
+            crd,
             "Established",
             "True",
             "InitialNamesAccepted",
             "the initial names have been accepted",
         );
-        new["status"]["acceptedNames"] = names;
+        crd["status"]["acceptedNames"] = names;
     } else if !is_established(crd) {
         set_condition(
-            &mut new,
+            crd,
             "Established",
             "False",
             "NotAccepted",
             "not all names are accepted",
         );
-        new["status"]["acceptedNames"] = json!({"plural": "", "kind": ""});
+        crd["status"]["acceptedNames"] = json!({"plural": "", "kind": ""});
     }
-    record_storage_version(&mut new);
-    (new != *crd).then_some(new)
+    record_storage_version(crd);
+    crd["status"] != before
 }
 
 /// Adds the storage version to `status.storedVersions`.

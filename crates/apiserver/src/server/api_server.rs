@@ -85,9 +85,9 @@ impl ApiServerBuilder {
         self
     }
 
-    /// Like [`Self::crd`], for a CRD that a test has installed that way. A new one is not validated
-    /// and has no field managers, and its schema is compiled at the first write. That write panics
-    /// if the schema is invalid.
+    /// Like [`Self::crd`], for a CRD that a test has installed that way. A new or unchanged one is
+    /// not validated and gets no field managers, and its schema is compiled on first use. That
+    /// request panics if the schema is invalid.
     pub fn trusted_crd(mut self, crd: CustomResourceDefinition) -> Self {
         self.crds.push((crd, true));
         self

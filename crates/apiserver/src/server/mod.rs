@@ -8,3 +8,4 @@ pub(crate) mod mirror;
 pub(crate) mod mirror_watch;
 pub(crate) mod setup;
 pub(crate) mod storage;
+mod trusted_crd;

@@ -11,14 +11,15 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tower::Service;
 
+use super::trusted_crd;
 use crate::authz::{self, Authorization, UserInfo};
 use crate::controllers::{self, GarbageCollection};
 use crate::http::service::{ApiService, DuringSetup};
 use crate::model::object::{self, Json};
 use crate::resources::builtin::{CRDS, NAMESPACES};
-use crate::resources::{crd, strategy};
+use crate::resources::strategy;
 use crate::store::durable::OpenError;
-use crate::store::{Expect, ObjectKey, Scope, Subscription, WriteError};
+use crate::store::{Expect, ObjectKey, Scope, Subscription};
 use crate::verbs::crd_lifecycle;
 use crate::verbs::state::ServerState;
 
@@ -69,11 +70,18 @@ pub(super) struct Setup {
 impl Setup {
     /// Makes the server ready. Its objects must be loaded.
     pub(super) async fn run(&mut self, server: &Arc<ServerState>) -> Result<(), BuildError> {
-        crd_lifecycle::load_crds(server).await;
+        let (mut current, mut installs) = (Vec::new(), Vec::new());
+        for (crd, is_trusted) in &mut self.crds {
+            if *is_trusted && trusted_crd::serve_if_current(server, crd) {
+                current.push(crd.name_any());
+            } else {
+                installs.push(install(server, crd, *is_trusted));
+            }
+        }
+        crd_lifecycle::load_crds(server, &current).await;
         create_default_objects(server).await?;
         // All share a commit.
-        let installs = self.crds.iter_mut();
-        try_join_all(installs.map(|(crd, is_trusted)| install(server, crd, *is_trusted))).await?;
+        try_join_all(installs).await?;
         if let Some(options) = self.garbage_collection.take() {
             controllers::spawn(server, options);
         }
@@ -175,8 +183,7 @@ async fn install(
         };
         http::Request::put(format!("{CRDS_PATH}/{name}"))
     } else if is_trusted {
-        let value = serde_json::to_value(crd).map_err(|error| failed(&error))?;
-        return create_trusted(server, value)
+        return trusted_crd::create(server, crd)
             .await
             .map_err(|error| failed(&error));
     } else {
@@ -202,23 +209,6 @@ async fn install(
     let status = serde_json::from_slice(&body.map_err(|error| failed(&error))?.to_bytes());
     let status: Value = status.map_err(|error| failed(&error))?;
     Err(failed(&status["message"].text()))
-}
-
-/// Stores a new CRD and serves its type. Validating and compiling would be half of a hub's start.
-async fn create_trusted(server: &ServerState, mut value: Value) -> Result<(), WriteError> {
-    let types = server.registry.types();
-    let def = types.by_key(CRDS).expect("CRDs are a built-in type");
-    crd::set_defaults(&mut value);
-    strategy::prepare_create_metadata(def, &mut value);
-    value["status"] = json!({});
-    let mut value = crd::served(&types, &value).unwrap_or(value);
-    server.put(def, Expect::Absent, &mut value).await?;
-    if crd::is_established(&value) {
-        let def = crd::trusted_definition(&value);
-        server.store.reindex(&def.key, &def.selectable);
-        server.registry.set(def);
-    }
-    Ok(())
 }
 
 /// Creates the default objects that do not exist yet.

@@ -35,8 +35,8 @@ pub(crate) async fn after_write(
     Ok(())
 }
 
-/// Serves the types of the stored CRDs, and no others.
-pub(crate) async fn load_crds(server: &Arc<ServerState>) {
+/// Serves the types of the stored CRDs, and no others. Skips those that are named in `loaded`.
+pub(crate) async fn load_crds(server: &Arc<ServerState>, loaded: &[String]) {
     let types = server.registry.types();
     for def in types.all.iter().filter(|def| def.builtin.is_none()) {
         if server
@@ -48,7 +48,9 @@ pub(crate) async fn load_crds(server: &Arc<ServerState>) {
         }
     }
     for stored in server.store.list(CRDS, &Scope::All).0 {
-        load_crd(server, &stored.key).await;
+        if !loaded.iter().any(|name| **name == *stored.key.name) {
+            load_crd(server, &stored.key).await;
+        }
     }
 }
 
@@ -66,10 +68,7 @@ async fn crd_changed(server: &Arc<ServerState>, key: &ObjectKey) -> ApiResult<()
         return Ok(());
     };
     let mut crd = stored.value();
-    if !object::is_deleting(&crd)
-        && let Some(new) = crd::served(&server.registry.types(), &crd)
-    {
-        crd = new;
+    if !object::is_deleting(&crd) && crd::update_status(&server.registry.types(), &mut crd) {
         let types = server.registry.types();
         let def = types.by_key(CRDS).expect("CRDs are a built-in type");
         match server
@@ -85,21 +84,24 @@ async fn crd_changed(server: &Arc<ServerState>, key: &ObjectKey) -> ApiResult<()
     if !crd::is_established(&crd) {
         return Ok(());
     }
-    let def = crd::definition(&crd).map_err(ApiError::internal)?;
-    let selectable = def.selectable.clone();
-    let before = server
-        .registry
-        .types()
-        .by_key(&def.key)
-        .map(|d| d.selectable.clone());
-    server.registry.set(def);
-    if before.is_none_or(|b| b != selectable) {
-        server.store.reindex(&key.name, &selectable);
-    }
+    serve_type(server, crd::definition(&crd).map_err(ApiError::internal)?);
     if object::is_deleting(&crd) {
         return delete_objects_of(server, key).await;
     }
     Ok(())
+}
+
+/// Adds or replaces a custom type.
+pub(crate) fn serve_type(server: &ServerState, def: ResourceDef) {
+    let (key, selectable) = (def.key.clone(), def.selectable.clone());
+    let before = server.registry.types();
+    server.registry.set(def);
+    if before
+        .by_key(&key)
+        .is_none_or(|old| old.selectable != selectable)
+    {
+        server.store.reindex(&key, &selectable);
+    }
 }
 
 /// Deletes the remaining objects of a terminating CRD.
