@@ -5,6 +5,7 @@
 
 mod collection;
 mod event_reader;
+mod in_parallel;
 mod list_watch;
 mod read_ahead;
 
@@ -28,6 +29,7 @@ use tracing::{debug, error, warn};
 
 use self::collection::Collection;
 pub use self::event_reader::EventReader;
+pub use self::in_parallel::prepare_in_parallel;
 pub use self::list_watch::answer_of;
 use self::list_watch::{Events, list_watch};
 use self::read_ahead::read_ahead;

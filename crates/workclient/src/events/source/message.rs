@@ -82,3 +82,17 @@ pub enum SourceMessage {
         failures: u32,
     },
 }
+
+impl SourceMessage {
+    /// Returns whether this message has a status for [`Self::prepare`].
+    pub const fn needs_preparation(&self) -> bool {
+        matches!(self, Self::WorkObserved(work) if work.is_deferred)
+    }
+
+    /// Decodes and hashes the status of an observed work, which the session would otherwise do itself.
+    pub fn prepare(&self) {
+        if let Self::WorkObserved(work) = self {
+            work.decode_status();
+        }
+    }
+}

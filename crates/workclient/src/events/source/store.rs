@@ -68,8 +68,9 @@ impl HubWorks {
     }
 
     /// Converts a watch event into a message for the session. Call it on a worker: it may decode
-    /// and hash a status.
+    /// and hash a status. For the items of a list, it leaves that to [`SourceMessage::prepare`].
     pub fn summarize(&self, event: Event<RawManifestWork>) -> Option<SourceMessage> {
+        let is_listed = matches!(event, Event::InitApply(_));
         match event {
             Event::Init => Some(SourceMessage::ListStarted),
             Event::InitDone => Some(SourceMessage::ListFinished),
@@ -78,12 +79,16 @@ impl HubWorks {
                 .uid
                 .map(|uid| SourceMessage::WorkRemoved(uid.into())),
             Event::InitApply(work) | Event::Apply(work) => {
-                let work = WorkSummary::new(work);
+                let mut work = WorkSummary::new(work);
                 if work.uid.is_empty() || self.others.contains(work.cluster.as_str()) {
                     return None;
                 }
                 if self.index.borrow().needs_status(&work) {
-                    work.decode_status();
+                    if is_listed {
+                        work.is_deferred = true;
+                    } else {
+                        work.decode_status();
+                    }
                 }
                 Some(SourceMessage::WorkObserved(work))
             }

@@ -22,6 +22,8 @@ pub struct WorkSummary {
     /// Digest of the labels and annotations, which change without a new version.
     pub(super) metadata_digest: u64,
     pub(super) status_digest: u64,
+    /// Whether the index will need the decoded status, and it was left to another task.
+    pub(super) is_deferred: bool,
     raw_status: Option<Box<RawValue>>,
     status: OnceCell<StatusSummary>,
 }
@@ -45,12 +47,13 @@ impl WorkSummary {
             deleting: meta.deletion_timestamp.is_some(),
             metadata_digest: hasher.finish(),
             status_digest: status_digest(work.status.as_deref()),
+            is_deferred: false,
             raw_status: work.status,
             status: OnceCell::new(),
         }
     }
 
-    /// Decodes and hashes the status, at most once. The watch task does this in advance, so the
+    /// Decodes and hashes the status, at most once. A worker does this in advance, so the
     /// session pays for it only if the index changed while the summary was queued.
     pub(super) fn decode_status(&self) -> &StatusSummary {
         self.status.get_or_init(|| {
