@@ -14,7 +14,12 @@ use crate::verbs::crd_lifecycle::serve_type;
 use crate::verbs::state::ServerState;
 
 /// The parts of a stored CRD that an installation sets.
-const INSTALLED: [&str; 3] = ["/spec", "/metadata/labels", "/metadata/annotations"];
+const INSTALLED: [&str; 4] = [
+    "/spec",
+    "/metadata/labels",
+    "/metadata/annotations",
+    "/metadata/ownerReferences",
+];
 
 /// Stores a new CRD and serves its type.
 pub(super) async fn create(
@@ -145,6 +150,7 @@ mod tests {
     async fn a_restart_restores_a_crd_that_differs() {
         let deleted =
             json!({"deletionTimestamp": object::now(), "finalizers": [crd::CLEANUP_FINALIZER]});
+        let owner = json!({"apiVersion": "v1", "kind": "Node", "name": "a", "uid": "1"});
         for (field, patch) in [
             (
                 "/spec/names",
@@ -157,6 +163,10 @@ mod tests {
             (
                 "/metadata/annotations",
                 json!({"metadata": {"annotations": {"a": "b"}}}),
+            ),
+            (
+                "/metadata/ownerReferences",
+                json!({"metadata": {"ownerReferences": [owner]}}),
             ),
             ("/metadata/deletionTimestamp", json!({"metadata": deleted})),
             (
