@@ -7,7 +7,7 @@ use std::sync::{LazyLock, OnceLock};
 use serde_json::Value;
 
 static STRUCTS: LazyLock<HashMap<&str, Struct>> = LazyLock::new(|| {
-    // Only a struct's header has this character. A longer pattern takes half a millisecond more.
+    // Only a struct's header has this character. A longer pattern would slow down the start.
     let sections = include_str!("types.txt").split('@').skip(1);
     sections
         .map(Struct::parse)
@@ -271,6 +271,13 @@ impl Type {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_headers_have_the_separator() {
+        for line in include_str!("types.txt").lines() {
+            assert!(line.rfind('@').is_none_or(|at| at == 0), "{line}");
+        }
+    }
 
     #[test]
     fn every_struct_parses_and_has_unique_field_numbers() {
