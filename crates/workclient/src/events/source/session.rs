@@ -193,6 +193,10 @@ impl SourceSession {
 
     /// Applies a message and starts the writes that are due.
     pub fn handle(&mut self, message: SourceMessage) {
+        // Unless a worker has done it, hash before the index is locked.
+        if message.needs_preparation() {
+            message.prepare();
+        }
         self.index
             .clone()
             .send_modify(|index| self.apply(index, message));

@@ -72,3 +72,41 @@ pub(super) fn is_reported(status: &ManifestWorkStatus) -> bool {
     let mut conditions = status.conditions.iter();
     conditions.any(|condition| condition.reason != NOT_SENDABLE)
 }
+
+#[cfg(test)]
+mod tests {
+    use kube::runtime::watcher::Event;
+    use muster_apiserver::ApiServer;
+    use muster_cloudevents::Dialect;
+    use serde_json::json;
+
+    use crate::events::{SourceEvents, SourceMessage, SourceSession};
+
+    fn is_hashed(message: &SourceMessage) -> bool {
+        matches!(message, SourceMessage::WorkObserved(work) if work.status.get().is_some())
+    }
+
+    #[tokio::test]
+    async fn only_an_unknown_status_in_a_list_is_left_to_another_task() {
+        let hub = ApiServer::builder().build().await.unwrap();
+        let events = SourceEvents::new("hub".into(), Dialect::Enhancement);
+        let mut session = SourceSession::new(events, hub.client()).unwrap();
+        let store = session.store();
+        let summarize = |event: fn(_) -> _| {
+            let meta = json!({"uid": "1", "name": "web", "namespace": "edge"});
+            let work = serde_json::from_value(json!({"metadata": meta, "status": {}}));
+            store.summarize(event(work.unwrap())).unwrap()
+        };
+        let watched = summarize(Event::Apply);
+        assert!(is_hashed(&watched) && !watched.needs_preparation());
+
+        let listed = summarize(Event::InitApply);
+        assert!(!is_hashed(&listed) && listed.needs_preparation());
+        listed.prepare();
+        assert!(is_hashed(&listed));
+
+        session.handle(listed);
+        let relisted = summarize(Event::InitApply);
+        assert!(!is_hashed(&relisted) && !relisted.needs_preparation());
+    }
+}
