@@ -15,7 +15,7 @@ use crate::support::size::SMOKE_RUN;
 
 /// The features of the two builds, as the README gives them.
 const DEMO: &str = "--no-default-features --features demo";
-const EDGE: &str = "--no-default-features";
+const EDGE: &str = "--no-default-features --features edge";
 
 const SMALLEST_LINK: &str = "-C link-arg=-Wl,-z,pack-relative-relocs,--icf=all";
 

@@ -18,7 +18,7 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-# Comma-separated Cargo features; empty for the edge agent. See docs/features.md.
+# Comma-separated Cargo features; `edge` for the edge agent. See docs/features.md.
 ARG FEATURES=default
 # musl binaries are static. TARGET_CC does not affect build scripts. The caches speed up
 # rebuilds and are not part of the image.

@@ -9,6 +9,10 @@ pub enum Feature {
     Hub,
     /// The commands that operate a hub, such as `muster status`.
     Client,
+    /// The MQTT client, for works and sinks.
+    Mqtt,
+    /// Database files in data directories.
+    FileStore,
     /// The embedded MQTT broker.
     Broker,
     /// The gRPC transport of agents.
@@ -29,6 +33,10 @@ pub const ENABLED: &[Feature] = &[
     Feature::Hub,
     #[cfg(feature = "client")]
     Feature::Client,
+    #[cfg(feature = "mqtt")]
+    Feature::Mqtt,
+    #[cfg(feature = "file-store")]
+    Feature::FileStore,
     #[cfg(feature = "broker")]
     Feature::Broker,
     #[cfg(feature = "grpc")]
@@ -68,6 +76,8 @@ impl fmt::Display for Feature {
         f.write_str(match self {
             Self::Hub => "hub",
             Self::Client => "client",
+            Self::Mqtt => "mqtt",
+            Self::FileStore => "file-store",
             Self::Broker => "broker",
             Self::Grpc => "grpc",
             Self::Git => "git",

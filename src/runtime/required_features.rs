@@ -31,8 +31,10 @@ fn required(settings: &Settings, roles: Roles) -> Vec<(String, Feature)> {
     if settings.broker.listen.is_some() {
         required.push(("broker.listen".to_owned(), Feature::Broker));
     }
-    if settings.transport.driver == Driver::Grpc {
-        required.push(("transport.driver".to_owned(), Feature::Grpc));
+    match settings.transport.driver {
+        Driver::Grpc => required.push(("transport.driver".to_owned(), Feature::Grpc)),
+        Driver::Mqtt => required.push(("transport.driver".to_owned(), Feature::Mqtt)),
+        Driver::Loopback | Driver::Kube => {}
     }
     if roles.hub() && settings.has_shared_store() {
         required.push((settings.own_store().0.to_owned(), Feature::Postgres));
@@ -40,15 +42,24 @@ fn required(settings: &Settings, roles: Roles) -> Vec<(String, Feature)> {
     if !roles.agents() {
         return required;
     }
+    if settings.mqtt.data_dir.is_some() && settings.transport.driver.uses_events() {
+        required.push(("mqtt.data_dir".to_owned(), Feature::FileStore));
+    }
+    if settings.rules.data_dir.is_some() {
+        required.push(("rules.data_dir".to_owned(), Feature::FileStore));
+    }
     for (index, cluster) in settings.clusters.iter().enumerate() {
         if cluster.access == ClusterAccess::Simulated {
             required.push((format!("clusters[{index}].simulated"), Feature::Demo));
         }
     }
     for (index, sink) in settings.sinks.iter().enumerate() {
-        if matches!(sink.kind, SinkKind::Git(_)) {
-            required.push((format!("sinks[{index}].kind"), Feature::Git));
-        }
+        let feature = match sink.kind {
+            SinkKind::Git(_) => Feature::Git,
+            SinkKind::Mqtt { .. } => Feature::Mqtt,
+            SinkKind::Log { .. } => continue,
+        };
+        required.push((format!("sinks[{index}].kind"), feature));
     }
     required
 }
@@ -98,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn an_edge_agent_needs_no_features() {
+    fn an_edge_agent_needs_mqtt_and_the_file_store() {
         let text = r#"
             transport.driver = "mqtt"
             mqtt.broker = "broker:1883"
@@ -106,6 +117,34 @@ mod tests {
             simulator.pace = "1s"
             clusters = [{ name = "a", in_cluster = true }]
             sinks = [{ name = "log", kind = "log" }, { name = "bus", kind = "mqtt" }]
+            mqtt.data_dir = "/data/works"
+            rules.data_dir = "/data/rules"
+        "#;
+        let lacking = |enabled: &[Feature]| problems(text, Roles::Agents, enabled);
+        assert_eq!(lacking(&[Feature::Mqtt, Feature::FileStore]), [""; 0]);
+        assert_eq!(
+            lacking(&[Feature::FileStore]),
+            [
+                "2: transport.driver needs the Cargo feature \"mqtt\", which this build lacks",
+                "7: sinks[1].kind needs the Cargo feature \"mqtt\", which this build lacks",
+            ]
+        );
+        assert_eq!(
+            lacking(&[Feature::Mqtt]),
+            [
+                "8: mqtt.data_dir needs the Cargo feature \"file-store\", which this build lacks",
+                "9: rules.data_dir needs the Cargo feature \"file-store\", which this build lacks",
+            ]
+        );
+    }
+
+    #[test]
+    fn an_agent_with_the_kube_driver_needs_no_features() {
+        let text = r#"
+            transport.driver = "kube"
+            mqtt.data_dir = "/unused"
+            clusters = [{ name = "a", in_cluster = true }]
+            sinks = [{ name = "log", kind = "log" }]
         "#;
         assert_eq!(problems(text, Roles::Agents, &[]), [""; 0]);
     }

@@ -64,7 +64,7 @@ pub use server::mirror::{Mirror, MirrorError, RawObject};
 pub use server::mirror_watch::{MirrorEvent, MirrorWatch, MirroredObject};
 pub use server::setup::BuildError;
 pub use server::storage::Storage;
-pub use store::durable::OpenError;
+pub use store::OpenError;
 #[cfg(any(test, feature = "simulated-disk"))]
 pub use store::durable::{DiskFault, SimulatedDisk};
 #[cfg(feature = "postgres")]

@@ -22,6 +22,7 @@ pub mod events;
 mod hub_config;
 mod publisher;
 mod routing;
+#[cfg(feature = "source-settings")]
 mod settings;
 mod store;
 
@@ -37,6 +38,7 @@ pub use driver::Driver;
 pub use error::BuildError;
 pub use hub_config::HubConfig;
 pub use publisher::Publisher;
+#[cfg(feature = "source-settings")]
 pub use settings::{SourceSettings, StoreSettings};
 pub use store::{work_definition, work_store};
 

@@ -65,7 +65,7 @@ pub enum LinkError {
     /// The names do not match the topics.
     #[error("mqtt: {0}")]
     Events(#[from] EventsError),
-    /// This build lacks the broker or Git sinks.
+    /// This build lacks a feature that the settings need.
     #[error(transparent)]
     Feature(#[from] MissingFeature),
     /// The data directory cannot be created.

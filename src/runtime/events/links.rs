@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use muster_cloudevents::Dialect;
 use muster_cloudevents::access::Principal;
-use muster_cloudevents::bus::mqtt::{Mqtt, MqttOptions};
 use muster_cloudevents::bus::tls::{Pem, Tls};
+use muster_cloudevents::bus::{Bus, MqttOptions};
 use muster_workclient::events::EventsError;
 use tracing::warn;
 
@@ -14,6 +14,7 @@ use super::bus_config::{BusConfig, CERTIFICATE_CHECK_INTERVAL};
 use super::embedded_broker::EmbeddedBroker;
 use super::grpc_client::grpc_bus;
 use super::link_error::{LinkError, read};
+use super::mqtt_client::mqtt_bus;
 use crate::runtime::revocation::Revocations;
 use crate::settings::{Driver, Settings};
 
@@ -78,7 +79,7 @@ impl Links {
         &self,
         client_id: &str,
         principal: &Principal,
-    ) -> Result<Arc<Mqtt>, LinkError> {
+    ) -> Result<Arc<dyn Bus>, LinkError> {
         let mqtt = &self.config.settings.mqtt;
         let options = if let Some(config) = &self.config.driver_file {
             config.options(client_id)
@@ -116,7 +117,7 @@ impl Links {
             // Only in `check`, which starts no broker and never connects.
             MqttOptions::new("", client_id)
         };
-        Ok(Arc::new(Mqtt::new(options)?))
+        mqtt_bus(options)
     }
 
     /// Creates the bus for one cluster's MQTT sink.
@@ -124,7 +125,7 @@ impl Links {
         &self,
         cluster: &str,
         sink: &str,
-    ) -> Result<Arc<Mqtt>, LinkError> {
+    ) -> Result<Arc<dyn Bus>, LinkError> {
         let client_id = format!("{cluster}-rules-{sink}");
         self.bus(&client_id, &Principal::Everything)
     }

@@ -7,6 +7,8 @@ mod embedded_broker;
 mod grpc_client;
 mod link_error;
 mod links;
+#[cfg_attr(not(feature = "mqtt"), path = "no_mqtt_client.rs")]
+mod mqtt_client;
 pub(super) mod source_id;
 #[cfg(test)]
 pub(super) mod tests;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use kube::Client;
 use muster_cloudevents::access::Principal;
-use muster_cloudevents::bus::mqtt::Mqtt;
 use muster_workclient::Bus;
 use muster_workclient::events::{SourceEvents, SourceSession};
 use tracing::warn;
@@ -24,7 +23,7 @@ pub(super) fn connect(
     let Some(links) = links.filter(|it| it.config.settings.transport.driver.uses_events()) else {
         return Ok(None);
     };
-    let bus: Arc<dyn Bus> = match agents {
+    let bus = match agents {
         Some(agents) => agents,
         None => mqtt_bus(links)?,
     };
@@ -32,7 +31,7 @@ pub(super) fn connect(
     Ok(Some((SourceSession::new(events, hub)?, bus)))
 }
 
-fn mqtt_bus(links: &Links) -> Result<Arc<Mqtt>, LinkError> {
+fn mqtt_bus(links: &Links) -> Result<Arc<dyn Bus>, LinkError> {
     let source = links.config.source();
     let settings = &links.config.settings;
     let alone = settings.clusters.is_empty();

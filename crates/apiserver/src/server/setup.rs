@@ -18,7 +18,7 @@ use crate::http::service::{ApiService, DuringSetup};
 use crate::model::object::{self, Json};
 use crate::resources::builtin::{CRDS, NAMESPACES};
 use crate::resources::strategy;
-use crate::store::durable::OpenError;
+use crate::store::OpenError;
 use crate::store::{Expect, ObjectKey, Scope, Subscription};
 use crate::verbs::crd_lifecycle;
 use crate::verbs::state::ServerState;

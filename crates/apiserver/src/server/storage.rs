@@ -4,10 +4,9 @@ use std::io::BufRead;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::store::durable::{self, OpenError};
 #[cfg(feature = "postgres")]
 use crate::store::postgres::{self, Postgres};
-use crate::store::{Limits, Store, Stored};
+use crate::store::{Limits, OpenError, Store, Stored, durable};
 use crate::verbs::backup::{Backup, BackupEntry, RestoreError};
 
 /// The storage backend.
@@ -19,6 +18,8 @@ pub enum Storage {
     Memory,
     /// This database file, and a journal whose name adds `-journal`. A write is acknowledged after
     /// its commit. Beyond 8 MiB, only the index of larger objects stays in memory.
+    ///
+    /// It fails to open without the feature `file-store`, which is on by default.
     Redb(PathBuf),
     /// Like [`Self::Redb`], with a database that other servers may share. A request over HTTPS sees
     /// every write that any of them has acknowledged. A client in process sees its own server's

@@ -4,13 +4,20 @@
 //! watches return the stored bytes. With a [`Driver`], a write is neither visible nor
 //! acknowledged before its commit.
 
+#![cfg_attr(
+    not(feature = "file-store"),
+    allow(dead_code, reason = "only drivers commit and page")
+)]
+
 mod abridged;
 mod cache;
 mod change;
 mod compressor;
 mod driver;
+#[cfg_attr(not(feature = "file-store"), path = "no_durable.rs")]
 pub(crate) mod durable;
 mod event;
+mod open_error;
 mod owners;
 mod packer;
 mod page_file;
@@ -30,11 +37,11 @@ use tokio::sync::{Notify, watch};
 use cache::{Cache, State, Watcher};
 use change::Write;
 use driver::Driver;
-use packer::Packer;
 
 pub(crate) use cache::{Limits, Scope};
 pub(crate) use change::{Expect, ObjectId, WriteError};
 pub(crate) use event::{Event, EventQueue};
+pub use open_error::OpenError;
 pub(crate) use partial::{Omitted, Partial};
 pub(crate) use snapshot::Snapshot;
 pub(crate) use stored::{ObjectKey, Stored, head};
@@ -86,30 +93,12 @@ impl Store {
         }
     }
 
-    /// Opens a store backed by a database file. Selectable fields need a [`Self::reindex`].
-    pub(crate) fn durable(
-        limits: Limits,
-        path: &std::path::Path,
-    ) -> Result<Self, durable::OpenError> {
-        let mut packer = Packer::paging_to(durable::directory(path).to_owned());
-        let opened = durable::open(path, &mut packer)?;
-        let cache = Cache::new(limits, opened.disk.revision);
-        cache.lock().packer = packer;
-        cache.lock().replace(opened.disk.revision, opened.objects);
-        let writer =
-            durable::spawn_writer(opened.disk, path.to_owned(), cache.clone(), durable::reopen);
-        Ok(Self {
-            cache,
-            driver: Some(Box::new(writer)),
-        })
-    }
-
     /// Like [`Self::durable`], on a disk for tests.
     #[cfg(any(test, feature = "simulated-disk"))]
     pub(crate) fn simulated(
         limits: Limits,
         device: &durable::SimulatedDisk,
-    ) -> Result<Self, durable::OpenError> {
+    ) -> Result<Self, OpenError> {
         let opened = durable::simulated::open(device)?;
         let cache = Cache::new(limits, opened.disk.revision);
         cache.lock().replace(opened.disk.revision, opened.objects);
@@ -125,7 +114,7 @@ impl Store {
     #[cfg(feature = "postgres")]
     pub(crate) fn shared(limits: Limits, database: postgres::Postgres) -> Self {
         let cache = Cache::new(limits, 0);
-        cache.lock().packer = Packer::paging_to(database.page_dir.clone());
+        cache.lock().packer = packer::Packer::paging_to(database.page_dir.clone());
         let driver = postgres::spawn(database, cache.clone());
         Self {
             cache,

@@ -14,7 +14,7 @@ use super::state::ServerState;
 use crate::model::budget::Budget;
 use crate::model::object::{self, Json};
 use crate::resources::builtin::{CRDS, NAMESPACES};
-use crate::store::durable::OpenError;
+use crate::store::OpenError;
 use crate::wire::body::ApiBody;
 
 /// The path from which an administrator can get a consistent backup of a running server.

@@ -6,6 +6,7 @@
 //! [`Subscribed`](BusEvent::Subscribed).
 
 pub mod driver_file;
+#[cfg(feature = "mqtt")]
 pub mod loopback;
 pub mod mqtt;
 pub mod tls;
@@ -18,8 +19,11 @@ use futures::future::BoxFuture;
 use muster_workqueue::Retry;
 use tokio::sync::mpsc;
 
+#[cfg(feature = "mqtt")]
 pub use loopback::Loopback;
-pub use mqtt::{Mqtt, MqttOptions};
+#[cfg(feature = "mqtt")]
+pub use mqtt::Mqtt;
+pub use mqtt::MqttOptions;
 
 use crate::{Message, Outgoing};
 

@@ -18,6 +18,7 @@ use super::tables::{self, COMPLETE, HAS_DICTIONARIES, META, NEEDS_JOURNAL, OBJEC
 use crate::store::cache::Objects;
 use crate::store::change::ObjectId;
 use crate::store::compressor::{Compressed, Compressor};
+use crate::store::open_error::OpenError;
 use crate::store::packer::Packer;
 use crate::store::stored::{ObjectKey, Stored};
 
@@ -26,55 +27,6 @@ const BATCH_ROWS: usize = 256;
 
 /// redb's page cache. Reads never reach the file, so it only has to hold the pages of a commit.
 const CACHE_BYTES: usize = 4 << 20;
-
-/// The database file could not be opened. It was not modified.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// The file is corrupt or not a database.
-    #[error("failed to open storage {}: the file is damaged or not a database: {why}; move it away and restore a backup", path.display())]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// The database error.
-        why: String,
-    },
-    /// The file belongs to another program or has a newer format.
-    #[error("failed to open storage {}: {why}", path.display())]
-    Foreign {
-        /// The file.
-        path: PathBuf,
-        /// The mismatch.
-        why: String,
-    },
-    /// The file is inaccessible.
-    #[error("failed to open storage {}: {why}", path.display())]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// The I/O error.
-        why: String,
-    },
-}
-
-impl OpenError {
-    fn io(path: &Path, why: impl std::fmt::Display) -> Self {
-        Self::Io {
-            path: path.to_owned(),
-            why: why.to_string(),
-        }
-    }
-
-    fn in_use(path: &Path) -> Self {
-        Self::io(path, "another process has it open")
-    }
-
-    pub(super) fn damaged(path: &Path, why: impl std::fmt::Display) -> Self {
-        Self::Damaged {
-            path: path.to_owned(),
-            why: why.to_string(),
-        }
-    }
-}
 
 pub(in crate::store) struct Opened {
     pub(in crate::store) disk: Disk,

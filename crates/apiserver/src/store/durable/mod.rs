@@ -24,12 +24,13 @@ use tokio::sync::{oneshot, watch};
 use super::cache::{Cache, State};
 use super::change::{Change, Record, Reply, Write, WriteError};
 use super::driver::{Commit, Driver};
+use super::packer::Packer;
+use super::{Limits, OpenError, Store};
 use disk::Disk;
+use file::{directory, open, reopen};
 use stall::StallMonitor;
 
-pub use file::OpenError;
 pub(crate) use file::create;
-pub(super) use file::{directory, open, reopen};
 #[cfg(any(test, feature = "simulated-disk"))]
 pub use simulated_disk::{DiskFault, SimulatedDisk};
 
@@ -45,6 +46,22 @@ const MIN_COMPACTION_BYTES: usize = 8 << 20;
 /// Delays between attempts to recover from a failed commit.
 const RETRY: BackoffPolicy =
     BackoffPolicy::new(Duration::from_millis(100), Duration::from_secs(10));
+
+impl Store {
+    /// Opens a store backed by a database file. Selectable fields need a [`Self::reindex`].
+    pub(crate) fn durable(limits: Limits, path: &Path) -> Result<Self, OpenError> {
+        let mut packer = Packer::paging_to(directory(path).to_owned());
+        let opened = open(path, &mut packer)?;
+        let cache = Cache::new(limits, opened.disk.revision);
+        cache.lock().packer = packer;
+        cache.lock().replace(opened.disk.revision, opened.objects);
+        let writer = spawn_writer(opened.disk, path.to_owned(), cache.clone(), reopen);
+        Ok(Self {
+            cache,
+            driver: Some(Box::new(writer)),
+        })
+    }
+}
 
 /// A handle to the writer thread.
 pub(super) struct DurableHandle {

@@ -12,10 +12,11 @@ use redb::{Database, StorageBackend};
 use tokio::sync::watch;
 
 use super::disk::Disk;
-use super::file::{OpenError, Opened, initialise, load};
+use super::file::{Opened, initialise, load};
 use super::journal::Journal;
 use super::simulated_disk::{File, SimulatedDisk};
 use super::{DurableHandle, Failed, RETRY, Writer};
+use crate::store::OpenError;
 use crate::store::cache::{Cache, State};
 use crate::store::change::{Write, WriteError};
 use crate::store::driver::{Commit, Driver};

@@ -22,11 +22,11 @@ use tokio_rustls::TlsConnector;
 use tracing::info;
 
 use super::link::{AwaitingAck, Command, InFlight, Link, LinkSlot, Nack, Sent, lock};
-use super::options::MqttOptions;
 use super::reader::{Reader, Stream};
 use super::session_end::SessionEnd;
 use super::size_limit::InferredSizeLimit;
 use super::wire;
+use crate::bus::mqtt::MqttOptions;
 use crate::bus::tls::TlsSource;
 use crate::bus::{BusEvent, Delivery, PublishError, Session};
 
@@ -552,7 +552,7 @@ impl Writer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bus::mqtt::size_limit::INFERRED_LIMIT_TTL;
+    use crate::bus::mqtt::driver::size_limit::INFERRED_LIMIT_TTL;
     use crate::{Message, Outgoing};
 
     #[test]

@@ -13,7 +13,7 @@ use mqtt5_protocol::protocol::v5::properties::{Properties, PropertyId, PropertyV
 use mqtt5_protocol::types::{ConnectOptions, WillMessage, WillProperties};
 use mqtt5_protocol::{QoS, ReasonCode};
 
-use super::options::MqttOptions;
+use crate::bus::mqtt::MqttOptions;
 use crate::bus::{RECEIVE_WINDOW, Session};
 use crate::{Message, Outgoing};
 

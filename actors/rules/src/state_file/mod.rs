@@ -3,23 +3,19 @@
 //! Without it, a restarted agent would resend every object and miss deletions. An event is recorded
 //! after its delivery, so an agent that is killed in between delivers it again.
 
+#[cfg_attr(not(feature = "file-store"), path = "no_database.rs")]
+mod database;
+
 use std::collections::HashMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use muster_core::rule_events::{ObjectKey, Record, State};
-use muster_core::watch_plan::Resource;
 use muster_runtime::supervision::{IoError, panic_text};
 use muster_workqueue::Coalescer;
-use redb::backends::FileBackend;
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
-/// The hash and UID of an object, and the rules that select its deletion.
-type Row = (&'static [u8; 32], &'static str, Vec<&'static str>);
-
-const OBJECTS: TableDefinition<'_, &str, Row> = TableDefinition::new("objects");
+use database::{Database, open, read, write};
 
 /// Maximum number of unwritten records, about 40 MB. Objects beyond that may be sent to the sink
 /// again after a restart.
@@ -36,7 +32,7 @@ pub(crate) enum StateFileError {
     #[error("{}: {source}", path.display())]
     Database {
         path: PathBuf,
-        source: Box<redb::Error>,
+        source: Box<database::Error>,
     },
     #[error(transparent)]
     Task(#[from] IoError),
@@ -50,7 +46,7 @@ impl StateFileError {
         }
     }
 
-    fn database(path: &Path, source: impl Into<redb::Error>) -> Self {
+    fn database(path: &Path, source: impl Into<database::Error>) -> Self {
         Self::Database {
             path: path.to_owned(),
             source: Box::new(source.into()),
@@ -105,7 +101,7 @@ impl StateFile {
     /// Runs a transaction. An error or a panic closes the database, and the next call reopens it.
     fn transact<T>(
         &mut self,
-        transaction: impl FnOnce(&Self, &Database) -> Result<T, redb::Error>,
+        transaction: impl FnOnce(&Self, &Database) -> Result<T, database::Error>,
     ) -> Result<T, StateFileError> {
         let attempt = AssertUnwindSafe(|| {
             let database = self.database.take().map_or_else(|| open(&self.path), Ok)?;
@@ -124,85 +120,12 @@ impl StateFile {
     }
 }
 
-fn open(path: &Path) -> Result<Database, StateFileError> {
-    let io_error = |error| StateFileError::io(path, error);
-    if let Some(folder) = path.parent() {
-        muster_privatefiles::create_dir_all(folder).map_err(io_error)?;
-    }
-    let mut options = std::fs::OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(false);
-    let file = muster_privatefiles::open(path, &mut options).map_err(io_error)?;
-    FileBackend::new(file)
-        .and_then(|file| Database::builder().create_with_backend(file))
-        .map_err(|error| StateFileError::database(path, error))
-}
-
-fn read(database: &Database) -> Result<Delivered, redb::Error> {
-    let mut delivered = Delivered::new();
-    let table = match database.begin_read()?.open_table(OBJECTS) {
-        Err(redb::TableError::TableDoesNotExist(_)) => return Ok(delivered),
-        table => table?,
-    };
-    for entry in table.iter()? {
-        let (key, row) = entry?;
-        let (hash, uid, rules) = row.value();
-        if let Ok(key) = decode_key(key.value()) {
-            let state = State {
-                uid: uid.into(),
-                version: 0,
-                hash: *hash,
-                on_delete: rules.into_iter().map(Arc::from).collect(),
-            };
-            delivered.insert(key, state);
-        }
-    }
-    Ok(delivered)
-}
-
-fn write<'a>(
-    database: &Database,
-    records: impl Iterator<Item = (&'a ObjectKey, &'a Option<State>)>,
-) -> Result<(), redb::Error> {
-    let transaction = database.begin_write()?;
-    let mut table = transaction.open_table(OBJECTS)?;
-    for (key, state) in records {
-        // Encoding strings cannot fail.
-        let Ok(key) = encode_key(key) else { continue };
-        if let Some(state) = state {
-            let rules = state.on_delete.iter().map(|rule| &**rule).collect();
-            table.insert(key.as_str(), (&state.hash, &*state.uid, rules))?;
-        } else {
-            table.remove(key.as_str())?;
-        }
-    }
-    drop(table);
-    Ok(transaction.commit()?)
-}
-
-/// Encodes a key as a JSON array, which is unambiguous whatever its parts contain.
-fn encode_key(key: &ObjectKey) -> serde_json::Result<String> {
-    let resource = &key.resource;
-    let (namespace, name) = (&*key.namespace, &*key.name);
-    serde_json::to_string(&[
-        resource.group(),
-        resource.version(),
-        resource.resource(),
-        namespace,
-        name,
-    ])
-}
-
-fn decode_key(text: &str) -> serde_json::Result<ObjectKey> {
-    let [group, version, resource, namespace, name]: [String; 5] = serde_json::from_str(text)?;
-    Ok(ObjectKey {
-        resource: Resource::new(group, version, resource),
-        namespace: namespace.into(),
-        name: name.into(),
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use muster_core::watch_plan::Resource;
+
     use super::*;
 
     fn key(group: &str, namespace: &str, name: &str) -> ObjectKey {
