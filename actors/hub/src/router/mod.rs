@@ -45,8 +45,8 @@ use crate::views::{ObjectName, OwnedWork, SetView};
 
 /// The mailbox carries only queries. Watch events arrive through their own bounded streams.
 const MAILBOX_CAPACITY: usize = 64;
-/// Interval at which pending updates are sent. An aggregator drains its mailbox in less.
-const FLUSH_INTERVAL: Duration = Duration::from_millis(10);
+/// How long pending updates are collected. An aggregator drains its mailbox in less.
+const FLUSH_DELAY: Duration = Duration::from_millis(10);
 /// How long to wait for an aggregator to stop. It only has to flush its status.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of offline clusters, and of paused clusters, named in a snapshot.
@@ -106,6 +106,7 @@ pub struct ReplicaSets {
     /// Fires when the next disconnected agent starts to count as offline.
     offline_timer: Option<SpawnHandle>,
     outbox: Outbox<(ObjectName, UpdateKey), SetUpdate>,
+    is_flush_scheduled: bool,
     /// Sets whose aggregators have not been sent [`SetUpdate::Synced`].
     unsynced: HashSet<ObjectName>,
     /// Set while stopping. Further events are ignored.
@@ -138,6 +139,7 @@ impl ReplicaSets {
             offline_agents: BTreeMap::new(),
             offline_timer: None,
             outbox: Outbox::default(),
+            is_flush_scheduled: false,
             unsynced: HashSet::new(),
             stopping: false,
         }
@@ -168,6 +170,28 @@ impl ReplicaSets {
         for set in std::mem::take(&mut self.unsynced) {
             self.send(&set, SetUpdate::Synced);
         }
+    }
+
+    /// Schedules a flush if updates are pending. Every handler that sends must end with this.
+    fn schedule_flush(&mut self, ctx: &mut Context<Self>) {
+        let has_placements = self.placements.synced() && self.placements.has_changes();
+        if !self.is_flush_scheduled && (has_placements || !self.outbox.is_empty()) {
+            self.is_flush_scheduled = true;
+            ctx.run_later(FLUSH_DELAY, Self::flush);
+        }
+    }
+
+    fn flush(&mut self, ctx: &mut Context<Self>) {
+        self.is_flush_scheduled = false;
+        // Send placements before the works are listed, or each work is counted again.
+        if self.placements.synced() {
+            self.send_changed_placements();
+        }
+        let sets = &self.sets;
+        self.outbox
+            .flush(|(set, _)| sets.get(set).map(|set| &set.addr));
+        self.send_synced();
+        self.schedule_flush(ctx);
     }
 
     /// Sends all state that the router holds for `set`.
@@ -347,6 +371,7 @@ impl ReplicaSets {
         self.offline_timer = next.map(|next| ctx.run_later(next, Self::agents_changed));
         self.offline_agents = offline;
         self.send_offline();
+        self.schedule_flush(ctx);
     }
 
     fn send_placement_to(&mut self, set: &ObjectName, name: String) {
@@ -497,19 +522,6 @@ impl Actor for ReplicaSets {
             self.agents_changed(ctx);
         }
         ctx.run_later(self.deps.settings.self_check, Self::check_sets);
-        ctx.run_interval(FLUSH_INTERVAL, |router, _| {
-            // Send placements before the works are listed, or each work is counted again.
-            if router.placements.synced() {
-                router.send_changed_placements();
-            }
-            if !router.outbox.is_empty() {
-                let sets = &router.sets;
-                router
-                    .outbox
-                    .flush(|(set, _)| sets.get(set).map(|set| &set.addr));
-            }
-            router.send_synced();
-        });
     }
 }
 
@@ -573,6 +585,7 @@ impl StreamHandler<Event> for ReplicaSets {
         if !self.unsynced.is_empty() {
             self.send_synced();
         }
+        self.schedule_flush(ctx);
     }
 
     /// Keeps the actor running, unlike the default. The streams end only with the runtime.
@@ -592,9 +605,10 @@ impl StreamHandler<AgentsChanged> for ReplicaSets {
 impl Handler<ResendSetState> for ReplicaSets {
     type Result = ();
 
-    fn handle(&mut self, ResendSetState(set): ResendSetState, _: &mut Self::Context) {
+    fn handle(&mut self, ResendSetState(set): ResendSetState, ctx: &mut Self::Context) {
         self.send_full_state(&set);
         self.send_synced();
+        self.schedule_flush(ctx);
     }
 }
 

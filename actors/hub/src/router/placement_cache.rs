@@ -57,6 +57,10 @@ impl PlacementCache {
         self.placements.get(id).and_then(PlacementState::facts)
     }
 
+    pub(super) fn has_changes(&self) -> bool {
+        !self.changed_placements.is_empty()
+    }
+
     /// Returns the placements that changed since the last call.
     pub(super) fn take_changed(&mut self) -> BTreeSet<ObjectName> {
         std::mem::take(&mut self.changed_placements)
