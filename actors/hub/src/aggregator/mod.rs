@@ -12,6 +12,7 @@
 //! The response to a successful write is handled like a watch event. A write that fails, or that
 //! finds an object with another owner, is reported in the status and retried with its own backoff.
 
+mod failed_writes;
 mod guard;
 mod history;
 mod phase_gauge;

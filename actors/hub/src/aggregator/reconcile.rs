@@ -13,11 +13,11 @@ use muster_api::set_options::OnFailure;
 use muster_core::blueprint::{Blueprint, template_id};
 use muster_core::events::{EventDraft, reasons};
 use muster_core::replicaset::{
-    DEFAULT_HISTORY_LIMIT, DesiredHistory, Failure, Outcome, RevisionWrite, WorkAction, WorkKey,
-    history_limit, last_good, owner_label, plan_revisions, revision_name,
+    DEFAULT_HISTORY_LIMIT, DesiredHistory, Failure, Outcome, ReplicaSet, RevisionWrite, WorkAction,
+    WorkKey, history_limit, last_good, owner_label, plan_revisions, revision_name,
 };
-use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use serde_json::json;
+use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use super::guard::Record;
@@ -52,25 +52,67 @@ impl ReplicaSetAggregator {
         self.set.tick(Timestamp::now());
         self.reconcile_failure(ctx);
         self.reconcile_revisions(ctx);
-        while self.in_flight.len() < MAX_IN_FLIGHT {
-            let actions = self.set.take_actions(1);
-            if actions.is_empty() {
-                break;
-            }
-            // One cluster may need several actions, such as patching one work and deleting another.
-            for action in actions {
-                let key = action.key();
-                if self.in_flight.contains(key) || self.failing.contains_key(key) {
-                    continue; // requeued by its response or retry timer
-                }
-                if matches!(action, WorkAction::Delete { .. }) && self.deleted.contains(key) {
-                    continue; // already requested; the watch will confirm it
-                }
-                self.write_work(&action, ctx);
-            }
-        }
+        self.start_writes(|set| set.take_actions(1), ctx);
         self.schedule_requeue(ctx);
         self.schedule_status(ctx);
+    }
+
+    /// Fills the free slots with the writes of one cluster after another, as `next` returns them.
+    /// Retries come last, so that failing clusters cannot starve the others.
+    fn start_writes(
+        &mut self,
+        next: fn(&mut ReplicaSet) -> Vec<WorkAction>,
+        ctx: &mut Context<Self>,
+    ) {
+        while self.in_flight.len() < MAX_IN_FLIGHT {
+            let actions = next(&mut self.set);
+            if !actions.is_empty() {
+                self.write_works(&actions, ctx);
+            } else if let Some(key) = self.failing.take_retry() {
+                self.set.retry(&key);
+                let actions = next(&mut self.set);
+                self.write_works(&actions, ctx);
+                if !self.in_flight.contains(&key) {
+                    self.failing.remove(&key); // no longer wanted
+                    self.status_schedule.dirty = true;
+                }
+            } else {
+                // While all slots are busy, the next response does the timer's job.
+                return self.schedule_retry(ctx);
+            }
+        }
+    }
+
+    /// One cluster may need several actions, such as patching one work and deleting another.
+    fn write_works(&mut self, actions: &[WorkAction], ctx: &mut Context<Self>) {
+        for action in actions {
+            let key = action.key();
+            if self.in_flight.contains(key) || self.failing.is_waiting(key) {
+                continue; // requeued by its response or its retry
+            }
+            if matches!(action, WorkAction::Delete { .. }) && self.deleted.contains(key) {
+                continue; // already requested; the watch will confirm it
+            }
+            self.write_work(action, ctx);
+        }
+    }
+
+    /// Schedules a reconcile for the next retry of a failed write.
+    fn schedule_retry(&mut self, ctx: &mut Context<Self>) {
+        let at = self.failing.next_retry();
+        if at == self.retry_timer.map(|(at, _)| at) {
+            return;
+        }
+        if let Some((_, timer)) = self.retry_timer.take() {
+            ctx.cancel_future(timer);
+        }
+        self.retry_timer = at.map(|at| {
+            let timer = ctx.run_later(at - Instant::now(), |actor, ctx| {
+                actor.retry_timer = None;
+                actor.reconcile(ctx);
+            });
+            (at, timer)
+        });
     }
 
     /// Schedules a reconcile for the end of the next soak or deadline.
@@ -104,17 +146,12 @@ impl ReplicaSetAggregator {
         let foreground = self.view.as_ref().is_some_and(|view| {
             view.spec.cascade_deletion_policy == CascadeDeletionPolicy::Foreground
         });
-        while self.in_flight.len() < MAX_IN_FLIGHT
-            && let Some(key) = self.set.take_deletion()
-        {
-            // A response or a retry timer requeues the others.
-            let is_busy = self.in_flight.contains(&key) || self.failing.contains_key(&key);
-            if !is_busy && !self.deleted.contains(&key) {
-                self.write_work(&WorkAction::Delete { key }, ctx);
-            }
-        }
-        let is_due = |key| self.set.has_live_work(key) && !self.deleted.contains(key);
-        let all_requested = self.in_flight.is_empty() && !self.failing.keys().any(is_due);
+        let next_deletion = |set: &mut ReplicaSet| {
+            Vec::from_iter(set.take_deletion().map(|key| WorkAction::Delete { key }))
+        };
+        self.start_writes(next_deletion, ctx);
+        let is_due = |(key, _)| self.set.has_live_work(key) && !self.deleted.contains(key);
+        let all_requested = self.in_flight.is_empty() && !self.failing.errors().any(is_due);
         let all_deleted = self.set.work_keys().next().is_none();
         let works_done = all_deleted || (all_requested && !foreground);
         if self.has_finalizer() && works_done && self.clean_up_revisions(ctx) {
@@ -186,7 +223,7 @@ impl ReplicaSetAggregator {
                 self.recovered(&key);
                 self.work_changed(key, None);
             }
-            Err(error) => return self.write_failed(key, kind, &error, ctx),
+            Err(error) => return self.write_failed(&key, kind, &error, ctx),
         }
         // `reconcile` skipped this work while the write was in flight.
         self.set.retry(&retry);
@@ -195,7 +232,7 @@ impl ReplicaSetAggregator {
     }
 
     fn recovered(&mut self, key: &WorkKey) {
-        if self.failing.remove(key).is_some() {
+        if self.failing.remove(key) {
             info!(
                 replica_set = %self.id, cluster = key.cluster.as_str(),
                 "work write succeeded after earlier failures"
@@ -205,37 +242,30 @@ impl ReplicaSetAggregator {
 
     fn write_failed(
         &mut self,
-        key: WorkKey,
+        key: &WorkKey,
         kind: &str,
         error: &WriteError,
         ctx: &mut Context<Self>,
     ) {
         let text = error.text();
-        if !self.failing.contains_key(&key) {
+        let previous = self.failing.error(key);
+        let is_repeated = previous == Some(&text);
+        if previous.is_none() {
             let note = format!("cluster {}: {text}", key.cluster);
             self.record_event(EventDraft::warning(reasons::WRITE_REFUSED, note));
         }
-        let entry = self.failing.entry(key.clone());
-        let (backoff, last) =
-            entry.or_insert_with(|| (Backoff::new(BackoffPolicy::REQUEST), String::new()));
-        last.clone_from(&text);
-        let delay = backoff.failed();
-        warn!(
-            replica_set = %self.id, cluster = key.cluster.as_str(), work = key.name.as_str(), kind, ?delay,
-            error = text, "failed to write a work, retrying"
-        );
-        self.status_schedule.dirty = true;
-        ctx.run_later(delay, move |actor, ctx| {
-            // Keep the backoff and the error message until a write succeeds.
-            if let Some((backoff, text)) = actor.failing.remove(&key) {
-                actor.set.retry(&key);
-                actor.reconcile(ctx);
-                let wanted = actor.in_flight.contains(&key);
-                if wanted {
-                    actor.failing.insert(key, (backoff, text));
-                }
-            }
-        });
+        let delay = self.failing.insert(key.clone(), text.clone());
+        let (cluster, work) = (key.cluster.as_str(), key.name.as_str());
+        // A whole fleet may fail for hours, and the status keeps showing the error.
+        if is_repeated {
+            debug!(replica_set = %self.id, cluster, work, kind, ?delay, "retry failed");
+        } else {
+            warn!(
+                replica_set = %self.id, cluster, work, kind, ?delay, error = text,
+                "failed to write a work, retrying"
+            );
+            self.status_schedule.dirty = true;
+        }
         self.reconcile(ctx);
     }
 

@@ -71,13 +71,13 @@ impl Handler<Snapshot> for ReplicaSetAggregator {
         for cluster in &clusters {
             *stands.entry(cluster.phase).or_default() += 1;
         }
-        let failing = self.failing.iter().take(MAX_FAILURES);
+        let failing = self.failing.errors().take(MAX_FAILURES);
         Snapshot::of(&AggregatorSnapshot {
             status: status_builder::build_status(draft, &self.status, Timestamp::now()),
             revisions: self.revisions.count(),
             in_flight: self.in_flight.len(),
             failing: failing
-                .map(|(key, (_, text))| (format!("{}/{}", key.cluster, key.name), &**text))
+                .map(|(key, text)| (format!("{}/{}", key.cluster, key.name), text))
                 .collect(),
             complete: self.can_reconcile(),
             stands,

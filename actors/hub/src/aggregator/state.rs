@@ -19,6 +19,7 @@ use muster_core::rollout::Strategy;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use tokio::time::Instant;
 
+use super::failed_writes::FailedWrites;
 use super::guard::Guard;
 use super::history::History;
 use super::phase_gauge::PhaseGauge;
@@ -96,7 +97,9 @@ pub struct ReplicaSetAggregator {
     pub(super) in_flight: HashSet<WorkKey>,
     /// The works in `in_flight` that were deleted meanwhile. Their response may be older than that.
     pub(super) gone_in_flight: HashSet<WorkKey>,
-    pub(super) failing: BTreeMap<WorkKey, (Backoff, String)>,
+    pub(super) failing: FailedWrites,
+    /// The one timer for all of `failing`: actix polls each timer whenever the actor wakes up.
+    pub(super) retry_timer: Option<(Instant, SpawnHandle)>,
     pub(super) finalizer: FinalizerState,
     pub(super) revisions: Revisions,
     /// Clusters that are paused for all sets.
@@ -143,7 +146,8 @@ impl ReplicaSetAggregator {
             changed_during_list: HashSet::new(),
             in_flight: HashSet::new(),
             gone_in_flight: HashSet::new(),
-            failing: BTreeMap::new(),
+            failing: FailedWrites::default(),
+            retry_timer: None,
             finalizer: FinalizerState::Idle,
             revisions: Revisions::default(),
             paused: Arc::default(),
@@ -265,7 +269,7 @@ impl ReplicaSetAggregator {
             placements: PlacementRef::read_with(&view.spec.placement_refs, read),
         });
         // The input changed, so retry failed writes immediately.
-        for key in std::mem::take(&mut self.failing).keys() {
+        for (key, _) in std::mem::take(&mut self.failing).errors() {
             self.set.retry(key);
         }
     }
@@ -275,9 +279,7 @@ impl ReplicaSetAggregator {
             .blueprint()
             .map(|it| it.inputs(self.values.borrow().get(cluster).map(Arc::as_ref)));
         if inputs.is_some_and(|inputs| self.set.set_cluster_inputs(cluster, inputs)) {
-            let failed = self.failing.keys().filter(|key| key.cluster == *cluster);
-            for key in failed.cloned().collect::<Vec<_>>() {
-                self.failing.remove(&key);
+            for key in self.failing.remove_cluster(cluster) {
                 self.set.retry(&key);
             }
         }
@@ -340,11 +342,11 @@ impl ReplicaSetAggregator {
 
     /// Returns the desired status, including the aggregator's own write errors.
     pub(super) fn draft(&mut self) -> StatusDraft {
-        let first = self.failing.iter().next();
+        let first = self.failing.errors().next();
         self.set.set_hub_state(HubState {
             deleting: self.deleting(),
-            refused: self.failing.len(),
-            first_refused: first.map(|(key, (_, text))| (key.cluster.to_string(), text.clone())),
+            refused: self.failing.errors().len(),
+            first_refused: first.map(|(key, text)| (key.cluster.to_string(), text.to_owned())),
             revisions: self.revisions.warnings(self.view.as_deref()),
         });
         self.set.status()

@@ -10,6 +10,7 @@
 )]
 
 mod departures;
+mod failing_writes;
 mod large_placements;
 mod late_responses;
 mod revisions;
@@ -599,6 +600,21 @@ async fn an_idle_hub_writes_nothing() {
     // Two reports, and the other set's creation, revision, finalizer and status. Nothing for `web`.
     assert_eq!(after[0] - before[0], 2);
     assert_eq!(after[2] - before[2], 4, "{before:?} {after:?}");
+    hub.stop().await;
+}
+
+#[actix::test]
+async fn an_idle_hub_rarely_wakes_up() {
+    tokio::time::pause();
+    let hub = Hub::start(2).await;
+    hub.create_placement("all", json!({})).await;
+    hub.create_set("web", &["all"], json!({})).await;
+    hub.wait_for_works(&["c1", "c2"]).await;
+    let runtime = tokio::runtime::Handle::current().metrics();
+    let before = runtime.worker_park_count(0);
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    let wakeups = runtime.worker_park_count(0) - before;
+    assert!(wakeups < 300, "{wakeups} in a minute");
     hub.stop().await;
 }
 
