@@ -96,6 +96,7 @@ pub struct PlacementResolver {
     placements: HashMap<ObjectName, Placement>,
     /// Decisions by placement and by name.
     decisions: HashMap<ObjectName, BTreeMap<String, PlacementDecision>>,
+    placement_by_decision: HashMap<ObjectName, ObjectName>,
     /// Whether clusters, placements and decisions have been listed, in that order.
     synced: [bool; 3],
     /// Placements to reconcile.
@@ -122,6 +123,7 @@ impl PlacementResolver {
             membership: Membership::default(),
             placements: HashMap::new(),
             decisions: HashMap::new(),
+            placement_by_decision: HashMap::new(),
             synced: [false; 3],
             waiting: HashSet::new(),
             in_flight: HashSet::new(),
@@ -208,9 +210,11 @@ impl PlacementResolver {
             return;
         };
         let placement = ObjectName {
-            namespace: id.namespace,
+            namespace: id.namespace.clone(),
             name: placement.clone(),
         };
+        self.placement_by_decision
+            .insert(id.clone(), placement.clone());
         self.waiting.insert(placement.clone());
         self.decisions
             .entry(placement)
@@ -220,12 +224,16 @@ impl PlacementResolver {
 
     fn decision_deleted(&mut self, decision: &PlacementDecision) {
         let id = ObjectName::from_meta(&decision.metadata);
-        for (placement, decisions) in &mut self.decisions {
-            if placement.namespace == id.namespace && decisions.remove(&id.name).is_some() {
-                self.waiting.insert(placement.clone());
+        let Some(placement) = self.placement_by_decision.remove(&id) else {
+            return;
+        };
+        if let Some(decisions) = self.decisions.get_mut(&placement) {
+            decisions.remove(&id.name);
+            if decisions.is_empty() {
+                self.decisions.remove(&placement);
             }
         }
-        self.decisions.retain(|_, decisions| !decisions.is_empty());
+        self.waiting.insert(placement);
     }
 
     /// Schedules a reconcile of the waiting placements.
@@ -440,6 +448,7 @@ impl StreamHandler<Event> for PlacementResolver {
             Event::Decision(WatchEvent::Listing) => {
                 self.synced[2] = false;
                 self.decisions.clear();
+                self.placement_by_decision.clear();
             }
             Event::Decision(WatchEvent::Item(d) | WatchEvent::Changed(d)) => {
                 self.decision_changed(d);

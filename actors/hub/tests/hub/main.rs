@@ -619,6 +619,28 @@ async fn an_idle_hub_rarely_wakes_up() {
 }
 
 #[actix::test]
+async fn a_decision_that_is_deleted_or_relabelled_is_restored() {
+    let hub = Hub::start(1).await;
+    hub.create_placement("all", json!({})).await;
+    let decisions: Api<PlacementDecision> = Api::namespaced(hub.client.clone(), "default");
+    let of_placement = ListParams::default().labels(&format!("{}=all", names::PLACEMENT_LABEL));
+    let restored = || {
+        eventually("the placement has a decision", || async {
+            let list = decisions.list(&of_placement).await.unwrap();
+            let written = list.iter().find(|decision| decision.status.is_some());
+            written.map(ResourceExt::name_any).ok_or(list)
+        })
+    };
+    let params = DeleteParams::default();
+    decisions.delete(&restored().await, &params).await.unwrap();
+    let patch = Patch::Merge(json!({"metadata": {"labels": {names::PLACEMENT_LABEL: "other"}}}));
+    let (name, params) = (restored().await, PatchParams::default());
+    decisions.patch(&name, &params, &patch).await.unwrap();
+    restored().await;
+    hub.stop().await;
+}
+
+#[actix::test]
 async fn another_placement_takes_over() {
     let hub = Hub::start(3).await;
     hub.create_placement("one", json!({"numberOfClusters": 1}))
