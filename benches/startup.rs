@@ -1,5 +1,5 @@
-//! START, P12: how soon the `muster` program is a ready hub, and how much memory it takes as an
-//! agent without works.
+//! START, P12, P13: how soon the `muster` program is a ready hub, what that hub costs while idle,
+//! and how much memory the program takes as an agent without works.
 
 use std::net::TcpListener;
 use std::process::Stdio;
@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::support::agent::{CLUSTER, KUBECONFIGS, Servers};
 use crate::support::figure::{Figure, Report};
-use crate::support::machine::{Calibration, millis, own_kib};
+use crate::support::machine::{Calibration, cpu_of, millis, own_kib};
 use crate::support::rounds::median;
 use crate::support::size::{lasting, sized};
 use crate::support::{servers, slow};
@@ -22,6 +22,8 @@ use crate::support::{servers, slow};
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_muster");
 const ROUNDS: usize = sized(15, 1);
 const SETTLE: Duration = lasting(3_000, 100);
+const IDLE: Duration = lasting(20_000, 100);
+const HUB: [&str; 3] = ["hub", "--set", "hub.listen=127.0.0.1:0"];
 
 /// The goals.
 const MAX_START_MILLIS: f64 = 20.0;
@@ -43,8 +45,7 @@ pub(crate) fn run() -> Result<()> {
             for (starts, more) in starts.iter_mut().zip([&[][..], &durable, &durable]) {
                 let started = Instant::now();
                 slow::spin(Duration::from_millis(100));
-                let hub =
-                    ready(&[&["hub", "--set", "hub.listen=127.0.0.1:0"], more].concat()).await?;
+                let hub = ready(&[&HUB, more].concat()).await?;
                 starts.push(millis(started.elapsed()));
                 stop(hub).await?;
             }
@@ -58,6 +59,7 @@ pub(crate) fn run() -> Result<()> {
             let name = format!("the same with {state} data directory");
             report.add(Figure::new("START", name, took, "ms"));
         }
+        report.add(idle_hub().await?);
 
         let servers = Servers::start(servers::spoke_api().await?).await?;
         let [hub, spoke] = KUBECONFIGS.map(|name| servers.dir().join(name).display().to_string());
@@ -77,6 +79,22 @@ pub(crate) fn run() -> Result<()> {
         report.add(Figure::new("P12", name, own, "MB").met_in_full(own <= MAX_AGENT_MB));
         Ok(())
     })
+}
+
+async fn idle_hub() -> Result<Figure> {
+    let hub = ready(&HUB).await?;
+    let pid = hub.id().context("the hub has ended")?;
+    sleep(SETTLE).await;
+    let before = cpu_of(pid)?;
+    sleep(IDLE).await;
+    let per_minute = millis(cpu_of(pid)?.saturating_sub(before)) * 60.0 / IDLE.as_secs_f64();
+    stop(hub).await?;
+    Ok(Figure::new(
+        "P13",
+        "CPU of an empty hub in an idle minute",
+        per_minute,
+        "ms",
+    ))
 }
 
 /// Stops the program cleanly, so that the next start does not have to repair its file.
