@@ -1,5 +1,6 @@
 //! The format of a state file: one redb table.
 
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use redb::backends::FileBackend;
 pub(super) use redb::{Database, Error};
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 
-use super::{Delivered, StateFileError};
+use super::error::StateFileError;
 
 /// The hash and UID of an object, and the rules that select its deletion.
 type Row = (&'static [u8; 32], &'static str, Vec<&'static str>);
@@ -29,8 +30,8 @@ pub(super) fn open(path: &Path) -> Result<Database, StateFileError> {
         .map_err(|error| StateFileError::database(path, error))
 }
 
-pub(super) fn read(database: &Database) -> Result<Delivered, Error> {
-    let mut delivered = Delivered::new();
+pub(super) fn read(database: &Database) -> Result<HashMap<ObjectKey, State>, Error> {
+    let mut delivered = HashMap::new();
     let table = match database.begin_read()?.open_table(OBJECTS) {
         Err(redb::TableError::TableDoesNotExist(_)) => return Ok(delivered),
         table => table?,

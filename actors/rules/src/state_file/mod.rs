@@ -5,9 +5,9 @@
 
 #[cfg_attr(not(feature = "file-store"), path = "no_database.rs")]
 mod database;
+mod error;
 
 use std::collections::HashMap;
-use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
@@ -16,6 +16,7 @@ use muster_runtime::supervision::{IoError, panic_text};
 use muster_workqueue::Coalescer;
 
 use database::{Database, open, read, write};
+pub(crate) use error::StateFileError;
 
 /// Maximum number of unwritten records, about 40 MB. Objects beyond that may be sent to the sink
 /// again after a restart.
@@ -23,36 +24,6 @@ const MAX_UNWRITTEN: usize = 100_000;
 
 /// The objects that a sink has. Resource versions are not stored, so they are 0.
 pub(crate) type Delivered = HashMap<ObjectKey, State>;
-
-/// A state file could not be opened, read or written.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum StateFileError {
-    #[error("{}: {source}", path.display())]
-    Io { path: PathBuf, source: io::Error },
-    #[error("{}: {source}", path.display())]
-    Database {
-        path: PathBuf,
-        source: Box<database::Error>,
-    },
-    #[error(transparent)]
-    Task(#[from] IoError),
-}
-
-impl StateFileError {
-    pub(crate) fn io(path: &Path, source: io::Error) -> Self {
-        Self::Io {
-            path: path.to_owned(),
-            source,
-        }
-    }
-
-    fn database(path: &Path, source: impl Into<database::Error>) -> Self {
-        Self::Database {
-            path: path.to_owned(),
-            source: Box::new(source.into()),
-        }
-    }
-}
 
 /// The state file of one sink of one cluster.
 #[derive(Debug)]

@@ -1,21 +1,24 @@
 //! Replaces `database` in builds without the `file-store` feature.
 
+use std::collections::HashMap;
 use std::path::Path;
 
-use super::{Delivered, StateFileError};
+use muster_core::rule_events::{ObjectKey, State};
+
+use super::error::StateFileError;
 
 #[derive(Debug)]
 pub(super) enum Database {}
 
 #[derive(Debug, thiserror::Error)]
 #[error("this build lacks the Cargo feature \"file-store\"")]
-pub(crate) struct Error;
+pub(super) struct Error;
 
 pub(super) fn open(path: &Path) -> Result<Database, StateFileError> {
     Err(StateFileError::database(path, Error))
 }
 
-pub(super) fn read(database: &Database) -> Result<Delivered, Error> {
+pub(super) fn read(database: &Database) -> Result<HashMap<ObjectKey, State>, Error> {
     match *database {}
 }
 

@@ -93,6 +93,15 @@ impl Store {
         }
     }
 
+    /// Opens a store backed by a database file. Selectable fields need a [`Self::reindex`].
+    pub(crate) fn durable(limits: Limits, path: &std::path::Path) -> Result<Self, OpenError> {
+        let (cache, writer) = durable::start(limits, path)?;
+        Ok(Self {
+            cache,
+            driver: Some(writer),
+        })
+    }
+
     /// Like [`Self::durable`], on a disk for tests.
     #[cfg(any(test, feature = "simulated-disk"))]
     pub(crate) fn simulated(

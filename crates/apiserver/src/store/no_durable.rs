@@ -3,14 +3,15 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{Limits, OpenError, Store, Stored};
+use super::cache::{Cache, Limits};
+use super::driver::Driver;
+use super::open_error::OpenError;
+use super::stored::Stored;
 
 const UNSUPPORTED: &str = "this build lacks the Cargo feature \"file-store\"";
 
-impl Store {
-    pub(crate) fn durable(_: Limits, path: &Path) -> Result<Self, OpenError> {
-        Err(OpenError::io(path, UNSUPPORTED))
-    }
+pub(super) fn start(_: Limits, path: &Path) -> Result<(Arc<Cache>, Box<dyn Driver>), OpenError> {
+    Err(OpenError::io(path, UNSUPPORTED))
 }
 
 pub(crate) fn create<E: From<OpenError>>(

@@ -21,11 +21,11 @@ use muster_workqueue::{Backoff, BackoffPolicy};
 use redb::Database;
 use tokio::sync::{oneshot, watch};
 
-use super::cache::{Cache, State};
+use super::cache::{Cache, Limits, State};
 use super::change::{Change, Record, Reply, Write, WriteError};
 use super::driver::{Commit, Driver};
+use super::open_error::OpenError;
 use super::packer::Packer;
-use super::{Limits, OpenError, Store};
 use disk::Disk;
 use file::{directory, open, reopen};
 use stall::StallMonitor;
@@ -47,20 +47,18 @@ const MIN_COMPACTION_BYTES: usize = 8 << 20;
 const RETRY: BackoffPolicy =
     BackoffPolicy::new(Duration::from_millis(100), Duration::from_secs(10));
 
-impl Store {
-    /// Opens a store backed by a database file. Selectable fields need a [`Self::reindex`].
-    pub(crate) fn durable(limits: Limits, path: &Path) -> Result<Self, OpenError> {
-        let mut packer = Packer::paging_to(directory(path).to_owned());
-        let opened = open(path, &mut packer)?;
-        let cache = Cache::new(limits, opened.disk.revision);
-        cache.lock().packer = packer;
-        cache.lock().replace(opened.disk.revision, opened.objects);
-        let writer = spawn_writer(opened.disk, path.to_owned(), cache.clone(), reopen);
-        Ok(Self {
-            cache,
-            driver: Some(Box::new(writer)),
-        })
-    }
+/// Loads a database file into a cache, and starts its writer.
+pub(super) fn start(
+    limits: Limits,
+    path: &Path,
+) -> Result<(Arc<Cache>, Box<dyn Driver>), OpenError> {
+    let mut packer = Packer::paging_to(directory(path).to_owned());
+    let opened = open(path, &mut packer)?;
+    let cache = Cache::new(limits, opened.disk.revision);
+    cache.lock().packer = packer;
+    cache.lock().replace(opened.disk.revision, opened.objects);
+    let writer = spawn_writer(opened.disk, path.to_owned(), cache.clone(), reopen);
+    Ok((cache, Box::new(writer)))
 }
 
 /// A handle to the writer thread.
