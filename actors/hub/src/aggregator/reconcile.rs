@@ -107,8 +107,10 @@ impl ReplicaSetAggregator {
             ctx.cancel_future(timer);
         }
         self.retry_timer = at.map(|at| {
-            let timer = ctx.run_later(at - Instant::now(), |actor, ctx| {
-                actor.retry_timer = None;
+            let timer = ctx.run_later(at - Instant::now(), move |actor, ctx| {
+                // actix may still run a cancelled timer that is due. If that forgot its successor,
+                // the timers would multiply.
+                actor.retry_timer.take_if(|(current, _)| *current == at);
                 actor.reconcile(ctx);
             });
             (at, timer)
