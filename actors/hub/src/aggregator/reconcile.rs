@@ -129,8 +129,9 @@ impl ReplicaSetAggregator {
         self.requeue = at.map(|at| {
             let remaining =
                 Duration::try_from(at.duration_since(Timestamp::now())).unwrap_or_default();
-            let timer = ctx.run_later(remaining + TIMER_SLACK, |actor, ctx| {
-                actor.requeue = None;
+            let timer = ctx.run_later(remaining + TIMER_SLACK, move |actor, ctx| {
+                // It may have been cancelled, as in `schedule_retry`.
+                actor.requeue.take_if(|(current, _)| *current == at);
                 actor.status_schedule.dirty = true;
                 actor.reconcile(ctx);
             });
