@@ -178,7 +178,7 @@ fn restore(data_dir: Option<&Path>, cluster: &str, sink: &str) -> Restored {
         return Ok((None, Delivered::new()));
     };
     muster_privatefiles::create_dir_all(data_dir)
-        .map_err(|error| StateFileError::io(data_dir, error))?;
+        .map_err(|error| StateFileError::file(data_dir, error))?;
     let mut file = StateFile::open(&data_dir.join(cluster).join(format!("{sink}.redb")))?;
     let delivered = file.load()?;
     Ok((Some(file), delivered))

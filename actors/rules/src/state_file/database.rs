@@ -18,7 +18,7 @@ type Row = (&'static [u8; 32], &'static str, Vec<&'static str>);
 const OBJECTS: TableDefinition<'_, &str, Row> = TableDefinition::new("objects");
 
 pub(super) fn open(path: &Path) -> Result<Database, StateFileError> {
-    let io_error = |error| StateFileError::io(path, error);
+    let io_error = |error| StateFileError::file(path, error);
     if let Some(folder) = path.parent() {
         muster_privatefiles::create_dir_all(folder).map_err(io_error)?;
     }
@@ -27,7 +27,7 @@ pub(super) fn open(path: &Path) -> Result<Database, StateFileError> {
     let file = muster_privatefiles::open(path, &mut options).map_err(io_error)?;
     FileBackend::new(file)
         .and_then(|file| Database::builder().create_with_backend(file))
-        .map_err(|error| StateFileError::database(path, error))
+        .map_err(|error| StateFileError::file(path, error))
 }
 
 pub(super) fn read(database: &Database) -> Result<HashMap<ObjectKey, State>, Error> {

@@ -1,6 +1,5 @@
 //! The errors of a state file.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use muster_runtime::supervision::IoError;
@@ -11,23 +10,14 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StateFileError {
     #[error("{}: {source}", path.display())]
-    Io { path: PathBuf, source: io::Error },
-    #[error("{}: {source}", path.display())]
-    Database { path: PathBuf, source: Cause },
+    File { path: PathBuf, source: Cause },
     #[error(transparent)]
     Task(#[from] IoError),
 }
 
 impl StateFileError {
-    pub(crate) fn io(path: &Path, source: io::Error) -> Self {
-        Self::Io {
-            path: path.to_owned(),
-            source,
-        }
-    }
-
-    pub(super) fn database(path: &Path, source: impl Into<Cause>) -> Self {
-        Self::Database {
+    pub(crate) fn file(path: &Path, source: impl Into<Cause>) -> Self {
+        Self::File {
             path: path.to_owned(),
             source: source.into(),
         }

@@ -77,7 +77,7 @@ impl StateFile {
         let attempt = AssertUnwindSafe(|| {
             let database = self.database.take().map_or_else(|| open(&self.path), Ok)?;
             let output = transaction(self, &database)
-                .map_err(|error| StateFileError::database(&self.path, error))?;
+                .map_err(|error| StateFileError::file(&self.path, error))?;
             self.database = Some(database);
             Ok(output)
         });

@@ -15,7 +15,7 @@ pub(super) enum Database {}
 pub(super) struct Error;
 
 pub(super) fn open(path: &Path) -> Result<Database, StateFileError> {
-    Err(StateFileError::database(path, Error))
+    Err(StateFileError::file(path, Error))
 }
 
 pub(super) fn read(database: &Database) -> Result<HashMap<ObjectKey, State>, Error> {
