@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use actix::{
     Actor, ActorContext, AsyncContext, Context, Handler, Message, MessageResult, Recipient,
-    SpawnHandle, StreamHandler, Supervised,
+    StreamHandler, Supervised,
 };
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding, Role, RoleBinding};
 use kube::runtime::watcher;
@@ -23,7 +23,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::env::Env;
-use muster_runtime::supervision::{Health, Io, Snapshot, Stop, tell};
+use muster_runtime::supervision::{Health, Io, Snapshot, Stop, Timer, tell};
 use muster_runtime::watching::{WatchEvent, watch};
 
 /// How long the authorizer may lag behind a watch event.
@@ -62,7 +62,7 @@ pub struct AccessWatch {
     health: Health,
     owner: Recipient<AccessChanged>,
     listed: [bool; KINDS],
-    settling: Option<SpawnHandle>,
+    settling: Timer,
     changes: u64,
 }
 
@@ -91,7 +91,7 @@ impl AccessWatch {
             health,
             owner,
             listed: [false; KINDS],
-            settling: None,
+            settling: Timer::default(),
             changes: 0,
         }
     }
@@ -129,17 +129,16 @@ impl AccessWatch {
     }
 
     fn settle_later(&mut self, ctx: &mut Context<Self>) {
-        if self.settling.is_none() {
+        if !self.settling.is_set() {
             let changes = self.changes;
-            self.settling = Some(ctx.run_later(SETTLES_WITHIN, move |actor, ctx| {
-                actor.settling = None;
+            self.settling.set(ctx, SETTLES_WITHIN, move |actor, ctx| {
                 actor.env.access.changed();
                 let sent = tell(&actor.owner, AccessChanged).is_ok();
                 // Wait again after a newer change or a refused message.
                 if !sent || actor.changes != changes {
                     actor.settle_later(ctx);
                 }
-            }));
+            });
         }
     }
 }
@@ -158,7 +157,6 @@ impl Supervised for AccessWatch {
     fn restarting(&mut self, _: &mut Self::Context) {
         self.env.access.watched(false);
         self.listed = [false; KINDS];
-        self.settling = None;
     }
 }
 

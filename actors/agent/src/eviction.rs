@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, Message, MessageResult,
-    SpawnHandle, Supervised, fut::wrap_future,
+    Supervised, fut::wrap_future,
 };
 use jiff::{SignedDuration, Timestamp};
 use muster_api::work::AppliedManifestWork;
@@ -30,7 +30,7 @@ use crate::client::calls::ApiError;
 use crate::env::{Env, HubLiveness};
 use crate::pass::deletion::{self, Progress};
 use crate::requeue::PENDING;
-use muster_runtime::supervision::{Backoff, BackoffPolicy, Io, IoError, Snapshot, Stop};
+use muster_runtime::supervision::{Backoff, BackoffPolicy, Io, IoError, Snapshot, Stop, Timer};
 
 /// Checks the record again after it or the settings changed.
 #[derive(Debug, Clone, Copy, Message)]
@@ -68,7 +68,7 @@ pub struct Eviction {
     record: Arc<str>,
     running: bool,
     again: bool,
-    timer: Option<SpawnHandle>,
+    timer: Timer,
     requests: Backoff,
     pending: Backoff,
     waits_for: Option<String>,
@@ -82,7 +82,7 @@ impl Eviction {
             record,
             running: false,
             again: false,
-            timer: None,
+            timer: Timer::default(),
             requests: Backoff::new(BackoffPolicy::REQUEST),
             pending: Backoff::new(PENDING),
             waits_for: None,
@@ -94,9 +94,7 @@ impl Eviction {
             self.again = true;
             return;
         }
-        if let Some(timer) = self.timer.take() {
-            ctx.cancel_future(timer);
-        }
+        self.timer.cancel(ctx);
         self.running = true;
         let (env, record) = (Arc::clone(&self.env), Arc::clone(&self.record));
         let step = self.io.run(async move {
@@ -141,10 +139,7 @@ impl Eviction {
         if again {
             self.run(ctx);
         } else if let Some(wait) = wait {
-            self.timer = Some(ctx.run_later(wait, |actor, ctx| {
-                actor.timer = None;
-                actor.run(ctx);
-            }));
+            self.timer.set(ctx, wait, Self::run);
         }
     }
 }

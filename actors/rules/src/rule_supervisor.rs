@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, MessageResult,
-    ResponseActFuture, SpawnHandle, StreamHandler, Supervised, WrapFuture,
+    ResponseActFuture, StreamHandler, Supervised, WrapFuture,
 };
 use futures::StreamExt;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
@@ -25,7 +25,7 @@ use muster_core::debouncer::{self, Debouncer};
 use muster_core::watch_rules::RuleSnapshot;
 use muster_informers::{AreaCoverageChanged, SetAreas};
 use muster_runtime::events::{Recorder, Reporter};
-use muster_runtime::supervision::{Snapshot, Stop};
+use muster_runtime::supervision::{Snapshot, Stop, Timer};
 use muster_runtime::watching::watch;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -88,8 +88,8 @@ pub(crate) struct RuleSupervisor {
     sinks: Sinks,
     statuses: StatusWriter,
     events: Recorder,
-    discovery_retry: Option<SpawnHandle>,
-    crd_timer: Option<SpawnHandle>,
+    discovery_retry: Timer,
+    crd_timer: Timer,
     /// The time of the last plan, until all its watches have synced.
     opening_since: Option<Instant>,
     updates: u64,
@@ -117,8 +117,8 @@ impl RuleSupervisor {
             sinks: Sinks::new(rules.sinks),
             statuses: StatusWriter::default(),
             events: Recorder::start(&deps.io, deps.client.clone(), reporter),
-            discovery_retry: None,
-            crd_timer: None,
+            discovery_retry: Timer::default(),
+            crd_timer: Timer::default(),
             opening_since: None,
             updates: 0,
             settings: rules.settings,
@@ -197,14 +197,11 @@ impl RuleSupervisor {
             if scan.is_err() {
                 metrics::update("error", trigger.label());
             }
-            if let Some(timer) = actor.discovery_retry.take() {
-                ctx.cancel_future(timer);
-            }
+            actor.discovery_retry.cancel(ctx);
             if let Some(delay) = actor.planner.discovered(&actor.deps.cluster, scan) {
-                actor.discovery_retry = Some(ctx.run_later(delay, |actor, ctx| {
-                    actor.discovery_retry = None;
+                actor.discovery_retry.set(ctx, delay, |actor, ctx| {
                     actor.step(Input::PlanRequested(Trigger::Discovery), ctx);
-                }));
+                });
             }
             actor.step(Input::DiscoveryFinished, ctx);
         }));
@@ -377,8 +374,6 @@ impl Supervised for RuleSupervisor {
         // Rules, subscriptions and queues stay. The next plan repairs any difference between them.
         self.state = State::Starting;
         self.debouncer.reset();
-        self.discovery_retry = None;
-        self.crd_timer = None;
         self.statuses = StatusWriter::default();
     }
 }
@@ -425,12 +420,11 @@ impl Handler<SinkStatusChanged> for RuleSupervisor {
 
 impl StreamHandler<CrdChanged> for RuleSupervisor {
     fn handle(&mut self, _: CrdChanged, ctx: &mut Self::Context) {
-        self.crd_timer.get_or_insert_with(|| {
-            ctx.run_later(CRD_DELAY, |actor, ctx| {
-                actor.crd_timer = None;
+        if !self.crd_timer.is_set() {
+            self.crd_timer.set(ctx, CRD_DELAY, |actor, ctx| {
                 actor.step(Input::PlanRequested(Trigger::Discovery), ctx);
-            })
-        });
+            });
+        }
     }
 
     /// The stream ends only with the runtime. The default would stop this actor.

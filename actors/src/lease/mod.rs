@@ -38,7 +38,7 @@ use tracing::{info, warn};
 
 use self::record::{CachedLease, Outcome};
 pub use self::settings::LeaseSettings;
-use crate::supervision::{Health, Io, IoError, Registry, Snapshot, Stop, StreamHealth};
+use crate::supervision::{Health, Io, IoError, Registry, Snapshot, Stop, StreamHealth, Timer};
 
 const HELD: Metric = Metric::gauge(
     "muster_lease_held",
@@ -123,10 +123,10 @@ pub struct LeaseHolder {
     renewed: Option<Instant>,
     last_error: Option<String>,
     /// The scheduled or running attempt.
-    next_attempt: Option<SpawnHandle>,
+    next_attempt: Timer,
     /// Whether a request is in flight. It may acquire the lease even if it is cancelled.
     request_in_flight: bool,
-    deadline: Option<SpawnHandle>,
+    deadline: Timer,
     stream: Option<StreamHealth>,
 }
 
@@ -139,9 +139,9 @@ impl LeaseHolder {
             standing,
             renewed: None,
             last_error: None,
-            next_attempt: None,
+            next_attempt: Timer::default(),
             request_in_flight: false,
-            deadline: None,
+            deadline: Timer::default(),
             stream: None,
         }
     }
@@ -168,21 +168,22 @@ impl LeaseHolder {
             let result = tokio::time::timeout(limit, result).await;
             (sent, result.map_err(|_| no_answer(limit)))
         });
-        let work = work.into_actor(self).map(|result, holder, ctx| {
-            (holder.next_attempt, holder.request_in_flight) = (None, false);
-            let pause = match result {
-                Ok((sent, Ok((cached, outcome)))) => {
-                    holder.cached = cached;
-                    holder.attempt_finished(sent, outcome, ctx)
+        self.request_in_flight = true;
+        self.next_attempt
+            .wait_for(ctx, work, |result, holder, ctx| {
+                holder.request_in_flight = false;
+                let pause = match result {
+                    Ok((sent, Ok((cached, outcome)))) => {
+                        holder.cached = cached;
+                        holder.attempt_finished(sent, outcome, ctx)
+                    }
+                    Ok((_, Err(error))) => Some(holder.failed(error)),
+                    Err(error) => Some(holder.failed(error.to_string())),
+                };
+                if let Some(pause) = pause {
+                    holder.next_attempt.set(ctx, pause, Self::try_now);
                 }
-                Ok((_, Err(error))) => Some(holder.failed(error)),
-                Err(error) => Some(holder.failed(error.to_string())),
-            };
-            if let Some(pause) = pause {
-                holder.next_attempt = Some(ctx.run_later(pause, Self::try_now));
-            }
-        });
-        (self.next_attempt, self.request_in_flight) = (Some(ctx.spawn(work)), true);
+            });
     }
 
     /// Handles the result of an attempt. Returns the delay before the next one, if any.
@@ -246,9 +247,7 @@ impl LeaseHolder {
     }
 
     fn watch_deadline(&mut self, ctx: &mut Context<Self>) {
-        if let Some(old) = self.deadline.take() {
-            ctx.cancel_future(old);
-        }
+        self.deadline.cancel(ctx);
         let Some(renewed) = self.renewed else { return };
         let left = self
             .settings()
@@ -260,17 +259,13 @@ impl LeaseHolder {
             let error = error.map_or_else(String::new, |error| format!(", last error: {error}"));
             holder.lose(&format!("not renewed within {limit:?}{error}"), ctx);
         };
-        self.deadline = Some(ctx.run_later(left, missed));
+        self.deadline.set(ctx, left, missed);
     }
 
     fn lose(&mut self, why: &str, ctx: &mut Context<Self>) {
         self.renewed = None;
-        for handle in [self.next_attempt.take(), self.deadline.take()]
-            .into_iter()
-            .flatten()
-        {
-            ctx.cancel_future(handle);
-        }
+        self.next_attempt.cancel(ctx);
+        self.deadline.cancel(ctx);
         metrics::gauge!(HELD.name).set(0.0);
         let why = format!("lost the lease {}: {why}", self.name());
         if let Some(stream) = &self.stream {
@@ -304,7 +299,6 @@ impl Actor for LeaseHolder {
 impl Supervised for LeaseHolder {
     fn restarting(&mut self, _: &mut Context<Self>) {
         self.cached = CachedLease::default();
-        (self.next_attempt, self.deadline) = (None, None);
     }
 }
 
@@ -325,12 +319,8 @@ impl Handler<Stop> for LeaseHolder {
     type Result = ResponseActFuture<Self, ()>;
 
     fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) -> Self::Result {
-        for handle in [self.next_attempt.take(), self.deadline.take()]
-            .into_iter()
-            .flatten()
-        {
-            ctx.cancel_future(handle);
-        }
+        self.next_attempt.cancel(ctx);
+        self.deadline.cancel(ctx);
         metrics::gauge!(HELD.name).set(0.0);
         let lost = matches!(*self.standing.borrow(), Leadership::Lost(_));
         let may_hold = self.renewed.take().is_some() || self.request_in_flight;

@@ -328,3 +328,16 @@ async fn a_standby_asks_once_a_retry_period_and_a_lost_lease_costs_nothing() {
     leader.end().await;
     standby.end().await;
 }
+
+#[actix::test]
+async fn a_leader_that_was_frozen_past_its_deadline_stops_renewing() {
+    tokio::time::pause();
+    let server = server().await;
+    let mut frozen = holder(&server, "frozen");
+    frozen.leading().await;
+    // The next renewal and the deadline become due together.
+    tokio::time::advance(11 * SECOND).await;
+    frozen.lost().await;
+    assert_eq!(frozen.requests_in_a_minute().await, 0);
+    frozen.end().await;
+}

@@ -11,6 +11,7 @@
 //! | [`Outbox`] | retries refused messages, keeping the newest per key |
 //! | [`Stop`], [`stop()`] | ordered shutdown: flush, then wait for the actor to stop |
 //! | [`Io`] | futures on the worker threads, cancelled with the actor that waits for them |
+//! | [`Timer`] | a delayed callback that can be cancelled or replaced |
 //! | [`Health`] | liveness of long streams, for readiness |
 //! | [`watch_threads`] | detects blocked threads |
 //! | [`Backoff`] | one retry policy for restarts and streams |
@@ -24,6 +25,7 @@ mod supervise;
 mod tell;
 #[cfg(test)]
 mod tests;
+mod timer;
 
 pub use health::{Health, StreamHealth, StreamReport, StreamState};
 pub use io::{Io, IoError, Running};
@@ -33,3 +35,4 @@ pub use registry::{ActorReport, Registry, Snapshot};
 pub use stalls::{STALL_LIMIT, stalled, watch_threads};
 pub use supervise::panic_text;
 pub use tell::{Mailbox, Outbox, Refused, Stop, stop, tell, tell_past_limit};
+pub use timer::Timer;

@@ -18,13 +18,15 @@ use std::time::Duration;
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, MessageResult,
-    Recipient, ResponseActFuture, SpawnHandle, Supervised, fut::wrap_future,
+    Recipient, ResponseActFuture, Supervised, fut::wrap_future,
 };
 use muster_informers::{
     ChangeDetector, CoverageChanged, DetectorClient, Judged, ObjectRead, Observed, Reads,
     SubscriptionClient, Verdict, WatchSupervisor,
 };
-use muster_runtime::supervision::{Backoff, BackoffPolicy, Io, IoError, Snapshot, Stop, tell};
+use muster_runtime::supervision::{
+    Backoff, BackoffPolicy, Io, IoError, Snapshot, Stop, Timer, tell,
+};
 use serde::Serialize;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -76,7 +78,7 @@ pub struct ManifestWorkState {
 
 /// The one-shot timers.
 #[derive(Debug, Clone, Copy)]
-enum Timer {
+enum TimerKind {
     Requeue,
     Repair,
     Report,
@@ -115,8 +117,8 @@ pub struct ManifestWork {
     /// Whether the owner has received [`ExecutorUsed`].
     has_executor: bool,
     observations: PendingObservations,
-    /// Indexed by [`Timer`].
-    timers: [Option<SpawnHandle>; 5],
+    /// Indexed by [`TimerKind`].
+    timers: [Timer; 5],
     polling: Polling,
     /// The purpose of the next pass.
     purpose: Purpose,
@@ -152,7 +154,7 @@ impl ManifestWork {
             record_at_start: RecordSeen(None),
             has_executor: false,
             observations: PendingObservations::default(),
-            timers: [None; 5],
+            timers: Default::default(),
             polling: Polling::new(),
             purpose: Purpose::Reconcile,
             flushed: None,
@@ -171,7 +173,7 @@ impl ManifestWork {
         match action {
             Some(Action::StartPass) => self.start_pass(ctx),
             Some(Action::SchedulePass) => {
-                self.arm(Timer::Requeue, self.env.settings().coalesce, ctx);
+                self.arm(TimerKind::Requeue, self.env.settings().coalesce, ctx);
             }
             Some(Action::StartReport) => self.start_report(ctx),
             Some(Action::Exit) => self.flushed = None,
@@ -194,9 +196,9 @@ impl ManifestWork {
     }
 
     fn start_pass(&mut self, ctx: &mut Context<Self>) {
-        self.disarm(Timer::Requeue, ctx);
-        self.disarm(Timer::Repair, ctx);
-        self.disarm(Timer::Drift, ctx);
+        self.disarm(TimerKind::Requeue, ctx);
+        self.disarm(TimerKind::Repair, ctx);
+        self.disarm(TimerKind::Drift, ctx);
         let purpose = std::mem::replace(&mut self.purpose, Purpose::Reconcile);
         self.polling.pass_started(purpose == Purpose::Reconcile);
         self.resume_polling(ctx);
@@ -259,7 +261,7 @@ impl ManifestWork {
         self.observations.accept(&mut self.memory.subscriptions);
         self.memory.subscriptions.report_missed_changes();
         if let Some(delay) = self.backoff.delay(requeue) {
-            self.arm(Timer::Requeue, delay, ctx);
+            self.arm(TimerKind::Requeue, delay, ctx);
         }
         if again {
             self.dispatch(Event::PassRequested, ctx);
@@ -292,9 +294,9 @@ impl ManifestWork {
             return;
         }
         self.observations.accept(&mut self.memory.subscriptions);
-        if self.observations.has_changes() && !self.is_armed(Timer::Report) {
+        if self.observations.has_changes() && !self.is_armed(TimerKind::Report) {
             let delay = self.pace.pause();
-            self.arm(Timer::Report, delay, ctx);
+            self.arm(TimerKind::Report, delay, ctx);
         }
     }
 
@@ -302,7 +304,7 @@ impl ManifestWork {
         let changes = self.observations.take(&mut self.memory.subscriptions);
         if self.work.deleting {
             // The deletion may be waiting for one of these objects.
-            if changes.any_gone && self.is_armed(Timer::Requeue) {
+            if changes.any_gone && self.is_armed(TimerKind::Requeue) {
                 self.schedule_repair(ctx);
             }
         } else if !self.memory.is_of(&self.work) {
@@ -351,16 +353,17 @@ impl ManifestWork {
             warn!(cluster = cluster.as_str(), %work, error, "failed to report watched values, retrying");
             // A pass reads the values again.
             let delay = self.backoff.requests.failed();
-            self.arm(Timer::Requeue, delay, ctx);
+            self.arm(TimerKind::Requeue, delay, ctx);
         }
         self.finish(ctx);
     }
 
     /// Schedules a pass to correct drift, unless one is already due.
     fn schedule_repair(&mut self, ctx: &mut Context<Self>) {
-        if self.state == (State::Reporting { requeued: false }) && !self.is_armed(Timer::Repair) {
+        if self.state == (State::Reporting { requeued: false }) && !self.is_armed(TimerKind::Repair)
+        {
             let delay = self.drift.failed();
-            self.arm(Timer::Repair, delay, ctx);
+            self.arm(TimerKind::Repair, delay, ctx);
         }
     }
 
@@ -411,26 +414,23 @@ impl ManifestWork {
     }
 
     /// Restarts a timer. Without a delay, it fires directly.
-    fn arm(&mut self, timer: Timer, delay: Duration, ctx: &mut Context<Self>) {
+    fn arm(&mut self, timer: TimerKind, delay: Duration, ctx: &mut Context<Self>) {
         self.disarm(timer, ctx);
         if delay.is_zero() {
             return self.fire(timer, ctx);
         }
-        self.timers[timer as usize] = Some(ctx.run_later(delay, move |actor, ctx| {
-            actor.timers[timer as usize] = None;
-            actor.fire(timer, ctx);
-        }));
+        self.timers[timer as usize].set(ctx, delay, move |actor, ctx| actor.fire(timer, ctx));
     }
 
-    fn fire(&mut self, timer: Timer, ctx: &mut Context<Self>) {
+    fn fire(&mut self, timer: TimerKind, ctx: &mut Context<Self>) {
         match timer {
-            Timer::Requeue | Timer::Repair => self.dispatch(Event::PassRequested, ctx),
-            Timer::Report => self.dispatch(Event::ReportDue, ctx),
-            Timer::Poll => self.poll(Event::PollDue, ctx),
-            Timer::Drift => {
+            TimerKind::Requeue | TimerKind::Repair => self.dispatch(Event::PassRequested, ctx),
+            TimerKind::Report => self.dispatch(Event::ReportDue, ctx),
+            TimerKind::Poll => self.poll(Event::PollDue, ctx),
+            TimerKind::Drift => {
                 // A pass takes the place of one that is scheduled, and of pending observations.
                 if self.state == State::Idle
-                    && !self.is_armed(Timer::Requeue)
+                    && !self.is_armed(TimerKind::Requeue)
                     && self.memory.subscriptions.is_empty()
                 {
                     self.purpose = Purpose::Repair;
@@ -440,29 +440,27 @@ impl ManifestWork {
         }
     }
 
-    fn disarm(&mut self, timer: Timer, ctx: &mut Context<Self>) {
-        if let Some(handle) = self.timers[timer as usize].take() {
-            ctx.cancel_future(handle);
-        }
+    fn disarm(&mut self, timer: TimerKind, ctx: &mut Context<Self>) {
+        self.timers[timer as usize].cancel(ctx);
     }
 
-    const fn is_armed(&self, timer: Timer) -> bool {
-        self.timers[timer as usize].is_some()
+    fn is_armed(&self, timer: TimerKind) -> bool {
+        self.timers[timer as usize].is_set()
     }
 
     /// Dispatches the event of a poll, and schedules the next poll.
     fn poll(&mut self, event: Event, ctx: &mut Context<Self>) {
         self.polling.polled(&self.env.settings());
-        self.disarm(Timer::Poll, ctx);
+        self.disarm(TimerKind::Poll, ctx);
         self.resume_polling(ctx);
         self.dispatch(event, ctx);
     }
 
     fn resume_polling(&mut self, ctx: &mut Context<Self>) {
-        if !self.is_armed(Timer::Poll) {
+        if !self.is_armed(TimerKind::Poll) {
             let delay = self.polling.next(&self.env.settings()) - Instant::now();
             // Without a delay, it would fire in the middle of the caller.
-            self.arm(Timer::Poll, delay.max(Duration::from_millis(1)), ctx);
+            self.arm(TimerKind::Poll, delay.max(Duration::from_millis(1)), ctx);
         }
     }
 
@@ -513,12 +511,12 @@ impl Handler<Judged> for ManifestWork {
         match verdict {
             _ if serial != self.polling.serial() => {}
             Verdict::Unchanged if self.polling.is_needed() => {}
-            Verdict::Unchanged => self.disarm(Timer::Poll, ctx),
+            Verdict::Unchanged => self.disarm(TimerKind::Poll, ctx),
             Verdict::Changed => self.require_poll(ctx),
             Verdict::Drifted => {
                 self.require_poll(ctx);
                 let delay = self.drift.failed();
-                self.arm(Timer::Drift, delay, ctx);
+                self.arm(TimerKind::Drift, delay, ctx);
             }
             Verdict::Due => self.poll(Event::PassRequested, ctx),
         }
@@ -548,7 +546,7 @@ impl Handler<SettingsChanged> for ManifestWork {
 
     fn handle(&mut self, _: SettingsChanged, ctx: &mut Self::Context) {
         self.polling.reset();
-        self.disarm(Timer::Poll, ctx);
+        self.disarm(TimerKind::Poll, ctx);
         self.resume_polling(ctx);
     }
 }
@@ -588,7 +586,7 @@ impl Handler<Snapshot> for ManifestWork {
             deleting: self.work.deleting,
             running: self.state.is_busy(),
             passes: self.passes,
-            polling: self.is_armed(Timer::Poll),
+            polling: self.is_armed(TimerKind::Poll),
             last_result: self.last_result.map(ReconcileResult::as_str),
             last_error: self.last_error.clone(),
         })

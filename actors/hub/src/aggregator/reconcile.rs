@@ -100,42 +100,31 @@ impl ReplicaSetAggregator {
     /// Schedules a reconcile for the next retry of a failed write.
     fn schedule_retry(&mut self, ctx: &mut Context<Self>) {
         let at = self.failing.next_retry();
-        if at == self.retry_timer.map(|(at, _)| at) {
+        if self.retry_timer.is_set() && self.retry_at == at {
             return;
         }
-        if let Some((_, timer)) = self.retry_timer.take() {
-            ctx.cancel_future(timer);
+        self.retry_at = at;
+        match at.map(|at| at - Instant::now()) {
+            Some(delay) => self.retry_timer.set(ctx, delay, Self::reconcile),
+            None => self.retry_timer.cancel(ctx),
         }
-        self.retry_timer = at.map(|at| {
-            let timer = ctx.run_later(at - Instant::now(), move |actor, ctx| {
-                // actix may still run a cancelled timer that is due. If that forgot its successor,
-                // the timers would multiply.
-                actor.retry_timer.take_if(|(current, _)| *current == at);
-                actor.reconcile(ctx);
-            });
-            (at, timer)
-        });
     }
 
     /// Schedules a reconcile for the end of the next soak or deadline.
     fn schedule_requeue(&mut self, ctx: &mut Context<Self>) {
         let at = self.set.wake_at();
-        if at == self.requeue.as_ref().map(|(at, _)| *at) {
+        if self.requeue_timer.is_set() && self.requeue_at == at {
             return;
         }
-        if let Some((_, timer)) = self.requeue.take() {
-            ctx.cancel_future(timer);
-        }
-        self.requeue = at.map(|at| {
-            let remaining =
-                Duration::try_from(at.duration_since(Timestamp::now())).unwrap_or_default();
-            let timer = ctx.run_later(remaining + TIMER_SLACK, move |actor, ctx| {
-                // It may have been cancelled, as in `schedule_retry`.
-                actor.requeue.take_if(|(current, _)| *current == at);
-                actor.status_schedule.dirty = true;
-                actor.reconcile(ctx);
-            });
-            (at, timer)
+        self.requeue_at = at;
+        let Some(at) = at else {
+            return self.requeue_timer.cancel(ctx);
+        };
+        let remaining = Duration::try_from(at.duration_since(Timestamp::now()));
+        let delay = remaining.unwrap_or_default() + TIMER_SLACK;
+        self.requeue_timer.set(ctx, delay, |actor, ctx| {
+            actor.status_schedule.dirty = true;
+            actor.reconcile(ctx);
         });
     }
 

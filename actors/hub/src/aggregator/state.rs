@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use actix::{Recipient, SpawnHandle};
+use actix::Recipient;
 use jiff::Timestamp;
 use kube::api::ObjectMeta;
 use muster_api::ClusterName;
@@ -16,7 +16,7 @@ use muster_core::replicaset::{
     WorkKey, approved_groups, retried,
 };
 use muster_core::rollout::Strategy;
-use muster_runtime::supervision::{Backoff, BackoffPolicy};
+use muster_runtime::supervision::{Backoff, BackoffPolicy, Timer};
 use tokio::time::Instant;
 
 use super::failed_writes::FailedWrites;
@@ -52,7 +52,7 @@ pub(super) struct StatusSchedule {
     /// Whether the status may have changed.
     pub(super) dirty: bool,
     /// Set while a write waits for the budget or a backoff.
-    pub(super) timer: Option<SpawnHandle>,
+    pub(super) timer: Timer,
     /// When the budget of writes will be full again.
     pub(super) refilled_at: Instant,
     /// Set for a while after a write that competed with writes of works.
@@ -66,7 +66,7 @@ impl Default for StatusSchedule {
         Self {
             in_flight: false,
             dirty: false,
-            timer: None,
+            timer: Timer::default(),
             yields_to_works: false,
             refilled_at: Instant::now(),
             backoff,
@@ -99,13 +99,17 @@ pub struct ReplicaSetAggregator {
     pub(super) gone_in_flight: HashSet<WorkKey>,
     pub(super) failing: FailedWrites,
     /// The one timer for all of `failing`: actix polls each timer whenever the actor wakes up.
-    pub(super) retry_timer: Option<(Instant, SpawnHandle)>,
+    pub(super) retry_timer: Timer,
+    /// The time that `retry_timer` was last set for.
+    pub(super) retry_at: Option<Instant>,
     pub(super) finalizer: FinalizerState,
     pub(super) revisions: Revisions,
     /// Clusters that are paused for all sets.
     pub(super) paused: Arc<BTreeSet<ClusterName>>,
-    /// The end of the next soak or deadline, and its timer.
-    pub(super) requeue: Option<(Timestamp, SpawnHandle)>,
+    /// Fires at the end of the next soak or deadline.
+    pub(super) requeue_timer: Timer,
+    /// The time that `requeue_timer` was last set for.
+    pub(super) requeue_at: Option<Timestamp>,
     /// Works whose deletion was accepted but not yet observed.
     pub(super) deleted: HashSet<WorkKey>,
     /// The last known status on the API server.
@@ -147,11 +151,13 @@ impl ReplicaSetAggregator {
             in_flight: HashSet::new(),
             gone_in_flight: HashSet::new(),
             failing: FailedWrites::default(),
-            retry_timer: None,
+            retry_timer: Timer::default(),
+            retry_at: None,
             finalizer: FinalizerState::Idle,
             revisions: Revisions::default(),
             paused: Arc::default(),
-            requeue: None,
+            requeue_timer: Timer::default(),
+            requeue_at: None,
             deleted: HashSet::new(),
             status: ManifestWorkReplicaSetStatus::default(),
             status_schedule: StatusSchedule::default(),

@@ -28,7 +28,7 @@ impl ReplicaSetAggregator {
     /// quiet set shows each change at once, and a busy one batches what arrives in the meantime.
     pub(super) fn schedule_status(&mut self, ctx: &mut Context<Self>) {
         if self.status_schedule.in_flight
-            || self.status_schedule.timer.is_some()
+            || self.status_schedule.timer.is_set()
             || !self.status_schedule.dirty
             || self.status_schedule.yields_to_works && self.is_writing_works()
         {
@@ -48,10 +48,8 @@ impl ReplicaSetAggregator {
     }
 
     fn schedule_status_after(&mut self, delay: Duration, ctx: &mut Context<Self>) {
-        self.status_schedule.timer = Some(ctx.run_later(delay, |actor, ctx| {
-            actor.status_schedule.timer = None;
-            actor.schedule_status(ctx);
-        }));
+        let timer = &mut self.status_schedule.timer;
+        timer.set(ctx, delay, Self::schedule_status);
     }
 
     /// Starts a status patch if the status changed.

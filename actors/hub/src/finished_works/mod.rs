@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, MessageResult,
-    SpawnHandle, StreamHandler, Supervised, WrapFuture,
+    StreamHandler, Supervised, WrapFuture,
 };
 use jiff::{SignedDuration, Timestamp};
 use kube::api::{DeleteParams, Preconditions};
@@ -26,7 +26,7 @@ use kube::{Api, Client};
 use muster_api::constants as names;
 use muster_core::departures::is_unanswered;
 use muster_core::finished_works::{expires_at, time_until};
-use muster_runtime::supervision::{IoError, Snapshot, Stop};
+use muster_runtime::supervision::{IoError, Snapshot, Stop, Timer};
 use muster_runtime::watching::{WatchEvent, watch_steps};
 use muster_workqueue::Retry;
 use serde::Serialize;
@@ -74,8 +74,9 @@ pub struct FinishedWorks {
     queue: ExpiryQueue,
     deletions: DeletionTracker,
     in_flight: usize,
-    /// The time of the next attempt, and its timer.
-    timer: Option<(Timestamp, SpawnHandle)>,
+    /// The time that `timer` was last set for.
+    next_attempt: Option<Timestamp>,
+    timer: Timer,
     synced: bool,
 }
 
@@ -92,7 +93,8 @@ impl FinishedWorks {
             queue: ExpiryQueue::default(),
             deletions: DeletionTracker::default(),
             in_flight: 0,
-            timer: None,
+            next_attempt: None,
+            timer: Timer::default(),
             synced: false,
         }
     }
@@ -114,19 +116,13 @@ impl FinishedWorks {
         }
         // At the limit, no timer is needed: the next response triggers a reconcile.
         let next = self.queue.next().filter(|_| self.in_flight < MAX_IN_FLIGHT);
-        if self.timer.as_ref().map(|(at, _)| *at) == next {
+        if self.timer.is_set() && self.next_attempt == next {
             return;
         }
-        if let Some((_, timer)) = self.timer.take() {
-            ctx.cancel_future(timer);
-        }
-        if let Some(next) = next {
-            let wait = time_until(next, now).min(MAX_TIMER_DELAY);
-            let timer = ctx.run_later(wait, |actor, ctx| {
-                actor.timer = None;
-                actor.reconcile(ctx);
-            });
-            self.timer = Some((next, timer));
+        self.next_attempt = next;
+        match next.map(|next| time_until(next, now).min(MAX_TIMER_DELAY)) {
+            Some(wait) => self.timer.set(ctx, wait, Self::reconcile),
+            None => self.timer.cancel(ctx),
         }
     }
 

@@ -16,14 +16,14 @@ use std::time::Duration;
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, MessageResult,
-    ResponseActFuture, SpawnHandle, StreamHandler, Supervised, WrapFuture,
+    ResponseActFuture, StreamHandler, Supervised, WrapFuture,
 };
 use futures::future::join_all;
 use jiff::Timestamp;
 use muster_api::ClusterName;
 use muster_core::blueprint::ClusterValues;
 use muster_core::replicaset::{Failure, WorkFacts, WorkKey, owner_label};
-use muster_runtime::supervision::{Outbox, Snapshot, Stop, stop};
+use muster_runtime::supervision::{Outbox, Snapshot, Stop, Timer, stop};
 use muster_runtime::watching::WatchEvent;
 use serde::Serialize;
 use tokio::sync::watch;
@@ -104,7 +104,7 @@ pub struct ReplicaSets {
     /// The subset of `offline` that is known from presence on the bus.
     offline_agents: BTreeMap<ClusterName, Timestamp>,
     /// Fires when the next disconnected agent starts to count as offline.
-    offline_timer: Option<SpawnHandle>,
+    offline_timer: Timer,
     outbox: Outbox<(ObjectName, UpdateKey), SetUpdate>,
     is_flush_scheduled: bool,
     /// Sets whose aggregators have not been sent [`SetUpdate::Synced`].
@@ -137,7 +137,7 @@ impl ReplicaSets {
             paused: Arc::default(),
             offline: Arc::default(),
             offline_agents: BTreeMap::new(),
-            offline_timer: None,
+            offline_timer: Timer::default(),
             outbox: Outbox::default(),
             is_flush_scheduled: false,
             unsynced: HashSet::new(),
@@ -365,10 +365,10 @@ impl ReplicaSets {
                 }
             }
         }
-        if let Some(timer) = self.offline_timer.take() {
-            ctx.cancel_future(timer);
+        match next {
+            Some(delay) => self.offline_timer.set(ctx, delay, Self::agents_changed),
+            None => self.offline_timer.cancel(ctx),
         }
-        self.offline_timer = next.map(|next| ctx.run_later(next, Self::agents_changed));
         self.offline_agents = offline;
         self.send_offline();
         self.schedule_flush(ctx);

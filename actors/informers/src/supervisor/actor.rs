@@ -18,13 +18,13 @@ use std::time::Duration;
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, MessageResult,
-    ResponseActFuture, SpawnHandle, Supervised, fut::wrap_future,
+    ResponseActFuture, Supervised, fut::wrap_future,
 };
 use futures::future::join_all;
 use kube::Client;
 use muster_api::ClusterName;
 use muster_core::watch_plan::{WatchKey, WatchLimits, WatchPlan, plan};
-use muster_runtime::supervision::{Health, Io, Registry, Snapshot, Stop, stop};
+use muster_runtime::supervision::{Health, Io, Registry, Snapshot, Stop, Timer, stop};
 use serde::Serialize;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -93,8 +93,8 @@ pub struct WatchSupervisor {
     refusals: Refusals,
     notifier: CoverageNotifier,
     generation: u64,
-    retry_timer: Option<SpawnHandle>,
-    resend_timer: Option<SpawnHandle>,
+    retry_timer: Timer,
+    resend_timer: Timer,
 }
 
 impl WatchSupervisor {
@@ -125,8 +125,8 @@ impl WatchSupervisor {
             refusals: Refusals::default(),
             notifier: CoverageNotifier::new(),
             generation: 0,
-            retry_timer: None,
-            resend_timer: None,
+            retry_timer: Timer::default(),
+            resend_timer: Timer::default(),
         }
     }
 
@@ -158,15 +158,12 @@ impl WatchSupervisor {
         self.plan = plan(&demands, self.limits, &open.collect(), refused);
         self.converge(ctx);
 
-        if let Some(timer) = self.retry_timer.take() {
-            ctx.cancel_future(timer);
-        }
-        self.retry_timer = self.refusals.next_retry(now).map(|at| {
-            ctx.run_later(at - now, |actor, ctx| {
-                actor.retry_timer = None;
+        match self.refusals.next_retry(now) {
+            Some(at) => self.retry_timer.set(ctx, at - now, |actor, ctx| {
                 actor.dispatch(Event::PlanInvalidated, ctx);
-            })
-        });
+            }),
+            None => self.retry_timer.cancel(ctx),
+        }
     }
 
     fn converge(&mut self, ctx: &mut Context<Self>) {
@@ -301,12 +298,11 @@ impl WatchSupervisor {
     }
 
     fn schedule_resend(&mut self, ctx: &mut Context<Self>) {
-        if self.resend_timer.is_none() && self.notifier.has_refused() {
-            self.resend_timer = Some(ctx.run_later(RESEND_DELAY, |actor, ctx| {
-                actor.resend_timer = None;
+        if !self.resend_timer.is_set() && self.notifier.has_refused() {
+            self.resend_timer.set(ctx, RESEND_DELAY, |actor, ctx| {
                 actor.notifier.resend(&actor.subscriptions);
                 actor.schedule_resend(ctx);
-            }));
+            });
         }
     }
 
@@ -387,8 +383,6 @@ impl Supervised for WatchSupervisor {
     fn restarting(&mut self, _: &mut Self::Context) {
         // Subscriptions and informers survive a restart. Timers do not.
         self.state = State::Planned;
-        self.retry_timer = None;
-        self.resend_timer = None;
     }
 }
 
