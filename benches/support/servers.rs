@@ -46,7 +46,10 @@ pub async fn hub_api_in(storage: Storage) -> Result<ApiServer> {
         objects: 10 << 30,
         ..Memory::DEFAULT_LIMITS
     };
-    let mut builder = ApiServer::builder().storage(storage).memory_limits(limits);
+    let mut builder = ApiServer::builder()
+        .storage(storage)
+        .memory_limits(limits)
+        .index_labels(&muster_hub::LISTED_BY_LABEL);
     for crd in muster_api::crds::hub() {
         builder = builder.crd(crd);
     }

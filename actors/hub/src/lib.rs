@@ -31,7 +31,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use muster_api::ClusterName;
+use muster_api::{ClusterName, constants as names};
 use muster_workclient::events::AgentPresence;
 use tokio::sync::{mpsc, watch};
 
@@ -48,6 +48,23 @@ pub use work_source::{WorkSource, WorkSourceState};
 
 use muster_runtime::events::Recorder;
 use muster_runtime::supervision::{Health, Io, Registry};
+
+/// The label by which the hub lists each of these resources, once per replica set or placement.
+/// Unless the API server indexes it, those lists take quadratic time in total.
+pub const LISTED_BY_LABEL: [(&str, &str); 3] = [
+    (
+        "manifestworks.work.open-cluster-management.io",
+        names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY,
+    ),
+    (
+        "placementdecisions.cluster.open-cluster-management.io",
+        names::PLACEMENT_LABEL,
+    ),
+    (
+        "controllerrevisions.apps",
+        names::REPLICA_SET_REVISION_LABEL,
+    ),
+];
 
 /// Dependencies shared by the hub's actors.
 #[derive(Clone)]

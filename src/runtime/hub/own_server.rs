@@ -199,6 +199,7 @@ fn configure(builder: ApiServerBuilder, settings: &Settings) -> Result<ApiServer
         .authorization(Authorization::Rbac)
         // RBAC leaves anonymous clients only the health and version endpoints.
         .anonymous(true)
+        .index_labels(&muster_hub::LISTED_BY_LABEL)
         .memory_limits(memory::limits(&settings.hub))
         .admission(Arc::new(WorkAdmission)))
 }

@@ -1,6 +1,6 @@
 //! Gives each replica set a turn for its [`SelfCheck`].
 //!
-//! To list the works of one set, an API server filters those of all sets. The cost of a round thus
+//! To list the works of one set, kube-apiserver filters those of all sets. The cost of a round thus
 //! grows faster than the fleet, so a large hub takes longer for it instead of falling behind.
 
 use std::time::Duration;

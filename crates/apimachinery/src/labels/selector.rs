@@ -80,6 +80,16 @@ impl Selector {
         self.0.is_empty()
     }
 
+    /// Returns the value that the label `key` must have, if a requirement allows only one.
+    pub fn exact(&self, key: &str) -> Option<&str> {
+        self.0.iter().find_map(|requirement| match requirement {
+            Requirement::In(label, values) if label == key && values.len() == 1 => {
+                values.first().map(String::as_str)
+            }
+            _ => None,
+        })
+    }
+
     /// Returns whether `labels` meet every requirement.
     #[inline]
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {

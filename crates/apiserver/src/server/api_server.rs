@@ -42,6 +42,7 @@ pub struct ApiServerBuilder {
     anonymous: bool,
     requires_namespaces: bool,
     crds: Vec<(CustomResourceDefinition, bool)>,
+    indexed_labels: &'static [(&'static str, &'static str)],
     history_events: usize,
     watch_queues: WatchQueues,
     memory: Memory,
@@ -90,6 +91,13 @@ impl ApiServerBuilder {
     /// request panics if the schema is invalid.
     pub fn trusted_crd(mut self, crd: CustomResourceDefinition) -> Self {
         self.crds.push((crd, true));
+        self
+    }
+
+    /// Indexes one label per resource, such as `("deployments.apps", "app")`. A list that selects
+    /// a single value of it then skips the other objects. By default no label is indexed.
+    pub fn index_labels(mut self, labels: &'static [(&'static str, &'static str)]) -> Self {
+        self.indexed_labels = labels;
         self
     }
 
@@ -152,6 +160,9 @@ impl ApiServerBuilder {
         for def in &registry.types().all {
             store.reindex(&def.key, &def.selectable);
         }
+        for &(resource, label) in self.indexed_labels {
+            store.index_label(&resource.into(), label);
+        }
         let mut state = ServerState::new(
             store,
             registry,
@@ -202,6 +213,7 @@ impl ApiServer {
             anonymous: true,
             requires_namespaces: true,
             crds: Vec::new(),
+            indexed_labels: &[],
             history_events: HISTORY_EVENTS,
             watch_queues: WATCH_QUEUES,
             memory: Memory::DEFAULT_LIMITS,

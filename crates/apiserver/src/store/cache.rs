@@ -4,16 +4,22 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use muster_apimachinery::labels::Selector;
 use tokio::sync::Notify;
 
 use super::change::{Change, Expect, ObjectId, Record, Write, WriteError};
 use super::event::{Event, EventQueue};
+use super::label_index::LabelIndex;
 use super::owners::Owners;
 use super::packer::Packer;
 use super::snapshot::Snapshot;
 use super::stored::{ObjectKey, Stored};
 use crate::model::budget::Budget;
 use crate::resources::builtin::NAMESPACES;
+
+/// A lookup by key holds the lock much longer than a step of a scan. So the label index is used
+/// only for values that at most one in this many objects has.
+const MIN_SELECTIVITY: usize = 16;
 
 /// Sizes that bound the store's memory.
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +68,7 @@ pub(super) struct Collection {
     pub(super) watchers: HashMap<Scope, Vec<Watcher>>,
     /// The fields that `objects` are indexed by.
     pub(super) selectable: Vec<Arc<str>>,
+    by_label: Option<LabelIndex>,
 }
 
 impl Collection {
@@ -70,6 +77,32 @@ impl Collection {
             .values()
             .flatten()
             .map(|watcher| &*watcher.queue)
+    }
+
+    pub(super) fn index_label(&mut self, label: &'static str) {
+        self.by_label = Some(LabelIndex::new(label, self.objects.values()));
+    }
+
+    /// Returns the objects in scope that may match `labels`, or `None` if the index does not help.
+    pub(super) fn select_by_label(
+        &self,
+        scope: &Scope,
+        labels: &Selector,
+    ) -> Option<Vec<Arc<Stored>>> {
+        let index = self.by_label.as_ref()?;
+        let namespace = match scope {
+            Scope::All => "",
+            Scope::Namespace(namespace) => namespace,
+            Scope::Object(_) => return None,
+        };
+        let limit = self.objects.len() / MIN_SELECTIVITY;
+        let keys: Vec<_> = index
+            .keys(labels.exact(index.label)?, namespace)
+            .take_while(|key| scope.contains(key))
+            .take(limit + 1)
+            .collect();
+        let objects = keys.iter().filter_map(|key| self.objects.get(key));
+        (keys.len() <= limit).then(|| objects.cloned().collect())
     }
 
     fn forget_oldest(&mut self) {
@@ -240,6 +273,11 @@ impl State {
             self.collection_mut(&resource).objects = objects;
             self.reindex(&resource);
         }
+        for collection in self.collections.values_mut() {
+            if let Some(index) = &collection.by_label {
+                collection.index_label(index.label);
+            }
+        }
         if let Some(owners) = self.owners.take() {
             self.index_owners(owners.queued);
         }
@@ -313,13 +351,18 @@ impl State {
                 watcher.queue.push(&event, watcher.capacity);
             }
         }
-        let (added, replaced) = match kept {
+        let (added, replaced) = match &kept {
             Some(object) => (
                 object.size(),
-                collection.objects.insert(object.key.clone(), object),
+                collection
+                    .objects
+                    .insert(object.key.clone(), object.clone()),
             ),
             None => (0, collection.objects.remove(&key)),
         };
+        if let Some(index) = &mut collection.by_label {
+            index.update(replaced.as_deref(), kept.as_deref());
+        }
         self.object_bytes = self.object_bytes + added - replaced.map_or(0, |old| old.size());
         drop(event);
         self.shed();

@@ -17,6 +17,7 @@ mod driver;
 #[cfg_attr(not(feature = "file-store"), path = "no_durable.rs")]
 pub(crate) mod durable;
 mod event;
+mod label_index;
 mod open_error;
 mod owners;
 mod packer;
@@ -32,6 +33,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use muster_apimachinery::labels::Selector;
 use tokio::sync::{Notify, watch};
 
 use cache::{Cache, State, Watcher};
@@ -170,6 +172,20 @@ impl Store {
     pub(crate) fn list(&self, resource: &str, scope: &Scope) -> (Vec<Arc<Stored>>, u64) {
         let state = self.cache.lock();
         (state.select(resource, scope), state.revision)
+    }
+
+    /// Like [`Self::list`], but may leave out objects that do not match `labels`.
+    pub(crate) fn list_candidates(
+        &self,
+        resource: &str,
+        scope: &Scope,
+        labels: &Selector,
+    ) -> (Vec<Arc<Stored>>, u64) {
+        let state = self.cache.lock();
+        let collection = state.collections.get(resource);
+        let indexed = collection.and_then(|it| it.select_by_label(scope, labels));
+        let objects = indexed.unwrap_or_else(|| state.select(resource, scope));
+        (objects, state.revision)
     }
 
     /// Returns a resource's events after a revision, and the current revision.
@@ -378,6 +394,12 @@ impl Store {
         let mut state = self.cache.lock();
         state.collection_mut(resource).selectable = selectable.to_vec();
         state.reindex(resource);
+    }
+
+    /// Sets the label that [`Self::list_candidates`] looks up for a resource.
+    pub(crate) fn index_label(&self, resource: &Arc<str>, label: &'static str) {
+        let mut state = self.cache.lock();
+        state.collection_mut(resource).index_label(label);
     }
 
     /// Closes a resource's watches and drops its history. Its objects must already be deleted.

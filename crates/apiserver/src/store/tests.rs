@@ -60,3 +60,89 @@ async fn a_full_store_rejects_creates_until_objects_are_deleted() {
     store.remove(&"a".into(), old.revision, last).await.unwrap();
     write(&store, "a", "new").await.unwrap();
 }
+
+/// Creates or replaces the object `namespace/name` of the resource `a`.
+async fn write_labelled(store: &Store, path: &str, labels: serde_json::Value) -> Arc<Stored> {
+    let (namespace, name) = path.split_once('/').unwrap();
+    let object = json!({"metadata": {"namespace": namespace, "name": name, "labels": labels}});
+    let draft = Stored::new(object, &[]);
+    let old = store.get("a", &draft.key);
+    let expect = old.map_or(Expect::Absent, |old| Expect::Revision(old.revision));
+    store.put(&"a".into(), expect, draft).await.unwrap()
+}
+
+/// Returns a store with 100 objects labelled `set=large`, and an index of that label.
+async fn indexed_store() -> Store {
+    let store = Store::in_memory(LIMITS);
+    for n in 0..100 {
+        write_labelled(&store, &format!("b/other-{n}"), json!({"set": "large"})).await;
+    }
+    write_labelled(&store, "c/x", json!({"set": "web"})).await;
+    store.index_label(&"a".into(), "set");
+    store
+}
+
+fn candidates(store: &Store, scope: &Scope, selector: &str) -> Vec<String> {
+    let (objects, _) = store.list_candidates("a", scope, &Selector::parse(selector).unwrap());
+    let path = |it: &Arc<Stored>| format!("{}/{}", it.key.namespace, it.key.name);
+    objects.iter().map(path).collect()
+}
+
+#[tokio::test]
+async fn the_label_index_follows_writes() {
+    let store = indexed_store().await;
+    let all = |selector| candidates(&store, &Scope::All, selector);
+    for path in ["b/y", "b/x", "a/x"] {
+        write_labelled(&store, path, json!({"set": "web"})).await;
+    }
+    assert_eq!(all("set=web"), ["a/x", "b/x", "b/y", "c/x"]);
+    let (namespace, object) = (Scope::Namespace("b".into()), ObjectKey::new("b", "y"));
+    assert_eq!(candidates(&store, &namespace, "set=web"), ["b/x", "b/y"]);
+    assert_eq!(
+        candidates(&store, &Scope::Object(object), "set=web"),
+        ["b/y"]
+    );
+
+    write_labelled(&store, "a/x", json!({"set": ""})).await;
+    write_labelled(&store, "b/x", json!({})).await;
+    let old = write_labelled(&store, "b/y", json!({"set": "web", "more": "1"})).await;
+    assert_eq!(all("more,set=web"), ["b/y", "c/x"]);
+    assert_eq!(all("set="), ["a/x"]);
+
+    let last = Stored::new(json!({"metadata": {"namespace": "b", "name": "y"}}), &[]);
+    store.remove(&"a".into(), old.revision, last).await.unwrap();
+    write_labelled(&store, "b/y", json!({})).await;
+    assert_eq!(all("set=web"), ["c/x"]);
+}
+
+#[tokio::test]
+async fn other_selectors_and_common_values_get_all_objects() {
+    let store = indexed_store().await;
+    for selector in [
+        "",
+        "set",
+        "set!=web",
+        "set in (db,web)",
+        "app=web",
+        "set=large",
+    ] {
+        assert_eq!(
+            candidates(&store, &Scope::All, selector).len(),
+            101,
+            "{selector}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_label_index_is_rebuilt_when_all_objects_are_replaced() {
+    let store = indexed_store().await;
+    let earlier = store.cache.lock().collections["a"].objects.clone();
+    write_labelled(&store, "c/x", json!({"set": "db"})).await;
+    store
+        .cache
+        .lock()
+        .replace(1_000, [("a".into(), earlier)].into());
+    assert_eq!(candidates(&store, &Scope::All, "set=web"), ["c/x"]);
+    assert!(candidates(&store, &Scope::All, "set=db").is_empty());
+}

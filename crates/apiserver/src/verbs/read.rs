@@ -194,6 +194,6 @@ fn state_at(call: &Call, selection: &Selection) -> ApiResult<(Vec<Arc<Stored>>, 
                 })?;
             Ok((objects, revision))
         }
-        _ => Ok(store.list(&call.def.key, &scope)),
+        _ => Ok(store.list_candidates(&call.def.key, &scope, &selection.labels)),
     }
 }
