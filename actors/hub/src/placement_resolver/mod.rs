@@ -30,6 +30,7 @@ use muster_core::placement::{ClusterFacts, balances};
 use muster_runtime::supervision::{Backoff, BackoffPolicy, IoError, Registry, Snapshot, Stop};
 use muster_runtime::watching::{WatchEvent, watch};
 use muster_workclient::api_text;
+use muster_workqueue::Coalescer;
 use serde::Serialize;
 use tokio::time::Instant;
 use tracing::warn;
@@ -44,6 +45,8 @@ use crate::views::ObjectName;
 const MAILBOX_CAPACITY: usize = 16;
 /// Batches a burst of events, such as at startup, into one reconcile.
 const BATCH_WINDOW: Duration = Duration::from_millis(5);
+/// Maximum placements that are written at once. A new cluster can change all of them.
+const MAX_IN_FLIGHT: usize = 32;
 /// Counting the clusters of the sets takes a pass over the fleet, so it is done at most this often.
 const SETS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -99,8 +102,8 @@ pub struct PlacementResolver {
     placement_by_decision: HashMap<ObjectName, ObjectName>,
     /// Whether clusters, placements and decisions have been listed, in that order.
     synced: [bool; 3],
-    /// Placements to reconcile.
-    waiting: HashSet<ObjectName>,
+    /// Placements to reconcile, oldest first.
+    waiting: Coalescer<ObjectName, ()>,
     /// Placements that are being written.
     in_flight: HashSet<ObjectName>,
     pauses: HashMap<ObjectName, Pause>,
@@ -125,7 +128,7 @@ impl PlacementResolver {
             decisions: HashMap::new(),
             placement_by_decision: HashMap::new(),
             synced: [false; 3],
-            waiting: HashSet::new(),
+            waiting: Coalescer::new(),
             in_flight: HashSet::new(),
             pauses: HashMap::new(),
             backoffs: HashMap::new(),
@@ -192,12 +195,14 @@ impl PlacementResolver {
 
     fn requeue_all(&mut self) {
         self.sets.dirty = true;
-        self.waiting.extend(self.placements.keys().cloned());
+        for id in self.placements.keys() {
+            self.waiting.push(id.clone(), ());
+        }
     }
 
     fn placement_changed(&mut self, placement: Placement) {
         let id = ObjectName::from_meta(&placement.metadata);
-        self.waiting.insert(id.clone());
+        self.waiting.push(id.clone(), ());
         self.placements.insert(id, placement);
     }
 
@@ -215,7 +220,7 @@ impl PlacementResolver {
         };
         self.placement_by_decision
             .insert(id.clone(), placement.clone());
-        self.waiting.insert(placement.clone());
+        self.waiting.push(placement.clone(), ());
         self.decisions
             .entry(placement)
             .or_default()
@@ -233,7 +238,7 @@ impl PlacementResolver {
                 self.decisions.remove(&placement);
             }
         }
-        self.waiting.insert(placement);
+        self.waiting.push(placement, ());
     }
 
     /// Schedules a reconcile of the waiting placements.
@@ -251,9 +256,15 @@ impl PlacementResolver {
         if !self.synced() {
             return; // a relist has begun; its end schedules another reconcile
         }
-        for id in std::mem::take(&mut self.waiting) {
+        for _ in 0..self.waiting.len() {
+            if self.in_flight.len() >= MAX_IN_FLIGHT {
+                break; // the next response schedules another reconcile
+            }
+            let Some((id, ())) = self.waiting.pop() else {
+                break;
+            };
             if self.in_flight.contains(&id) || self.is_paused(&id) {
-                self.waiting.insert(id); // reconciled when its writes and its pause are over
+                self.waiting.push(id, ()); // reconciled when its writes and its pause are over
                 continue;
             }
             let started = Instant::now();
@@ -282,8 +293,7 @@ impl PlacementResolver {
                         actor.backoffs.remove(&id);
                         if let Some(pause) = pause {
                             actor.pause(id, pause, ctx);
-                        }
-                        actor.schedule_reconcile(ctx);
+}
                     }
                     Err(error) => {
                         let backoff = actor.backoffs.entry(id.clone());
@@ -293,11 +303,10 @@ impl PlacementResolver {
                         let error = error.text();
                         warn!(placement = %id, error, ?delay, "failed to write decisions, retrying");
                         ctx.run_later(delay, move |actor, ctx| {
-                            actor.waiting.insert(id);
+                            actor.waiting.push(id, ());
                             actor.schedule_reconcile(ctx);
-                        });
-                    }
-                }
+}); } }
+actor.schedule_reconcile(ctx);
             }));
         }
     }
@@ -439,11 +448,13 @@ impl StreamHandler<Event> for PlacementResolver {
             Event::Placement(WatchEvent::Gone(p)) => {
                 let id = ObjectName::from_meta(&p.metadata);
                 self.placements.remove(&id);
-                self.waiting.insert(id);
+                self.waiting.push(id, ());
             }
             Event::Placement(WatchEvent::Listed) => {
                 self.synced[1] = true;
-                self.waiting.extend(self.decisions.keys().cloned());
+                for id in self.decisions.keys() {
+                    self.waiting.push(id.clone(), ());
+                }
             }
             Event::Decision(WatchEvent::Listing) => {
                 self.synced[2] = false;

@@ -6,6 +6,7 @@
 
 mod cluster_values;
 mod placement_cache;
+mod placement_refs;
 mod self_checks;
 mod watches;
 mod work_owners;
@@ -32,6 +33,7 @@ use tracing::{info, warn};
 
 use self::cluster_values::ValueStore;
 use self::placement_cache::PlacementCache;
+use self::placement_refs::PlacementRefs;
 use self::self_checks::check_in_turn;
 use self::watches::{AgentsChanged, Event, open_watches, presence_changes};
 use self::work_owners::WorkOwners;
@@ -86,6 +88,7 @@ pub struct ReplicaSets {
     /// Sets by owner label.
     by_label: HashMap<Arc<str>, ObjectName>,
     placements: PlacementCache,
+    placement_refs: PlacementRefs,
     deletions: DeletionTracker,
     owners: WorkOwners,
     /// Works whose set has not been seen.
@@ -126,6 +129,7 @@ impl ReplicaSets {
             sets: HashMap::new(),
             by_label: HashMap::new(),
             placements: PlacementCache::default(),
+            placement_refs: PlacementRefs::default(),
             deletions: DeletionTracker::default(),
             owners: WorkOwners::default(),
             unowned: HashMap::new(),
@@ -386,27 +390,9 @@ impl ReplicaSets {
     /// Sends changed placements to the sets that reference them.
     fn send_changed_placements(&mut self) {
         for placement in self.placements.take_changed() {
-            self.send_placement(&placement);
-        }
-    }
-
-    fn send_placement(&mut self, placement: &ObjectName) {
-        let affected: Vec<ObjectName> = self
-            .sets
-            .iter()
-            .filter(|(id, set)| {
-                id.namespace == placement.namespace
-                    && set
-                        .view
-                        .spec
-                        .placement_refs
-                        .iter()
-                        .any(|r| r.name == placement.name)
-            })
-            .map(|(id, _)| id.clone())
-            .collect();
-        for set in affected {
-            self.send_placement_to(&set, placement.name.clone());
+            for set in self.placement_refs.sets_of(&placement) {
+                self.send_placement_to(&set, placement.name.clone());
+            }
         }
     }
 
@@ -415,6 +401,10 @@ impl ReplicaSets {
         self.known_sets.insert(&id);
         if let Some(set) = self.sets.get_mut(&id) {
             let refs_changed = set.view.spec.placement_refs != view.spec.placement_refs;
+            if refs_changed {
+                self.placement_refs.remove(&id, &set.view);
+                self.placement_refs.insert(&id, &view);
+            }
             set.view = Arc::clone(&view);
             set.compiled = Arc::clone(&compiled);
             self.send(&id, SetUpdate::Set(Arc::clone(&view), compiled));
@@ -437,6 +427,7 @@ impl ReplicaSets {
             self.values.reader(),
             list_works,
         );
+        self.placement_refs.insert(&id, &view);
         self.by_label.insert(label.clone(), id.clone());
         self.sets.insert(
             id.clone(),
@@ -455,6 +446,7 @@ impl ReplicaSets {
         let Some(set) = self.sets.remove(id) else {
             return;
         };
+        self.placement_refs.remove(id, &set.view);
         self.by_label.remove(&set.label);
         self.unsynced.remove(id);
         info!(replica_set = %id, "replica set deleted");
@@ -540,6 +532,9 @@ impl Supervised for ReplicaSets {
         fresh.owners.synced = false;
         fresh.by_label = std::mem::take(&mut self.by_label);
         fresh.sets = std::mem::take(&mut self.sets);
+        for (id, set) in &fresh.sets {
+            fresh.placement_refs.insert(id, &set.view);
+        }
         *self = fresh;
     }
 }
