@@ -5,6 +5,7 @@
 //! router, which relists and sends them the current state.
 
 mod cluster_values;
+mod offline_clusters;
 mod placement_cache;
 mod placement_refs;
 mod self_checks;
@@ -32,6 +33,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use self::cluster_values::ValueStore;
+use self::offline_clusters::OfflineClusters;
 use self::placement_cache::PlacementCache;
 use self::placement_refs::PlacementRefs;
 use self::self_checks::check_in_turn;
@@ -104,8 +106,10 @@ pub struct ReplicaSets {
     paused: Arc<BTreeSet<ClusterName>>,
     /// Clusters whose agents are offline, and since when.
     offline: Arc<BTreeMap<ClusterName, Timestamp>>,
-    /// The subset of `offline` that is known from presence on the bus.
-    offline_agents: BTreeMap<ClusterName, Timestamp>,
+    /// Set for a while after `offline` was computed, so that changes in an outage are batched.
+    offline_cooldown: Timer,
+    /// Whether a change is waiting for the end of that cooldown.
+    is_offline_stale: bool,
     /// Fires when the next disconnected agent starts to count as offline.
     offline_timer: Timer,
     outbox: Outbox<(ObjectName, UpdateKey), SetUpdate>,
@@ -140,7 +144,8 @@ impl ReplicaSets {
             cluster_error: None,
             paused: Arc::default(),
             offline: Arc::default(),
-            offline_agents: BTreeMap::new(),
+            offline_cooldown: Timer::default(),
+            is_offline_stale: false,
             offline_timer: Timer::default(),
             outbox: Outbox::default(),
             is_flush_scheduled: false,
@@ -227,22 +232,27 @@ impl ReplicaSets {
         self.unsynced.insert(set.clone());
     }
 
-    fn cluster_changed(&mut self, event: ClusterEvent) {
-        let changed = match event {
+    fn cluster_changed(&mut self, event: ClusterEvent, ctx: &mut Context<Self>) {
+        match event {
             ClusterEvent::Watch(WatchEvent::Listing) => {
                 self.known_clusters.begin_list();
                 self.values.begin_list();
-                false
             }
             ClusterEvent::Watch(WatchEvent::Item(cluster)) => {
-                self.update_cluster(cluster);
-                false // sent when the list is complete
+                self.update_cluster(cluster); // sent when the list is complete
             }
-            ClusterEvent::Watch(WatchEvent::Changed(cluster)) => self.update_cluster(cluster),
+            ClusterEvent::Watch(WatchEvent::Changed(cluster)) => {
+                let (name, is_paused) = (cluster.name.clone(), cluster.paused);
+                if self.update_cluster(cluster) {
+                    self.send_cluster_change(&name, is_paused, ctx);
+                }
+            }
             ClusterEvent::Watch(WatchEvent::Gone(cluster)) => {
                 self.update_values(&cluster.name, None);
                 self.known_clusters.remove(&cluster.name);
-                self.clusters.remove(&cluster.name).is_some()
+                if self.clusters.remove(&cluster.name).is_some() {
+                    self.send_cluster_change(&cluster.name, false, ctx);
+                }
             }
             ClusterEvent::Watch(WatchEvent::Listed) => {
                 for name in self.known_clusters.finish_list() {
@@ -252,7 +262,9 @@ impl ReplicaSets {
                     self.update_values(&name, None);
                 }
                 self.cluster_error = None;
-                true
+                self.send_paused();
+                // Without a cooldown, because the first status of a set must include them.
+                self.send_offline(ctx);
             }
             ClusterEvent::Unreadable(message) => {
                 if self.cluster_error.as_ref() != Some(&message) {
@@ -264,13 +276,21 @@ impl ReplicaSets {
                     self.cluster_error = Some(message);
                 }
                 self.known_clusters.synced = true;
-                false
             }
-        };
-        if changed {
-            self.send_paused();
-            self.send_offline();
         }
+    }
+
+    fn send_cluster_change(
+        &mut self,
+        name: &ClusterName,
+        is_paused: bool,
+        ctx: &mut Context<Self>,
+    ) {
+        // A pause has no cooldown, because it stops writes.
+        if is_paused != self.paused.contains(name) {
+            self.send_paused();
+        }
+        self.offline_changed(ctx);
     }
 
     /// Caches a cluster. Returns whether the change may affect sets.
@@ -312,24 +332,36 @@ impl ReplicaSets {
         }
     }
 
-    /// Sends the offline clusters if they changed. A connected agent overrides the conditions of
-    /// its ManagedCluster.
-    fn send_offline(&mut self) {
-        let mut offline = self.offline_agents.clone();
-        let agents = self.deps.agents.as_ref().map(watch::Receiver::borrow);
-        for cluster in self.clusters.values() {
-            let connected = agents.as_ref().is_some_and(|agents| {
-                let agent = agents.get(&cluster.name);
-                agent.is_some_and(|agent| agent.connected)
-            });
-            if let (Some(since), false) = (cluster.offline_since, connected) {
-                offline.entry(cluster.name.clone()).or_insert(since);
-            }
+    /// Sends the offline clusters now, or at the end of the cooldown.
+    fn offline_changed(&mut self, ctx: &mut Context<Self>) {
+        if self.offline_cooldown.is_set() {
+            self.is_offline_stale = true;
+        } else {
+            self.send_offline(ctx);
         }
+    }
+
+    /// Recomputes the offline clusters, and sends them if they changed.
+    fn send_offline(&mut self, ctx: &mut Context<Self>) {
+        let agents = self.deps.agents.as_ref().map(watch::Receiver::borrow);
+        let grace = self.deps.settings.away_after;
+        let offline = OfflineClusters::find(agents.as_deref(), &self.clusters, grace);
         drop(agents);
-        if offline != *self.offline {
-            self.offline = Arc::new(offline);
+        match offline.next_change {
+            Some(delay) => self.offline_timer.set(ctx, delay, Self::offline_changed),
+            None => self.offline_timer.cancel(ctx),
+        }
+        self.is_offline_stale = false;
+        self.offline_cooldown
+            .set(ctx, offline.cooldown, |actor, ctx| {
+                if actor.is_offline_stale {
+                    actor.send_offline(ctx);
+                }
+            });
+        if offline.since != *self.offline {
+            self.offline = Arc::new(offline.since);
             self.broadcast(&SetUpdate::OfflineClusters(Arc::clone(&self.offline)));
+            self.schedule_flush(ctx);
         }
     }
 
@@ -348,34 +380,6 @@ impl ReplicaSets {
         ctx.spawn(round.into_actor(self).map(move |(), _, ctx| {
             ctx.run_later(interval.saturating_sub(started.elapsed()), Self::check_sets);
         }));
-    }
-
-    /// Recomputes the offline agents after a presence change or the end of a grace period.
-    fn agents_changed(&mut self, ctx: &mut Context<Self>) {
-        let Some(agents) = &self.deps.agents else {
-            return;
-        };
-        let (now, grace) = (Timestamp::now(), self.deps.settings.away_after);
-        let mut next: Option<Duration> = None;
-        let mut offline = BTreeMap::new();
-        for (cluster, agent) in agents.borrow().iter().filter(|(_, agent)| !agent.connected) {
-            let elapsed = Duration::try_from(now.duration_since(agent.since)).unwrap_or_default();
-            match grace.checked_sub(elapsed) {
-                Some(remaining) if !remaining.is_zero() => {
-                    next = Some(next.map_or(remaining, |next| next.min(remaining)));
-                }
-                _ => {
-                    offline.insert(cluster.clone(), agent.since);
-                }
-            }
-        }
-        match next {
-            Some(delay) => self.offline_timer.set(ctx, delay, Self::agents_changed),
-            None => self.offline_timer.cancel(ctx),
-        }
-        self.offline_agents = offline;
-        self.send_offline();
-        self.schedule_flush(ctx);
     }
 
     fn send_placement_to(&mut self, set: &ObjectName, name: String) {
@@ -511,7 +515,7 @@ impl Actor for ReplicaSets {
         }
         if let Some(agents) = self.deps.agents.clone() {
             ctx.add_stream(presence_changes(agents));
-            self.agents_changed(ctx);
+            self.offline_changed(ctx);
         }
         ctx.run_later(self.deps.settings.self_check, Self::check_sets);
     }
@@ -526,7 +530,6 @@ impl Supervised for ReplicaSets {
         fresh.clusters = std::mem::take(&mut self.clusters);
         fresh.values = std::mem::take(&mut self.values);
         fresh.offline = Arc::clone(&self.offline);
-        fresh.offline_agents = std::mem::take(&mut self.offline_agents);
         fresh.paused = Arc::clone(&self.paused);
         fresh.owners = std::mem::take(&mut self.owners);
         fresh.owners.synced = false;
@@ -562,7 +565,7 @@ impl StreamHandler<Event> for ReplicaSets {
             }
             Event::Placement(event) => self.placements.observe_placement(event),
             Event::Decision(event) => self.placements.observe_decision(event),
-            Event::Cluster(event) => self.cluster_changed(event),
+            Event::Cluster(event) => self.cluster_changed(event, ctx),
             Event::Work(WatchEvent::Listing) => self.owners.begin_list(),
             Event::Work(WatchEvent::Item(work) | WatchEvent::Changed(work)) => {
                 self.work_changed(work);
@@ -590,7 +593,7 @@ impl StreamHandler<Event> for ReplicaSets {
 impl StreamHandler<AgentsChanged> for ReplicaSets {
     fn handle(&mut self, _: AgentsChanged, ctx: &mut Self::Context) {
         if !self.stopping {
-            self.agents_changed(ctx);
+            self.offline_changed(ctx);
         }
     }
 

@@ -331,3 +331,28 @@ async fn events_are_recorded_for_sets_and_works() {
     );
     hub.world.server.shutdown().await;
 }
+
+#[actix::test]
+async fn an_outage_is_batched_and_its_last_change_is_not_lost() {
+    const STATUS: &str = "/apis/work.open-cluster-management.io/v1alpha1/namespaces/default/\
+        manifestworkreplicasets/web/status";
+    tokio::time::pause();
+    let hub = Box::pin(Hub::start(50)).await;
+    hub.create_placement("all", json!({})).await;
+    hub.create_set("web", &["all"], json!({})).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    for (availability, is_offline) in [("Unknown", true), ("True", false)] {
+        let before = hub.world.gate.request_count(STATUS);
+        for n in 1..=50 {
+            set_availability(&hub, &format!("c{n}"), availability).await;
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let message = hub.status("web").await.message;
+        for text in ["unknown in", "unknown in 50:"] {
+            assert_eq!(message.contains(text), is_offline, "{message}");
+        }
+        // One for the first cluster, and one for all others.
+        assert_eq!(hub.world.gate.request_count(STATUS) - before, 2);
+    }
+    hub.stop().await;
+}
