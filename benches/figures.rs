@@ -19,7 +19,9 @@ mod irrelevant_changes;
 mod joining;
 mod mailbox;
 mod many_agents;
+mod many_sets;
 mod many_sockets;
+mod outage;
 mod real_agent;
 mod results;
 mod rollout;
@@ -75,6 +77,8 @@ fn main() -> Result<()> {
         Some("rollout") => rollout::run(),
         Some("rule_sinks") => rule_sinks::run(),
         Some("rules") => rules::run(),
+        Some("many_sets") => many_sets::run(),
+        Some("outage") => outage::run(),
         Some("scale") => scale::run(),
         Some("spec_delivery") => spec_delivery::run(),
         Some("startup") => startup::run(),

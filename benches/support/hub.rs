@@ -151,14 +151,20 @@ pub async fn create_set(client: &Client, template: &Value) -> Result<()> {
 
 /// The same, by a rollout strategy.
 pub async fn create_set_by(client: &Client, template: &Value, strategy: &Value) -> Result<()> {
+    add_placement(client, "all").await?;
+    add_set(client, SET, template, strategy).await
+}
+
+/// Creates a placement that selects all clusters.
+pub async fn add_placement(client: &Client, name: &str) -> Result<()> {
     let placement = json!({
         "apiVersion": "cluster.open-cluster-management.io/v1beta1", "kind": "Placement",
-        "metadata": {"namespace": "default", "name": "all"}, "spec": {}});
+        "metadata": {"namespace": "default", "name": name}, "spec": {}});
     let placements: Api<Placement> = Api::namespaced(client.clone(), "default");
     placements
         .create(&PostParams::default(), &serde_json::from_value(placement)?)
         .await?;
-    add_set(client, SET, template, strategy).await
+    Ok(())
 }
 
 /// Creates another replica set for the placement of the first.
@@ -168,11 +174,21 @@ pub async fn add_set(
     template: &Value,
     strategy: &Value,
 ) -> Result<()> {
+    let placement_ref = json!({"name": "all", "rolloutStrategy": strategy});
+    add_set_for(client, name, template, &placement_ref).await
+}
+
+/// Creates a replica set with one entry in `placementRefs`.
+pub async fn add_set_for(
+    client: &Client,
+    name: &str,
+    template: &Value,
+    placement_ref: &Value,
+) -> Result<()> {
     let set = json!({
         "apiVersion": "work.open-cluster-management.io/v1alpha1", "kind": "ManifestWorkReplicaSet",
         "metadata": {"namespace": "default", "name": name},
-        "spec": {"placementRefs": [{"name": "all", "rolloutStrategy": strategy}],
-            "manifestWorkTemplate": template}});
+        "spec": {"placementRefs": [placement_ref], "manifestWorkTemplate": template}});
     let sets: Api<ManifestWorkReplicaSet> = Api::namespaced(client.clone(), "default");
     sets.create(&PostParams::default(), &serde_json::from_value(set)?)
         .await?;
