@@ -293,22 +293,26 @@ impl PlacementResolver {
                         actor.backoffs.remove(&id);
                         if let Some(pause) = pause {
                             actor.pause(id, pause, ctx);
-}
+                        }
                     }
-                    Err(error) => {
-                        let backoff = actor.backoffs.entry(id.clone());
-                        let delay = backoff
-                            .or_insert_with(|| Backoff::new(BackoffPolicy::REQUEST))
-                            .failed();
-                        let error = error.text();
-                        warn!(placement = %id, error, ?delay, "failed to write decisions, retrying");
-                        ctx.run_later(delay, move |actor, ctx| {
-                            actor.waiting.push(id, ());
-                            actor.schedule_reconcile(ctx);
-}); } }
-actor.schedule_reconcile(ctx);
+                    Err(error) => actor.retry_later(id, &error, ctx),
+                }
+                actor.schedule_reconcile(ctx);
             }));
         }
+    }
+
+    fn retry_later(&mut self, id: ObjectName, error: &ResolveError, ctx: &mut Context<Self>) {
+        let backoff = self.backoffs.entry(id.clone());
+        let delay = backoff
+            .or_insert_with(|| Backoff::new(BackoffPolicy::REQUEST))
+            .failed();
+        let error = error.text();
+        warn!(placement = %id, error, ?delay, "failed to write decisions, retrying");
+        ctx.run_later(delay, move |actor, ctx| {
+            actor.waiting.push(id, ());
+            actor.schedule_reconcile(ctx);
+        });
     }
 
     fn pause(&mut self, id: ObjectName, pause: Pause, ctx: &mut Context<Self>) {
