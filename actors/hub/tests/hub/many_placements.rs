@@ -1,6 +1,22 @@
 //! Several placements, and the sets that refer to them.
 
+use k8s_openapi::api::apps::v1::ControllerRevision;
+
 use super::*;
+
+/// The API server accepts an index for an unknown resource, because its CRD may come later.
+#[test]
+fn the_indexed_resources_exist() {
+    fn name<K: kube::Resource<DynamicType = ()>>() -> String {
+        format!("{}.{}", K::plural(&()), K::group(&()))
+    }
+    let expected = [
+        name::<ManifestWork>(),
+        name::<PlacementDecision>(),
+        name::<ControllerRevision>(),
+    ];
+    assert_eq!(muster_hub::LISTED_BY_LABEL.map(|(name, _)| name), expected);
+}
 
 #[actix::test]
 async fn placements_are_written_32_at_a_time_until_all_are_done() {
