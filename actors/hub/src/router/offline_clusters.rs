@@ -9,8 +9,8 @@ use muster_api::ClusterName;
 use crate::Agents;
 use crate::managed_clusters::ClusterView;
 
-/// The router and each set spend up to a microsecond per offline cluster on an update. Without a
-/// cooldown that grows likewise, an outage of the fleet would take quadratic time.
+/// The router and each set visit all offline clusters for an update. Without a cooldown that grows
+/// with their number, an outage of the fleet would take quadratic time.
 const COOLDOWN_PER_CLUSTER: Duration = Duration::from_micros(50);
 const MAX_COOLDOWN: Duration = Duration::from_secs(1);
 
@@ -55,6 +55,26 @@ impl OfflineClusters {
             since,
             next_change,
             cooldown: MAX_COOLDOWN.min(COOLDOWN_PER_CLUSTER * visited),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_workclient::events::AgentPresence;
+
+    use super::*;
+
+    #[test]
+    fn the_cooldown_grows_with_the_fleet_up_to_a_second() {
+        let agent = |n| {
+            let (connected, since) = (true, Timestamp::UNIX_EPOCH);
+            (format!("c{n}").into(), AgentPresence { connected, since })
+        };
+        for (count, millis) in [(0, 0), (1_000, 50), (30_000, 1_000)] {
+            let agents = (0..count).map(agent).collect();
+            let offline = OfflineClusters::find(Some(&agents), &HashMap::new(), Duration::ZERO);
+            assert_eq!(offline.cooldown, Duration::from_millis(millis));
         }
     }
 }
