@@ -243,6 +243,26 @@ pub const DEFAULT_FIELD_MANAGER: &str = "work-agent";
 /// RBAC verb on works that lets a user name an executor. A bare string in Go.
 pub const EXECUTE_AS_VERB: &str = "execute-as";
 
+// --- Applications (not in upstream) -----------------------------------------------------------
+
+/// Label on a work: the value of its set's `hooks`.
+pub const HOOKS_LABEL: &str = "muster.dev/hooks";
+/// Label on a ControllerRevision that holds manifests of a large set: the set, in the format of the
+/// owner label of works.
+pub const PART_OF_LABEL: &str = "muster.dev/part-of";
+/// Label on the further works of a large set: the position of the part, from 1.
+pub const PART_LABEL: &str = "muster.dev/part";
+/// Annotation on a work: `true` while its spec is that of an automatic rollback.
+pub const ROLLBACK_ANNOTATION: &str = "muster.dev/rollback";
+/// Annotation on a manifest: `true` deletes and creates the object if a change is immutable.
+pub const RECREATE_ANNOTATION: &str = "muster.dev/recreate";
+/// Annotation on a manifest or object: `ignore` exempts it from the health check.
+pub const HEALTH_ANNOTATION: &str = "muster.dev/health";
+/// Annotation on a manifest or object: `true` releases it where it would be deleted.
+pub const KEEP_ANNOTATION: &str = "muster.dev/keep";
+/// Applied is Unknown: a hook has not finished.
+pub const REASON_WAITING_FOR_HOOK: &str = "WaitingForHook";
+
 // --- Placements -------------------------------------------------------------------------------
 
 /// Label on a decision: name of its placement. Go: `PlacementLabel`.

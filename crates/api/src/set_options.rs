@@ -1,7 +1,7 @@
 //! The fields that muster adds to the spec of a ManifestWorkReplicaSet.
 //!
 //! OCM's CRD prunes them. So each can also be given as the annotation `muster.dev/<field>`, with
-//! JSON for the lists.
+//! JSON for lists and objects.
 //!
 //! ```
 //! use muster_api::set_options::{OnFailure, SetOptions};
@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::schema;
+use crate::work::UpdateStrategy;
 
 /// Precedes the name of a field in the key of its annotation.
 pub const ANNOTATION_PREFIX: &str = "muster.dev/";
@@ -61,6 +62,67 @@ pub struct SetOptions {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
     pub overrides: Option<Vec<Override>>,
+
+    /// The update strategy of the manifests that have none in manifestConfigs. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub update_strategy: Option<UpdateStrategy>,
+
+    /// With Helm, manifests with the annotation `helm.sh/hook` run in their order around the
+    /// others. Defaults to None. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hooks: Option<Hooks>,
+
+    /// Further manifests, for applications that do not fit into one work: the names of
+    /// ControllerRevisions in this namespace whose data is `{"manifests": [...]}`. Each becomes a
+    /// work of its own, in order, after the template's. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 160), extend("x-kubernetes-list-type" = "atomic"))]
+    pub parts: Option<Vec<String>>,
+
+    /// Names of sets in this namespace that must be healthy in a cluster before this set is
+    /// written there. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
+    pub depends_on: Option<Vec<String>>,
+
+    /// When a removal from many clusters waits. The defaults are settings of the hub. Not in
+    /// upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mass_removal: Option<MassRemoval>,
+}
+
+/// Holds back a change of selection that would remove a set from many clusters.
+#[derive(JsonSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct MassRemoval {
+    /// A removal waits if it affects at least this many clusters, and more than `percent`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min_clusters: Option<u32>,
+
+    /// A removal waits if it affects more than this share of the set's clusters, and at least
+    /// `minClusters`. With 100, none waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 100))]
+    pub percent: Option<u32>,
+
+    /// How long it waits, such as `10m`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delay: Option<String>,
+
+    /// Whether it waits for an approval, however long that takes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub require_approval: Option<bool>,
+}
+
+string_enum! {
+    /// Whose hook annotations order the manifests.
+    pub enum Hooks {
+        /// Hooks are manifests like any other, as in OCM.
+        None = "None",
+        /// Helm's install and upgrade hooks run in their order.
+        Helm = "Helm",
+    }
+    default None
 }
 
 /// An annotation with a value that its field does not accept.
@@ -92,6 +154,11 @@ impl SetOptions {
             gates: or_annotation(self.gates, "gates", all)?,
             substitute: or_annotation(self.substitute, "substitute", all)?,
             overrides: or_annotation(self.overrides, "overrides", all)?,
+            update_strategy: or_annotation(self.update_strategy, "updateStrategy", all)?,
+            hooks: or_annotation(self.hooks, "hooks", all)?,
+            parts: or_annotation(self.parts, "parts", all)?,
+            depends_on: or_annotation(self.depends_on, "dependsOn", all)?,
+            mass_removal: or_annotation(self.mass_removal, "massRemoval", all)?,
         })
     }
 }
@@ -109,7 +176,7 @@ fn or_annotation<T: DeserializeOwned>(
     };
     let parsed = match text.trim() {
         text @ ("true" | "false") => serde_json::from_str(text),
-        text if text.starts_with('[') => serde_json::from_str(text),
+        text if text.starts_with(['[', '{']) => serde_json::from_str(text),
         text => Ok(Value::from(text)),
     };
     parsed
@@ -294,7 +361,8 @@ mod tests {
         let fields = json!({
             "healthCheck": "WellKnown", "onFailure": "Stop", "rollbackOrder": "AtOnce",
             "adoptionPolicy": "Never", "gates": [{"type": "Manual", "after": "canary"}],
-            "substitute": true,
+            "substitute": true, "updateStrategy": {"type": "ServerSideApply"}, "hooks": "Helm",
+            "parts": ["a"], "dependsOn": ["b"], "massRemoval": {"requireApproval": true},
             "overrides": [{"target": {"kind": "K", "name": "n"}, "strategicMerge": {"a": 1}}]});
         let schema = schema::structural::<SetOptions>();
         let names = |value: &Value| {
