@@ -1,6 +1,6 @@
 // Go clients that the stories run against both API servers. Versions follow ../kubernetes, so
 // that the two modules share compiled packages.
-module github.com/muster-dev/muster/tests/peers/clients
+module muster/tests/peers/clients
 
 go 1.26.0
 

@@ -1,6 +1,6 @@
 // Pins the helm that the story tests run the chart with. See tests/README.md; tests/parts/provide
 // builds it.
-module github.com/muster-dev/muster/tests/peers/helm
+module muster/tests/peers/helm
 
 go 1.26.0
 

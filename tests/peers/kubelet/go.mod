@@ -1,6 +1,6 @@
 // Builds what of a kubelet the story tests need: `kubectl port-forward` ends there.
 // See tests/README.md; tests/parts/provide builds it.
-module github.com/muster-dev/muster/tests/peers/kubelet
+module muster/tests/peers/kubelet
 
 go 1.26.0
 

@@ -1,6 +1,6 @@
 // Builds the kube-apiserver and the kubectl that the story tests run against.
 // See tests/README.md; tests/parts/provide builds it.
-module github.com/muster-dev/muster/tests/peers/kubernetes
+module muster/tests/peers/kubernetes
 
 go 1.26.0
 

@@ -1,5 +1,5 @@
 // kubectl 1.26, the last release that reads only OpenAPI v2 and unaggregated discovery.
-module github.com/muster-dev/muster/tests/peers/old-kubectl
+module muster/tests/peers/old-kubectl
 
 go 1.26.0
 

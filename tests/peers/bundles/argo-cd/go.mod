@@ -1,5 +1,5 @@
 // Names the version of Argo CD whose definitions the story tests apply. See tests/README.md; ../build gets them.
-module github.com/muster-dev/muster/tests/peers/bundles/argo-cd
+module muster/tests/peers/bundles/argo-cd
 
 go 1.24.0
 

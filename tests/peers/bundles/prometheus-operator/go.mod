@@ -1,5 +1,5 @@
 // Names the version of the Prometheus operator whose definitions the story tests apply. See tests/README.md; ../build gets them.
-module github.com/muster-dev/muster/tests/peers/bundles/prometheus-operator
+module muster/tests/peers/bundles/prometheus-operator
 
 go 1.24.0
 
