@@ -31,10 +31,12 @@ mod stories {
     pub(crate) mod full_disk;
     pub(crate) mod gauges;
     pub(crate) mod guarded;
+    pub(crate) mod health;
     pub(crate) mod hub_lease;
     pub(crate) mod image;
     pub(crate) mod joining;
     pub(crate) mod kubectl;
+    pub(crate) mod living;
     pub(crate) mod mosquitto;
     pub(crate) mod parts;
     pub(crate) mod prometheus;
@@ -44,11 +46,14 @@ mod stories {
     pub(crate) mod rights;
     pub(crate) mod rollout;
     pub(crate) mod rollout_command;
+    pub(crate) mod selection;
     pub(crate) mod soak;
     pub(crate) mod status_command;
+    pub(crate) mod store_identity;
     pub(crate) mod stores;
     pub(crate) mod strategies;
     pub(crate) mod systemd;
+    pub(crate) mod test_bed;
     pub(crate) mod watch_rules;
     pub(crate) mod watching;
     pub(crate) mod works;
@@ -59,6 +64,11 @@ fn main() -> anyhow::Result<ExitCode> {
         // These have the longest stories, which would keep the run waiting at its end.
         stories::benches::stories(),
         stories::watching::stories(),
+        stories::living::stories(),
+        stories::health::stories(),
+        stories::selection::stories(),
+        stories::store_identity::stories(),
+        stories::test_bed::stories(),
         stories::agent_flags::stories(),
         stories::api_semantics::stories(),
         stories::bundles::stories(),

@@ -5,6 +5,11 @@ macro_rules! on_each_backend {
     ($($story:ident),+ $(,)?) => { register!(on_each_backend, $($story),+) };
 }
 
+/// Names stories after their functions and runs each with every driver.
+macro_rules! on_each_driver {
+    ($($story:ident),+ $(,)?) => { register!(on_each_driver, $($story),+) };
+}
+
 /// Names stories after their functions and runs each once: those about a part itself.
 macro_rules! once {
     ($($story:ident),+ $(,)?) => { register!(once, $($story),+) };

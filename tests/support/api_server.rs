@@ -1,6 +1,4 @@
 //! A real kube-apiserver, as a reference for the embedded one and as a cluster for agents.
-//!
-//! It runs without controllers; see `tests/README.md`.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -22,6 +20,54 @@ use super::rest::Rest;
 /// The administrator's bearer token. The server listens on loopback only.
 const TOKEN: &str = "yellow-canary-of-the-administrator";
 
+/// What a server is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Flavor {
+    /// It runs without controllers; see `tests/README.md`.
+    Plain,
+    /// The same, with an audit log and permission checks on owner references.
+    Audited,
+    /// It has controllers, and an audit log of the writes of service accounts.
+    Controlled,
+}
+
+impl Flavor {
+    /// Returns its flags, and writes the files that they name into `dir`.
+    fn flags(self, dir: &Path) -> Result<Vec<String>> {
+        // ServiceAccount would wait for a controller to make each namespace's default account.
+        let alone = "--disable-admission-plugins=ServiceAccount \
+            --service-cluster-ip-range=10.0.0.0/24";
+        let (flags, rule) = match self {
+            Self::Plain => (alone.to_owned(), None),
+            // As on OpenShift.
+            Self::Audited => (
+                format!("{alone} --enable-admission-plugins=OwnerReferencesPermissionEnforcement"),
+                Some(json!({"level": "Metadata"})),
+            ),
+            // Webhooks and aggregated APIs must not make it dial anything but loopback.
+            Self::Controlled => (
+                "--enable-aggregator-routing --service-cluster-ip-range=127.96.0.0/16 \
+                 --advertise-address=127.0.0.1 --allow-privileged \
+                 --disable-admission-plugins=TaintNodesByCondition"
+                    .to_owned(),
+                Some(
+                    json!({"level": "Metadata", "userGroups": ["system:serviceaccounts"],
+                    "verbs": ["create", "update", "patch", "delete", "deletecollection"]}),
+                ),
+            ),
+        };
+        let mut flags: Vec<_> = flags.split(' ').map(str::to_owned).collect();
+        if let Some(rule) = rule {
+            let policy = json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy",
+                "omitStages": ["RequestReceived"], "rules": [rule]});
+            std::fs::write(dir.join("audit.json"), policy.to_string())?;
+            flags.push(format!("--audit-policy-file={}/audit.json", dir.display()));
+            flags.push(format!("--audit-log-path={}/audit.log", dir.display()));
+        }
+        Ok(flags)
+    }
+}
+
 /// A running kube-apiserver.
 #[derive(Debug)]
 pub(crate) struct RealApiServer {
@@ -35,14 +81,13 @@ pub(crate) struct RealApiServer {
 
 impl RealApiServer {
     /// Starts a server with its objects under `prefix` in `etcd` and its files in `dir`, and waits
-    /// until it is ready. `audited` enables the audit log and permission checks on owner
-    /// references.
-    pub(crate) async fn start(
+    /// until it is ready.
+    pub(super) async fn start(
         parts: &Parts,
         dir: &Path,
         etcd: &Etcd,
         prefix: &str,
-        audited: bool,
+        flavor: Flavor,
     ) -> Result<Self> {
         let program = parts.path(Part::KubeApiServer)?;
         let dir = &dir.join(prefix);
@@ -62,18 +107,7 @@ impl RealApiServer {
         let log = dir.join("kube-apiserver.log");
         let kubeconfig = dir.join("kubeconfig");
         let audit = dir.join("audit.log");
-        let mut more = Vec::new();
-        if audited {
-            let policy = dir.join("audit.json");
-            let all = json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy",
-                "omitStages": ["RequestReceived"], "rules": [{"level": "Metadata"}]});
-            std::fs::write(&policy, all.to_string())?;
-            more.push(format!("--audit-policy-file={}", policy.display()));
-            more.push(format!("--audit-log-path={}", audit.display()));
-            // As on OpenShift.
-            let owners = "OwnerReferencesPermissionEnforcement";
-            more.push(format!("--enable-admission-plugins={owners}"));
-        }
+        let more = flavor.flags(dir)?;
 
         on_free_ports(|[port]| {
             let args: Vec<OsString> = [
@@ -90,9 +124,6 @@ impl RealApiServer {
                 ),
                 format!("--token-auth-file={}", tokens.display()),
                 "--authorization-mode=RBAC".to_owned(),
-                // Would wait for a controller to make each namespace's default account.
-                "--disable-admission-plugins=ServiceAccount".to_owned(),
-                "--service-cluster-ip-range=10.0.0.0/24".to_owned(),
                 // An endpoint on loopback is refused, again and again.
                 "--endpoint-reconciler-type=none".to_owned(),
             ]

@@ -11,6 +11,7 @@ use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::{Instant, timeout};
 
+use super::driver::Driver;
 use super::leaks;
 use super::own_process::Unsupported;
 use super::parts::MissingPart;
@@ -45,6 +46,22 @@ impl Story {
             body: Box::new(move |servers| Box::pin(body(World::new(backend, servers)))),
         };
         Backend::ALL.map(on).into()
+    }
+
+    /// A story on the test bed: one test for each driver, `NAME::kube` and so on.
+    pub(crate) fn on_each_driver<Fut>(
+        name: &str,
+        body: fn(Arc<Servers>, Driver) -> Fut,
+    ) -> Vec<Self>
+    where
+        Fut: Future<Output = Result<()>> + Send + 'static,
+    {
+        let on = |driver: Driver| Self {
+            name: format!("{name}::{}", driver.name()),
+            limit: STORY_LIMIT,
+            body: Box::new(move |servers| Box::pin(body(servers, driver))),
+        };
+        Driver::ALL.map(on).into()
     }
 
     /// A story about a part itself.

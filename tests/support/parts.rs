@@ -14,6 +14,8 @@ pub(crate) enum Part {
     /// A folder: definitions of widely used software, a folder for each.
     Bundles,
     Chromedriver,
+    /// A folder: etcd, kube-apiserver, kube-controller-manager and kube-scheduler.
+    ControlPlane,
     Crun,
     Etcd,
     Faketime,
@@ -49,6 +51,7 @@ impl Part {
             Self::Chromedriver => "MUSTER_CHROMEDRIVER",
             Self::Buildah => "MUSTER_BUILDAH",
             Self::Bundles => "MUSTER_BUNDLES",
+            Self::ControlPlane => "MUSTER_CONTROL_PLANE",
             Self::Crun => "MUSTER_CRUN",
             Self::Etcd => "MUSTER_ETCD",
             Self::Faketime => "MUSTER_FAKETIME",
@@ -101,6 +104,13 @@ impl Parts {
             .map(|(name, path)| (name.to_owned(), PathBuf::from(path)))
             .collect();
         Ok(Self { paths })
+    }
+
+    /// The same, with another program for `part`.
+    pub(super) fn with(&self, part: Part, path: PathBuf) -> Self {
+        let mut paths = self.paths.clone();
+        paths.insert(part.variable().to_owned(), path);
+        Self { paths }
     }
 
     /// The path of `part`.

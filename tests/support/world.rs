@@ -9,9 +9,10 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::sync::OnceCell;
 
-use super::api_server::RealApiServer;
+use super::api_server::{Flavor, RealApiServer};
 use super::browser::Browser;
 use super::cluster::{Cluster, unique_name};
+use super::control_plane::ControlPlane;
 use super::embedded::EmbeddedApiServer;
 use super::etcd::Etcd;
 use super::mosquitto::{Mosquitto, MosquittoConf, mqtt5};
@@ -139,6 +140,7 @@ pub(crate) struct Servers {
     etcd: Shared<Etcd>,
     hub: SharedCluster,
     spoke: SharedCluster,
+    control_plane: Shared<Arc<ControlPlane>>,
 }
 
 impl Servers {
@@ -154,7 +156,21 @@ impl Servers {
             // The hub has the prefix of a server by default: it shows in some messages.
             hub: SharedCluster::new("hub", "registry"),
             spoke: SharedCluster::new("spoke", "spoke"),
+            control_plane: Shared::new(),
         })
+    }
+
+    /// The control plane with controllers that stories share.
+    pub(crate) async fn control_plane(&self) -> Result<Arc<ControlPlane>> {
+        let shared = self.control_plane.get(self.own_control_plane());
+        shared.await.cloned()
+    }
+
+    /// A control plane with controllers dedicated to one story.
+    pub(crate) async fn own_control_plane(&self) -> Result<Arc<ControlPlane>> {
+        let dir = self.dir.path().join(unique_name("control-plane"));
+        let plane = Box::pin(ControlPlane::start(&self.parts, &dir)).await?;
+        Ok(Arc::new(plane))
     }
 
     /// A real API server dedicated to one story, which may count its watches or kill it.
@@ -164,7 +180,8 @@ impl Servers {
 
     /// Like [`Self::own_api_server`], with an audit log.
     pub(crate) async fn audited_api_server(&self) -> Result<RealApiServer> {
-        self.start_real_with(&unique_name("audited"), true).await
+        self.start_real_with(&unique_name("audited"), Flavor::Audited)
+            .await
     }
 
     /// Like [`Self::own_api_server`], with an etcd that syncs its writes. It must be the first
@@ -190,15 +207,15 @@ impl Servers {
     }
 
     async fn start_real(&self, prefix: &str) -> Result<RealApiServer> {
-        self.start_real_with(prefix, false).await
+        self.start_real_with(prefix, Flavor::Plain).await
     }
 
-    async fn start_real_with(&self, prefix: &str, audited: bool) -> Result<RealApiServer> {
+    async fn start_real_with(&self, prefix: &str, flavor: Flavor) -> Result<RealApiServer> {
         let etcd = self
             .etcd
             .get(Etcd::start(&self.parts, self.dir.path(), false))
             .await?;
-        RealApiServer::start(&self.parts, self.dir.path(), etcd, prefix, audited).await
+        RealApiServer::start(&self.parts, self.dir.path(), etcd, prefix, flavor).await
     }
 
     async fn start_embedded(&self, name: &str) -> Result<EmbeddedApiServer> {
@@ -269,6 +286,9 @@ impl Servers {
             if let Some(api_server) = cluster.real.into_inner() {
                 api_server.stop().await?;
             }
+        }
+        if let Some(plane) = self.control_plane.into_inner().and_then(Arc::into_inner) {
+            Box::pin(plane.stop()).await?;
         }
         if let Some(etcd) = self.etcd.into_inner() {
             etcd.stop().await?;

@@ -1,0 +1,307 @@
+//! The test bed: a `muster hub`, and a `muster agent` for a cluster with real controllers.
+
+#![allow(dead_code, reason = "a toolbox, of which each story needs a part")]
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use muster_testing::free_ports;
+use serde_json::{Value, json};
+
+use super::api_server::RealApiServer;
+use super::cluster::{Cluster, client_of, kubectl_at, unique_name};
+use super::control_plane::ControlPlane;
+use super::driver::Driver;
+use super::grpc::{GrpcPki, allow_works};
+use super::live::Live;
+use super::muster::{Ended, Muster, hub_kubeconfig, run_with};
+use super::parts::{MissingPart, Part};
+use super::rest::Rest;
+use super::world::Servers;
+
+/// The name of the cluster with controllers. It has the label `name=edge`.
+pub(crate) const EDGE: &str = "edge";
+
+/// Where the hub keeps its objects.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum HubKind {
+    /// In its own API server, with a data directory.
+    #[default]
+    Embedded,
+    /// In a kube-apiserver without controllers.
+    Kubernetes,
+    /// In a control plane with controllers, which takes longer to start.
+    Controlled,
+}
+
+/// What a story asks of its bed.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Setup<'a> {
+    pub(crate) driver: Driver,
+    pub(crate) hub: HubKind,
+    /// Whether the cluster is this story's alone. Needed to delete CRDs that others use.
+    pub(crate) own_cluster: bool,
+    /// More settings as dotted keys, such as `agent.eviction_grace = '5s'`.
+    pub(crate) hub_settings: &'a str,
+    pub(crate) agent_settings: &'a str,
+}
+
+impl From<Driver> for Setup<'_> {
+    fn from(driver: Driver) -> Self {
+        Self {
+            driver,
+            ..Self::default()
+        }
+    }
+}
+
+/// Keeps the API server of a hub running.
+enum HubApi {
+    Embedded,
+    Kubernetes(Box<RealApiServer>),
+    Controlled(Arc<ControlPlane>),
+}
+
+/// A hub and its agents. They end when it is dropped.
+pub(crate) struct Bed {
+    /// The settings with which the hub starts the next time.
+    pub(crate) hub_settings: String,
+    /// What [`Setup::agent_settings`] adds to agents that start from now on.
+    pub(crate) agent_settings: String,
+    agents: BTreeMap<String, Muster>,
+    hub: Option<Muster>,
+    hub_file: PathBuf,
+    hub_api: HubApi,
+    plane: Arc<ControlPlane>,
+    /// The agent's service account in `kube-system`.
+    account: String,
+    driver: Driver,
+    /// Where the broker or the gRPC server listens.
+    address: String,
+    pki: GrpcPki,
+    dir: PathBuf,
+    kubectl: Option<PathBuf>,
+}
+
+impl Bed {
+    /// Starts the hub and the agent of [`EDGE`]. Pass a [`Driver`] or a [`Setup`].
+    pub(crate) async fn start<'a>(servers: &Servers, setup: impl Into<Setup<'a>>) -> Result<Self> {
+        Box::pin(Self::start_with(servers, setup.into())).await
+    }
+
+    async fn start_with(servers: &Servers, setup: Setup<'_>) -> Result<Self> {
+        let plane = if setup.own_cluster {
+            servers.own_control_plane().await?
+        } else {
+            servers.control_plane().await?
+        };
+        let hub_api = match setup.hub {
+            HubKind::Embedded => HubApi::Embedded,
+            HubKind::Kubernetes => HubApi::Kubernetes(Box::new(servers.own_api_server().await?)),
+            HubKind::Controlled => HubApi::Controlled(servers.own_control_plane().await?),
+        };
+        let account = unique_name("bed");
+        let dir = servers.new_dir(&account)?;
+        write_agent_kubeconfig(plane.cluster(), &account, &dir.join("edge.kubeconfig")).await?;
+
+        let [api_port, port] = free_ports();
+        let (address, pki) = (format!("127.0.0.1:{port}"), GrpcPki::new(&dir)?);
+        let data = dir.join("data");
+        let on_kubernetes = |cluster: &Cluster| {
+            let settings = format!(
+                "hub.api = 'kubeconfig'\nhub.kubeconfig = '{}'\nhub.resolve_placements = true",
+                cluster.kubeconfig().display()
+            );
+            (cluster.kubeconfig().to_owned(), settings)
+        };
+        let (hub_file, store) = match &hub_api {
+            HubApi::Embedded => (
+                hub_kubeconfig(&data),
+                format!(
+                    "hub.listen = '127.0.0.1:{api_port}'\nhub.data_dir = '{}'",
+                    data.display()
+                ),
+            ),
+            HubApi::Kubernetes(server) => on_kubernetes(server.cluster()),
+            HubApi::Controlled(plane) => on_kubernetes(plane.cluster()),
+        };
+        let transport = match setup.driver {
+            Driver::Kube => String::new(),
+            Driver::Mqtt => format!(
+                "mqtt.source = 'hub'\nbroker.listen = '{address}'\nbroker.allow_anonymous = true"
+            ),
+            Driver::Grpc => format!("grpc.listen = '{address}'\n{}", dotted(&pki.server())),
+        };
+        let mut bed = Self {
+            hub_settings: format!(
+                "{store}\ntransport.driver = '{}'\n{transport}\n{}\n",
+                setup.driver.name(),
+                setup.hub_settings
+            ),
+            agent_settings: setup.agent_settings.to_owned(),
+            agents: BTreeMap::new(),
+            hub: None,
+            hub_file,
+            hub_api,
+            plane,
+            account,
+            driver: setup.driver,
+            address,
+            pki,
+            dir,
+            kubectl: servers.kubectl().ok(),
+        };
+        bed.start_hub().await?;
+        bed.register(EDGE).await?;
+        bed.start_agent(EDGE).await?;
+        Ok(bed)
+    }
+
+    /// Makes a cluster known to the hub, with its name as the label `name`.
+    pub(crate) async fn register(&self, cluster: &str) -> Result<()> {
+        let client = client_of(&self.hub_file).await?;
+        let labels = [("name".to_owned(), cluster.to_owned())].into();
+        muster_hub::register_cluster(&client, cluster, &labels).await?;
+        if self.driver == Driver::Grpc {
+            allow_works(&client, cluster).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts the hub on the same ports and data as before, and waits until it is ready.
+    pub(crate) async fn start_hub(&mut self) -> Result<()> {
+        let dir = self.dir.join("hub");
+        self.hub = Some(Muster::start(&dir, "hub", &self.hub_settings).await?);
+        Ok(())
+    }
+
+    /// Kills the hub, and with it the broker.
+    pub(crate) async fn stop_hub(&mut self) -> Result<()> {
+        self.hub.take().context("no hub runs")?.kill().await
+    }
+
+    /// Starts the agent of a registered cluster. Any but [`EDGE`] is simulated.
+    pub(crate) async fn start_agent(&mut self, cluster: &str) -> Result<()> {
+        let transport = match self.driver {
+            Driver::Kube => format!("hub.kubeconfig = '{}'", self.hub_file.display()),
+            Driver::Mqtt => format!("mqtt.broker = '{}'", self.address),
+            Driver::Grpc => dotted(&self.pki.agent(&self.address, cluster)?),
+        };
+        let access = if cluster == EDGE {
+            format!("kubeconfig = '{}/edge.kubeconfig'", self.dir.display())
+        } else {
+            "simulated = true".to_owned()
+        };
+        let settings = format!(
+            "transport.driver = '{}'\n{transport}\nagent.leader_election = false\n\
+             clusters = [{{ name = '{cluster}', {access} }}]\n{}\n",
+            self.driver.name(),
+            self.agent_settings
+        );
+        let agent = Muster::start(&self.dir.join(cluster), "agent", &settings).await?;
+        self.agents.insert(cluster.to_owned(), agent);
+        Ok(())
+    }
+
+    /// Kills the agent of a cluster.
+    pub(crate) async fn stop_agent(&mut self, cluster: &str) -> Result<()> {
+        let agent = self.agents.remove(cluster);
+        agent.context("no such agent runs")?.kill().await
+    }
+
+    /// The hub's process, for its metrics and probes.
+    pub(crate) fn hub(&self) -> Result<&Muster> {
+        self.hub.as_ref().context("no hub runs")
+    }
+
+    /// The process of an agent.
+    pub(crate) fn agent(&self, cluster: &str) -> Result<&Muster> {
+        self.agents.get(cluster).context("no such agent runs")
+    }
+
+    /// The hub's API.
+    pub(crate) async fn hub_rest(&self) -> Result<Rest> {
+        Ok(Rest::new(client_of(&self.hub_file).await?))
+    }
+
+    /// The administrator's kubeconfig for the hub.
+    pub(crate) fn hub_file(&self) -> &Path {
+        &self.hub_file
+    }
+
+    /// The cluster [`EDGE`]. Unless it is the story's own, use unique names in it.
+    pub(crate) fn cluster(&self) -> &Cluster {
+        self.plane.cluster()
+    }
+
+    /// An object of that cluster, such as `("/api/v1/namespaces", "shop")`.
+    pub(crate) fn live(&self, collection: &str, name: &str) -> Live {
+        Live::new(self.cluster().rest(), collection, name)
+    }
+
+    /// The story's folder. An embedded hub has its data in `data`. `hub` and the folders of the
+    /// clusters each have a `muster.toml` and a `muster.log`.
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Returns what the agent has written to the cluster so far, as `verb URI`.
+    pub(crate) fn writes(&self) -> Result<Vec<String>> {
+        let user = format!("system:serviceaccount:kube-system:{}", self.account);
+        let all = self.plane.writes()?;
+        let own = all.iter().filter(|it| it["user"]["username"] == *user);
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let lines = own.map(|it| format!("{} {}", text(&it["verb"]), text(&it["requestURI"])));
+        // Access reviews and dry runs change nothing.
+        let is_write = |it: &String| !it.contains("accessreviews") && !it.contains("dryRun=");
+        Ok(lines.filter(is_write).collect())
+    }
+
+    /// Runs `muster` with the words of `line` against the hub, with `input` as standard input.
+    pub(crate) async fn run(&self, line: &str, input: &str) -> Result<Ended> {
+        let file = self.hub_file.to_string_lossy();
+        let words = line.split_whitespace().chain(["--kubeconfig", &file]);
+        run_with(&words.collect::<Vec<_>>(), input).await
+    }
+
+    /// Like [`Self::run`], but checks the exit code, and returns all that it printed.
+    pub(crate) async fn exits(&self, code: i32, line: &str, input: &str) -> Result<String> {
+        let ended = self.run(line, input).await?;
+        ensure!(ended.code == Some(code), "muster {line}: {ended:#?}");
+        Ok(ended.stdout + &ended.stderr)
+    }
+
+    /// Runs kubectl with the words of `line` against the hub, and returns its output.
+    pub(crate) async fn kubectl(&self, line: &str, input: &str) -> Result<String> {
+        let missing = MissingPart(Part::Kubectl);
+        let program = self.kubectl.as_ref().ok_or(missing)?;
+        let words: Vec<_> = line.split_whitespace().collect();
+        kubectl_at(program, &self.hub_file, &words, input)
+            .await?
+            .ok()
+    }
+}
+
+/// Turns the lines of a section `[grpc]` into dotted keys, so that a story can add more.
+fn dotted(section: &str) -> String {
+    let keys = section.lines().filter(|line| !line.starts_with('['));
+    keys.flat_map(|line| ["grpc.", line, "\n"]).collect()
+}
+
+/// Gives the agent an account of its own, by which the audit log tells its writes from others.
+async fn write_agent_kubeconfig(cluster: &Cluster, account: &str, file: &Path) -> Result<()> {
+    let (rest, metadata) = (cluster.rest(), json!({"name": account}));
+    let accounts = "/api/v1/namespaces/kube-system/serviceaccounts";
+    let created = rest.post(accounts, &json!({"metadata": metadata})).await?;
+    created.created()?;
+    let binding = json!({"metadata": metadata,
+        "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": [{"kind": "ServiceAccount", "namespace": "kube-system", "name": account}]});
+    let bindings = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
+    rest.post(bindings, &binding).await?.created()?;
+    let mut config: Value = serde_json::from_slice(&std::fs::read(cluster.kubeconfig())?)?;
+    config["users"][0]["user"]["token"] = cluster.token("kube-system", account).await?.into();
+    Ok(std::fs::write(file, config.to_string())?)
+}
