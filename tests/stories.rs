@@ -60,9 +60,17 @@ mod stories {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
+    // Only for `tests/run --all`. These build other programs, or run for long.
+    let slow = std::env::var_os("MUSTER_ALL_STORIES").map(|_| {
+        [
+            stories::benches::stories(),
+            stories::image::stories(),
+            stories::soak::stories(),
+            stories::systemd::stories(),
+        ]
+    });
     let subjects = [
         // These have the longest stories, which would keep the run waiting at its end.
-        stories::benches::stories(),
         stories::watching::stories(),
         stories::living::stories(),
         stories::health::stories(),
@@ -88,7 +96,6 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::gauges::stories(),
         stories::guarded::stories(),
         stories::hub_lease::stories(),
-        stories::image::stories(),
         stories::joining::stories(),
         stories::kubectl::stories(),
         stories::mosquitto::stories(),
@@ -100,13 +107,12 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::rights::stories(),
         stories::rollout::stories(),
         stories::rollout_command::stories(),
-        stories::soak::stories(),
         stories::status_command::stories(),
         stories::stores::stories(),
         stories::strategies::stories(),
-        stories::systemd::stories(),
         stories::watch_rules::stories(),
         stories::works::stories(),
     ];
-    support::run(subjects.into_iter().flatten().collect())
+    let all = slow.into_iter().flatten().chain(subjects);
+    support::run(all.flatten().collect())
 }

@@ -26,6 +26,9 @@ jobs:
       fail-fast: false
       matrix:
         script: [run, coverage, soak]
+        include:
+          - script: run
+            args: --all
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # The tests install Debian packages, and run crun and systemd as root.
@@ -49,7 +52,7 @@ jobs:
         with:
           path: ~/.cache/muster/parts
           key: parts-${{ matrix.script }}-${{ hashFiles('.ci/tool', 'tests/peers/**') }}
-      - run: .ci/${{ matrix.script }}
+      - run: .ci/${{ matrix.script }} ${{ matrix.args }}
       - if: matrix.script == 'coverage'
         uses: actions/upload-artifact@v4
         with:
