@@ -13,7 +13,7 @@ groups:
         annotations:
           summary: "muster is not scraped"
           description: "{{ $labels.job }} at {{ $labels.instance }} has not answered Prometheus for 5 minutes."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterdown
+          runbook_url: docs/troubleshooting.md#musterdown
       # One process must hold the lease. A failover takes up to 168 s: the 137 s lease plus 1.2
       # times 26 s.
       - alert: MusterNoLeaseHolder
@@ -24,7 +24,7 @@ groups:
         annotations:
           summary: "nobody holds the lease of {{ $labels.job }}"
           description: "Every process of {{ $labels.job }} in {{ $labels.namespace }} stands by, and none works."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musternoleaseholder
+          runbook_url: docs/troubleshooting.md#musternoleaseholder
       # Transient failures recover within seconds.
       - alert: MusterStreamsFailing
         expr: muster_streams_not_ready > 0
@@ -34,7 +34,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has not been ready for 10 minutes"
           description: "{{ $value }} streams are dead at {{ $labels.instance }}. Its /readyz names them, and why."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterstreamsfailing
+          runbook_url: docs/troubleshooting.md#musterstreamsfailing
       # A new counter shows no increase. The second clause catches its first count.
       - alert: MusterActorRestarts
         expr: |
@@ -45,7 +45,7 @@ groups:
         annotations:
           summary: "an actor of {{ $labels.job }} panicked and was restarted"
           description: "Actors of the role {{ $labels.role }} at {{ $labels.instance }} were restarted. They go on; the cause is a defect of muster."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musteractorrestarts
+          runbook_url: docs/troubleshooting.md#musteractorrestarts
       # The hub periodically checks its incremental counters against a full recount. The second
       # clause catches the first mismatch.
       - alert: MusterCountersWrong
@@ -59,7 +59,7 @@ groups:
         annotations:
           summary: "the hub has found its own counters wrong"
           description: "{{ $labels.instance }} compared what it had counted with what there is, and they differed. It has put that right; the cause is a defect of muster."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustercounterswrong
+          runbook_url: docs/troubleshooting.md#mustercounterswrong
       - alert: MusterWatchMissed
         expr: |
           increase(muster_watch_missed_total[15m]) > 0
@@ -69,7 +69,7 @@ groups:
         annotations:
           summary: "a watch has missed a change"
           description: "A poll at {{ $labels.instance }} found a change that the watch had not shown: a defect of muster or of the network. The value has been reported."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterwatchmissed
+          runbook_url: docs/troubleshooting.md#musterwatchmissed
       # All results are initialized to zero, so the first one shows as an increase.
       - alert: MusterSettingsRefused
         expr: increase(muster_config_reloads_total{result="failed"}[10m]) > 0
@@ -78,7 +78,7 @@ groups:
         annotations:
           summary: "changed settings of {{ $labels.job }} are wrong"
           description: "{{ $labels.instance }} goes on with the settings that it had. Its log names every mistake."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustersettingsrefused
+          runbook_url: docs/troubleshooting.md#mustersettingsrefused
   # Delivery of works and their status.
   - name: muster-works
     rules:
@@ -90,7 +90,7 @@ groups:
         annotations:
           summary: "cluster {{ $labels.cluster }} does not answer its agent"
           description: "The API server of {{ $labels.cluster }} has not answered for 10 minutes. Nothing is applied there."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterclusterunreachable
+          runbook_url: docs/troubleshooting.md#musterclusterunreachable
       # Includes missed deadlines. It fires until the clusters finish or get a new template.
       - alert: MusterRolloutFailed
         expr: sum by (namespace, job) (muster_mwrs_sets{phase="Failed"}) > 0
@@ -100,7 +100,7 @@ groups:
         annotations:
           summary: "rollouts have failed"
           description: "In {{ $value }} replica sets clusters have failed, or were not there in time. status.message of the sets says where."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterrolloutfailed
+          runbook_url: docs/troubleshooting.md#musterrolloutfailed
       # The metric includes the 30-minute threshold, and excludes pauses and soaks.
       - alert: MusterRolloutStalled
         expr: sum by (namespace, job) (muster_mwrs_sets{phase="Stalled"}) > 0
@@ -109,7 +109,7 @@ groups:
         annotations:
           summary: "rollouts make no progress"
           description: "{{ $value }} replica sets are under way, and nothing has changed in them for half an hour."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterrolloutstalled
+          runbook_url: docs/troubleshooting.md#musterrolloutstalled
       - alert: MusterWorkWritesFailing
         expr: sum by (namespace, job) (rate(muster_mwrs_work_writes_total{result="error"}[5m])) > 0
         for: 15m
@@ -118,7 +118,7 @@ groups:
         annotations:
           summary: "the hub cannot write works"
           description: "For 15 minutes the API of the hub has been refusing works of replica sets. status.message of the sets has the first refusal."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterworkwritesfailing
+          runbook_url: docs/troubleshooting.md#musterworkwritesfailing
       # Covers the hub's set statuses, the agent's work statuses, and work statuses relayed over
       # MQTT. Conflicts are retried at once and counted separately.
       - alert: MusterStatusWritesFailing
@@ -132,7 +132,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} cannot write statuses"
           description: "For 15 minutes the API of the hub has been refusing statuses. What is shown there is old."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterstatuswritesfailing
+          runbook_url: docs/troubleshooting.md#musterstatuswritesfailing
       - alert: MusterWorksFailing
         expr: sum by (namespace, job) (rate(muster_agent_reconciles_total{result=~"failed|panicked"}[10m])) > 0
         for: 30m
@@ -141,7 +141,7 @@ groups:
         annotations:
           summary: "works fail to be applied"
           description: "For 30 minutes passes over works have been failing. The condition Applied of the works has the reason."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterworksfailing
+          runbook_url: docs/troubleshooting.md#musterworksfailing
       - alert: MusterWatchCapReached
         expr: muster_watches_waiting > 0
         for: 1h
@@ -150,7 +150,7 @@ groups:
         annotations:
           summary: "the agent of {{ $labels.cluster }} polls what it should watch"
           description: "{{ $value }} watches wait for room below watch.max_watches; their objects are polled."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterwatchcapreached
+          runbook_url: docs/troubleshooting.md#musterwatchcapreached
       # A watch does not count as refused during a retry, which happens at least every 30 s.
       - alert: MusterWatchRefused
         expr: max_over_time(muster_watches_refused[5m]) > 0
@@ -160,7 +160,7 @@ groups:
         annotations:
           summary: "the agent of {{ $labels.cluster }} may not watch"
           description: "The API server refuses {{ $value }} watches for feedback; their objects are polled."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterwatchrefused
+          runbook_url: docs/troubleshooting.md#musterwatchrefused
   # Works over MQTT.
   - name: muster-events
     rules:
@@ -172,7 +172,7 @@ groups:
         annotations:
           summary: "the {{ $labels.side }} {{ $labels.client }} has no connection to its broker"
           description: "For 5 minutes works and statuses of {{ $labels.client }} have been waiting."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterbrokeraway
+          runbook_url: docs/troubleshooting.md#musterbrokeraway
       - alert: MusterEventsWaiting
         expr: min_over_time(muster_event_client_waiting[15m]) > 0 and muster_event_client_connected == 1
         for: 15m
@@ -181,7 +181,7 @@ groups:
         annotations:
           summary: "changes of {{ $labels.client }} do not get to the broker"
           description: "{{ $value }} works have changed, and are not at the broker though there is a connection."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustereventswaiting
+          runbook_url: docs/troubleshooting.md#mustereventswaiting
       # Spoofed or malformed events.
       - alert: MusterEventsDropped
         expr: |
@@ -192,7 +192,7 @@ groups:
         annotations:
           summary: "events for {{ $labels.client }} were dropped"
           description: "{{ $labels.side }} {{ $labels.client }} dropped events {{ $labels.event }} with the result {{ $labels.result }}."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustereventsdropped
+          runbook_url: docs/troubleshooting.md#mustereventsdropped
       - alert: MusterEventsUnsendable
         expr: |
           increase(muster_events_sent_total{result=~"too_large|unsendable"}[15m]) > 0
@@ -202,7 +202,7 @@ groups:
         annotations:
           summary: "works or statuses of {{ $labels.client }} cannot be sent"
           description: "Events {{ $labels.event }} of {{ $labels.client }} got the result {{ $labels.result }}, and are not tried again as they are."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustereventsunsendable
+          runbook_url: docs/troubleshooting.md#mustereventsunsendable
       - alert: MusterBrokerQueuesFull
         expr: muster_broker_full_queues > 0
         for: 10m
@@ -211,7 +211,7 @@ groups:
         annotations:
           summary: "clients of the broker are too slow"
           description: "For {{ $value }} clients of the broker at {{ $labels.instance }} as many messages wait as may; each further one displaces the oldest."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterbrokerqueuesfull
+          runbook_url: docs/troubleshooting.md#musterbrokerqueuesfull
   # Watch rules and their sinks.
   - name: muster-rules
     rules:
@@ -223,7 +223,7 @@ groups:
         annotations:
           summary: "the sink {{ $labels.sink }} of {{ $labels.cluster }} does not take events"
           description: "For 15 minutes deliveries have been failing. Events wait, and none is lost."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustersinkfailing
+          runbook_url: docs/troubleshooting.md#mustersinkfailing
       # The age is measured from the observation, so it grows while nothing is delivered.
       - alert: MusterSinkBehind
         expr: muster_rule_queue_age_seconds > 600
@@ -233,7 +233,7 @@ groups:
         annotations:
           summary: "the sink {{ $labels.sink }} of {{ $labels.cluster }} is behind"
           description: "Its oldest event has been waiting for {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustersinkbehind
+          runbook_url: docs/troubleshooting.md#mustersinkbehind
       # Ignores types that are not installed yet or are deliberately excluded.
       - alert: MusterRulesUnresolved
         expr: muster_watch_manager_unresolved{reason!~"TypeUnknown|Excluded"} > 0
@@ -243,4 +243,4 @@ groups:
         annotations:
           summary: "watch rules of {{ $labels.cluster }} name what is not watched"
           description: "{{ $value }} resources with the reason {{ $labels.reason }}. status.unresolved of the rules names them."
-          runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterrulesunresolved
+          runbook_url: docs/troubleshooting.md#musterrulesunresolved

@@ -21,7 +21,7 @@ tests:
             exp_annotations:
               summary: "muster is not scraped"
               description: "muster-hub at hub-0:9090 has not answered Prometheus for 5 minutes."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterdown
+              runbook_url: docs/troubleshooting.md#musterdown
   - name: MusterNoLeaseHolder
     interval: 1m
     input_series:
@@ -42,7 +42,7 @@ tests:
             exp_annotations:
               summary: "nobody holds the lease of muster-hub"
               description: "Every process of muster-hub in muster-hub stands by, and none works."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musternoleaseholder
+              runbook_url: docs/troubleshooting.md#musternoleaseholder
   - name: MusterStreamsFailing
     interval: 1m
     input_series:
@@ -62,7 +62,7 @@ tests:
             exp_annotations:
               summary: "muster-hub has not been ready for 10 minutes"
               description: "2 streams are dead at hub-0:9090. Its /readyz names them, and why."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterstreamsfailing
+              runbook_url: docs/troubleshooting.md#musterstreamsfailing
   - name: MusterActorRestarts
     interval: 1m
     input_series:
@@ -83,7 +83,7 @@ tests:
             exp_annotations:
               summary: "an actor of muster-agent panicked and was restarted"
               description: "Actors of the role ManifestWork at agent-0:9090 were restarted. They go on; the cause is a defect of muster."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musteractorrestarts
+              runbook_url: docs/troubleshooting.md#musteractorrestarts
   - name: MusterCountersWrong
     interval: 1m
     input_series:
@@ -103,7 +103,7 @@ tests:
             exp_annotations:
               summary: "the hub has found its own counters wrong"
               description: "hub-0:9090 compared what it had counted with what there is, and they differed. It has put that right; the cause is a defect of muster."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustercounterswrong
+              runbook_url: docs/troubleshooting.md#mustercounterswrong
   - name: MusterWatchMissed
     interval: 1m
     input_series:
@@ -123,7 +123,7 @@ tests:
             exp_annotations:
               summary: "a watch has missed a change"
               description: "A poll at agent-0:9090 found a change that the watch had not shown: a defect of muster or of the network. The value has been reported."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterwatchmissed
+              runbook_url: docs/troubleshooting.md#musterwatchmissed
   - name: MusterSettingsRefused
     interval: 1m
     input_series:
@@ -144,7 +144,7 @@ tests:
             exp_annotations:
               summary: "changed settings of muster-agent are wrong"
               description: "agent-0:9090 goes on with the settings that it had. Its log names every mistake."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustersettingsrefused
+              runbook_url: docs/troubleshooting.md#mustersettingsrefused
   - name: MusterClusterUnreachable
     interval: 1m
     input_series:
@@ -165,7 +165,7 @@ tests:
             exp_annotations:
               summary: "cluster edge-1 does not answer its agent"
               description: "The API server of edge-1 has not answered for 10 minutes. Nothing is applied there."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterclusterunreachable
+              runbook_url: docs/troubleshooting.md#musterclusterunreachable
   - name: MusterRolloutFailed
     interval: 1m
     input_series:
@@ -186,7 +186,7 @@ tests:
             exp_annotations:
               summary: "rollouts have failed"
               description: "In 2 replica sets clusters have failed, or were not there in time. status.message of the sets says where."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterrolloutfailed
+              runbook_url: docs/troubleshooting.md#musterrolloutfailed
   - name: MusterRolloutStalled
     interval: 1m
     input_series:
@@ -207,7 +207,7 @@ tests:
             exp_annotations:
               summary: "rollouts make no progress"
               description: "1 replica sets are under way, and nothing has changed in them for half an hour."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterrolloutstalled
+              runbook_url: docs/troubleshooting.md#musterrolloutstalled
   - name: MusterWorkWritesFailing
     interval: 1m
     input_series:
@@ -226,7 +226,7 @@ tests:
             exp_annotations:
               summary: "the hub cannot write works"
               description: "For 15 minutes the API of the hub has been refusing works of replica sets. status.message of the sets has the first refusal."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterworkwritesfailing
+              runbook_url: docs/troubleshooting.md#musterworkwritesfailing
   - name: MusterStatusWritesFailing
     interval: 1m
     input_series:
@@ -245,7 +245,7 @@ tests:
             exp_annotations:
               summary: "muster-agent cannot write statuses"
               description: "For 15 minutes the API of the hub has been refusing statuses. What is shown there is old."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterstatuswritesfailing
+              runbook_url: docs/troubleshooting.md#musterstatuswritesfailing
   - name: MusterWorksFailing
     interval: 1m
     input_series:
@@ -264,7 +264,7 @@ tests:
             exp_annotations:
               summary: "works fail to be applied"
               description: "For 30 minutes passes over works have been failing. The condition Applied of the works has the reason."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterworksfailing
+              runbook_url: docs/troubleshooting.md#musterworksfailing
   - name: MusterWatchCapReached
     interval: 1m
     input_series:
@@ -285,7 +285,7 @@ tests:
             exp_annotations:
               summary: "the agent of edge-1 polls what it should watch"
               description: "7 watches wait for room below watch.max_watches; their objects are polled."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterwatchcapreached
+              runbook_url: docs/troubleshooting.md#musterwatchcapreached
   - name: MusterWatchRefused
     interval: 1m
     input_series:
@@ -306,7 +306,7 @@ tests:
             exp_annotations:
               summary: "the agent of edge-1 may not watch"
               description: "The API server refuses 2 watches for feedback; their objects are polled."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterwatchrefused
+              runbook_url: docs/troubleshooting.md#musterwatchrefused
   - name: MusterBrokerAway
     interval: 1m
     input_series:
@@ -328,7 +328,7 @@ tests:
             exp_annotations:
               summary: "the agent edge-1 has no connection to its broker"
               description: "For 5 minutes works and statuses of edge-1 have been waiting."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterbrokeraway
+              runbook_url: docs/troubleshooting.md#musterbrokeraway
   - name: MusterEventsWaiting
     interval: 1m
     input_series:
@@ -352,7 +352,7 @@ tests:
             exp_annotations:
               summary: "changes of edge-1 do not get to the broker"
               description: "4 works have changed, and are not at the broker though there is a connection."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustereventswaiting
+              runbook_url: docs/troubleshooting.md#mustereventswaiting
   - name: MusterEventsDropped
     interval: 1m
     input_series:
@@ -376,7 +376,7 @@ tests:
             exp_annotations:
               summary: "events for hub were dropped"
               description: "source hub dropped events status.update_request with the result imposter."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustereventsdropped
+              runbook_url: docs/troubleshooting.md#mustereventsdropped
   - name: MusterEventsUnsendable
     interval: 1m
     input_series:
@@ -400,7 +400,7 @@ tests:
             exp_annotations:
               summary: "works or statuses of hub cannot be sent"
               description: "Events spec.create_request of hub got the result too_large, and are not tried again as they are."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustereventsunsendable
+              runbook_url: docs/troubleshooting.md#mustereventsunsendable
   - name: MusterBrokerQueuesFull
     interval: 1m
     input_series:
@@ -420,7 +420,7 @@ tests:
             exp_annotations:
               summary: "clients of the broker are too slow"
               description: "For 1 clients of the broker at hub-0:9090 as many messages wait as may; each further one displaces the oldest."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterbrokerqueuesfull
+              runbook_url: docs/troubleshooting.md#musterbrokerqueuesfull
   - name: MusterSinkFailing
     interval: 1m
     input_series:
@@ -441,7 +441,7 @@ tests:
             exp_annotations:
               summary: "the sink record of edge-1 does not take events"
               description: "For 15 minutes deliveries have been failing. Events wait, and none is lost."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustersinkfailing
+              runbook_url: docs/troubleshooting.md#mustersinkfailing
   - name: MusterSinkBehind
     interval: 1m
     input_series:
@@ -463,7 +463,7 @@ tests:
             exp_annotations:
               summary: "the sink record of edge-1 is behind"
               description: "Its oldest event has been waiting for 19m 0s."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustersinkbehind
+              runbook_url: docs/troubleshooting.md#mustersinkbehind
   - name: MusterRulesUnresolved
     interval: 1m
     input_series:
@@ -485,4 +485,4 @@ tests:
             exp_annotations:
               summary: "watch rules of edge-1 name what is not watched"
               description: "2 resources with the reason WrongScope. status.unresolved of the rules names them."
-              runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterrulesunresolved
+              runbook_url: docs/troubleshooting.md#musterrulesunresolved

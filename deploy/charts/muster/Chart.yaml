@@ -7,7 +7,4 @@ version: 0.1.0
 appVersion: 0.1.0
 # unhealthyPodEvictionPolicy requires Kubernetes 1.27.
 kubeVersion: ">=1.27.0-0"
-home: https://github.com/muster-dev/muster
-sources:
-  - https://github.com/muster-dev/muster
 keywords: [multicluster, open-cluster-management, manifestwork]

@@ -99,6 +99,8 @@ serviceMonitor:
   labels: {}
 prometheusRule:
   enabled: false
+  # The URL of your copy of the folder docs, for the links to the runbooks.
+  runbookBase: docs
   labels: {}
 dashboard:
   enabled: false

@@ -40,7 +40,7 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- $.Files.Get "files/alerts.yaml" | nindent 2 }}
+  {{- $.Files.Get "files/alerts.yaml" | replace "runbook_url: docs/" (printf "runbook_url: %s/" (trimSuffix "/" .runbookBase)) | nindent 2 }}
 {{- end }}
 {{- end }}
 {{- with .Values.dashboard }}
