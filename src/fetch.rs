@@ -17,7 +17,7 @@ use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_core::explain::{FetchedSet, FetchedWork, Lookup};
-use muster_core::replicaset::{PlacementRef, owner_label};
+use muster_core::replicaset::{Neighbour, PlacementRef, SetConfig, owner_label};
 use muster_runtime::listing::list_each;
 use serde::de::DeserializeOwned;
 
@@ -112,8 +112,28 @@ pub(crate) async fn decisions(
     Ok(all)
 }
 
-/// Reads the placements of a set, their decisions, its works and their clusters.
+/// Reads all that explains a set, including where the sets that it depends on are healthy.
 pub(crate) async fn set(
+    client: &Client,
+    set: ManifestWorkReplicaSet,
+) -> Result<(FetchedSet, Notes), FetchError> {
+    let sets = Api::namespaced(client.clone(), &set.namespace().unwrap_or_default());
+    let needs = SetConfig::of(&set).map(|config| config.depends_on);
+    let (mut fetched, mut notes) = own_objects(client, set).await?;
+    for name in needs.unwrap_or_default() {
+        let found = optional(get(&sets, &name).await, &format!("mwrs {name}"), &mut notes)?;
+        let state = match found {
+            Some(Some(set)) => Neighbour::Known(own_objects(client, set).await?.0.presence()),
+            Some(None) => Neighbour::Missing,
+            None => Neighbour::Unknown,
+        };
+        fetched.needs.push((name, state));
+    }
+    Ok((fetched, notes))
+}
+
+/// Reads the placements of a set, their decisions, its works and their clusters.
+async fn own_objects(
     client: &Client,
     set: ManifestWorkReplicaSet,
 ) -> Result<(FetchedSet, Notes), FetchError> {
@@ -168,6 +188,7 @@ pub(crate) async fn set(
             decisions: decided,
             works: all,
             clusters,
+            needs: Vec::new(),
             now,
         },
         notes,

@@ -63,6 +63,11 @@ const KEYS: &[(&str, ValueType)] = &[
     ("hub.install_crds", ValueType::Boolean),
     ("hub.resolve_placements", ValueType::Boolean),
     ("hub.abandon_after", ANY_DURATION),
+    ("hub.deselect_after", ANY_DURATION),
+    ("hub.mass_removal_min_clusters", ValueType::Count),
+    ("hub.mass_removal_percent", ValueType::Count),
+    ("hub.mass_removal_delay", ANY_DURATION),
+    ("hub.mass_removal_require_approval", ValueType::Boolean),
     (
         "hub.health_check",
         ValueType::OneOf(&["Applied", "WellKnown"]),

@@ -5,6 +5,7 @@ use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use muster_core::replicaset::RemovalRules;
 use serde::Deserialize;
 
 use super::problem::Conflict;
@@ -46,6 +47,18 @@ pub struct Hub {
     /// How long to wait for the agent of a removed cluster to return.
     #[serde(deserialize_with = "duration::deserialize")]
     pub abandon_after: Duration,
+    /// How long no further cluster must have been deselected before works are deleted.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub deselect_after: Duration,
+    /// A mass removal affects at least this many clusters.
+    pub mass_removal_min_clusters: NonZeroU32,
+    /// A mass removal affects more than this share of a set's clusters.
+    pub mass_removal_percent: NonZeroU32,
+    /// How long a mass removal waits.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub mass_removal_delay: Duration,
+    /// Whether a mass removal waits for an approval instead.
+    pub mass_removal_require_approval: bool,
     /// The `healthCheck` of replica sets that have none.
     pub health_check: muster_api::set_options::HealthCheck,
     /// The URL that receives the milestones of rollouts.
@@ -69,6 +82,17 @@ pub struct Hub {
 }
 
 impl Hub {
+    /// Returns how long the removals of sets without `massRemoval` wait.
+    pub const fn removal_rules(&self) -> RemovalRules {
+        RemovalRules {
+            settle: self.deselect_after,
+            min_clusters: self.mass_removal_min_clusters.get(),
+            percent: self.mass_removal_percent.get(),
+            delay: self.mass_removal_delay,
+            needs_approval: self.mass_removal_require_approval,
+        }
+    }
+
     /// Returns [`Hub::resolve_placements`] or its default.
     pub fn resolves_placements(&self) -> bool {
         self.resolve_placements

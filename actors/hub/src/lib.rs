@@ -32,6 +32,7 @@ use std::fmt;
 use std::time::Duration;
 
 use muster_api::{ClusterName, constants as names};
+use muster_core::replicaset::RemovalRules;
 use muster_workclient::events::AgentPresence;
 use tokio::sync::{mpsc, watch};
 
@@ -116,6 +117,8 @@ pub struct HubSettings {
     pub cluster_sets: bool,
     /// Whether sets without `healthCheck` wait for their objects to be healthy.
     pub checks_health: bool,
+    /// How long removals wait, unless a set says otherwise.
+    pub removal: RemovalRules,
 }
 
 impl Default for HubSettings {
@@ -128,6 +131,7 @@ impl Default for HubSettings {
             departures_interval: Duration::from_secs(10),
             cluster_sets: false,
             checks_health: false,
+            removal: RemovalRules::default(),
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The hub's metrics.
 
 use metrics::{counter, gauge};
-use muster_core::replicaset::SetHealth;
+use muster_api::constants as names;
+use muster_core::replicaset::{RemovalCause, SetHealth};
 use muster_metrics::{Label, Metric};
 
 const RESULT: Label = Label::one_of(
@@ -56,6 +57,33 @@ const WORK_WRITES: Metric = Metric::counter(
     ),
     RESULT,
 ]);
+const WORK_DELETIONS: Metric = Metric::counter(
+    "muster_mwrs_work_deletions_total",
+    "ManifestWorks that replica sets have deleted, by cause.",
+)
+.labels(&[Label::one_of(
+    "cause",
+    &[
+        (names::REASON_SET_DELETED, "the set was deleted"),
+        (
+            names::REASON_NAMESPACE_DELETED,
+            "the set's namespace was deleted",
+        ),
+        (
+            names::REASON_CLUSTER_DESELECTED,
+            "no placement selects the cluster any more",
+        ),
+        (
+            names::REASON_WORK_REPLACED,
+            "another work of the set holds its objects",
+        ),
+        (names::REASON_PART_REMOVED, "the template has fewer parts"),
+    ],
+)]);
+const PENDING_REMOVALS: Metric = Metric::gauge(
+    "muster_mwrs_pending_removals",
+    "Replica sets whose removal from many clusters is announced and waiting.",
+);
 const STATUS_PATCHES: Metric = Metric::counter(
     "muster_mwrs_status_patches_total",
     "ManifestWorkReplicaSet status patches. An unchanged status is not patched.",
@@ -109,6 +137,8 @@ const ABANDONED_WORKS: Metric = Metric::counter(
 pub const METRICS: &[Metric] = &[
     SETS,
     WORK_WRITES,
+    WORK_DELETIONS,
+    PENDING_REMOVALS,
     STATUS_PATCHES,
     REVISION_WRITES,
     RECOUNT_DIFFERENCES,
@@ -131,6 +161,14 @@ pub(super) fn set_left_phase(phase: SetHealth) {
 
 pub(super) fn work_written(kind: &'static str, ok: bool) {
     counter!(WORK_WRITES.name, "kind" => kind, "result" => result(ok)).increment(1);
+}
+
+pub(super) fn work_deleted(cause: RemovalCause) {
+    counter!(WORK_DELETIONS.name, "cause" => cause.as_str()).increment(1);
+}
+
+pub(super) fn removal_pending(is_pending: bool) {
+    gauge!(PENDING_REMOVALS.name).increment(if is_pending { 1.0 } else { -1.0 });
 }
 
 pub(super) fn status_patched(ok: bool) {

@@ -7,7 +7,9 @@ use actix::Message;
 use jiff::Timestamp;
 use muster_api::ClusterName;
 use muster_core::blueprint::ClusterValues;
-use muster_core::replicaset::{ConfigError, PlacementFacts, SetConfig, WorkFacts, WorkKey};
+use muster_core::replicaset::{
+    ConfigError, Dependencies, PlacementFacts, Presence, SetConfig, WorkFacts, WorkKey,
+};
 use tokio::sync::watch;
 
 use crate::views::{ObjectName, SetView};
@@ -67,6 +69,8 @@ pub(super) enum SetUpdate {
     OfflineClusters(Arc<BTreeMap<ClusterName, Timestamp>>),
     /// Clusters to which writes are paused.
     PausedClusters(Arc<BTreeSet<ClusterName>>),
+    /// The sets on both sides of `dependsOn`.
+    Dependencies(Box<Dependencies>),
     /// The initial state has been sent. From now on, an unknown object does not exist.
     Synced,
 }
@@ -80,6 +84,7 @@ pub(super) enum UpdateKey {
     Work(WorkKey),
     OfflineClusters,
     PausedClusters,
+    Dependencies,
     Synced,
 }
 
@@ -92,15 +97,21 @@ impl SetUpdate {
             Self::Work(key, _) => UpdateKey::Work(key.clone()),
             Self::OfflineClusters(_) => UpdateKey::OfflineClusters,
             Self::PausedClusters(_) => UpdateKey::PausedClusters,
+            Self::Dependencies(_) => UpdateKey::Dependencies,
             Self::Synced => UpdateKey::Synced,
         }
     }
 }
 
-/// Asks the router to resend its state for a set. Sent by an aggregator after a restart.
+/// A message from an aggregator to the router.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
-pub(super) struct ResendSetState(pub(super) ObjectName);
+pub(super) enum FromSet {
+    /// It has restarted, and needs the router's state for its set.
+    Restarted(ObjectName),
+    /// This generation of its set is in these clusters.
+    Presence(ObjectName, i64, Presence),
+}
 
 /// Makes an aggregator check its counters and its cached works. It replies when it is done.
 #[derive(Debug, Clone, Copy, Message)]

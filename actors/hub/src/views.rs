@@ -22,7 +22,7 @@ use muster_api::work::{
 use muster_core::apply::raw_spec_hash;
 use muster_core::blueprint::Stamp;
 use muster_core::departures::is_unanswered;
-use muster_core::explain::work_problem;
+use muster_core::explain::{work_problem, work_wait};
 use muster_core::feedback::is_truncated;
 use muster_core::interner::Interner;
 use muster_core::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
@@ -296,7 +296,9 @@ impl OwnedWork {
                 .then(|| deletion_blocker(&work.status.conditions))
                 .flatten(),
             conditions: WorkConditions::read(&work.status.conditions),
-            problem: work_problem(&work.status.conditions, generation).map(Arc::new),
+            problem: work_problem(&work.status.conditions, generation)
+                .or_else(|| work_wait(&work.status.conditions, generation))
+                .map(Arc::new),
             report: report(work.status),
         };
         Ok(Self {

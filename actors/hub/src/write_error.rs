@@ -30,6 +30,12 @@ pub(super) enum WriteError {
     /// A stored revision is invalid.
     #[error("failed to read the revision to go back to: {0}")]
     Blueprint(#[from] Box<BlueprintError>),
+    /// The part at this position cannot be read.
+    #[error("parts[{0}]: {cause}", cause = .1.text())]
+    Part(usize, #[source] Box<Self>),
+    /// A part is invalid, or an option does not fit the parts.
+    #[error(transparent)]
+    InvalidPart(Box<BlueprintError>),
     /// A work of that name exists without this set's label.
     #[error("ManifestWork {0} exists and does not belong to this replica set")]
     WorkNotOwned(String),

@@ -263,6 +263,29 @@ pub const KEEP_ANNOTATION: &str = "muster.dev/keep";
 /// Applied is Unknown: a hook has not finished.
 pub const REASON_WAITING_FOR_HOOK: &str = "WaitingForHook";
 
+// --- Removal of a set's works (not in upstream) -----------------------------------------------
+
+/// Condition, only present while True: a removal from many clusters is announced and waits.
+pub const MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING: &str = "RemovalPending";
+/// RemovalPending is True: the removal goes ahead by itself after a delay.
+pub const REASON_WAITING_FOR_DELAY: &str = "WaitingForDelay";
+/// RemovalPending is True: the removal only goes ahead if it is approved.
+pub const REASON_WAITING_FOR_APPROVAL: &str = "WaitingForApproval";
+/// Annotation on a replica set: mass removals that were announced up to this time go ahead.
+pub const REMOVAL_APPROVAL_ANNOTATION: &str = "approved.muster.dev/mass-removal";
+/// Label on a work of a large set: it still holds objects that have left its part.
+pub const HANDOVER_LABEL: &str = "muster.dev/handover";
+/// A work is deleted because its set was.
+pub const REASON_SET_DELETED: &str = "SetDeleted";
+/// A work is deleted because the namespace of its set was.
+pub const REASON_NAMESPACE_DELETED: &str = "NamespaceDeleted";
+/// A work is deleted because its cluster is no longer selected.
+pub const REASON_CLUSTER_DESELECTED: &str = "ClusterDeselected";
+/// A work is deleted because another work of its set holds its objects.
+pub const REASON_WORK_REPLACED: &str = "WorkReplaced";
+/// A work is deleted because its set has fewer parts.
+pub const REASON_PART_REMOVED: &str = "PartRemoved";
+
 // --- Placements -------------------------------------------------------------------------------
 
 /// Label on a decision: name of its placement. Go: `PlacementLabel`.

@@ -100,7 +100,7 @@ pub struct LocalPlacementReference {
 #[serde(rename_all = "camelCase")]
 pub struct ManifestWorkReplicaSetStatus {
     /// Conditions: PlacementVerified, PlacementRolledOut, ManifestworkApplied, Progressing, Ready,
-    /// and Stalled while it is true.
+    /// and Stalled and RemovalPending while they are true.
     #[serde(
         default,
         deserialize_with = "null_as_default",

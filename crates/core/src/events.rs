@@ -12,7 +12,7 @@ use muster_api::replicaset::{ManifestWorkReplicaSetStatus, ReplicaSetPhase};
 use muster_api::rules::WatchRuleStatus;
 
 use crate::explain::work_problem;
-use crate::replicaset::ProblemKind;
+use crate::replicaset::{ProblemKind, pending_removal};
 
 /// Event reasons. `docs/reasons.md` documents the full list.
 pub mod reasons {
@@ -26,6 +26,9 @@ pub mod reasons {
     pub const ROLLOUT_STOPPED: &str = crate::explain::reasons::ROLLOUT_STOPPED;
     /// The rollout is paused by a user or waiting for a soak.
     pub const ROLLOUT_PAUSED: &str = "RolloutPaused";
+    /// A removal from many clusters is announced.
+    pub const REMOVAL_PENDING: &str =
+        muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING;
     /// A placement reference is invalid.
     pub const INVALID_PLACEMENT: &str = "InvalidPlacement";
     /// The hub's API server refused a work.
@@ -109,6 +112,12 @@ pub fn set_events(
     let was_stopped = find(before, progressing)
         .is_some_and(|found| found.message.starts_with("Rollout is stopped"));
     let mut all = Vec::new();
+    if let (None, Some(removal)) = (pending_removal(before), pending_removal(now)) {
+        all.push(EventDraft::warning(
+            reasons::REMOVAL_PENDING,
+            &*removal.message,
+        ));
+    }
     if is_new(progressing, names::REASON_DELETING) {
         all.push(EventDraft::normal(reasons::DELETING, &*now.message));
         return all;
@@ -223,7 +232,7 @@ pub fn work_event(
             let reason = match problem.kind {
                 ProblemKind::Failed => reasons::NOT_APPLIED,
                 ProblemKind::Degraded => reasons::DEGRADED,
-                ProblemKind::NotAvailable => reasons::NOT_AVAILABLE,
+                ProblemKind::NotAvailable | ProblemKind::Waiting => reasons::NOT_AVAILABLE,
             };
             EventDraft::warning(reason, &*problem.text)
         }

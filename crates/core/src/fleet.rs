@@ -12,7 +12,7 @@ use muster_api::work::RawManifestWork;
 use serde::{Deserialize, Serialize};
 
 use crate::explain::{State, Verdict, reasons, work_verdict};
-use crate::replicaset::{Progress, owner_label};
+use crate::replicaset::{Progress, owner_label, pending_removal};
 
 /// Namespace and name of an object; the namespace of a work is its cluster.
 pub type Id = (String, String);
@@ -76,6 +76,7 @@ impl WorkLine {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetLine {
     progress: Progress,
+    is_removal_pending: bool,
     phase: Option<ReplicaSetPhase>,
     desired: i64,
     updated: i64,
@@ -89,6 +90,7 @@ impl SetLine {
         let status = set.status.clone().unwrap_or_default();
         Self {
             progress: Progress::from_set(set),
+            is_removal_pending: pending_removal(&status).is_some(),
             phase: status.phase,
             desired: status.summary.desired_total,
             updated: status.summary.updated,
@@ -300,7 +302,8 @@ impl Fleet {
 
 impl SetLine {
     fn row(&self, (namespace, name): &Id, failed: usize) -> SetRow {
-        let state = if failed > 0 || self.phase == Some(ReplicaSetPhase::Failed) {
+        let has_failed = failed > 0 || self.phase == Some(ReplicaSetPhase::Failed);
+        let state = if has_failed || self.is_removal_pending {
             State::Failed
         } else if self.progress == Progress::Ready {
             State::Ok

@@ -83,6 +83,7 @@ impl Plan {
                     cluster_sets: settings.hub.api == HubApi::Embedded,
                     checks_health: settings.hub.health_check
                         == muster_api::set_options::HealthCheck::WellKnown,
+                    removal: settings.hub.removal_rules(),
                     ..HubSettings::default()
                 },
             },

@@ -15,6 +15,8 @@
 mod failed_writes;
 mod guard;
 mod history;
+mod lookups;
+mod parts;
 mod phase_gauge;
 mod reconcile;
 mod revisions;
@@ -24,6 +26,7 @@ mod status_builder;
 mod status_updates;
 mod sweep;
 mod work_requests;
+mod work_template;
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, Recipient,
@@ -36,7 +39,7 @@ use tracing::{debug, error};
 
 use self::state::Listing;
 pub use self::state::ReplicaSetAggregator;
-use crate::set_messages::{ResendSetState, SelfCheck, SetUpdate, ValuesByCluster};
+use crate::set_messages::{FromSet, SelfCheck, SetUpdate, ValuesByCluster};
 use crate::views::ObjectName;
 use crate::{HubDeps, metrics};
 
@@ -50,7 +53,7 @@ impl ReplicaSetAggregator {
     pub(super) fn start(
         deps: HubDeps,
         id: ObjectName,
-        router: Recipient<ResendSetState>,
+        router: Recipient<FromSet>,
         values: ValuesByCluster,
         list_works: bool,
     ) -> Addr<Self> {
@@ -106,7 +109,7 @@ impl Supervised for ReplicaSetAggregator {
         *self = Self::new(deps, id.clone(), router, self.values.clone(), true);
         // `send` waits for room in the mailbox. It fails only if the router has stopped, or has
         // panicked on this message.
-        let request = self.router.send(ResendSetState(id));
+        let request = self.router.send(FromSet::Restarted(id));
         ctx.spawn(request.into_actor(self).map(|result, actor, _| {
             if let Err(error) = result {
                 debug!(replica_set = %actor.id, %error, "failed to reach the router");
@@ -134,6 +137,7 @@ impl Handler<SetUpdate> for ReplicaSetAggregator {
                 self.paused = clusters;
                 self.update_pause();
             }
+            SetUpdate::Dependencies(dependencies) => self.dependencies_changed(*dependencies),
             SetUpdate::Synced => self.router_synced = true,
         }
         self.status_schedule.dirty = true;

@@ -1,5 +1,6 @@
-//! Counts a set in the `muster_mwrs_sets` gauge.
+//! Counts a set in the gauges `muster_mwrs_sets` and `muster_mwrs_pending_removals`.
 
+use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING;
 use muster_core::replicaset::{SetHealth, StatusDraft, SummaryDraft};
 use tokio::time::Instant;
 
@@ -9,6 +10,7 @@ use crate::metrics;
 #[derive(Debug)]
 pub(super) struct PhaseGauge {
     phase: Option<SetHealth>,
+    is_removal_pending: bool,
     summary: SummaryDraft,
     /// The time the summary last changed.
     since: Instant,
@@ -18,6 +20,7 @@ impl Default for PhaseGauge {
     fn default() -> Self {
         Self {
             phase: None,
+            is_removal_pending: false,
             summary: SummaryDraft::default(),
             since: Instant::now(),
         }
@@ -38,7 +41,17 @@ impl PhaseGauge {
         self.phase = phase;
     }
 
+    fn set_removal_pending(&mut self, is_pending: bool) {
+        if std::mem::replace(&mut self.is_removal_pending, is_pending) != is_pending {
+            metrics::removal_pending(is_pending);
+        }
+    }
+
     pub(super) fn observe(&mut self, status: &StatusDraft) {
+        let mut kinds = status.conditions.iter().map(|it| it.kind);
+        self.set_removal_pending(
+            kinds.any(|it| it == MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING),
+        );
         if self.summary != status.summary {
             self.summary = status.summary;
             self.since = Instant::now();
@@ -51,6 +64,7 @@ impl PhaseGauge {
 impl Drop for PhaseGauge {
     fn drop(&mut self) {
         self.set_phase(None);
+        self.set_removal_pending(false);
     }
 }
 

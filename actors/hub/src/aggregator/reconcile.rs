@@ -13,8 +13,9 @@ use muster_api::set_options::OnFailure;
 use muster_core::blueprint::{Blueprint, template_id};
 use muster_core::events::{EventDraft, reasons};
 use muster_core::replicaset::{
-    DEFAULT_HISTORY_LIMIT, DesiredHistory, Failure, Outcome, ReplicaSet, RevisionWrite, WorkAction,
-    WorkKey, history_limit, last_good, owner_label, plan_revisions, revision_name,
+    Course, DEFAULT_HISTORY_LIMIT, DesiredHistory, Failure, Outcome, RemovalCause, RevisionWrite,
+    WorkAction, WorkKey, history_limit, last_good, owner_label, plan_revisions, revision_name,
+    unused_parts,
 };
 use serde_json::json;
 use tokio::time::Instant;
@@ -23,7 +24,8 @@ use tracing::{debug, info, warn};
 use super::guard::Record;
 use super::revisions::{self, RequestState, RevisionOutcome, annotation};
 use super::state::{FinalizerState, ReplicaSetAggregator};
-use super::work_requests::{self, WorkRequest, WorkTemplate, WriteOutcome};
+use super::work_requests::{self, WorkRequest, WriteOutcome};
+use super::work_template::WorkTemplate;
 use crate::metrics;
 use crate::views::{SetView, parse_version};
 use crate::write_error::WriteError;
@@ -40,6 +42,8 @@ impl ReplicaSetAggregator {
         if !self.can_reconcile() {
             return;
         }
+        self.set.tick(Timestamp::now());
+        self.schedule_presence(ctx);
         if self.deleting() {
             self.reconcile_deletion(ctx);
             return;
@@ -49,28 +53,26 @@ impl ReplicaSetAggregator {
             self.write_finalizer(true, ctx);
             return;
         }
-        self.set.tick(Timestamp::now());
+        if self.load_parts(Self::reconcile, ctx) {
+            return;
+        }
         self.reconcile_failure(ctx);
         self.reconcile_revisions(ctx);
-        self.start_writes(|set| set.take_actions(1), ctx);
+        self.start_writes(ctx);
         self.schedule_requeue(ctx);
         self.schedule_status(ctx);
     }
 
-    /// Fills the free slots with the writes of one cluster after another, as `next` returns them.
-    /// Retries come last, so that failing clusters cannot starve the others.
-    fn start_writes(
-        &mut self,
-        next: fn(&mut ReplicaSet) -> Vec<WorkAction>,
-        ctx: &mut Context<Self>,
-    ) {
+    /// Fills the free slots with the writes of one cluster after another. Retries come last,
+    /// so that failing clusters cannot starve the others.
+    fn start_writes(&mut self, ctx: &mut Context<Self>) {
         while self.in_flight.len() < MAX_IN_FLIGHT {
-            let actions = next(&mut self.set);
+            let actions = self.set.take_actions(1);
             if !actions.is_empty() {
                 self.write_works(&actions, ctx);
             } else if let Some(key) = self.failing.take_retry() {
                 self.set.retry(&key);
-                let actions = next(&mut self.set);
+                let actions = self.set.take_actions(1);
                 self.write_works(&actions, ctx);
                 if !self.in_flight.contains(&key) {
                     self.failing.remove(&key); // no longer wanted
@@ -110,7 +112,7 @@ impl ReplicaSetAggregator {
         }
     }
 
-    /// Schedules a reconcile for the end of the next soak or deadline.
+    /// Schedules a reconcile for the end of the next soak, deadline or wait of a removal.
     fn schedule_requeue(&mut self, ctx: &mut Context<Self>) {
         let at = self.set.wake_at();
         if self.requeue_timer.is_set() && self.requeue_at == at {
@@ -138,12 +140,12 @@ impl ReplicaSetAggregator {
         let foreground = self.view.as_ref().is_some_and(|view| {
             view.spec.cascade_deletion_policy == CascadeDeletionPolicy::Foreground
         });
-        let next_deletion = |set: &mut ReplicaSet| {
-            Vec::from_iter(set.take_deletion().map(|key| WorkAction::Delete { key }))
-        };
-        self.start_writes(next_deletion, ctx);
-        let is_due = |(key, _)| self.set.has_live_work(key) && !self.deleted.contains(key);
-        let all_requested = self.in_flight.is_empty() && !self.failing.errors().any(is_due);
+        if !self.begin_deletion(Self::reconcile, ctx) {
+            return;
+        }
+        self.start_writes(ctx);
+        self.schedule_requeue(ctx);
+        let all_requested = self.in_flight.is_empty() && !self.set.has_unwanted_works();
         let all_deleted = self.set.work_keys().next().is_none();
         let works_done = all_deleted || (all_requested && !foreground);
         if self.has_finalizer() && works_done && self.clean_up_revisions(ctx) {
@@ -160,13 +162,23 @@ impl ReplicaSetAggregator {
         let template = WorkTemplate {
             values: self.values.borrow().get(&action.key().cluster).cloned(),
             blueprint: Arc::clone(blueprint),
+            goes_back: matches!(self.set.course(), Course::Back { .. }),
+            part: match action {
+                WorkAction::Part { part, .. } => *part,
+                _ => 0,
+            },
         };
         let request = WorkRequest::new(action, &self.set, template);
         let key = action.key().clone();
-        let kind = match action {
-            WorkAction::Create { .. } => "create",
-            WorkAction::Patch { .. } => "patch",
-            WorkAction::Delete { .. } => "delete",
+        let kind = match request {
+            WorkRequest::Create { .. } => "create",
+            WorkRequest::Patch(_) => "patch",
+            WorkRequest::Delete => "delete",
+        };
+        let cause = match action {
+            WorkAction::Delete { cause, .. } => *cause,
+            // The only other write that can end in a deletion is that of a surplus part.
+            _ => RemovalCause::PartRemoved,
         };
         self.in_flight.insert(key.clone());
         debug!(
@@ -181,8 +193,19 @@ impl ReplicaSetAggregator {
             .run(work_requests::send(client, key.clone(), owner, request));
         let outcome = async move { task.await.unwrap_or_else(|error| Err(error.into())) };
         ctx.spawn(outcome.into_actor(self).map(move |result, actor, ctx| {
+            if matches!(result, Ok(WriteOutcome::DeleteAccepted)) {
+                actor.report_deletion(&key, cause);
+            }
             actor.write_finished(key, kind, result, ctx);
         }));
+    }
+
+    fn report_deletion(&self, key: &WorkKey, cause: RemovalCause) {
+        let (cluster, work) = (key.cluster.as_str(), key.name.as_str());
+        info!(replica_set = %self.id, cluster, work, cause = cause.as_str(), "deleted work");
+        metrics::work_deleted(cause);
+        let note = format!("deleted the work in cluster {cluster}");
+        self.record_event(EventDraft::normal(cause.as_str(), note));
     }
 
     fn write_finished(
@@ -240,6 +263,9 @@ impl ReplicaSetAggregator {
         ctx: &mut Context<Self>,
     ) {
         let text = error.text();
+        if matches!(error, WriteError::Render(_)) {
+            self.set.set_unrendered(&key.cluster, text.clone());
+        }
         let previous = self.failing.error(key);
         let is_repeated = previous == Some(&text);
         if previous.is_none() {
@@ -323,7 +349,10 @@ impl ReplicaSetAggregator {
             return;
         };
         // An invalid template has no works, so it needs no revision.
-        let valid = self.compiled.as_ref().filter(|it| it.error.is_none());
+        let valid = self
+            .compiled
+            .as_ref()
+            .filter(|it| it.error.is_none() && self.parts.error().is_none());
         let blueprint = valid
             .map(|it| Arc::clone(&it.config.blueprint))
             .filter(|it| it.hash() != [0; 32]);
@@ -361,7 +390,8 @@ impl ReplicaSetAggregator {
             RevisionWrite::Update { .. } => "update",
             RevisionWrite::Delete { .. } => "delete",
         };
-        let request = revisions::send(client, id, uid, write, view, blueprint);
+        let unused = unused_parts(known, &write, &blueprint.variations().parts);
+        let request = revisions::send(client, id, uid, write, view, blueprint, unused);
         self.spawn_revision_request(Some(kind), request, ctx);
     }
 
@@ -390,7 +420,11 @@ impl ReplicaSetAggregator {
             return true;
         };
         if self.revisions.request == RequestState::Idle {
-            let deleted = revisions::delete_all(self.deps.client.clone(), self.id.clone(), uid);
+            let (known, own) = (self.revisions.known.as_ref(), self.blueprint());
+            let has_parts = known.is_none_or(|all| all.iter().any(|it| !it.parts.is_empty()))
+                || own.is_some_and(|it| !it.variations().parts.is_empty());
+            let (client, id) = (self.deps.client.clone(), self.id.clone());
+            let deleted = revisions::delete_all(client, id, uid, has_parts);
             self.spawn_revision_request(Some("delete"), deleted, ctx);
         }
         false
@@ -495,12 +529,6 @@ impl ReplicaSetAggregator {
             self.record_failure(ctx);
         }
         self.fetch_target(&template, ctx);
-    }
-
-    fn course_changed(&mut self) {
-        self.configure();
-        self.revisions.dirty = true;
-        self.status_schedule.dirty = true;
     }
 
     fn fetch_target(&mut self, template: &[u8; 32], ctx: &mut Context<Self>) {

@@ -26,6 +26,7 @@ use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
+use super::parts;
 use crate::views::{ObjectName, SetView};
 use crate::write_error::WriteError;
 
@@ -151,13 +152,13 @@ pub(super) async fn fetch(
     name: String,
     checks_health: bool,
 ) -> Result<RevisionOutcome, WriteError> {
-    let object = api(client, &id).get(&name).await?;
+    let object = api(client.clone(), &id).get(&name).await?;
     let template = serde_json::value::to_raw_value(&stored_template(&object))?;
     let variations = stored_variations(&object).unwrap_or_default();
     let blueprint = Blueprint::new(template.into(), variations, checks_health).map_err(Box::new)?;
     Ok(RevisionOutcome::Fetched(
         object.revision.unwrap_or_default(),
-        Arc::new(blueprint),
+        parts::load(client, id.namespace, Arc::new(blueprint)).await?,
     ))
 }
 
@@ -234,7 +235,7 @@ fn encode(
     Ok(serde_json::to_vec(&body)?)
 }
 
-/// Encodes and sends one write. Runs on a worker.
+/// Encodes and sends one write, after deleting the parts that it leaves unused. Runs on a worker.
 pub(super) async fn send(
     client: Client,
     id: ObjectName,
@@ -242,8 +243,12 @@ pub(super) async fn send(
     write: RevisionWrite,
     view: Arc<SetView>,
     blueprint: Arc<Blueprint>,
+    unused_parts: Vec<String>,
 ) -> Result<RevisionOutcome, WriteError> {
     let revisions = api(client.clone(), &id);
+    if !unused_parts.is_empty() {
+        parts::delete(&revisions, &id, |name| unused_parts.contains(name)).await?;
+    }
     match write {
         RevisionWrite::Create { name, number } => {
             let body = encode(&view, &blueprint, &id, &name, number)?;
@@ -305,13 +310,19 @@ async fn delete(
     }
 }
 
-/// Deletes all revisions of a set. A missing permission must not block the set's deletion.
+/// Deletes all revisions and parts of a set. A missing permission must not block the set's deletion.
 pub(super) async fn delete_all(
     client: Client,
     id: ObjectName,
     uid: String,
+    has_parts: bool,
 ) -> Result<RevisionOutcome, WriteError> {
-    match delete_each(api(client, &id), set_selector(&id), &uid).await {
+    let revisions = api(client, &id);
+    let mut deleted = delete_each(revisions.clone(), set_selector(&id), &uid).await;
+    if has_parts && deleted.is_ok() {
+        deleted = parts::delete(&revisions, &id, |_| true).await;
+    }
+    match deleted {
         Err(error) if error.retry() == Retry::Never => {
             Ok(RevisionOutcome::Undeletable(error.text()))
         }

@@ -12,8 +12,8 @@ use muster_api::{conditions, constants as names};
 use muster_core::blueprint::{Blueprint, template_id};
 use muster_core::interner::Interner;
 use muster_core::replicaset::{
-    HubState, Inputs, Pause, PlacementRef, Policy, ReplicaSet, StatusDraft, Template, WorkFacts,
-    WorkKey, approved_groups, retried,
+    Course, Dependencies, HubState, Inputs, Pause, PlacementRef, Policy, ReplicaSet, StatusDraft,
+    Template, WorkFacts, WorkKey, approved_groups, approved_removal, pending_removal, retried,
 };
 use muster_core::rollout::Strategy;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Timer};
@@ -22,10 +22,11 @@ use tokio::time::Instant;
 use super::failed_writes::FailedWrites;
 use super::guard::Guard;
 use super::history::History;
+use super::parts::LoadedParts;
 use super::phase_gauge::PhaseGauge;
 use super::revisions::Revisions;
 use crate::HubDeps;
-use crate::set_messages::{Compiled, ResendSetState, ValuesByCluster};
+use crate::set_messages::{Compiled, FromSet, ValuesByCluster};
 use crate::views::{ObjectName, SetView};
 
 /// The state of the finalizer patch.
@@ -76,17 +77,22 @@ impl Default for StatusSchedule {
 
 /// Writes the works of one ManifestWorkReplicaSet and aggregates their status.
 #[derive(Debug)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "they are independent of each other"
+)]
 pub struct ReplicaSetAggregator {
     pub(super) deps: HubDeps,
     pub(super) id: ObjectName,
-    /// Resends the set's state after a restart.
-    pub(super) router: Recipient<ResendSetState>,
+    /// Resends the set's state after a restart, and passes its presence on.
+    pub(super) router: Recipient<FromSet>,
     pub(super) set: ReplicaSet,
     /// The labels in the responses to writes. The router shares those in watch events.
     pub(super) written_labels: Interner<BTreeMap<String, String>>,
     pub(super) view: Option<Arc<SetView>>,
     pub(super) compiled: Option<Arc<Compiled>>,
     pub(super) values: ValuesByCluster,
+    pub(super) parts: LoadedParts,
     pub(super) guard: Guard,
     pub(super) history: History,
     /// Whether the router has sent the initial state.
@@ -110,6 +116,10 @@ pub struct ReplicaSetAggregator {
     pub(super) requeue_timer: Timer,
     /// The time that `requeue_timer` was last set for.
     pub(super) requeue_at: Option<Timestamp>,
+    /// Fires when the router is due a report of where the set is.
+    pub(super) presence_timer: Timer,
+    /// Set while it is unknown whether the set or its namespace was deleted.
+    pub(super) is_finding_cause: bool,
     /// Works whose deletion was accepted but not yet observed.
     pub(super) deleted: HashSet<WorkKey>,
     /// The last known status on the API server.
@@ -126,7 +136,7 @@ impl ReplicaSetAggregator {
     pub(super) fn new(
         deps: HubDeps,
         id: ObjectName,
-        router: Recipient<ResendSetState>,
+        router: Recipient<FromSet>,
         values: ValuesByCluster,
         list_works: bool,
     ) -> Self {
@@ -139,6 +149,7 @@ impl ReplicaSetAggregator {
             view: None,
             compiled: None,
             values,
+            parts: LoadedParts::default(),
             guard: Guard::default(),
             history: History::default(),
             router_synced: false,
@@ -158,6 +169,8 @@ impl ReplicaSetAggregator {
             paused: Arc::default(),
             requeue_timer: Timer::default(),
             requeue_at: None,
+            presence_timer: Timer::default(),
+            is_finding_cause: false,
             deleted: HashSet::new(),
             status: ManifestWorkReplicaSetStatus::default(),
             status_schedule: StatusSchedule::default(),
@@ -192,6 +205,9 @@ impl ReplicaSetAggregator {
         if self.view.is_none() {
             self.status = view.status.clone();
             self.set.resume(view.status.rollout.clone());
+            if let Some(announced) = pending_removal(&view.status) {
+                self.set.resume_removal(announced.last_transition_time.0);
+            }
             let ready = conditions::find(
                 &self.status.conditions,
                 names::MANIFEST_WORK_REPLICA_SET_CONDITION_READY,
@@ -210,10 +226,20 @@ impl ReplicaSetAggregator {
                 .compiled
                 .as_ref()
                 .is_none_or(|old| !Arc::ptr_eq(old, &compiled));
+        let source = Some((hash, compiled.config.checks_health));
+        if self.parts.source != source {
+            self.parts = LoadedParts {
+                source,
+                ..LoadedParts::default()
+            };
+        }
         self.compiled = Some(compiled);
         let mut finalizers = view.metadata.finalizers.iter().flatten();
         self.orphans_works = view.metadata.deletion_timestamp.is_some()
             && (self.orphans_works || finalizers.any(|name| name == "orphan"));
+        if view.metadata.deletion_timestamp.is_none() {
+            self.set.set_deletion(None);
+        }
         self.view = Some(view);
         self.revisions.dirty = true;
         if has_changed {
@@ -229,6 +255,7 @@ impl ReplicaSetAggregator {
             .target
             .as_ref()
             .map(|(_, blueprint)| blueprint)
+            .or(self.parts.blueprint())
             .or(own)
     }
 
@@ -248,7 +275,16 @@ impl ReplicaSetAggregator {
             gates: config.gates.clone(),
             approved: approved_groups(annotations, &template_id(&config.blueprint.hash())),
         });
-        self.set.set_course(self.guard.course(&compiled));
+        let cycle = self.set.dependencies().cycle.as_ref();
+        let cycle = cycle.map(|sets| format!("dependsOn: a cycle: {}", sets.join(" → ")));
+        let unread = self.parts.error().filter(|_| !blueprint.is_loaded());
+        let error = cycle.or_else(|| unread.cloned());
+        let course = error.map_or_else(|| self.guard.course(&compiled), Course::Invalid);
+        self.set.set_course(course);
+        let rules = config.removal_rules(self.deps.settings.removal);
+        self.set
+            .set_removal_rules(rules, approved_removal(annotations));
+        self.set.set_parts(blueprint.variations().parts.len());
         let mut inputs = Inputs {
             default: blueprint.inputs(None),
             ..Inputs::default()
@@ -277,6 +313,20 @@ impl ReplicaSetAggregator {
         // The input changed, so retry failed writes immediately.
         for (key, _) in std::mem::take(&mut self.failing).errors() {
             self.set.retry(key);
+        }
+    }
+
+    pub(super) fn course_changed(&mut self) {
+        self.configure();
+        self.revisions.dirty = true;
+        self.status_schedule.dirty = true;
+    }
+
+    pub(super) fn dependencies_changed(&mut self, dependencies: Dependencies) {
+        let has_cycle_changed = self.set.dependencies().cycle != dependencies.cycle;
+        self.set.set_dependencies(dependencies);
+        if has_cycle_changed {
+            self.course_changed();
         }
     }
 

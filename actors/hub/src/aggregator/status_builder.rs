@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use muster_api::conditions::{self, FALSE, TRUE};
+use muster_api::constants as names;
 use muster_api::replicaset::{
     AggregatedValue, ManifestWorkReplicaSetStatus, ManifestWorkReplicaSetSummary, PlacementSummary,
     ReplicaSetPhase, ResourceFeedback, RolloutStatus, ValueCount,
@@ -63,9 +64,13 @@ pub(super) fn build_status(
     // Kubernetes stores whole seconds. Truncate so that the stored status compares equal.
     let now = Timestamp::from_second(now.as_second()).unwrap_or(now);
     let mut all = before.conditions.clone();
-    let stalled = muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONDITION_STALLED;
-    if draft.conditions.iter().all(|it| it.kind != stalled) {
-        all.retain(|it| it.type_ != stalled);
+    for only_while_true in [
+        names::MANIFEST_WORK_REPLICA_SET_CONDITION_STALLED,
+        names::MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING,
+    ] {
+        if draft.conditions.iter().all(|it| it.kind != only_while_true) {
+            all.retain(|it| it.type_ != only_while_true);
+        }
     }
     for condition in draft.conditions {
         let status = if condition.status { TRUE } else { FALSE };

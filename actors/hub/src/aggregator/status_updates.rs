@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use kube::api::{Patch, PatchParams, Request};
 use kube::core::Resource;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
-use muster_core::events::{EventDraft, set_events};
+use muster_core::events::{EventDraft, reasons, set_events};
 use muster_runtime::events::reference;
 use tokio::time::Instant;
 use tracing::warn;
@@ -130,6 +130,9 @@ impl ReplicaSetAggregator {
             Ok(written) => {
                 self.status_schedule.backoff.succeeded();
                 for event in set_events(&self.status, &written) {
+                    if event.reason == reasons::REMOVAL_PENDING {
+                        warn!(replica_set = %self.id, removal = event.note, "announced a mass removal");
+                    }
                     self.record_event(event);
                 }
                 self.status = written;

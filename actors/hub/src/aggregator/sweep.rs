@@ -104,14 +104,14 @@ impl ReplicaSetAggregator {
     fn stale_works(&self, listed: &Versions) -> Versions {
         let changed = listed.iter().filter_map(|(key, version)| {
             let known = self.set.work(key).map(|known| known.version);
-            (known != Some(*version)).then_some(key)
+            (known != Some(*version)).then(|| key.clone())
         });
         let gone = self.set.work_keys().filter(|key| !listed.contains_key(key));
         changed
             .chain(gone)
             // Updates received since the list began are newer than the list.
             .filter(|key| !self.changed_during_list.contains(key) && !self.in_flight.contains(key))
-            .map(|key| (key.clone(), self.cached_version(key)))
+            .map(|key| (key.clone(), self.cached_version(&key)))
             .collect()
     }
 

@@ -4,20 +4,18 @@
 //! the spec in the response.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use jiff::Timestamp;
 use kube::Api;
 use kube::api::{DeleteParams, PostParams, Request};
 use kube::core::Resource;
 use muster_api::constants as names;
-use muster_api::work::ManifestWork;
-use muster_core::blueprint::{Blueprint, ClusterValues, Patcher, RenderError};
+use muster_api::work::{ManifestWork, RawManifestWork};
 use muster_core::replicaset::{ReplicaSet, WorkAction, WorkFacts, WorkKey};
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
+use super::work_template::{Rendered, WorkTemplate};
 use crate::views::{OwnedWork, WorkView};
 use crate::write_error::WriteError;
 
@@ -39,34 +37,6 @@ impl WriteOutcome {
     }
 }
 
-/// What the spec of one work is made from.
-#[derive(Debug)]
-pub(super) struct WorkTemplate {
-    pub(super) blueprint: Arc<Blueprint>,
-    pub(super) values: Option<Arc<ClusterValues>>,
-}
-
-/// A spec, and the annotations that go with it.
-struct Rendered {
-    spec: Arc<RawValue>,
-    annotations: BTreeMap<&'static str, String>,
-}
-
-impl WorkTemplate {
-    fn render(&self, cluster: &str) -> Result<Rendered, RenderError> {
-        let patcher: Patcher = |object, patch| Ok(muster_apiserver::patch_object(object, patch)?);
-        let (spec, stamp) = self
-            .blueprint
-            .render(cluster, self.values.as_deref(), patcher)?;
-        let mut annotations = BTreeMap::from([(
-            names::ROLLOUT_STARTED_ANNOTATION,
-            Timestamp::now().to_string(),
-        )]);
-        annotations.extend(stamp.map(|stamp| (names::RENDERED_ANNOTATION, stamp.to_string())));
-        Ok(Rendered { spec, annotations })
-    }
-}
-
 /// A write of one work, not yet encoded.
 #[derive(Debug)]
 pub(super) enum WorkRequest {
@@ -80,29 +50,33 @@ pub(super) enum WorkRequest {
 
 impl WorkRequest {
     pub(super) fn new(action: &WorkAction, set: &ReplicaSet, template: WorkTemplate) -> Self {
-        match action {
-            WorkAction::Create { placement, .. } => Self::Create {
-                labels: set.work_labels(placement),
-                template,
-            },
-            WorkAction::Patch {
-                key,
-                placement,
-                template: with_template,
-            } => {
-                let facts = set.work(key);
-                let stale = facts.map(|facts| set.stale_labels(&facts.labels));
-                let version = facts.and_then(|facts| facts.unannotated.as_deref());
-                Self::Patch(WorkPatch {
-                    stale_labels: stale.into_iter().flatten().cloned().collect(),
-                    labels: set.work_labels(placement),
-                    template: with_template.then_some(template),
-                    was_rendered: facts.is_some_and(|facts| facts.inputs != 0),
-                    unannotated_version: version.map(str::to_owned),
-                })
+        let facts = set.work(action.key());
+        let (placement, with_template) = match action {
+            WorkAction::Delete { .. } => return Self::Delete,
+            WorkAction::Create { placement, .. } | WorkAction::Part { placement, .. } => {
+                (placement, true)
             }
-            WorkAction::Delete { .. } => Self::Delete,
+            WorkAction::Patch {
+                placement,
+                template,
+                ..
+            } => (placement, *template),
+        };
+        let labels = set.work_labels(placement);
+        let Some(facts) = facts else {
+            return Self::Create { labels, template };
+        };
+        let mut stale_labels: Vec<_> = set.stale_labels(&facts.labels).cloned().collect();
+        if with_template && facts.labels.contains_key(names::HANDOVER_LABEL) {
+            stale_labels.push(names::HANDOVER_LABEL.to_owned());
         }
+        Self::Patch(WorkPatch {
+            stale_labels,
+            labels,
+            template: with_template.then_some(template),
+            hands_over: matches!(action, WorkAction::Part { hands_over, .. } if *hands_over),
+            unannotated_version: facts.unannotated.as_deref().map(str::to_owned),
+        })
     }
 }
 
@@ -113,8 +87,8 @@ pub(super) struct WorkPatch {
     labels: BTreeMap<String, String>,
     /// The new spec. `None` if only labels change.
     template: Option<WorkTemplate>,
-    /// Whether the work has a stamp, which must not outlive the revision that it names.
-    was_rendered: bool,
+    /// Whether the work holds on to the objects that leave it.
+    hands_over: bool,
     /// The work's resource version, if it has no annotations.
     unannotated_version: Option<String>,
 }
@@ -126,19 +100,28 @@ impl WorkPatch {
             let path = metadata_path("labels", label);
             operations.push(json!({"op": "remove", "path": path}));
         }
-        for (label, value) in &self.labels {
+        for (label, value) in self
+            .labels
+            .iter()
+            .chain(rendered.iter().flat_map(|it| &it.labels))
+        {
             let path = metadata_path("labels", label);
             operations.push(json!({"op": "add", "path": path, "value": value}));
         }
         if let Some(Rendered { annotations, .. }) = rendered {
-            if self.was_rendered {
-                let path = metadata_path("annotations", names::RENDERED_ANNOTATION);
-                operations.push(json!({"op": "remove", "path": path}));
-            }
             match &self.unannotated_version {
-                None => operations.extend(annotations.iter().map(|(key, value)| {
-                    json!({"op": "add", "path": metadata_path("annotations", key), "value": value})
-                })),
+                None => {
+                    // These must not outlive the spec that they describe. Only what exists can be
+                    // removed.
+                    for key in [names::RENDERED_ANNOTATION, names::ROLLBACK_ANNOTATION] {
+                        let path = metadata_path("annotations", key);
+                        operations.push(json!({"op": "add", "path": path, "value": ""}));
+                        operations.push(json!({"op": "remove", "path": path}));
+                    }
+                    operations.extend(annotations.iter().map(|(key, value)| {
+                        json!({"op": "add", "path": metadata_path("annotations", key), "value": value})
+                    }));
+                }
                 Some(version) => operations.extend([
                     // Do not overwrite annotations added in the meantime.
                     json!({"op": "test", "path": "/metadata/resourceVersion",
@@ -152,24 +135,19 @@ impl WorkPatch {
     }
 
     /// Encodes the changes as a JSON patch.
-    fn encode(&self, cluster: &str) -> Result<Vec<u8>, WriteError> {
+    fn encode(&self, rendered: Option<&Rendered>) -> Result<Vec<u8>, WriteError> {
         #[derive(Serialize)]
         struct Spec<'a> {
             op: &'static str,
             path: &'static str,
             value: &'a RawValue,
         }
-        let rendered = self
-            .template
-            .as_ref()
-            .map(|it| it.render(cluster))
-            .transpose()?;
         let mut body = b"[".to_vec();
-        for operation in &self.metadata_operations(rendered.as_ref()) {
+        for operation in &self.metadata_operations(rendered) {
             serde_json::to_writer(&mut body, operation)?;
             body.push(b',');
         }
-        if let Some(Rendered { spec: value, .. }) = &rendered {
+        if let Some(Rendered { spec: value, .. }) = rendered {
             // Unlike "replace", "add" works whether or not the field exists.
             let (op, path) = ("add", "/spec");
             serde_json::to_writer(&mut body, &Spec { op, path, value })?;
@@ -190,8 +168,8 @@ fn metadata_path(map: &str, key: &str) -> String {
 /// Encodes a new work.
 fn encode_work(
     key: &WorkKey,
-    labels: &BTreeMap<String, String>,
-    Rendered { spec, annotations }: Rendered,
+    mut labels: BTreeMap<String, String>,
+    rendered: Rendered,
 ) -> serde_json::Result<Vec<u8>> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
@@ -208,16 +186,17 @@ fn encode_work(
         labels: &'a BTreeMap<String, String>,
         annotations: BTreeMap<&'a str, String>,
     }
+    labels.extend(rendered.labels);
     let body = Body {
         api_version: ManifestWork::api_version(&()),
         kind: ManifestWork::kind(&()),
         metadata: Meta {
             namespace: &key.cluster,
             name: &key.name,
-            labels,
-            annotations,
+            labels: &labels,
+            annotations: rendered.annotations,
         },
-        spec: &spec,
+        spec: &rendered.spec,
     };
     serde_json::to_vec(&body)
 }
@@ -232,7 +211,10 @@ pub(super) async fn send(
     let url = ManifestWork::url_path(&(), Some(&key.cluster));
     match request {
         WorkRequest::Create { labels, template } => {
-            let body = encode_work(&key, &labels, template.render(&key.cluster)?)?;
+            let Some(rendered) = template.render(&key.cluster, None)? else {
+                return Ok(WriteOutcome::Absent);
+            };
+            let body = encode_work(&key, labels, rendered)?;
             let request = Request::new(url).create(&PostParams::default(), body)?;
             match client.request::<WorkView>(request).await {
                 Ok(work) => Ok(WriteOutcome::stored(work)),
@@ -243,11 +225,26 @@ pub(super) async fn send(
             }
         }
         WorkRequest::Patch(changes) => {
+            let mut status = None;
+            if changes.hands_over {
+                let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &key.cluster);
+                let Some(work) = works.get_opt(&key.name).await? else {
+                    return Ok(WriteOutcome::Absent);
+                };
+                let json = work.status.as_deref().map_or("{}", RawValue::get);
+                status = Some(serde_json::from_str(json).unwrap_or_default());
+            }
+            let template = changes.template.as_ref();
+            let rendered = template.map(|it| it.render(&key.cluster, status.as_ref()));
+            let rendered = match rendered.transpose()? {
+                Some(None) => return delete(client, &key).await,
+                rendered => rendered.flatten(),
+            };
             let path = format!("{url}/{}", key.name);
             let request = http::Request::patch(path)
                 .header(http::header::CONTENT_TYPE, "application/json-patch+json")
                 .header(http::header::ACCEPT, "application/json")
-                .body(changes.encode(&key.cluster)?)?;
+                .body(changes.encode(rendered.as_ref())?)?;
             match client.request::<WorkView>(request).await {
                 Ok(work) => Ok(WriteOutcome::stored(work)),
                 // Deleted in the meantime. The next reconcile recreates it.
@@ -255,14 +252,16 @@ pub(super) async fn send(
                 Err(error) => Err(error.into()),
             }
         }
-        WorkRequest::Delete => {
-            let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
-            match works.delete(&key.name, &DeleteParams::default()).await {
-                Ok(_) => Ok(WriteOutcome::DeleteAccepted),
-                Err(kube::Error::Api(status)) if status.is_not_found() => Ok(WriteOutcome::Absent),
-                Err(error) => Err(error.into()),
-            }
-        }
+        WorkRequest::Delete => delete(client, &key).await,
+    }
+}
+
+async fn delete(client: kube::Client, key: &WorkKey) -> Result<WriteOutcome, WriteError> {
+    let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
+    match works.delete(&key.name, &DeleteParams::default()).await {
+        Ok(_) => Ok(WriteOutcome::DeleteAccepted),
+        Err(kube::Error::Api(status)) if status.is_not_found() => Ok(WriteOutcome::Absent),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -5,6 +5,7 @@
 //! router, which relists and sends them the current state.
 
 mod cluster_values;
+mod dependency_graph;
 mod offline_clusters;
 mod placement_cache;
 mod placement_refs;
@@ -33,6 +34,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use self::cluster_values::ValueStore;
+use self::dependency_graph::DependencyGraph;
 use self::offline_clusters::OfflineClusters;
 use self::placement_cache::PlacementCache;
 use self::placement_refs::PlacementRefs;
@@ -44,10 +46,10 @@ use crate::aggregator::ReplicaSetAggregator;
 use crate::known_keys::KnownKeys;
 use crate::managed_clusters::{ClusterEvent, ClusterView};
 use crate::pending_deletions::{DeletionTracker, ListPendingDeletions};
-use crate::set_messages::{Compiled, ResendSetState, SetUpdate, UpdateKey};
+use crate::set_messages::{Compiled, FromSet, SetUpdate, UpdateKey};
 use crate::views::{ObjectName, OwnedWork, SetView};
 
-/// The mailbox carries only queries. Watch events arrive through their own bounded streams.
+/// The mailbox carries only queries and reports that their senders retry. Watch events arrive through their own bounded streams.
 const MAILBOX_CAPACITY: usize = 64;
 /// How long pending updates are collected. An aggregator drains its mailbox in less.
 const FLUSH_DELAY: Duration = Duration::from_millis(10);
@@ -91,6 +93,7 @@ pub struct ReplicaSets {
     by_label: HashMap<Arc<str>, ObjectName>,
     placements: PlacementCache,
     placement_refs: PlacementRefs,
+    dependencies: DependencyGraph,
     deletions: DeletionTracker,
     owners: WorkOwners,
     /// Works whose set has not been seen.
@@ -134,6 +137,7 @@ impl ReplicaSets {
             by_label: HashMap::new(),
             placements: PlacementCache::default(),
             placement_refs: PlacementRefs::default(),
+            dependencies: DependencyGraph::default(),
             deletions: DeletionTracker::default(),
             owners: WorkOwners::default(),
             unowned: HashMap::new(),
@@ -216,6 +220,10 @@ impl ReplicaSets {
             .iter()
             .map(|placement| placement.name.clone())
             .collect();
+        let dependencies = self.dependencies.dependencies(set);
+        if !dependencies.is_empty() {
+            self.send(set, SetUpdate::Dependencies(Box::new(dependencies)));
+        }
         self.send(set, SetUpdate::Set(view, compiled));
         for name in placements {
             self.send_placement_to(set, name);
@@ -400,9 +408,24 @@ impl ReplicaSets {
         }
     }
 
+    fn send_dependencies(&mut self, sets: impl IntoIterator<Item = ObjectName>) {
+        for set in sets {
+            let dependencies = Box::new(self.dependencies.dependencies(&set));
+            self.send(&set, SetUpdate::Dependencies(dependencies));
+        }
+    }
+
     fn set_changed(&mut self, view: Arc<SetView>, compiled: Arc<Compiled>, ctx: &Context<Self>) {
         let id = ObjectName::from_meta(&view.metadata);
         self.known_sets.insert(&id);
+        // A set must know what it waits for before it sees its template. Invalid options keep that.
+        let needs = match compiled.error {
+            Some(_) => self.dependencies.needs(&id).to_vec(),
+            None => compiled.config.depends_on.clone(),
+        };
+        let generation = Some(view.metadata.generation.unwrap_or_default());
+        let affected = self.dependencies.set_changed(&id, generation, &needs);
+        self.send_dependencies(affected);
         if let Some(set) = self.sets.get_mut(&id) {
             let refs_changed = set.view.spec.placement_refs != view.spec.placement_refs;
             if refs_changed {
@@ -451,6 +474,8 @@ impl ReplicaSets {
             return;
         };
         self.placement_refs.remove(id, &set.view);
+        let affected = self.dependencies.set_changed(id, None, &[]);
+        self.send_dependencies(affected);
         self.by_label.remove(&set.label);
         self.unsynced.remove(id);
         info!(replica_set = %id, "replica set deleted");
@@ -533,6 +558,7 @@ impl Supervised for ReplicaSets {
         fresh.paused = Arc::clone(&self.paused);
         fresh.owners = std::mem::take(&mut self.owners);
         fresh.owners.synced = false;
+        fresh.dependencies = std::mem::take(&mut self.dependencies);
         fresh.by_label = std::mem::take(&mut self.by_label);
         fresh.sets = std::mem::take(&mut self.sets);
         for (id, set) in &fresh.sets {
@@ -600,12 +626,22 @@ impl StreamHandler<AgentsChanged> for ReplicaSets {
     fn finished(&mut self, _: &mut Self::Context) {}
 }
 
-impl Handler<ResendSetState> for ReplicaSets {
+impl Handler<FromSet> for ReplicaSets {
     type Result = ();
 
-    fn handle(&mut self, ResendSetState(set): ResendSetState, ctx: &mut Self::Context) {
-        self.send_full_state(&set);
-        self.send_synced();
+    fn handle(&mut self, message: FromSet, ctx: &mut Self::Context) {
+        match message {
+            FromSet::Restarted(set) => {
+                self.send_full_state(&set);
+                self.send_synced();
+            }
+            FromSet::Presence(set, generation, presence) => {
+                let affected = self
+                    .dependencies
+                    .presence_changed(&set, generation, presence);
+                self.send_dependencies(affected);
+            }
+        }
         self.schedule_flush(ctx);
     }
 }

@@ -12,21 +12,46 @@ use muster_runtime::watching::WatchEvent;
 use crate::known_keys::KnownKeys;
 use crate::views::ObjectName;
 
+/// What a Placement says about itself.
+#[derive(Debug, PartialEq, Eq)]
+struct Summary {
+    selected: u32,
+    groups: usize,
+    /// The names of the decisions in its groups.
+    decisions: Vec<String>,
+    /// Whether a scheduler has written its conditions.
+    is_scheduled: bool,
+    is_terminating: bool,
+}
+
 #[derive(Debug, Default)]
 struct PlacementState {
-    /// `numberOfSelectedClusters` and the number of decision groups, once the Placement exists.
-    counts: Option<(u32, usize)>,
-    /// Its PlacementDecisions by name.
-    decisions: BTreeMap<String, Decision>,
+    /// `None` while the Placement does not exist.
+    summary: Option<Summary>,
+    /// Its PlacementDecisions by name, and whether each has a status.
+    decisions: BTreeMap<String, (Decision, bool)>,
     /// Shared by all sets that refer to it, until the next change.
     facts: OnceCell<Arc<PlacementFacts>>,
 }
 
 impl PlacementState {
     fn facts(&self) -> Option<Arc<PlacementFacts>> {
-        let (selected, groups) = self.counts?;
-        let build = || PlacementFacts::from_decisions(selected, groups, self.decisions.values());
+        let summary = self.summary.as_ref()?;
+        let decisions = self.decisions.values().map(|(decision, _)| decision);
+        let build = || PlacementFacts {
+            is_decided: self.is_decided(summary),
+            ..PlacementFacts::from_decisions(summary.selected, summary.groups, decisions)
+        };
         Some(Arc::clone(self.facts.get_or_init(|| Arc::new(build()))))
+    }
+
+    /// A placement that selects no cluster still has a decision. OCM leaves its status out.
+    fn is_decided(&self, summary: &Summary) -> bool {
+        let mut named = summary.decisions.iter();
+        !summary.is_terminating
+            && !self.decisions.is_empty()
+            && named.all(|name| self.decisions.contains_key(name))
+            && (summary.is_scheduled || self.decisions.values().all(|(_, has_status)| *has_status))
     }
 }
 
@@ -103,7 +128,7 @@ impl PlacementCache {
     fn mark_changed(&mut self, placement: &ObjectName) {
         if let Some(state) = self.placements.get_mut(placement) {
             state.facts.take();
-            if state.counts.is_none() && state.decisions.is_empty() {
+            if state.summary.is_none() && state.decisions.is_empty() {
                 self.placements.remove(placement);
             }
         }
@@ -129,7 +154,7 @@ impl PlacementCache {
             self.decision_deleted(&id);
             self.known_decisions.insert(&id);
         }
-        let decision = Decision::read(decision);
+        let decision = (Decision::read(decision), decision.status.is_some());
         let state = self.placements.entry(placement.clone()).or_default();
         let before = state.decisions.insert(id.name.clone(), decision);
         let same = before.as_ref() == state.decisions.get(&id.name);
@@ -154,11 +179,17 @@ impl PlacementCache {
         let id = ObjectName::from_meta(&placement.metadata);
         self.known_placements.insert(&id);
         let status = placement.status.clone().unwrap_or_default();
-        let selected = u32::try_from(status.number_of_selected_clusters).unwrap_or(0);
-        let counts = Some((selected, status.decision_groups.len()));
+        let groups = status.decision_groups.iter();
+        let summary = Some(Summary {
+            selected: u32::try_from(status.number_of_selected_clusters).unwrap_or(0),
+            groups: groups.len(),
+            decisions: groups.flat_map(|it| &it.decisions).cloned().collect(),
+            is_scheduled: !status.conditions.is_empty(),
+            is_terminating: placement.metadata.deletion_timestamp.is_some(),
+        });
         let state = self.placements.entry(id.clone()).or_default();
-        if state.counts != counts {
-            state.counts = counts;
+        if state.summary != summary {
+            state.summary = summary;
             self.mark_changed(&id);
         }
     }
@@ -166,7 +197,7 @@ impl PlacementCache {
     fn placement_deleted(&mut self, id: &ObjectName) {
         self.known_placements.remove(id);
         if let Some(state) = self.placements.get_mut(id) {
-            state.counts = None;
+            state.summary = None;
         }
         self.mark_changed(id);
     }

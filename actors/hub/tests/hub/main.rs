@@ -14,6 +14,8 @@ mod failing_writes;
 mod large_placements;
 mod late_responses;
 mod many_placements;
+mod ordering;
+mod removals;
 mod revisions;
 mod rollouts;
 mod status_budget;

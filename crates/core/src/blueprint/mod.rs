@@ -1,11 +1,14 @@
 //! Turns the template of a replica set into the spec of one cluster's work.
 //!
 //! ```text
-//! template ─► overrides that select the cluster ─► variables ─► health request ─► spec
+//! template ─► overrides that select the cluster ─► variables ─► defaults, health request ─► spec
 //! ```
 //!
-//! Each step runs once, so a label whose value looks like a variable stays as it is.
+//! Each step runs once, so a label whose value looks like a variable stays as it is. Each part of
+//! a large set is the template with other manifests, and goes the same way.
 
+mod error;
+mod patch;
 mod stamp;
 #[cfg(test)]
 mod tests;
@@ -13,15 +16,17 @@ mod values;
 mod variables;
 
 use std::collections::BTreeSet;
-use std::error::Error;
 use std::sync::{Arc, OnceLock};
 
-use muster_api::set_options::{Override, OverrideTarget};
-use muster_apimachinery::labels::{Selector, SelectorError};
+use muster_api::set_options::Override;
+use muster_api::work::UpdateStrategy;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+pub use self::error::{BlueprintError, MAX_LOOKUPS, MAX_OVERRIDES, MAX_PARTS, RenderError};
+use self::patch::Patch;
+pub use self::patch::Patcher;
 pub use self::stamp::{Stamp, template_id};
 pub use self::values::ClusterValues;
 use self::variables::Source;
@@ -29,20 +34,9 @@ pub use self::variables::VariableError;
 use crate::apply::{raw_spec_hash, value_hash};
 use crate::health;
 
-/// The most overrides of a set.
-pub const MAX_OVERRIDES: usize = 64;
-/// The most requirements in the selectors of all overrides, and the most distinct variables. Each is
-/// looked up for every cluster.
-pub const MAX_LOOKUPS: usize = 256;
-/// The largest manifest after an override, in bytes.
-const MAX_PATCHED_BYTES: usize = 1 << 20;
-
-/// Applies a JSON patch if the second argument is a list, and otherwise a strategic merge patch.
-pub type Patcher = fn(&mut Value, &Value) -> Result<(), Box<dyn Error + Send + Sync>>;
-
 /// What belongs to a revision besides its template.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct Variations {
     /// Whether variables are replaced.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -50,6 +44,12 @@ pub struct Variations {
     /// Patches by cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub overrides: Vec<Override>,
+    /// The strategy of the manifests that have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub update_strategy: Option<UpdateStrategy>,
+    /// The names of the parts. Each stands for its content, which cannot change.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<String>,
 }
 
 impl Variations {
@@ -63,71 +63,33 @@ impl Variations {
     }
 }
 
-/// A template that can be rendered for no cluster. The message starts with the field.
-#[derive(Debug, thiserror::Error)]
-pub enum BlueprintError {
-    /// The template is not a work spec.
-    #[error("manifestWorkTemplate: {0}")]
-    Template(#[from] serde_json::Error),
-    /// A variable is malformed.
-    #[error("substitute: {0}")]
-    Variable(#[from] VariableError),
-    /// A selector is malformed.
-    #[error(transparent)]
-    Selector(#[from] SelectorError),
-    /// The override at this position has no patch or two.
-    #[error("overrides[{0}]: expected either jsonPatch or strategicMerge")]
-    Patches(usize),
-    /// The override at this position would have no effect.
-    #[error("overrides[{0}].target: expected one manifest of this kind and name, found {1}")]
-    Target(usize, usize),
-    /// A limit is exceeded.
-    #[error(
-        "overrides: more than {MAX_OVERRIDES}, or more than {MAX_LOOKUPS} requirements and variables"
-    )]
-    TooLarge,
-}
-
-/// A template cannot be rendered for one cluster.
-#[derive(Debug, thiserror::Error)]
-pub enum RenderError {
-    /// Without its labels, the wrong overrides could apply.
-    #[error("there is no ManagedCluster to take values from")]
-    NoCluster,
-    /// A value is missing or has the wrong type.
-    #[error(transparent)]
-    Variable(#[from] VariableError),
-    /// The override at this position does not fit its manifest.
-    #[error("overrides[{0}]: {1}")]
-    Patch(usize, Box<dyn Error + Send + Sync>),
-    /// The override at this position copies too much.
-    #[error("overrides[{0}]: the manifest grows beyond {MAX_PATCHED_BYTES} bytes")]
-    TooLarge(usize),
-    /// The result is not a work spec.
-    #[error("the rendered template is invalid: {0}")]
-    Invalid(#[from] serde_json::Error),
-}
-
+/// The spec of one work, before it is rendered.
 #[derive(Debug)]
-struct Patch {
-    selector: Selector,
-    /// The position of the manifest.
-    ordinal: usize,
-    body: Value,
+struct Unrendered {
+    spec: Arc<RawValue>,
+    /// The result and its hash, if all clusters get the same.
+    shared: OnceLock<(Arc<RawValue>, [u8; 32])>,
+}
+
+impl From<Arc<RawValue>> for Unrendered {
+    fn from(spec: Arc<RawValue>) -> Self {
+        let shared = OnceLock::new();
+        Self { spec, shared }
+    }
 }
 
 /// A template with everything that varies it.
 #[derive(Debug)]
 pub struct Blueprint {
-    template: Arc<RawValue>,
+    template: Unrendered,
+    /// Empty until [`Blueprint::with_parts`] has supplied them.
+    parts: Vec<Unrendered>,
     variations: Variations,
     checks_health: bool,
     hash: [u8; 32],
     patches: Vec<Patch>,
     /// The labels and claims that variables refer to.
     sources: BTreeSet<Source>,
-    /// The spec and its hash, if all clusters get the same.
-    shared: OnceLock<(Arc<RawValue>, [u8; 32])>,
 }
 
 impl Blueprint {
@@ -135,16 +97,16 @@ impl Blueprint {
     pub fn plain(template: Arc<RawValue>) -> Self {
         Self {
             hash: raw_spec_hash(Some(&template)),
-            template,
+            template: template.into(),
+            parts: Vec::new(),
             variations: Variations::default(),
             checks_health: false,
             patches: Vec::new(),
             sources: BTreeSet::new(),
-            shared: OnceLock::new(),
         }
     }
 
-    /// Checks all that can be checked without a cluster.
+    /// Checks all that can be checked without a cluster, and without the content of the parts.
     ///
     /// # Errors
     ///
@@ -154,35 +116,73 @@ impl Blueprint {
         variations: Variations,
         checks_health: bool,
     ) -> Result<Self, BlueprintError> {
-        let mut this = Self::plain(template);
-        if variations.overrides.len() > MAX_OVERRIDES {
+        let plain = Self::plain(template);
+        let this = Self {
+            hash: variations.revision_hash(plain.hash),
+            variations,
+            checks_health,
+            ..plain
+        };
+        this.compiled()
+    }
+
+    /// Returns the blueprint with the content of its parts: the `data` of their ControllerRevisions.
+    ///
+    /// # Errors
+    ///
+    /// Fails on the first invalid part, variable or override.
+    pub fn with_parts(&self, contents: Vec<Value>) -> Result<Self, BlueprintError> {
+        let mut spec: serde_json::Map<_, _> = serde_json::from_str(self.template().get())?;
+        let mut parts = Vec::new();
+        for (index, mut data) in contents.into_iter().enumerate() {
+            let manifests = data.get_mut("manifests").filter(|it| it.is_array());
+            let manifests = manifests.ok_or(BlueprintError::Part(index))?.take();
+            let workload = Value::from_iter([("manifests", manifests)]);
+            spec.insert("workload".to_owned(), workload);
+            parts.push(Arc::<RawValue>::from(serde_json::value::to_raw_value(&spec)?).into());
+        }
+        let this = Self {
+            template: Arc::clone(self.template()).into(),
+            parts,
+            variations: self.variations.clone(),
+            patches: Vec::new(),
+            sources: BTreeSet::new(),
+            ..*self
+        };
+        this.compiled()
+    }
+
+    fn compiled(mut self) -> Result<Self, BlueprintError> {
+        let Variations { overrides, .. } = &self.variations;
+        if overrides.len() > MAX_OVERRIDES {
             return Err(BlueprintError::TooLarge);
         }
-        if variations != Variations::default() {
-            let spec: Value = serde_json::from_str(this.template.get())?;
-            let compile = |(index, entry)| Patch::compile(index, entry, &spec);
-            this.patches = variations
-                .overrides
-                .iter()
-                .enumerate()
-                .map(compile)
-                .collect::<Result<_, _>>()?;
-            if variations.substitute {
-                for part in this.patches.iter().map(|it| it.body.clone()).chain([spec]) {
-                    variables::collect(part, &mut this.sources)?;
+        if self.variations.parts.len() > MAX_PARTS {
+            return Err(BlueprintError::Parts);
+        }
+        if self.varies() {
+            let all = [&self.template].into_iter().chain(&self.parts);
+            let specs = all.map(|it| serde_json::from_str(it.spec.get()));
+            let specs: Vec<Value> = specs.collect::<Result<_, _>>()?;
+            let compile = |(index, entry)| Patch::compile(index, entry, &specs, self.is_loaded());
+            let patches = overrides.iter().enumerate().map(compile);
+            self.patches = patches.collect::<Result<_, _>>()?;
+            if self.variations.substitute {
+                for text in self.patches.iter().map(|it| it.body.clone()).chain(specs) {
+                    variables::collect(text, &mut self.sources)?;
                 }
             }
         }
-        let requirements: usize = this.patches.iter().map(|it| it.selector.len()).sum();
-        if requirements + this.sources.len() > MAX_LOOKUPS {
+        let requirements: usize = self.patches.iter().map(|it| it.selector.len()).sum();
+        if requirements + self.sources.len() > MAX_LOOKUPS {
             return Err(BlueprintError::TooLarge);
         }
-        this.hash = variations.revision_hash(this.hash);
-        Ok(Self {
-            variations,
-            checks_health,
-            ..this
-        })
+        Ok(self)
+    }
+
+    /// Returns whether it has the content of all its parts.
+    pub const fn is_loaded(&self) -> bool {
+        self.parts.len() == self.variations.parts.len()
     }
 
     /// Returns the hash that identifies its revision.
@@ -192,7 +192,7 @@ impl Blueprint {
 
     /// Returns the template as it was written.
     pub const fn template(&self) -> &Arc<RawValue> {
-        &self.template
+        &self.template.spec
     }
 
     /// Returns the rest of its revision.
@@ -200,17 +200,20 @@ impl Blueprint {
         &self.variations
     }
 
-    /// Returns whether the result depends on [`ClusterValues`].
+    /// Returns whether the result may depend on [`ClusterValues`].
     pub fn uses_values(&self) -> bool {
-        !self.sources.is_empty() || self.patches.iter().any(|it| !it.selector.is_empty())
+        !self.sources.is_empty()
+            || self.patches.iter().any(|it| !it.selector.is_empty())
+            || self.variations.substitute && !self.is_loaded()
     }
 
     fn is_plain(&self) -> bool {
-        !self.checks_health && !self.varies()
+        !self.checks_health && self.variations == Variations::default()
     }
 
-    fn varies(&self) -> bool {
-        self.variations.substitute || !self.patches.is_empty()
+    /// Returns whether clusters may get different specs.
+    pub const fn varies(&self) -> bool {
+        self.variations.substitute || !self.variations.overrides.is_empty()
     }
 
     /// Hashes all that a cluster's spec depends on besides the revision. Only a plain template
@@ -243,98 +246,95 @@ impl Blueprint {
         patcher: Patcher,
     ) -> Result<(Arc<RawValue>, Option<Stamp>), RenderError> {
         if self.is_plain() {
-            return Ok((Arc::clone(&self.template), None));
+            return Ok((Arc::clone(self.template()), None));
         }
-        let (spec, hash) = if let Some(shared) = self.shared.get() {
+        let (spec, stamp) = self.render_part(0, name, cluster, patcher)?;
+        Ok((spec, Some(stamp)))
+    }
+
+    /// Like [`Self::render`], for the work at this position. The template has position 0, and a
+    /// position beyond the last part yields a spec without manifests.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a value is unknown or a patch does not fit.
+    pub fn render_part(
+        &self,
+        part: usize,
+        name: &str,
+        cluster: Option<&ClusterValues>,
+        patcher: Patcher,
+    ) -> Result<(Arc<RawValue>, Stamp), RenderError> {
+        let Some(source) = [&self.template].into_iter().chain(&self.parts).nth(part) else {
+            let mut spec: serde_json::Map<_, _> = serde_json::from_str(self.template().get())?;
+            spec.retain(|field, _| field != "workload");
+            return self.stamped(&spec.into(), cluster);
+        };
+        let (spec, hash) = if let Some(shared) = source.shared.get() {
             shared.clone()
         } else {
             let none = ClusterValues::default();
             let values = cluster.or((!self.uses_values()).then_some(&none));
-            let spec = self.evaluate(name, values.ok_or(RenderError::NoCluster)?, patcher)?;
-            let spec: Arc<RawValue> = serde_json::value::to_raw_value(&spec)?.into();
-            let hash = crate::apply::spec_hash(&serde_json::from_str(spec.get())?)?;
+            let values = values.ok_or(RenderError::NoCluster)?;
+            let encoded = encode(&self.evaluate(part, &source.spec, name, values, patcher)?)?;
             if !self.varies() {
-                let _ = self.shared.set((Arc::clone(&spec), hash));
+                let _ = source.shared.set(encoded.clone());
             }
-            (spec, hash)
+            encoded
         };
-        Ok((
-            spec,
-            Some(Stamp::new(self.hash, self.inputs(cluster), &hash)),
-        ))
+        Ok((spec, Stamp::new(self.hash, self.inputs(cluster), &hash)))
+    }
+
+    /// Encodes a spec, with a stamp that makes its work count as one of this revision.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is not a work spec.
+    pub fn stamped(
+        &self,
+        spec: &Value,
+        cluster: Option<&ClusterValues>,
+    ) -> Result<(Arc<RawValue>, Stamp), RenderError> {
+        let (spec, hash) = encode(spec)?;
+        Ok((spec, Stamp::new(self.hash, self.inputs(cluster), &hash)))
     }
 
     fn evaluate(
         &self,
+        part: usize,
+        spec: &RawValue,
         name: &str,
         cluster: &ClusterValues,
         patcher: Patcher,
     ) -> Result<Value, RenderError> {
-        let mut spec: serde_json::Map<_, _> = serde_json::from_str(self.template.get())?;
-        let selected = self
-            .patches
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| it.selector.matches(&cluster.labels));
-        for (index, Patch { ordinal, body, .. }) in selected {
-            // `Patch::compile` has found the manifest.
-            let manifest = &mut spec["workload"]["manifests"][*ordinal];
-            patcher(manifest, body).map_err(|error| RenderError::Patch(index, error))?;
-            if body.is_array() && manifest.to_string().len() > MAX_PATCHED_BYTES {
-                return Err(RenderError::TooLarge(index));
+        let mut spec = Value::Object(serde_json::from_str(spec.get())?);
+        for patch in &self.patches {
+            if let Some((_, ordinal)) = patch.target.filter(|(within, _)| *within == part)
+                && patch.selector.matches(&cluster.labels)
+            {
+                patch.apply(&mut spec["workload"]["manifests"][ordinal], patcher)?;
             }
         }
-        let mut spec = Value::Object(spec);
         if self.variations.substitute {
             variables::substitute(&mut spec, name, cluster)?;
         }
-        if self.checks_health {
+        let default = self.variations.update_strategy.as_ref().map(|strategy| {
+            let all = json!({"group": "*", "resource": "*", "namespace": "*", "name": "*"});
+            json!({"resourceIdentifier": all, "updateStrategy": strategy})
+        });
+        let request = self.checks_health.then(health::request);
+        for entry in request.into_iter().chain(default) {
             match &mut spec["manifestConfigs"] {
-                Value::Array(configs) => configs.push(health::request()),
-                absent => *absent = json!([health::request()]),
+                Value::Array(configs) => configs.push(entry),
+                absent => *absent = json!([entry]),
             }
         }
         Ok(spec)
     }
 }
 
-impl Patch {
-    fn compile(index: usize, entry: &Override, spec: &Value) -> Result<Self, BlueprintError> {
-        let body = match (&entry.json_patch, &entry.strategic_merge) {
-            (Some(operations), None) => Value::Array(operations.clone()),
-            (None, Some(patch @ Value::Object(_))) => patch.clone(),
-            _ => return Err(BlueprintError::Patches(index)),
-        };
-        let manifests = spec["workload"]["manifests"]
-            .as_array()
-            .into_iter()
-            .flatten();
-        let found: Vec<_> = manifests
-            .enumerate()
-            .filter(|(_, it)| is_target(&entry.target, it))
-            .collect();
-        let [(ordinal, _)] = found[..] else {
-            return Err(BlueprintError::Target(index, found.len()));
-        };
-        let field = format!("overrides[{index}].clusterSelector");
-        let selector = entry
-            .cluster_selector
-            .as_ref()
-            .map(|it| Selector::compile(&field, it));
-        Ok(Self {
-            selector: selector.transpose()?.unwrap_or_default(),
-            ordinal,
-            body,
-        })
-    }
-}
-
-fn is_target(target: &OverrideTarget, manifest: &Value) -> bool {
-    let metadata = &manifest["metadata"];
-    manifest["kind"] == *target.kind
-        && metadata["name"] == *target.name
-        && target
-            .namespace
-            .as_deref()
-            .is_none_or(|it| metadata["namespace"] == it)
+fn encode(spec: &Value) -> serde_json::Result<(Arc<RawValue>, [u8; 32])> {
+    let spec: Arc<RawValue> = serde_json::value::to_raw_value(spec)?.into();
+    let hash = crate::apply::spec_hash(&serde_json::from_str(spec.get())?)?;
+    Ok((spec, hash))
 }

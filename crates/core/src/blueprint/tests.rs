@@ -14,6 +14,7 @@ fn blueprint(data: &Value, overrides: Value) -> Result<Blueprint, BlueprintError
         Variations {
             substitute: true,
             overrides,
+            ..Variations::default()
         },
         false,
     )
@@ -102,7 +103,12 @@ fn what_can_work_for_no_cluster_is_rejected_at_once() {
         (
             json!("${HOME}"),
             json!([]),
-            "substitute: ${HOME}: expected cluster.name",
+            "substitute: ConfigMap a: data: ${HOME}: expected cluster.name",
+        ),
+        (
+            json!({"boards": [1, "${DS_X}"]}),
+            json!([]),
+            "substitute: ConfigMap a: data.boards[1]: ${DS_X}: expected",
         ),
         (json!("${cluster.name"), json!([]), "substitute: "),
         (
@@ -149,7 +155,7 @@ fn overrides_select_by_label_and_can_use_variables() {
         data(&blueprint, Some(&cluster("us")))
             .unwrap_err()
             .to_string(),
-        "overrides[1]: no data"
+        "overrides[1]: ConfigMap a: no data"
     );
     let inputs = |region| blueprint.inputs(Some(&cluster(region)));
     assert!(inputs("eu") != inputs("ap") && inputs("ap") == inputs("sa"));
@@ -169,5 +175,61 @@ fn a_stamp_names_the_revision_until_the_spec_is_edited() {
     assert_ne!(
         blueprint.hash(),
         Blueprint::plain(Arc::clone(blueprint.template())).hash()
+    );
+}
+
+#[test]
+fn a_json_patch_that_does_not_fit_names_its_manifest_and_operation() {
+    let operations = json!([{"op": "test", "path": "/kind", "value": "ConfigMap"},
+        {"op": "add", "path": "/metadata/annotations/zone", "value": "b"}]);
+    let entry = json!({"target": {"kind": "ConfigMap", "name": "a"}, "jsonPatch": operations});
+    let only_tests: Patcher = |_, patch| {
+        let mut operations = patch.as_array().unwrap().iter();
+        let passes = operations.all(|it| it["op"] == "test");
+        Ok(passes.then_some(()).ok_or("rejected")?)
+    };
+    let blueprint = blueprint(&json!(1), json!([entry])).unwrap();
+    assert_eq!(
+        blueprint
+            .render("c1", None, only_tests)
+            .unwrap_err()
+            .to_string(),
+        "overrides[0]: ConfigMap a: jsonPatch[1] (add /metadata/annotations/zone): \
+         /metadata/annotations does not exist"
+    );
+}
+
+#[test]
+fn parts_get_the_options_overrides_and_variables_of_the_template() {
+    let manifest =
+        |name| json!({"kind": "ConfigMap", "metadata": {"name": name}, "data": "${cluster.name}"});
+    let template = json!({"workload": {"manifests": [manifest("a")]}, "deleteOption": {"propagationPolicy": "Orphan"}});
+    let variations = json!({"substitute": true, "parts": ["p1"], "updateStrategy": {"type": "CreateOnly"},
+        "overrides": [{"target": {"kind": "ConfigMap", "name": "c"}, "strategicMerge": {"data": "patched"}}]});
+    let template = serde_json::value::to_raw_value(&template).unwrap().into();
+    let unloaded =
+        Blueprint::new(template, serde_json::from_value(variations).unwrap(), false).unwrap();
+    assert!(!unloaded.is_loaded() && unloaded.uses_values());
+    let error = |data| unloaded.with_parts(vec![data]).unwrap_err().to_string();
+    assert!(error(json!({"manifests": []})).starts_with("overrides[0].target: "));
+    assert!(error(json!({"spec": {}})).starts_with("parts[0]: "));
+
+    let data = json!({"manifests": [manifest("b"), manifest("c")]});
+    let loaded = unloaded.with_parts(vec![data]).unwrap();
+    assert!(loaded.is_loaded() && !loaded.uses_values());
+    let (spec, stamp) = loaded.render_part(1, "c1", None, PATCHER).unwrap();
+    let annotations = [(RENDERED_ANNOTATION.to_owned(), stamp.to_string())].into();
+    let origin = Stamp::origin(Some(&annotations), raw_spec_hash(Some(&spec)));
+    assert_eq!(origin, (unloaded.hash(), loaded.inputs(None)));
+    let spec: Value = serde_json::from_str(spec.get()).unwrap();
+    let manifests = &spec["workload"]["manifests"];
+    assert_eq!(
+        [&manifests[0]["data"], &manifests[1]["data"]],
+        ["c1", "patched"]
+    );
+    assert_eq!(spec["deleteOption"]["propagationPolicy"], "Orphan");
+    assert_eq!(
+        spec["manifestConfigs"][0]["updateStrategy"]["type"],
+        "CreateOnly"
     );
 }

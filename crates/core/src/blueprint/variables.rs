@@ -20,10 +20,33 @@ const MAX_QUOTED_CHARS: usize = 120;
 
 /// A variable that cannot be replaced.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("${{{variable}}}: {problem}")]
+#[error("{}{}: ${{{variable}}}: {problem}", manifest.as_deref().unwrap_or_default(), path.trim_start_matches('.'))]
 pub struct VariableError {
+    /// The manifest that has it, with a colon.
+    manifest: Option<String>,
+    /// Its field, in the manifest or else in the spec or patch.
+    path: String,
     variable: String,
     problem: Problem,
+}
+
+impl VariableError {
+    /// Adds the step from `parent` to the place of the error.
+    fn within(mut self, parent: &Value, step: &str) -> Self {
+        if self.manifest.is_none() {
+            self.path.insert_str(0, step);
+            self.manifest = manifest_name(parent).map(|name| name + ": ");
+        }
+        self
+    }
+}
+
+/// Returns the kind, namespace and name, if the value has the form of a manifest.
+pub(super) fn manifest_name(value: &Value) -> Option<String> {
+    let (kind, metadata) = (value["kind"].as_str()?, &value["metadata"]);
+    let namespace = metadata["namespace"].as_str().map(|it| format!("{it}/"));
+    let name = metadata["name"].as_str()?;
+    Some(format!("{kind} {}{name}", namespace.unwrap_or_default()))
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -112,15 +135,21 @@ pub(super) fn substitute(
 }
 
 fn replace(value: &mut Value, resolve: &mut Resolve<'_>) -> Result<(), VariableError> {
-    match value {
-        Value::String(text) if text.contains("${") => *value = expand(text, resolve)?,
-        Value::Array(items) => items.iter_mut().try_for_each(|it| replace(it, resolve))?,
+    let failure = match value {
+        Value::String(text) if text.contains("${") => {
+            *value = expand(text, resolve)?;
+            None
+        }
+        Value::Array(items) => items
+            .iter_mut()
+            .enumerate()
+            .find_map(|(index, it)| Some((replace(it, resolve).err()?, format!("[{index}]")))),
         Value::Object(fields) => fields
-            .values_mut()
-            .try_for_each(|it| replace(it, resolve))?,
-        _ => {}
-    }
-    Ok(())
+            .iter_mut()
+            .find_map(|(key, it)| Some((replace(it, resolve).err()?, format!(".{key}")))),
+        _ => None,
+    };
+    failure.map_or(Ok(()), |(error, step)| Err(error.within(value, &step)))
 }
 
 fn expand(text: &str, resolve: &mut Resolve<'_>) -> Result<Value, VariableError> {
@@ -139,6 +168,8 @@ fn expand(text: &str, resolve: &mut Resolve<'_>) -> Result<Value, VariableError>
         let value = variable
             .and_then(&mut *resolve)
             .map_err(|problem| VariableError {
+                manifest: None,
+                path: String::new(),
                 variable: inner.chars().take(MAX_QUOTED_CHARS).collect(),
                 problem,
             })?;

@@ -1,6 +1,6 @@
 //! Explains the state of one cluster of a placement.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use muster_api::ClusterName;
@@ -72,6 +72,8 @@ pub(super) struct PlacementContext<'a> {
     pub(super) template: Option<[u8; 32]>,
     /// The set is being deleted.
     pub(super) deleting: bool,
+    /// The further works of a large set, by cluster.
+    pub(super) parts: &'a BTreeMap<&'a str, Vec<&'a FetchedWork>>,
     /// All pauses that affect the set.
     pub(super) pause: &'a Pause,
     /// Pauses from the set's own annotations.
@@ -115,9 +117,11 @@ pub(super) fn cluster_node(
     } else {
         Verdict::default()
     };
+    let parts = context.parts.get(cluster).filter(|_| work.is_some());
+    let parts = parts.into_iter().flatten().map(|part| explain_work(part));
     let mut node = Node::new("ManagedCluster", "", cluster)
         .with_verdict(verdict)
-        .with_children(work_node.into_iter().collect());
+        .with_children(work_node.into_iter().chain(parts).collect());
     node.waits_for = waits_for;
     node
 }
@@ -144,6 +148,10 @@ impl PlacementContext<'_> {
         if !self.selected.contains(cluster) || self.deleting {
             let message = if self.deleting {
                 "its work will be deleted with the set"
+            } else if self.set.is_selected(cluster) {
+                "another placement selects it, and takes over its objects"
+            } else if self.message.contains(" stay until placement ") {
+                "its work stays until the set's placements have decisions"
             } else {
                 "it is no longer selected, and its work will be deleted"
             };
@@ -151,7 +159,13 @@ impl PlacementContext<'_> {
             return unblocked(self.write_verdict(cluster, reasons::NOT_SELECTED, message));
         }
         let current = work.is_some_and(|work| Some(work.spec_hash) == self.template);
-        if current {
+        let goes_back = [names::REASON_ROLLING_BACK, names::REASON_ROLLED_BACK];
+        let goes_back = self
+            .held_back
+            .iter()
+            .any(|it| goes_back.contains(&&*it.reason));
+        // After a rollback, an earlier template is what the cluster should have.
+        if current || goes_back && work.is_some() {
             return None;
         }
         let work_state = match work {
@@ -185,6 +199,10 @@ impl PlacementContext<'_> {
                 ),
             });
         }
+        if let Some(awaited) = self.set.dependencies().awaited(cluster) {
+            let message = format!("{work_state}, and it waits for {awaited}");
+            return unblocked(waiting(reasons::WAITS_FOR_DEPENDENCY, message));
+        }
         if self.set.phase_of(cluster) == Some(RolloutPhase::Waiting) {
             return Some(self.waiting_verdict(work_state));
         }
@@ -196,7 +214,11 @@ impl PlacementContext<'_> {
     fn write_verdict(&self, cluster: &str, reason: &str, message: &str) -> Verdict {
         match refusal(self.message, cluster) {
             Some(text) => {
-                let message = format!("the hub API rejected its work: {text}");
+                let message = if self.message.contains("; not rendered in ") {
+                    format!("its work was not written: {text}")
+                } else {
+                    format!("the hub API rejected its work: {text}")
+                };
                 Verdict::new(State::Failed, reasons::WRITE_REFUSED, message)
             }
             None => Verdict::new(State::Waiting, reason, message),

@@ -16,6 +16,8 @@ pub const WRITE_REFUSED: &str = "WriteRefused";
 pub const WAITS_FOR_TURN: &str = "WaitsForTurn";
 /// Other clusters must finish soaking first.
 pub const WAITS_FOR_SOAK: &str = "WaitsForSoak";
+/// A set in `dependsOn` is not healthy in the cluster.
+pub const WAITS_FOR_DEPENDENCY: &str = "WaitsForDependency";
 /// The rollout exceeded `maxFailures`.
 pub const ROLLOUT_STOPPED: &str = "RolloutStopped";
 /// The cluster did not succeed in time.

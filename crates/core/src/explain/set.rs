@@ -16,8 +16,9 @@ use super::node::{Node, State, Verdict};
 use super::reasons;
 use super::work::{FetchedWork, started};
 use crate::replicaset::{
-    Decision, Pause, PlacementFacts, PlacementRef, Progress, ReplicaSet, Report, Template,
-    WorkFacts, WorkKey, is_paused, placement_label, progress_line, revision_hash,
+    Decision, Dependencies, Neighbour, Pause, PlacementFacts, PlacementRef, Presence, Progress,
+    ReplicaSet, Report, SetConfig, Template, WorkFacts, WorkKey, is_paused, pending_removal,
+    placement_label, progress_line, revision_hash,
 };
 use crate::rollout::WorkConditions;
 
@@ -45,6 +46,8 @@ pub struct FetchedSet {
     pub works: Vec<FetchedWork>,
     /// The ManagedClusters that could be read, by name.
     pub clusters: BTreeMap<String, ManagedCluster>,
+    /// The state of the sets that it depends on.
+    pub needs: Vec<(String, Neighbour)>,
     /// When the objects were fetched.
     pub now: Timestamp,
 }
@@ -57,7 +60,7 @@ impl FetchedSet {
         let mut works: Vec<&FetchedWork> = self
             .works
             .iter()
-            .filter(|work| work.label(key) == label)
+            .filter(|work| work.label(key) == label && work.part() == 0)
             .collect();
         works.sort_by_key(|work| {
             let deleting = work.metadata.deletion_timestamp.is_some();
@@ -68,6 +71,23 @@ impl FetchedSet {
             .into_iter()
             .map(|work| (work.cluster(), work))
             .collect()
+    }
+
+    /// Returns the further works of a large set by cluster, in order.
+    fn parts(&self) -> BTreeMap<&str, Vec<&FetchedWork>> {
+        let mut works: Vec<_> = self.works.iter().filter(|it| it.part() > 0).collect();
+        works.sort_by_key(|work| work.part());
+        let mut parts = BTreeMap::<_, Vec<_>>::new();
+        for work in works {
+            parts.entry(work.cluster()).or_default().push(work);
+        }
+        parts
+    }
+
+    /// Returns where the set is, and where it is healthy.
+    pub fn presence(&self) -> Presence {
+        let references = PlacementRef::read_all(&self.set.spec.placement_refs);
+        self.replica_set(&references).presence()
     }
 
     /// Returns the works' placement labels that the set no longer references.
@@ -129,6 +149,12 @@ impl FetchedSet {
         );
         set.tick(self.now);
         set.set_pause(self.pause());
+        set.set_dependencies(Dependencies {
+            needs: self.needs.clone(),
+            ..Dependencies::default()
+        });
+        let config = SetConfig::of(&self.set).ok();
+        set.set_parts(config.map_or(0, |it| it.blueprint.variations().parts.len()));
         set.set_template(Template {
             generation: meta.generation.unwrap_or_default(),
             spec_hash: revision_hash(&self.set).unwrap_or_default(),
@@ -151,7 +177,7 @@ impl FetchedSet {
                 version: None,
                 spec_hash: work.spec_hash,
                 inputs: 0,
-                labels: Arc::default(),
+                labels: Arc::new(work.metadata.labels.clone().unwrap_or_default()),
                 started: started(&work.metadata),
                 unannotated: None,
                 deleting: work.metadata.deletion_timestamp.is_some(),
@@ -261,6 +287,9 @@ fn progress_text(set: &ManifestWorkReplicaSet) -> String {
 fn set_verdict(set: &ManifestWorkReplicaSet) -> Verdict {
     let meta = &set.metadata;
     let status = set.status.clone().unwrap_or_default();
+    if let Some(removal) = pending_removal(&status) {
+        return Verdict::from_condition(State::Failed, removal);
+    }
     if let Some(since) = &meta.deletion_timestamp {
         let waits = status.message.split("; ").find_map(|part| {
             let waits = part.starts_with("deletion waits for ");
@@ -347,11 +376,13 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
         .as_ref()
         .map_or("", |status| &*status.message);
     let verdict = set_verdict(&fetched.set);
+    let parts = fetched.parts();
     let clusters_of = |works: &BTreeMap<&str, &FetchedWork>, selected: &BTreeSet<ClusterName>| {
         let context = PlacementContext {
             set: &set,
             template: set.template_hash(),
-            deleting: verdict.reason == reasons::DELETING,
+            deleting: meta.deletion_timestamp.is_some(),
+            parts: &parts,
             pause: &pause,
             own_pause: &own_pause,
             message,

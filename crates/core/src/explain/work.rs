@@ -49,6 +49,11 @@ impl FetchedWork {
         self.metadata.namespace.as_deref().unwrap_or_default()
     }
 
+    /// Returns the position of its part in a large set. The first work has 0.
+    pub fn part(&self) -> usize {
+        self.label(names::PART_LABEL).parse().unwrap_or_default()
+    }
+
     /// Returns a label's value, or an empty string if it is missing.
     pub fn label(&self, name: &str) -> &str {
         let labels = self.metadata.labels.as_ref();
@@ -90,6 +95,20 @@ pub fn work_problem(all: &[Condition], generation: i64) -> Option<WorkProblem> {
     Some(WorkProblem::new(kind, &verdict.reason, &verdict.message))
 }
 
+/// Returns the object or hook that a work waits for at this generation, if its agent has named one.
+pub fn work_wait(all: &[Condition], generation: i64) -> Option<WorkProblem> {
+    let waits = all.iter().find(|it| {
+        let is_wait = match &*it.type_ {
+            names::WORK_APPLIED => it.reason == names::REASON_WAITING_FOR_HOOK,
+            names::WORK_PROGRESSING => it.reason == names::HEALTH_EVALUATED && it.status == TRUE,
+            _ => false,
+        };
+        is_wait && it.observed_generation == Some(generation)
+    })?;
+    let kind = ProblemKind::Waiting;
+    Some(WorkProblem::new(kind, &waits.reason, &waits.message))
+}
+
 /// Returns the verdict on a work. Like [`cluster_state`](crate::rollout::cluster_state), it ignores
 /// conditions from other generations.
 pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> Verdict {
@@ -122,6 +141,9 @@ pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> Verdict {
     if let Some((_, condition)) = problem_condition(all, generation) {
         return Verdict::from_condition(State::Failed, condition);
     }
+    if applied.reason == names::REASON_WAITING_FOR_HOOK {
+        return Verdict::from_condition(State::Waiting, applied);
+    }
     if applied.status != TRUE {
         return Verdict::from_condition(State::Unknown, applied);
     }
@@ -151,6 +173,11 @@ fn manifest_verdict(all: &[Condition]) -> Verdict {
         .or_else(|| find_status(names::MANIFEST_AVAILABLE, FALSE))
     {
         return Verdict::from_condition(State::Failed, failed);
+    }
+    if let Some(applied) = find(names::MANIFEST_APPLIED)
+        && applied.reason == names::REASON_WAITING_FOR_HOOK
+    {
+        return Verdict::from_condition(State::Waiting, applied);
     }
     // A truncated status may keep only `Complete`.
     if find(names::MANIFEST_APPLIED).is_none()

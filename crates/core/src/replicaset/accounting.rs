@@ -8,6 +8,7 @@ use muster_api::ClusterName;
 use super::counts::{Counts, PackedCounts};
 use super::inputs::{Inputs, PlacementFacts, Template, WorkFacts};
 use super::naming::work_labels;
+use super::parts::Parts;
 use super::scheduling;
 use super::state::{Replan, ReplicaSet, Work};
 use super::sums::FeedbackSums;
@@ -37,6 +38,9 @@ impl ReplicaSet {
             placement.labels = work_labels(&self.namespace, &self.name, name, &template.labels);
         }
         self.template = Some(template);
+        if spec_changed {
+            self.unrendered.clear();
+        }
         self.rebuild(spec_changed);
     }
 
@@ -44,6 +48,7 @@ impl ReplicaSet {
     pub fn set_inputs(&mut self, inputs: Inputs) {
         if self.inputs != inputs {
             self.inputs = inputs;
+            self.unrendered.clear();
             self.rebuild(false);
         }
     }
@@ -60,12 +65,34 @@ impl ReplicaSet {
             self.inputs.by_cluster.insert(cluster.clone(), inputs);
         }
         if inputs != before {
+            self.unrendered.remove(cluster);
             self.recount_cluster(cluster);
-            let selecting = self.placements.iter().filter(|(_, it)| it.selects(cluster));
-            self.dirty
-                .extend(selecting.map(|(name, _)| (name.clone(), cluster.clone())));
+            self.dirty.insert(cluster.clone());
         }
         inputs != before
+    }
+
+    /// Sets the number of works that follow the first one in each cluster.
+    pub fn set_parts(&mut self, count: usize) {
+        if std::mem::replace(&mut self.parts.count, count) == count {
+            return;
+        }
+        let mut firsts = std::mem::take(&mut self.parts.firsts);
+        for (key, work) in &self.works {
+            let entry = firsts.entry(key.clone());
+            entry.or_insert_with(|| work.facts.clone());
+        }
+        for (key, facts) in firsts {
+            self.dirty.insert(key.cluster.clone());
+            self.set_work(key, facts);
+        }
+    }
+
+    /// Records that the template cannot be rendered for a cluster, which fails it at once.
+    pub fn set_unrendered(&mut self, cluster: &ClusterName, error: String) {
+        if self.unrendered.insert(cluster.clone(), error).is_none() {
+            self.recount_cluster(cluster);
+        }
     }
 
     /// Records a placement's selection, or `None` if the placement does not exist. Ignores
@@ -78,6 +105,7 @@ impl ReplicaSet {
             return;
         }
         let empty = BTreeSet::new();
+        let was_decided = placement.is_decided();
         let before = placement.facts.take();
         placement.facts = facts;
         let old = before.as_ref().map_or(&empty, |facts| &facts.clusters);
@@ -87,7 +115,7 @@ impl ReplicaSet {
             .map_or(&empty, |facts| &facts.clusters);
         let changed = old.symmetric_difference(new);
         let mut changed: BTreeSet<ClusterName> = changed.cloned().collect();
-        if before.is_some() != placement.facts.is_some() {
+        if (before.is_some(), was_decided) != (placement.facts.is_some(), placement.is_decided()) {
             // While a placement is missing, all its works count, even those of deselected clusters.
             changed.extend(placement.works.keys().cloned());
         }
@@ -96,16 +124,39 @@ impl ReplicaSet {
             self.recount_cluster(cluster);
         }
         // Merging sorted sets takes linear time, like the comparison above.
-        let dirty = changed
-            .into_iter()
-            .map(|cluster| (name.to_owned(), cluster));
-        self.dirty.append(&mut dirty.collect());
+        self.dirty.append(&mut changed);
         self.replan.get_or_insert(Replan::Clusters);
     }
 
     /// Adds or updates a work.
     pub fn set_work(&mut self, key: WorkKey, mut facts: WorkFacts) {
         self.shapes.intern(&mut facts.report.shape);
+        if self.awaits_status.contains(&key.cluster) {
+            self.dirty.insert(key.cluster.clone());
+        }
+        if let Some((first, part)) = Parts::position(&key, &facts) {
+            self.parts.insert(first.clone(), part, facts);
+            self.part_changed(first);
+        } else if self.parts.count > 0 {
+            self.parts.firsts.insert(key.clone(), facts);
+            self.part_changed(key);
+        } else {
+            self.set_first_work(key, facts);
+        }
+    }
+
+    fn part_changed(&mut self, first: WorkKey) {
+        let cluster = first.cluster.clone();
+        if let Some(facts) = self.parts.firsts.get(&first) {
+            let mut combined = self.parts.combine(&first, facts);
+            self.shapes.intern(&mut combined.report.shape);
+            self.set_first_work(first, combined);
+        }
+        self.observe_leaving(&cluster);
+        self.dirty.insert(cluster);
+    }
+
+    fn set_first_work(&mut self, key: WorkKey, mut facts: WorkFacts) {
         if let Some(problem) = &mut facts.problem {
             self.known_problems.intern(problem);
         }
@@ -117,7 +168,6 @@ impl ReplicaSet {
         let placement = self.placement_of(&facts.placement);
         let placement = placement.unwrap_or_default();
         self.index(&key, &placement);
-        self.requeue_deletion(&key);
         self.works.insert(
             key,
             Box::new(Work {
@@ -127,7 +177,7 @@ impl ReplicaSet {
             }),
         );
         self.recount_cluster(&cluster);
-        self.dirty.insert((placement, cluster));
+        self.dirty.insert(cluster);
     }
 
     /// Applies a status-only change to a known work. Returns `facts` if a full update is needed.
@@ -192,9 +242,12 @@ impl ReplicaSet {
 
     /// Removes a deleted work.
     pub fn remove_work(&mut self, key: &WorkKey) {
-        if let Some(placement) = self.unindex(key) {
+        self.parts.firsts.remove(key);
+        if self.unindex(key) {
             self.recount_cluster(&key.cluster);
-            self.dirty.insert((placement, key.cluster.clone()));
+            self.dirty.insert(key.cluster.clone());
+        } else if let Some(first) = self.parts.remove(key) {
+            self.part_changed(first);
         }
     }
 
@@ -206,10 +259,11 @@ impl ReplicaSet {
         }
     }
 
-    /// Removes a work from all indexes. Returns its placement's name, which is empty if
-    /// unreferenced.
-    fn unindex(&mut self, key: &WorkKey) -> Option<String> {
-        let work = self.works.remove(key)?;
+    /// Removes a work from all indexes. Returns whether it was in them.
+    fn unindex(&mut self, key: &WorkKey) -> bool {
+        let Some(work) = self.works.remove(key) else {
+            return false;
+        };
         self.orphans.remove(key);
         if work.reported {
             self.sums.remove(&work.facts.report);
@@ -229,12 +283,16 @@ impl ReplicaSet {
                 }
             }
         }
-        Some(name.unwrap_or_default())
+        true
     }
 
     /// Updates a cluster's contribution to the counters. One live work counts for each placement
     /// that selects the cluster.
     fn recount_cluster(&mut self, cluster: &ClusterName) {
+        self.observe_leaving(cluster);
+        if !self.unrendered.is_empty() && !self.is_selected(cluster) {
+            self.unrendered.remove(cluster);
+        }
         let Some(template) = &self.template else {
             return;
         };
@@ -298,8 +356,15 @@ impl ReplicaSet {
                     progress = Some(scheduling::work_progress(&work.facts, self.now));
                 }
             }
+            if progress.is_some() {
+                self.unrendered.remove(cluster);
+            }
             if let Some(rollout) = placement.rollout.as_mut().and_then(|r| r.as_mut().ok()) {
-                scheduling::record_progress(rollout, cluster, progress, self.now);
+                if self.unrendered.contains_key(cluster) {
+                    rollout.give_up(cluster, self.now);
+                } else {
+                    scheduling::record_progress(rollout, cluster, progress, self.now);
+                }
             }
         }
         self.measure_overlap(cluster);
@@ -327,21 +392,19 @@ impl ReplicaSet {
                 work.contribution = PackedCounts::default();
                 work.reported = false;
             }
-            let name = placement.unwrap_or_default();
-            self.index(&key, &name);
-            self.dirty.insert((name, key.cluster));
+            self.index(&key, &placement.unwrap_or_default());
+            self.dirty.insert(key.cluster);
         }
-        let mut clusters: BTreeSet<(String, ClusterName)> = self.dirty.clone();
-        for (name, placement) in &self.placements {
-            let selected = placement.facts.iter().flat_map(|facts| &facts.clusters);
-            clusters.extend(selected.map(|cluster| (name.clone(), cluster.clone())));
+        let mut clusters = std::mem::take(&mut self.dirty);
+        clusters.extend(self.parts.all().map(|(key, _)| key.cluster));
+        for facts in self.placements.values().flat_map(|it| &it.facts) {
+            clusters.extend(facts.clusters.iter().cloned());
         }
         if spec_changed {
             self.replan = Some(Replan::Template);
         }
         self.replan.get_or_insert(Replan::Clusters);
-        let names: BTreeSet<&ClusterName> = clusters.iter().map(|(_, cluster)| cluster).collect();
-        for cluster in names {
+        for cluster in &clusters {
             self.recount_cluster(cluster);
         }
         self.dirty = clusters;

@@ -1,13 +1,17 @@
-//! Decides which works to create, patch or delete.
+//! Decides which works to create, patch or delete, one cluster at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::{ClusterName, WorkName};
 
 use super::course::Course;
+use super::inputs::{Template, WorkFacts};
 use super::naming::{work_labels, work_name};
-use super::state::ReplicaSet;
+use super::parts::{follows, has_succeeded, is_applied, is_handing_over, part_key};
+use super::removal::{Finding, RemovalCause};
+use super::state::{Placement, ReplicaSet};
 use super::work_key::WorkKey;
+use crate::rollout::RolloutPhase;
 
 /// A write to one of the set's works.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,10 +33,23 @@ pub enum WorkAction {
         /// rollout has not reached the cluster.
         template: bool,
     },
-    /// Delete the work, because its cluster or placement is no longer selected.
+    /// Create or update the work of one part of a large set.
+    Part {
+        /// The work.
+        key: WorkKey,
+        /// Name of the placement that selects the cluster.
+        placement: String,
+        /// The position of the part. The template's own manifests have 0.
+        part: usize,
+        /// Whether the work holds on to the objects that leave it, for another part to take over.
+        hands_over: bool,
+    },
+    /// Delete the work.
     Delete {
         /// The work.
         key: WorkKey,
+        /// Why.
+        cause: RemovalCause,
     },
 }
 
@@ -40,7 +57,10 @@ impl WorkAction {
     /// Returns the key of the target work.
     pub const fn key(&self) -> &WorkKey {
         match self {
-            Self::Create { key, .. } | Self::Patch { key, .. } | Self::Delete { key } => key,
+            Self::Create { key, .. }
+            | Self::Patch { key, .. }
+            | Self::Part { key, .. }
+            | Self::Delete { key, .. } => key,
         }
     }
 }
@@ -48,17 +68,7 @@ impl WorkAction {
 impl ReplicaSet {
     /// Marks a work's cluster dirty after a failed write.
     pub fn retry(&mut self, key: &WorkKey) {
-        self.requeue_deletion(key);
-        let placement = match self.works.get(key) {
-            Some(work) => self.placement_of(&work.facts.placement).unwrap_or_default(),
-            None => match self.placements.iter().find(|(placement, _)| {
-                key.name == work_name(&self.namespace, &self.name, placement)
-            }) {
-                Some((placement, _)) => placement.clone(),
-                None => return,
-            },
-        };
-        self.dirty.insert((placement, key.cluster.clone()));
+        self.dirty.insert(key.cluster.clone());
     }
 
     /// Returns pending writes, processing whole clusters until `limit` is reached. Each write is
@@ -68,28 +78,24 @@ impl ReplicaSet {
     /// change many times between writes.
     pub fn take_actions(&mut self, limit: usize) -> Vec<WorkAction> {
         let mut actions = Vec::new();
-        self.plan();
-        if self.pause.all || matches!(self.course, Course::Invalid(_)) {
-            return actions;
+        self.review_removals();
+        if self.removal.deletion.is_none() {
+            self.plan();
+            if self.pause.all || matches!(self.course, Course::Invalid(_)) {
+                return actions;
+            }
+            self.advance();
         }
-        self.advance();
-        while actions.len() < limit {
-            let Some((placement, cluster)) = self.dirty.pop_first() else {
-                break;
-            };
-            self.reconcile_cluster(&placement, &cluster, &mut actions);
+        while actions.len() < limit
+            && let Some(cluster) = self.dirty.pop_first()
+        {
+            if self.reconcile_cluster(&cluster, &mut actions) {
+                self.awaits_status.insert(cluster);
+            } else {
+                self.awaits_status.remove(&cluster);
+            }
         }
         actions
-    }
-
-    /// Returns the next live work of a set that is being deleted. Each is returned once, unless its
-    /// spec or labels change or [`ReplicaSet::retry`] is called.
-    pub fn take_deletion(&mut self) -> Option<WorkKey> {
-        let works = &self.works;
-        let all = || works.keys().cloned().collect();
-        let deletions = self.deletions.get_or_insert_with(all);
-        std::iter::from_fn(|| deletions.pop_first())
-            .find(|key| works.get(key).is_some_and(|work| !work.facts.deleting))
     }
 
     /// Returns whether [`ReplicaSet::take_actions`] may have more.
@@ -114,83 +120,184 @@ impl ReplicaSet {
             .filter(|key| self.retired_labels.contains(*key))
     }
 
-    fn reconcile_cluster(
-        &self,
-        placement_name: &str,
-        cluster: &ClusterName,
-        actions: &mut Vec<WorkAction>,
-    ) {
+    /// Adds the writes for a cluster. Returns whether a change of a status there may cause more.
+    fn reconcile_cluster(&self, cluster: &ClusterName, actions: &mut Vec<WorkAction>) -> bool {
         let Some(template) = &self.template else {
-            return;
+            return false;
         };
-        if self.is_held(cluster) {
-            return; // resuming marks the cluster dirty again
+        let is_deleted = self.removal.deletion.is_some();
+        if self.is_held(cluster) && !is_deleted {
+            return false; // resuming marks the cluster dirty again
         }
-        let key_of = |name: &WorkName| WorkKey {
-            cluster: cluster.clone(),
-            name: name.clone(),
-        };
-        let Some(placement) = self.placements.get(placement_name) else {
-            // Delete works whose placement is no longer referenced.
-            let orphans = self.orphans.range(key_of(&WorkName::default())..);
-            let orphans = orphans.take_while(|key| key.cluster == *cluster);
-            let live = orphans.filter(|key| self.has_live_work(key));
-            actions.extend(live.map(|key| WorkAction::Delete { key: key.clone() }));
-            return;
-        };
-        let Some(facts) = &placement.facts else {
-            return;
-        };
-        let live: Vec<&WorkName> = placement
-            .works
-            .get(cluster)
-            .into_iter()
-            .flatten()
-            .filter(|name| self.has_live_work(&key_of(name)))
-            .collect();
-        if !facts.clusters.contains(cluster) {
-            actions.extend(
-                live.into_iter()
-                    .map(|name| WorkAction::Delete { key: key_of(name) }),
-            );
-            return;
+        let mut others: BTreeSet<WorkKey> = self.live_works_in(cluster).collect();
+        if is_deleted || !self.is_selected(cluster) {
+            others.extend(self.parts.firsts_in(cluster).cloned());
+            self.delete(others, Finding::Unwanted, actions);
+            return false;
         }
-        let phase = self.phase_of(cluster);
-        let has_started =
-            phase.is_some_and(crate::rollout::RolloutPhase::has_started) && !self.is_halted();
-        // A hub that generated names may have left duplicate works. Keep the first.
-        let mut live = live.into_iter();
-        match live.next() {
-            None if !has_started => {}
-            None => {
-                let name = work_name(&self.namespace, &self.name, placement_name);
-                let key = key_of(&name.into());
-                // Wait until a terminating work of this name is gone. Its removal marks the cluster
-                // dirty again.
-                if !self.works.contains_key(&key) {
-                    let placement = placement_name.to_owned();
-                    actions.push(WorkAction::Create { key, placement });
-                }
-            }
-            Some(name) => {
-                let key = key_of(name);
-                if let Some(facts) = self.work(&key) {
-                    let labelled = placement
-                        .labels
-                        .iter()
-                        .all(|(key, value)| facts.labels.get(key) == Some(value))
-                        && self.stale_labels(&facts.labels).next().is_none();
-                    let template = has_started && !self.inputs.is_current(template, cluster, facts);
-                    if template || !labelled {
-                        actions.push(WorkAction::Patch {
-                            key,
-                            placement: placement_name.to_owned(),
-                            template,
-                        });
-                    }
-                }
+        let mut selecting = Vec::new();
+        for reference in &template.placements {
+            let Some(placement) = self.placements.get(&reference.name) else {
+                continue;
+            };
+            let selects = placement.selects(cluster);
+            // A placement that is missing or undecided still selects what it did.
+            if selects || !placement.is_decided() {
+                // A hub that generated names may have left duplicate works. Keep the first.
+                let own = placement.keys_in(cluster).find_map(|key| others.take(&key));
+                selecting.extend(selects.then_some((&*reference.name, placement, own)));
             }
         }
-        actions.extend(live.map(|name| WorkAction::Delete { key: key_of(name) }));
+        let (before, mut are_others_applied, mut has_parts) = (actions.len(), true, false);
+        for (name, placement, own) in selecting {
+            // A work that another placement has left is adopted, and so keeps its objects.
+            let key = own.or_else(|| others.pop_first());
+            let key = key.unwrap_or_else(|| self.unused_key(cluster, name));
+            let writer = Writer {
+                set: self,
+                template,
+                name,
+                placement,
+            };
+            writer.write(&key, actions);
+            let work = self.work(&key).filter(|work| !work.deleting);
+            are_others_applied &= work.is_some_and(is_applied);
+            has_parts |= self.parts.count > 0 || self.parts.after(&key).next().is_some();
+        }
+        // The first work of these parts is gone. It may have come back under another name.
+        let stranded = self.parts.firsts_in(cluster);
+        others.extend(stranded.filter(|it| !self.has_live_work(it)).cloned());
+        let has_others = !others.is_empty();
+        are_others_applied &= actions.len() == before;
+        self.delete(others, Finding::Duplicate { are_others_applied }, actions);
+        has_others || has_parts
+    }
+
+    /// Returns the key for a new work of a placement. Its usual name may belong to a work that
+    /// another placement has adopted.
+    fn unused_key(&self, cluster: &ClusterName, placement: &str) -> WorkKey {
+        let mut seed = placement.to_owned();
+        loop {
+            let key = WorkKey {
+                cluster: cluster.clone(),
+                name: WorkName::from(work_name(&self.namespace, &self.name, &seed)),
+            };
+            if !self.has_live_work(&key) {
+                return key;
+            }
+            seed.push('/');
+        }
+    }
+
+    /// Deletes works if [`Removal::decide`](super::removal::Removal::decide) finds a cause. Parts go
+    /// from last to first, so that a Namespace or CRD outlives what is in it.
+    fn delete(&self, firsts: BTreeSet<WorkKey>, finding: Finding, actions: &mut Vec<WorkAction>) {
+        for first in firsts {
+            let last = self.parts.after(&first).rfind(|(_, work)| !work.deleting);
+            let key = part_key(&first, last.map_or(0, |(part, _)| part));
+            actions.extend(self.deletion(key, finding));
+        }
+    }
+
+    fn deletion(&self, key: WorkKey, finding: Finding) -> Option<WorkAction> {
+        let is_needed = self.dependencies.first_dependent(&key.cluster).is_some();
+        let cause = self.removal.decide(&key.cluster, finding, is_needed)?;
+        Some(WorkAction::Delete { key, cause })
+    }
+}
+
+/// Plans the writes of one placement's works in a cluster that it selects.
+struct Writer<'a> {
+    set: &'a ReplicaSet,
+    template: &'a Template,
+    name: &'a str,
+    placement: &'a Placement,
+}
+
+impl Writer<'_> {
+    fn write(&self, key: &WorkKey, actions: &mut Vec<WorkAction>) {
+        let set = self.set;
+        let phase = set.phase_of(&key.cluster);
+        let has_started = phase.is_some_and(RolloutPhase::has_started) && !set.is_halted();
+        let (key, placement) = (key.clone(), self.name.to_owned());
+        match set.parts.firsts.get(&key).or_else(|| set.work(&key)) {
+            None if has_started => actions.push(WorkAction::Create { key, placement }),
+            Some(work) if work.deleting => {} // its removal marks the cluster dirty again
+            None => {}
+            Some(work) if set.inputs.is_current(self.template, &key.cluster, work) => {
+                self.write_parts(&key, work, actions);
+            }
+            Some(_) if has_started && set.parts.count > 0 => actions.push(self.part(&key, 0, true)),
+            Some(_) if has_started => actions.push(WorkAction::Patch {
+                key,
+                placement,
+                template: true,
+            }),
+            Some(work) => actions.extend(self.relabel(key, work)),
+        }
+    }
+
+    /// Lets the further works follow a first work that has the current template.
+    fn write_parts(&self, key: &WorkKey, first: &WorkFacts, actions: &mut Vec<WorkAction>) {
+        let parts = &self.set.parts;
+        let mut works = vec![first];
+        for part in 1..=parts.count {
+            match parts.get(&part_key(key, part)) {
+                Some(work) if follows(work, first) => works.push(work),
+                Some(work) if work.deleting => break,
+                _ => {
+                    let is_next = works.iter().all(|work| is_applied(work));
+                    actions.extend(is_next.then(|| self.part(key, part, true)));
+                    break;
+                }
+            }
+        }
+        let have_others_succeeded =
+            works.len() > parts.count && works.iter().all(|work| has_succeeded(work));
+        for (part, work) in works.into_iter().enumerate() {
+            if have_others_succeeded && is_handing_over(work) {
+                actions.push(self.part(key, part, false));
+            } else {
+                actions.extend(self.relabel(part_key(key, part), work));
+            }
+        }
+        let goes_back = matches!(self.set.course, Course::Back { .. });
+        // A rollback leaves a surplus part its data, and stamps it.
+        let is_surplus = |(part, work): &(usize, &WorkFacts)| {
+            *part > parts.count && !work.deleting && !follows(work, first)
+        };
+        if let Some((part, _)) = parts.after(key).rfind(is_surplus) {
+            let finding = Finding::SurplusPart {
+                have_others_succeeded,
+            };
+            let deletion = self.set.deletion(part_key(key, part), finding);
+            actions.extend(deletion.map(|deletion| {
+                if goes_back {
+                    self.part(key, part, true)
+                } else {
+                    deletion
+                }
+            }));
+        }
+    }
+
+    fn part(&self, first: &WorkKey, part: usize, hands_over: bool) -> WorkAction {
+        WorkAction::Part {
+            key: part_key(first, part),
+            placement: self.name.to_owned(),
+            part,
+            hands_over,
+        }
+    }
+
+    fn relabel(&self, key: WorkKey, work: &WorkFacts) -> Option<WorkAction> {
+        let mut wanted = self.placement.labels.iter();
+        let is_labelled = wanted.all(|(key, value)| work.labels.get(key) == Some(value))
+            && self.set.stale_labels(&work.labels).next().is_none();
+        (!is_labelled).then(|| WorkAction::Patch {
+            key,
+            placement: self.name.to_owned(),
+            template: false,
+        })
     }
 }

@@ -16,7 +16,7 @@ pub enum ClusterPhase {
     TimedOut,
     /// Failed, but may still recover before its deadline.
     Failed,
-    /// The agent failed to apply the template.
+    /// The template could not be rendered or applied.
     NotApplied,
     /// The agent is offline, so its last status may be stale.
     Away,
@@ -122,6 +122,7 @@ impl ReplicaSet {
         });
         let since = current.and_then(|work| cluster_state(work.generation, &work.conditions).1);
         let (phase, since) = match rollout_phase {
+            _ if self.unrendered.contains_key(cluster) => (ClusterPhase::NotApplied, None),
             Some(RolloutPhase::TimedOut) => (ClusterPhase::TimedOut, self.timed_out_at(cluster)),
             Some(RolloutPhase::Failed) => (ClusterPhase::Failed, since),
             _ if apply_failed_at.is_some() => (ClusterPhase::NotApplied, apply_failed_at),

@@ -2,14 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use muster_api::constants::ADOPTION_POLICY_LABEL;
+use muster_api::constants::{ADOPTION_POLICY_LABEL, HOOKS_LABEL};
 use muster_api::replicaset::{LocalPlacementReference, ManifestWorkReplicaSet};
 use muster_api::set_options::{
-    AdoptionPolicy, AnnotationError, HealthCheck, OnFailure, RollbackOrder, SetOptions,
+    AdoptionPolicy, AnnotationError, HealthCheck, Hooks, MassRemoval, OnFailure, RollbackOrder,
+    SetOptions,
 };
+use muster_api::work::UpdateStrategyType;
+use muster_apimachinery::go_duration;
 use serde_json::value::RawValue;
 
+use super::dependencies::MAX_DEPENDENCIES;
+use super::removal::RemovalRules;
 use crate::apply::spec_hash;
 use crate::blueprint::{Blueprint, BlueprintError, Variations};
 use crate::rollout::{GateError, Gates};
@@ -23,6 +29,12 @@ pub enum ConfigError {
     /// A field has a value that is not in its list.
     #[error("{0}: expected one of {list}, found {2:?}", list = .1.join(", "))]
     Value(&'static str, &'static [&'static str], String),
+    /// The delay of a mass removal is not a duration.
+    #[error("massRemoval.delay: {0}")]
+    Delay(#[from] go_duration::ParseError),
+    /// There are too many dependencies.
+    #[error("dependsOn: more than {MAX_DEPENDENCIES} sets")]
+    Dependencies,
     /// A gate is invalid.
     #[error(transparent)]
     Gate(#[from] GateError),
@@ -46,6 +58,10 @@ pub struct SetConfig {
     pub rollback_order: RollbackOrder,
     /// The labels that its works get in addition to its own.
     pub labels: BTreeMap<String, String>,
+    /// The names of the sets that it depends on.
+    pub depends_on: Vec<String>,
+    mass_removal: MassRemoval,
+    removal_delay: Option<Duration>,
 }
 
 impl SetConfig {
@@ -58,6 +74,9 @@ impl SetConfig {
             on_failure: None,
             rollback_order: RollbackOrder::default(),
             labels: BTreeMap::new(),
+            depends_on: Vec::new(),
+            mass_removal: MassRemoval::default(),
+            removal_delay: None,
         }
     }
 
@@ -94,6 +113,16 @@ impl SetConfig {
                 AdoptionPolicy::KNOWN,
                 options.adoption_policy.as_ref().map(AdoptionPolicy::as_str),
             ),
+            (
+                "hooks",
+                Hooks::KNOWN,
+                options.hooks.as_ref().map(Hooks::as_str),
+            ),
+            (
+                "updateStrategy.type",
+                UpdateStrategyType::KNOWN,
+                options.update_strategy.as_ref().map(|it| it.type_.as_str()),
+            ),
         ] {
             if let Some(value) = value.filter(|value| !known.contains(value)) {
                 return Err(ConfigError::Value(field, known, value.to_owned()));
@@ -104,7 +133,18 @@ impl SetConfig {
             .as_ref()
             .map_or(checks_health, |it| *it == HealthCheck::WellKnown);
         let placements: Vec<_> = placements.iter().map(|it| &*it.name).collect();
-        let adoption = options.adoption_policy.iter();
+        let labels = [
+            (
+                ADOPTION_POLICY_LABEL,
+                options.adoption_policy.as_ref().map(AdoptionPolicy::as_str),
+            ),
+            (HOOKS_LABEL, options.hooks.as_ref().map(Hooks::as_str)),
+        ];
+        let depends_on = options.depends_on.clone().unwrap_or_default();
+        if depends_on.len() > MAX_DEPENDENCIES {
+            return Err(ConfigError::Dependencies);
+        }
+        let mass_removal = options.mass_removal.clone().unwrap_or_default();
         Ok(Self {
             blueprint: Arc::new(Blueprint::new(
                 template,
@@ -113,12 +153,32 @@ impl SetConfig {
             )?),
             checks_health,
             gates: Gates::read(options.gates.as_deref().unwrap_or_default(), &placements)?,
-            labels: adoption
-                .map(|it| (ADOPTION_POLICY_LABEL.to_owned(), it.to_string()))
+            labels: labels
+                .into_iter()
+                .filter_map(|(key, value)| Some((key.to_owned(), value?.to_owned())))
                 .collect(),
+            depends_on,
+            removal_delay: mass_removal
+                .delay
+                .as_deref()
+                .map(go_duration::parse)
+                .transpose()?,
+            mass_removal,
             on_failure: options.on_failure,
             rollback_order: options.rollback_order.unwrap_or_default(),
         })
+    }
+
+    /// Returns the hub's rules for removals with the set's own on top.
+    pub fn removal_rules(&self, hub: RemovalRules) -> RemovalRules {
+        let own = &self.mass_removal;
+        RemovalRules {
+            settle: hub.settle,
+            min_clusters: own.min_clusters.unwrap_or(hub.min_clusters),
+            percent: own.percent.unwrap_or(hub.percent),
+            delay: self.removal_delay.unwrap_or(hub.delay),
+            needs_approval: own.require_approval.unwrap_or(hub.needs_approval),
+        }
     }
 
     /// Like [`Self::new`], for a client that has the whole set and does not know the hub's default.
@@ -144,6 +204,8 @@ fn variations(options: &SetOptions) -> Variations {
     Variations {
         substitute: options.substitute.unwrap_or_default(),
         overrides: options.overrides.clone().unwrap_or_default(),
+        update_strategy: options.update_strategy.clone(),
+        parts: options.parts.clone().unwrap_or_default(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Decides when a rollout has failed or is complete.
 
 use super::course::{Course, Policy};
-use super::problems::one_line;
+use super::problems::{ProblemKind, one_line};
 use super::rollout_summary::describe_stop;
 use super::state::{Replan, ReplicaSet};
 use super::work_key::WorkKey;
@@ -59,7 +59,15 @@ impl ReplicaSet {
                     .problem
                     .as_ref()
             });
-            let cause = problem.map_or("it did not succeed within progressDeadline", |it| &it.text);
+            let overdue = "it did not succeed within progressDeadline";
+            let cause = match (self.unrendered.get(stopped.first), problem) {
+                (Some(error), _) => one_line(error),
+                (None, Some(it)) if it.kind == ProblemKind::Waiting => {
+                    format!("{overdue}: {}", it.text)
+                }
+                (None, Some(it)) => it.text.to_string(),
+                (None, None) => overdue.to_owned(),
+            };
             Some(format!("{}: {cause}", describe_stop(&stopped)))
         })
     }

@@ -77,6 +77,15 @@ impl Report {
         })
     }
 
+    /// Joins the reports of several works.
+    pub(super) fn concat<'a>(reports: impl Iterator<Item = &'a Self> + Clone) -> Self {
+        Self {
+            shape: Arc::new(reports.clone().flat_map(|it| &*it.shape).cloned().collect()),
+            values: reports.clone().flat_map(|it| &it.values).cloned().collect(),
+            truncated: reports.into_iter().any(|it| it.truncated),
+        }
+    }
+
     /// Returns whether both reports have the same objects and value names.
     pub(super) fn has_same_shape(&self, other: &Self) -> bool {
         self.shape == other.shape

@@ -38,13 +38,7 @@ impl ReplicaSet {
             self.advance_through_gates(&name, &mut started);
         }
         self.resumed = None;
-        for cluster in started {
-            for (name, placement) in &self.placements {
-                if placement.selects(&cluster) {
-                    self.dirty.insert((name.clone(), cluster.clone()));
-                }
-            }
-        }
+        self.dirty.extend(started);
     }
 
     fn advance_through_gates(&mut self, name: &str, started: &mut Vec<ClusterName>) {

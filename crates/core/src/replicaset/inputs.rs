@@ -115,6 +115,8 @@ pub struct PlacementFacts {
     pub clusters: BTreeSet<ClusterName>,
     /// The clusters by group, or an error for the first invalid group index.
     pub groups: Result<Groups, PlanError>,
+    /// False while its decisions may be incomplete, so that it may select further clusters.
+    pub is_decided: bool,
 }
 
 impl Default for PlacementFacts {
@@ -124,6 +126,7 @@ impl Default for PlacementFacts {
             decision_groups: 0,
             clusters: BTreeSet::new(),
             groups: Ok(Groups::new()),
+            is_decided: true,
         }
     }
 }
@@ -161,6 +164,7 @@ impl PlacementFacts {
             decision_groups,
             clusters: BTreeSet::from_iter(all),
             groups: invalid.map_or_else(|| Ok(groups.collect()), Err),
+            is_decided: true,
         }
     }
 

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use jiff::Timestamp;
-use muster_api::constants::{APPROVAL_ANNOTATION_PREFIX, FAILED_ANNOTATION, RETRIED_ANNOTATION};
+use muster_api::constants::{
+    APPROVAL_ANNOTATION_PREFIX, FAILED_ANNOTATION, REMOVAL_APPROVAL_ANNOTATION, RETRIED_ANNOTATION,
+};
 use serde::{Deserialize, Serialize};
 
 type Annotations<'a> = Option<&'a BTreeMap<String, String>>;
@@ -87,4 +89,11 @@ pub fn approved_groups(annotations: Annotations<'_>, template: &str) -> BTreeSet
 /// Returns when the failed clusters of a set were last given a new deadline.
 pub fn retried(annotations: Annotations<'_>) -> Option<Timestamp> {
     annotations?.get(RETRIED_ANNOTATION)?.parse().ok()
+}
+
+/// Returns the time up to which announced mass removals are approved. It stands in the place of
+/// the template.
+pub fn approved_removal(annotations: Annotations<'_>) -> Option<Timestamp> {
+    let approval = Approval::parse(annotations?.get(REMOVAL_APPROVAL_ANNOTATION)?);
+    approval.template.parse().ok()
 }

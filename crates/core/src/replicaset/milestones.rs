@@ -5,6 +5,8 @@ use muster_api::constants as names;
 use muster_api::replicaset::{GateStatus, ManifestWorkReplicaSetStatus, ReplicaSetPhase};
 use serde::Serialize;
 
+use super::progress::pending_removal;
+
 /// A moment of a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -21,6 +23,8 @@ pub enum Milestone {
     RolledBack,
     /// It is ready.
     Done,
+    /// A removal from many clusters is announced.
+    RemovalPending,
 }
 
 impl Milestone {
@@ -35,6 +39,7 @@ impl Milestone {
 pub struct Milestones {
     template: Option<[u8; 32]>,
     last: Option<(Milestone, Option<GateStatus>)>,
+    is_removal_pending: bool,
 }
 
 impl Milestones {
@@ -48,6 +53,11 @@ impl Milestones {
         if self.template.replace(template) != Some(template) {
             self.last = None;
             passed.push(Milestone::Started);
+        }
+        let was_pending = self.is_removal_pending;
+        self.is_removal_pending = pending_removal(status).is_some();
+        if self.is_removal_pending && !was_pending {
+            passed.push(Milestone::RemovalPending);
         }
         let gate = status.rollout.as_ref().and_then(|it| it.gate.clone());
         let stalled = find(

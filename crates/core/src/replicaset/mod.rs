@@ -22,18 +22,23 @@ mod cluster_phase;
 mod config;
 mod counts;
 mod course;
+mod dependencies;
 mod failure;
 mod feedback_report;
 mod gate_wait;
 mod gating;
+mod handover;
 mod hub_state;
 mod inputs;
+mod leaving;
 mod marks;
 mod milestones;
 mod naming;
 mod overlap;
+mod parts;
 mod problems;
 mod progress;
+mod removal;
 mod revisions;
 mod rollout_summary;
 mod scheduling;
@@ -47,21 +52,24 @@ pub use actions::WorkAction;
 pub use cluster_phase::{ClusterPhase, ClusterStatus};
 pub use config::{ConfigError, SetConfig, revision_hash};
 pub use course::{Course, Policy};
+pub use dependencies::{Dependencies, MAX_DEPENDENCIES, Neighbour, Presence, find_cycle};
 pub use feedback_report::{Report, ResourceKey, Value};
+pub use handover::Departing;
 pub use hub_state::HubState;
 pub use inputs::{
     Decision, Inputs, Pause, PlacementFacts, PlacementRef, PlanError, Template, WorkFacts,
     is_paused,
 };
-pub use marks::{Approval, Failure, approved_groups, retried};
+pub use marks::{Approval, Failure, approved_groups, approved_removal, retried};
 pub use milestones::{Milestone, Milestones};
 pub use naming::{MAX_WORK_NAME, owner_label, placement_label, revision_name, work_name};
 pub use problems::{MAX_PROBLEM_BYTES, ProblemKind, WorkProblem};
-pub use progress::{Progress, progress_line};
+pub use progress::{Progress, pending_removal, progress_line};
+pub use removal::{RemovalCause, RemovalRules};
 pub use revisions::{
     DEFAULT_HISTORY_LIMIT, DesiredHistory, HistoryLimitError, Outcome, Revision, RevisionWrite,
     Undo, UndoError, history_limit, is_controlled_by, last_good, plan_revisions, stored_template,
-    stored_variations, undo,
+    stored_variations, undo, unused_parts,
 };
 pub use set_health::{STALLED_AFTER, SetHealth};
 pub use state::ReplicaSet;
@@ -73,6 +81,10 @@ pub use work_key::WorkKey;
 mod consistency_tests;
 #[cfg(test)]
 mod guard_tests;
+#[cfg(test)]
+mod ordering_tests;
+#[cfg(test)]
+mod removal_tests;
 #[cfg(test)]
 mod rollout_tests;
 #[cfg(test)]

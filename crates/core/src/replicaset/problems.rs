@@ -21,15 +21,18 @@ pub enum ProblemKind {
     Degraded,
     /// The work is applied, but one of its objects is missing.
     NotAvailable,
+    /// An object or a hook is not ready yet.
+    Waiting,
 }
 
-/// Formats as `failed`, `degraded` or `not available`.
+/// Formats as `failed`, `degraded`, `not available` or `waiting`.
 impl fmt::Display for ProblemKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Failed => "failed",
             Self::Degraded => "degraded",
             Self::NotAvailable => "not available",
+            Self::Waiting => "waiting",
         })
     }
 }
@@ -57,29 +60,20 @@ impl WorkProblem {
 }
 
 /// Prepares text for embedding in a status message: joins lines, replaces the `; ` separator and
-/// limits the length.
+/// limits the length. Of a long text both ends remain, which name the object and the cause.
 pub(super) fn one_line(text: &str) -> String {
-    let mut line = String::new();
-    for word in text.split_whitespace() {
-        if !line.is_empty() {
-            line.push(' ');
-        }
-        line.push_str(word);
-        if line.len() > MAX_PROBLEM_BYTES {
-            break;
-        }
+    let words: Vec<_> = text.split_whitespace().collect();
+    let line = words.join(" ").replace("; ", ", ");
+    if line.len() <= MAX_PROBLEM_BYTES {
+        return line;
     }
-    let mut line = line.replace("; ", ", ");
-    if line.len() > MAX_PROBLEM_BYTES {
-        let ellipsis = '…';
-        let mut end = MAX_PROBLEM_BYTES - ellipsis.len_utf8();
-        while !line.is_char_boundary(end) {
-            end -= 1;
-        }
-        line.truncate(end);
-        line.push(ellipsis);
-    }
-    line
+    let half = (MAX_PROBLEM_BYTES - '…'.len_utf8()) / 2;
+    let is_boundary = |at: &usize| line.is_char_boundary(*at);
+    let head = (0..=half).rfind(is_boundary).unwrap_or_default();
+    let tail = (line.len() - half..=line.len())
+        .find(is_boundary)
+        .unwrap_or_default();
+    format!("{}…{}", &line[..head], &line[tail..])
 }
 
 /// The problems of a set's counted works, ordered by kind and cluster.
@@ -134,9 +128,12 @@ mod tests {
             "a b, timed out in 5 c"
         );
         for long in ["x".repeat(100_000), "ä; ".repeat(100_000), "a ".repeat(500)] {
-            let line = one_line(&long);
+            let line = one_line(&format!("Job a: {long} is immutable"));
+            assert!(line.len() <= MAX_PROBLEM_BYTES, "{line}");
             assert!(
-                line.len() <= MAX_PROBLEM_BYTES && line.ends_with('…'),
+                line.starts_with("Job a: ")
+                    && line.contains('…')
+                    && line.ends_with(" is immutable"),
                 "{line}"
             );
             assert!(

@@ -110,12 +110,20 @@ fn is_settled(
     counts.updated - counts.available <= final_failures
 }
 
-/// Parses the number of timed-out clusters from a status message.
+/// Parses the number of clusters that the rollout has given up from a status message.
 fn timed_out(message: &str) -> i64 {
-    let mut parts = message.split("; ");
-    let number = parts.find_map(|part| part.strip_prefix("timed out in "));
-    let number = number.and_then(|rest| rest.split(',').next()?.parse().ok());
-    number.unwrap_or(0)
+    let numbers = message.split("; ").filter_map(|part| {
+        let rest = part.strip_prefix("timed out in ");
+        let rest = rest.or_else(|| part.strip_prefix("not rendered in "))?;
+        rest.split(',').next()?.parse::<i64>().ok()
+    });
+    numbers.sum()
+}
+
+/// Returns the condition that announces a mass removal, if one is waiting.
+pub fn pending_removal(status: &ManifestWorkReplicaSetStatus) -> Option<&Condition> {
+    let kind = names::MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING;
+    conditions::find(&status.conditions, kind).filter(|it| it.status == conditions::TRUE)
 }
 
 /// Returns a one-line summary of a set's rollout.

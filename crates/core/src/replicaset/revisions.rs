@@ -38,6 +38,8 @@ pub struct Revision {
     pub cause: Option<String>,
     /// How its last rollout ended, if it has.
     pub outcome: Option<Outcome>,
+    /// The names of its parts.
+    pub parts: Vec<String>,
 }
 
 /// How the rollout of a revision ended.
@@ -60,6 +62,7 @@ impl Revision {
             uid: meta.uid.clone().unwrap_or_default(),
             version: meta.resource_version.clone().unwrap_or_default(),
             number: object.revision.unwrap_or_default(),
+            parts: stored_variations(object).unwrap_or_default().parts,
             template: template.and_then(|template| {
                 Some(stored_variations(object)?.revision_hash(canonical_spec_hash(template).ok()?))
             }),
@@ -250,6 +253,17 @@ pub fn plan_revisions(known: &[Revision], desired: &DesiredHistory<'_>) -> Vec<R
     writes
 }
 
+/// Returns the parts that neither a revision nor the `current` template needs after a write.
+pub fn unused_parts(known: &[Revision], write: &RevisionWrite, current: &[String]) -> Vec<String> {
+    let RevisionWrite::Delete { name, .. } = write else {
+        return Vec::new();
+    };
+    let (deleted, kept): (Vec<_>, Vec<_>) = known.iter().partition(|it| it.name == *name);
+    let is_used = |part| current.contains(part) || kept.iter().any(|it| it.parts.contains(part));
+    let parts = deleted.iter().flat_map(|it| &it.parts);
+    parts.filter(|part| !is_used(part)).cloned().collect()
+}
+
 /// The outcome of planning a rollback.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Undo<'a> {
@@ -337,6 +351,7 @@ mod tests {
             template: Some([template; 32]),
             cause: None,
             outcome: None,
+            parts: Vec::new(),
         }
     }
 

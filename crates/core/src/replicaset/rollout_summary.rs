@@ -22,6 +22,10 @@ pub(super) struct RolloutSummary<'a> {
     stopped: Option<Stopped<'a>>,
     /// The first cluster that timed out.
     timed_out: Option<&'a str>,
+    /// The number of clusters for which the template cannot be rendered, and the first.
+    unrendered: Option<(usize, &'a str)>,
+    /// Describes the clusters that wait for another set.
+    dependency: Option<String>,
     /// The cluster that has been in flight longest, with the start of its phase.
     oldest: Option<(Timestamp, &'a str)>,
     /// End time and cluster of the next soak to finish.
@@ -34,7 +38,7 @@ pub(super) struct RolloutSummary<'a> {
 }
 
 /// Formats a count as `1 cluster` or `3 clusters`.
-fn clusters<N: std::fmt::Display + PartialEq + From<u8> + Copy>(number: N) -> String {
+pub(super) fn clusters<N: std::fmt::Display + PartialEq + From<u8> + Copy>(number: N) -> String {
     let s = if number == N::from(1) { "" } else { "s" };
     format!("{number} cluster{s}")
 }
@@ -57,11 +61,14 @@ impl RolloutSummary<'_> {
         waiting + held + started + progressing == self.stuck && !self.has_timer && !self.paused
     }
 
-    /// Returns a suffix such as `, timed out in 2, first c1`, or an empty string.
-    pub(super) fn timed_out(&self) -> String {
-        self.timed_out.map_or_else(String::new, |first| {
-            format!(", timed out in {}, first {first}", self.tally.timed_out)
-        })
+    /// Describes the clusters that the rollout has given up, as in `timed out in 2, first c1`.
+    pub(super) fn given_up(&self) -> impl Iterator<Item = String> {
+        let unrendered = self.unrendered.map_or(0, |(number, _)| number);
+        let number = (self.tally.timed_out as usize).saturating_sub(unrendered);
+        let timed_out = self.timed_out.map(|first| ("timed out", number, first));
+        let unrendered = self.unrendered.map(|(n, first)| ("not rendered", n, first));
+        let all = timed_out.into_iter().chain(unrendered);
+        all.map(|(what, number, first)| format!("{what} in {number}, first {first}"))
     }
 
     /// Returns whether the rollout stopped, or ended with timeouts.
@@ -107,9 +114,11 @@ impl RolloutSummary<'_> {
         self.stopped.as_ref().map(describe_stop)
     }
 
-    /// Completes "waiting for" if a gate is closed.
+    /// Completes "waiting for" if a gate is closed, or clusters wait for another set.
     fn awaited(&self) -> Option<String> {
-        let gate = self.gate?;
+        let Some(gate) = self.gate else {
+            return self.dependency.clone();
+        };
         let until = gate
             .opens_at
             .map(|time| format!(", until {}", format_time(time)));
@@ -136,11 +145,8 @@ impl RolloutSummary<'_> {
         }
         if let Some(stopped) = self.stop_reason() {
             all.push(format!("stopped: {stopped}"));
-        } else if let Some(first) = self.timed_out {
-            all.push(format!(
-                "timed out in {}, first {first}",
-                self.tally.timed_out
-            ));
+        } else {
+            all.extend(self.given_up());
         }
         if let (Some((since, cluster)), true) = (self.oldest, self.tally.waiting > 0) {
             let since = format_time(since);
@@ -191,19 +197,22 @@ impl ReplicaSet {
     /// Describes the works that block deletion of the set: their number, and the first one with its
     /// reason. Returns `None` once all are gone. Costs O(works).
     pub fn deletion_waits_for(&self) -> Option<String> {
-        let (first, work) = self.works.iter().min_by_key(|(key, work)| {
-            let has_reason = work.facts.waits_for.is_some();
+        let (first, work) = self.all_works().min_by_key(|(key, work)| {
+            let has_reason = work.waits_for.is_some();
             // Prefer a work that reports a reason, then one whose agent is offline.
-            (!has_reason, !self.offline.contains_key(&key.cluster), *key)
+            (
+                !has_reason,
+                !self.offline.contains_key(&key.cluster),
+                key.clone(),
+            )
         })?;
-        let s = if self.works.len() == 1 { "" } else { "s" };
+        let works = self.all_works().count();
+        let s = if works == 1 { "" } else { "s" };
         let mut text = format!(
-            "deletion waits for {} ManifestWork{s}, first {}/{}",
-            self.works.len(),
-            first.cluster,
-            first.name
+            "deletion waits for {works} ManifestWork{s}, first {}/{}",
+            first.cluster, first.name
         );
-        if let Some(reason) = &work.facts.waits_for {
+        if let Some(reason) = &work.waits_for {
             text = format!("{text}: {}", one_line(reason));
         }
         // The hub may already have added this to the work's condition.
@@ -220,18 +229,28 @@ impl ReplicaSet {
     pub(super) fn rollout_summary(&self) -> RolloutSummary<'_> {
         let rollouts = || self.placements.values().filter_map(|p| p.rollout());
         let held = self.pause.clusters.iter().map(ClusterName::as_str);
+        let blocked = rollouts().filter_map(Rollout::blocked);
+        let blocked = blocked.reduce(|(number, first), (more, _)| (number + more, first));
+        let unrendered = self.unrendered.keys().next();
         RolloutSummary {
+            unrendered: unrendered.map(|first| (self.unrendered.len(), &**first)),
+            dependency: blocked.and_then(|(number, first)| {
+                let awaited = self.dependencies.awaited(first)?;
+                Some(format!("{awaited}, in {}, first {first}", clusters(number)))
+            }),
             tally: self.tally(),
             paused: self.pause.all,
             held: held
                 .filter(|cluster| self.phase_of(cluster) == Some(RolloutPhase::Held))
                 .min(),
             stopped: rollouts().find_map(Rollout::stopped),
-            timed_out: rollouts().flat_map(Rollout::timed_out).next(),
+            timed_out: rollouts()
+                .flat_map(Rollout::timed_out)
+                .find(|it| !self.unrendered.contains_key(*it)),
             oldest: rollouts().filter_map(Rollout::oldest_in_flight).min(),
             soak_end: rollouts().filter_map(Rollout::next_soak_end).min(),
             stuck: self.stuck(),
-            has_timer: self.wake_at().is_some(),
+            has_timer: self.rollout_wake_at().is_some(),
             gate: self.wait().map(|wait| &wait.gate),
         }
     }

@@ -441,7 +441,7 @@ fn the_first_placement_schedules_a_shared_cluster() {
             WorkAction::Create { key, placement } | WorkAction::Patch { key, placement, .. } => {
                 format!("{} of {placement}", key.cluster)
             }
-            WorkAction::Delete { key } => format!("not {}", key.cluster),
+            other => format!("not {}", other.key().cluster),
         };
         taken.iter().map(name).collect()
     };

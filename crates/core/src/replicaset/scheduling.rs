@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use muster_api::ClusterName;
 
 use super::course::Course;
+use super::dependencies::Dependencies;
 use super::inputs::{Pause, PlacementFacts, PlanError, WorkFacts};
 use super::state::{Placement, Replan, ReplicaSet};
 use super::work_key::WorkKey;
@@ -25,12 +26,34 @@ impl ReplicaSet {
             .collect();
         for cluster in changed {
             let held = self.pause.clusters.contains(&cluster);
-            for (name, placement) in &mut self.placements {
-                if placement.selects(&cluster) || placement.works.contains_key(&cluster) {
-                    self.dirty.insert((name.clone(), cluster.clone()));
-                }
-                if let Some(rollout) = placement.rollout_mut() {
-                    rollout.hold(&cluster, held);
+            for rollout in self
+                .placements
+                .values_mut()
+                .filter_map(|it| it.rollout_mut())
+            {
+                rollout.hold(&cluster, held);
+            }
+            self.dirty.insert(cluster);
+        }
+    }
+
+    /// Sets the state of the sets on both sides of `dependsOn`. Costs O(clusters).
+    pub fn set_dependencies(&mut self, dependencies: Dependencies) {
+        let before = std::mem::replace(&mut self.dependencies, dependencies);
+        if before.needs != self.dependencies.needs {
+            self.block_clusters();
+        }
+        self.dirty.extend(self.removal.released().iter().cloned());
+    }
+
+    /// Keeps the clusters from starting in which a needed set is not healthy. A rollback goes on.
+    fn block_clusters(&mut self) {
+        let goes_back = matches!(self.course, Course::Back { .. });
+        for placement in self.placements.values_mut() {
+            if let (Some(facts), Some(Ok(rollout))) = (&placement.facts, &mut placement.rollout) {
+                for cluster in &facts.clusters {
+                    let is_unmet = self.dependencies.first_unmet(cluster).is_some();
+                    rollout.block(cluster, is_unmet && !goes_back);
                 }
             }
         }
@@ -46,6 +69,12 @@ impl ReplicaSet {
 
     /// Returns when [`ReplicaSet::tick`] is next due.
     pub fn wake_at(&self) -> Option<Timestamp> {
+        let rollout = self.rollout_wake_at().filter(|_| !self.is_being_deleted());
+        rollout.into_iter().chain(self.removal.wake_at()).min()
+    }
+
+    /// Returns when the next soak, deadline or gate is due.
+    pub(super) fn rollout_wake_at(&self) -> Option<Timestamp> {
         let rollouts = self.placements.values().filter_map(|p| p.rollout());
         let gates = self
             .placements
@@ -165,6 +194,12 @@ impl ReplicaSet {
                     .map(|work| work_progress(work, self.now));
                 record_progress(rollout, cluster, progress, self.now);
             }
+            for cluster in self.unrendered.keys() {
+                rollout.give_up(cluster, self.now);
+            }
+        }
+        if !self.dependencies.needs.is_empty() {
+            self.block_clusters();
         }
         self.recheck_gates();
     }

@@ -9,13 +9,16 @@ use muster_api::{ClusterName, WorkName};
 
 use super::counts::{Counts, PackedCounts};
 use super::course::{Course, Policy};
+use super::dependencies::{Dependencies, Presence};
 use super::feedback_report::Shape;
 use super::gate_wait::Wait;
 use super::hub_state::HubState;
 use super::inputs::{Inputs, Pause, PlacementFacts, PlanError, Template, WorkFacts};
 use super::naming::placement_label;
 use super::overlap::Overlap;
+use super::parts::Parts;
 use super::problems::{ProblemIndex, WorkProblem};
+use super::removal::Removal;
 use super::sums::FeedbackSums;
 use super::work_key::WorkKey;
 use crate::interner::Interner;
@@ -79,8 +82,11 @@ pub struct ReplicaSet {
     pub(super) works: HashMap<WorkKey, Box<Work>>,
     /// The works whose placement is not referenced.
     pub(super) orphans: BTreeSet<WorkKey>,
-    /// The works that [`ReplicaSet::take_deletion`] has yet to look at, once it has been called.
-    pub(super) deletions: Option<BTreeSet<WorkKey>>,
+    pub(super) parts: Parts,
+    pub(super) removal: Removal,
+    pub(super) dependencies: Dependencies,
+    /// The clusters for which the template cannot be rendered, and why.
+    pub(super) unrendered: BTreeMap<ClusterName, String>,
     pub(super) sums: FeedbackSums,
     /// The works in `sums` whose status is truncated.
     pub(super) truncated: BTreeSet<WorkKey>,
@@ -99,9 +105,10 @@ pub struct ReplicaSet {
     pub(super) replan: Option<Replan>,
     /// Time of the last tick.
     pub(super) now: Timestamp,
-    /// Placement and cluster pairs to reconcile. An empty placement name stands for any
-    /// unreferenced placement.
-    pub(super) dirty: BTreeSet<(String, ClusterName)>,
+    /// The clusters to reconcile.
+    pub(super) dirty: BTreeSet<ClusterName>,
+    /// The clusters to reconcile even if only the status of a work changes.
+    pub(super) awaits_status: BTreeSet<ClusterName>,
 }
 
 impl Placement {
@@ -121,6 +128,19 @@ impl Placement {
 
     pub(super) fn rollout_mut(&mut self) -> Option<&mut Rollout> {
         self.rollout.as_mut()?.as_mut().ok()
+    }
+
+    /// Returns the keys of its works in a cluster, in order.
+    pub(super) fn keys_in(&self, cluster: &ClusterName) -> impl Iterator<Item = WorkKey> {
+        let names = self.works.get(cluster).into_iter().flatten();
+        names.map(|name| WorkKey {
+            cluster: cluster.clone(),
+            name: name.clone(),
+        })
+    }
+
+    pub(super) fn is_decided(&self) -> bool {
+        self.facts.as_ref().is_some_and(|facts| facts.is_decided)
     }
 
     pub(super) fn selects(&self, cluster: &str) -> bool {
@@ -144,7 +164,10 @@ impl ReplicaSet {
             placements: BTreeMap::new(),
             works: HashMap::new(),
             orphans: BTreeSet::new(),
-            deletions: None,
+            parts: Parts::default(),
+            removal: Removal::new(),
+            dependencies: Dependencies::default(),
+            unrendered: BTreeMap::new(),
             sums: FeedbackSums::default(),
             truncated: BTreeSet::new(),
             shapes: Interner::default(),
@@ -158,6 +181,7 @@ impl ReplicaSet {
             replan: None,
             now: Timestamp::UNIX_EPOCH,
             dirty: BTreeSet::new(),
+            awaits_status: BTreeSet::new(),
         }
     }
 
@@ -173,23 +197,74 @@ impl ReplicaSet {
     }
 
     /// Returns the keys of all known works.
-    pub fn work_keys(&self) -> impl Iterator<Item = &WorkKey> {
-        self.works.keys()
+    pub fn work_keys(&self) -> impl Iterator<Item = WorkKey> {
+        self.all_works().map(|(key, _)| key)
+    }
+
+    pub(super) fn all_works(&self) -> impl Iterator<Item = (WorkKey, &WorkFacts)> {
+        let firsts = self.works.iter().map(|(key, it)| (key.clone(), &it.facts));
+        firsts.chain(self.parts.all())
+    }
+
+    /// Returns the live works of a cluster, without the further parts.
+    pub(super) fn live_works_in(&self, cluster: &ClusterName) -> impl Iterator<Item = WorkKey> {
+        let lowest = WorkKey {
+            cluster: cluster.clone(),
+            name: WorkName::default(),
+        };
+        let orphans = self.orphans.range(lowest..);
+        let orphans = orphans.take_while(move |key| key.cluster == *cluster);
+        let placed = self.placements.values().flat_map(|it| it.keys_in(cluster));
+        let all = placed.chain(orphans.cloned());
+        all.filter(|key| self.has_live_work(key))
     }
 
     /// Returns whether a work exists and is not being deleted.
     pub fn has_live_work(&self, key: &WorkKey) -> bool {
-        self.works.get(key).is_some_and(|work| !work.facts.deleting)
+        self.work(key).is_some_and(|work| !work.deleting)
     }
 
-    /// Looks up a work.
+    /// Looks up a work. The first work of a large set has the state of all its parts.
     pub fn work(&self, key: &WorkKey) -> Option<&WorkFacts> {
-        self.works.get(key).map(|work| &work.facts)
+        let first = self.works.get(key).map(|work| &work.facts);
+        first.or_else(|| self.parts.get(key))
+    }
+
+    /// Returns whether a placement of the set selects the cluster.
+    pub fn is_selected(&self, cluster: &str) -> bool {
+        self.placements.values().any(|it| it.selects(cluster))
+    }
+
+    /// Returns what the set knows of the sets on both sides of `dependsOn`.
+    pub const fn dependencies(&self) -> &Dependencies {
+        &self.dependencies
+    }
+
+    /// Returns where the set is, for the sets on both sides of `dependsOn`. Costs O(works).
+    pub fn presence(&self) -> Presence {
+        let further = self.parts.all().map(|(key, _)| (key.cluster, false));
+        let mut clusters: BTreeMap<_, _> = further.collect();
+        for (key, work) in &self.works {
+            let counts = work.contribution.unpack();
+            *clusters.entry(key.cluster.clone()).or_default() |=
+                counts.succeeded > counts.succeeded_degraded && !self.is_being_deleted();
+        }
+        Arc::new(clusters)
+    }
+
+    /// Returns whether the set is being removed from all clusters.
+    pub const fn is_being_deleted(&self) -> bool {
+        self.removal.deletion.is_some()
     }
 
     /// Returns the hash of the current template, if one is set.
     pub fn template_hash(&self) -> Option<[u8; 32]> {
         self.template.as_ref().map(|template| template.spec_hash)
+    }
+
+    /// Returns whether the rollout goes on, has stopped or goes back.
+    pub const fn course(&self) -> &Course {
+        &self.course
     }
 
     /// Returns whether the whole set is paused.
@@ -211,13 +286,6 @@ impl ReplicaSet {
             .keys()
             .find(|name| placement_label(name) == label)
             .cloned()
-    }
-
-    /// Makes [`ReplicaSet::take_deletion`] look at a work again.
-    pub(super) fn requeue_deletion(&mut self, key: &WorkKey) {
-        if let Some(deletions) = &mut self.deletions {
-            deletions.insert(key.clone());
-        }
     }
 
     /// Returns whether no further cluster may get the template.

@@ -99,9 +99,14 @@ impl ReplicaSet {
         for (name, placement) in &self.placements {
             fresh.set_placement(name, placement.facts.clone());
         }
-        for (key, work) in &self.works {
-            fresh.set_work(key.clone(), work.facts.clone());
+        fresh.set_parts(self.parts.count);
+        for (key, work) in self.all_works() {
+            let own = self.parts.firsts.get(&key).unwrap_or(work);
+            fresh.set_work(key, own.clone());
         }
+        fresh.removal = self.removal.clone();
+        fresh.dependencies = self.dependencies.clone();
+        fresh.unrendered = self.unrendered.clone();
         fresh.set_offline(Arc::clone(&self.offline));
         fresh.set_hub_state(self.hub_state.clone());
         fresh.set_pause(self.pause.clone());
@@ -211,7 +216,24 @@ impl ReplicaSet {
             rollout: self.rollout_status(),
         };
         self.report_course(&mut status);
+        self.report_removal(&mut status);
         status
+    }
+
+    /// Adds what keeps works in clusters that the set is leaving.
+    fn report_removal(&self, status: &mut StatusDraft) {
+        if let Some((reason, message)) = self.pending_removal() {
+            let _ = write!(status.message, "; {message}");
+            status.conditions.push(ConditionDraft {
+                kind: names::MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING,
+                status: true,
+                reason,
+                message,
+            });
+        }
+        if let Some(blocker) = self.removal_blocker() {
+            let _ = write!(status.message, "; {blocker}");
+        }
     }
 
     /// Makes a status say that the set is not on its way forward, if it is not.
@@ -255,7 +277,13 @@ impl ReplicaSet {
             }
         };
         status.phase = Some(ReplicaSetPhase::Failed);
-        status.message = format!("{text}; {}", status.message);
+        // The parts of the message have the form `subject: cause`. The cause of the failure stands once.
+        let is_new = |part: &&str| {
+            part.split_once(": ")
+                .is_none_or(|(_, cause)| !text.contains(cause))
+        };
+        let others = status.message.split("; ").filter(is_new);
+        status.message = others.fold(text.clone(), |all, part| all + "; " + part);
         let draft = |kind, status| ConditionDraft {
             kind,
             status,
@@ -387,8 +415,8 @@ impl StatusBuilder<'_> {
 
     /// Describes the first cluster with each kind of problem.
     fn first_problems(&self) -> String {
-        use ProblemKind::{Degraded, Failed, NotAvailable};
-        [Failed, Degraded, NotAvailable]
+        use ProblemKind::{Degraded, Failed, NotAvailable, Waiting};
+        [Failed, Degraded, NotAvailable, Waiting]
             .into_iter()
             .filter_map(|kind| Some((kind, self.problems.first(kind)?)))
             .fold(String::new(), |mut text, (kind, (cluster, problem))| {
@@ -597,9 +625,12 @@ impl StatusBuilder<'_> {
         if self.phase() == Some(ReplicaSetPhase::Failed) && self.rollout.is_finished() {
             let completed = succeeded - succeeded_degraded;
             let text = format!(
-                "{completed} of {desired} clusters reporting Completed state{failure_counts}{}",
-                self.rollout.timed_out()
+                "{completed} of {desired} clusters reporting Completed state{failure_counts}"
             );
+            let text = self
+                .rollout
+                .given_up()
+                .fold(text, |text, more| text + ", " + &more);
             return (false, names::REASON_CLUSTERS_FAILED, self.with_causes(text));
         }
         if let Some(reason) = self

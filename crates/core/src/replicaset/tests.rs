@@ -10,10 +10,10 @@ use super::*;
 use crate::rollout::{ConditionFacts, Strategy, Truth, WorkConditions};
 use muster_api::replicaset::ReplicaSetPhase;
 
-const NEW: [u8; 32] = [1; 32];
-const OLD: [u8; 32] = [2; 32];
+pub(super) const NEW: [u8; 32] = [1; 32];
+pub(super) const OLD: [u8; 32] = [2; 32];
 
-fn template(generation: i64, spec_hash: [u8; 32], placements: &[&str]) -> Template {
+pub(super) fn template(generation: i64, spec_hash: [u8; 32], placements: &[&str]) -> Template {
     let placement = |name: &&str| PlacementRef {
         name: (*name).to_owned(),
         strategy: Ok(Strategy::default()),
@@ -132,7 +132,8 @@ fn set(clusters: &[&str]) -> ReplicaSet {
 fn each_live_work_is_returned_for_deletion_once_unless_it_is_requeued() {
     let mut set = set(&["a", "b", "c", "d"]);
     let deletions = |set: &mut ReplicaSet| -> Vec<WorkKey> {
-        std::iter::from_fn(|| set.take_deletion()).collect()
+        let actions = set.take_actions(usize::MAX).into_iter();
+        actions.map(|action| action.key().clone()).collect()
     };
     let terminating = WorkFacts {
         deleting: true,
@@ -141,6 +142,7 @@ fn each_live_work_is_returned_for_deletion_once_unless_it_is_requeued() {
     set.set_work(key("a"), work(NEW, "A"));
     set.set_work(key("b"), terminating);
     set.set_work(key("c"), work(OLD, "A"));
+    set.set_deletion(Some(RemovalCause::SetDeleted));
     assert_eq!(deletions(&mut set), [key("a"), key("c")]);
     set.set_work(key("a"), work(NEW, "AV"));
     assert_eq!(deletions(&mut set), [], "only a status has changed");
@@ -159,6 +161,7 @@ fn the_works_of_a_dropped_placement_are_deleted_in_linear_time() {
         set.set_work(key(&format!("c{number}")), facts.clone());
     }
     set.set_template(template(2, NEW, &["other"]));
+    set.set_placement("other", Some(selects(&[])));
     let actions = set.take_actions(usize::MAX);
     let is_deletion = |action: &&WorkAction| matches!(action, WorkAction::Delete { .. });
     let deleted = actions.iter().filter(is_deletion).map(WorkAction::key);
@@ -172,7 +175,16 @@ pub(super) fn actions(set: &mut ReplicaSet) -> Vec<String> {
             let verb = if template { "patch" } else { "label" };
             format!("{verb} {}", key.cluster)
         }
-        WorkAction::Delete { key } => format!("delete {}/{}", key.cluster, key.name),
+        WorkAction::Part {
+            key,
+            part,
+            hands_over,
+            ..
+        } => {
+            let verb = if hands_over { "write" } else { "release" };
+            format!("{verb} {}/{part}", key.cluster)
+        }
+        WorkAction::Delete { key, .. } => format!("delete {}/{}", key.cluster, key.name),
     };
     let taken = set.take_actions(usize::MAX).into_iter().map(text).collect();
     assert!(!set.has_actions());
@@ -276,7 +288,7 @@ fn a_deselected_cluster_loses_its_work_even_if_outdated() {
 }
 
 #[test]
-fn works_of_a_dropped_placement_and_extra_works_are_deleted() {
+fn a_work_of_a_dropped_placement_is_adopted_and_extra_works_are_deleted() {
     let mut set = set(&["c1"]);
     actions(&mut set);
     let extra = WorkKey {
@@ -294,17 +306,7 @@ fn works_of_a_dropped_placement_and_extra_works_are_deleted() {
 
     set.set_template(template(2, NEW, &["q"]));
     set.set_placement("q", Some(selects(&["c1"])));
-    let mut pending = actions(&mut set);
-    pending.sort();
-    let name = key("c1").name;
-    assert_eq!(
-        pending,
-        [
-            "create c1".to_owned(),
-            format!("delete c1/{name}"),
-            "delete c1/weba1b2c".to_owned()
-        ]
-    );
+    assert_eq!(actions(&mut set), ["label c1"]);
 }
 
 #[test]
@@ -564,21 +566,25 @@ proptest! {
         set.set_placement("p", Some(selects(&clusters[..2])));
         // Apply the actions as the API server and the agents would.
         for _ in 0..3 {
+            for key in set.work_keys().filter(|key| set.has_live_work(key)).collect::<Vec<_>>() {
+                set.set_work(key.clone(), work(set.work(&key).unwrap().spec_hash, "AV"));
+            }
             for action in set.take_actions(usize::MAX) {
                 match action {
                     WorkAction::Create { key, .. } | WorkAction::Patch { key, .. } =>
                         set.set_work(key, work(NEW, "AV")),
-                    WorkAction::Delete { key } => set.remove_work(&key),
+                    WorkAction::Delete { key, .. } => set.remove_work(&key),
+ WorkAction::Part { .. } => unreachable!(),
                 }
             }
             let terminating: Vec<_> =
-                set.work_keys().filter(|key| !set.has_live_work(key)).cloned().collect();
+                set.work_keys().filter(|key| !set.has_live_work(key)).collect();
             for key in &terminating {
                 set.remove_work(key);
             }
         }
         prop_assert!(set.take_actions(usize::MAX).is_empty());
-        let left: Vec<_> = set.work_keys().cloned().collect();
+        let left: Vec<_> = set.work_keys().collect();
         for key in left {
             set.set_work(key, work(NEW, "AV"));
         }

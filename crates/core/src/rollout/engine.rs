@@ -39,7 +39,7 @@ pub enum RolloutPhase {
     Soaking,
     /// Finished successfully.
     Succeeded,
-    /// Missed its deadline.
+    /// Missed its deadline, or was [given up](Rollout::give_up).
     TimedOut,
 }
 
@@ -122,6 +122,7 @@ struct Member {
     stage: usize,
     phase: RolloutPhase,
     held: bool,
+    blocked: bool,
     report: Option<Report>,
     /// The agent failed to apply the template.
     apply_failed: bool,
@@ -171,7 +172,7 @@ enum Scan {
     Complete,
 }
 
-pub(super) fn saturating_add(time: Timestamp, by: Duration) -> Timestamp {
+pub(crate) fn saturating_add(time: Timestamp, by: Duration) -> Timestamp {
     let by = SignedDuration::try_from(by).unwrap_or(SignedDuration::MAX);
     time.checked_add(by).unwrap_or(Timestamp::MAX)
 }
@@ -213,6 +214,7 @@ impl Rollout {
                 stage,
                 phase: RolloutPhase::Waiting,
                 held: false,
+                blocked: false,
                 report: None,
                 apply_failed: false,
                 started: None,
@@ -320,14 +322,32 @@ impl Rollout {
         self.set_phase(cluster, next, None, None);
     }
 
+    /// Keeps a cluster from starting, or lets it. Unlike a paused one, it holds back later stages.
+    pub fn block(&mut self, cluster: &ClusterName, blocked: bool) {
+        if let Some(member) = self.members.get_mut(cluster)
+            && std::mem::replace(&mut member.blocked, blocked) != blocked
+        {
+            let is_waiting = member.phase == RolloutPhase::Waiting;
+            self.stages[member.stage].set_waiting(cluster, is_waiting, blocked);
+        }
+    }
+
+    /// Fails a cluster that cannot get the template, and frees its slot. A report of `None` makes it
+    /// wait again.
+    pub fn give_up(&mut self, cluster: &str, now: Timestamp) {
+        if let Some(member) = self.members.get_mut(cluster) {
+            member.report = Some(Report {
+                state: ClusterState::Failed,
+                since: None,
+                started: None,
+            });
+            self.set_phase(cluster, RolloutPhase::TimedOut, Some(now), None);
+        }
+    }
+
     /// Starts and returns the next cluster, if the strategy allows one.
     pub fn next(&mut self, now: Timestamp) -> Option<ClusterName> {
-        let cluster = self
-            .stages
-            .get(self.next_stage()?)?
-            .waiting
-            .first()
-            .cloned()?;
+        let cluster = self.stages.get(self.next_stage()?)?.next().cloned()?;
         self.start(&cluster, now);
         Some(cluster)
     }
@@ -481,7 +501,7 @@ impl Rollout {
             if let Some(concurrency) = stage.concurrency {
                 // A stage with a concurrency limit is the only one in its range.
                 let full = stage.started + stage.active >= concurrency;
-                return if full || stage.exceeds_max_failures() || stage.waiting.is_empty() {
+                return if full || stage.exceeds_max_failures() || stage.next().is_none() {
                     Scan::Blocked
                 } else {
                     Scan::Open(number)
@@ -492,10 +512,10 @@ impl Rollout {
             if number != stages.start && active + started > failed {
                 return Scan::Blocked;
             }
-            if !stage.waiting.is_empty() {
+            if stage.next().is_some() {
                 return Scan::Open(number);
             }
-            if stage.exceeds_max_failures() {
+            if stage.exceeds_max_failures() || !stage.waiting.is_empty() {
                 return Scan::Blocked;
             }
             started += stage.started;
@@ -577,7 +597,7 @@ impl Rollout {
         }
         *self.tally.slot(before) -= 1;
         *self.tally.slot(phase) += 1;
-        let number = member.stage;
+        let (number, blocked) = (member.stage, member.blocked);
         let active = &mut self.active[usize::from(number >= self.mandatory)];
         let stage = &mut self.stages[number];
         let count = |number: &mut u32, was: bool, is: bool| {
@@ -600,11 +620,9 @@ impl Rollout {
             (true, false) => drop(stage.failing.remove(&cluster)),
             _ => {}
         }
-        match (before, phase) {
-            (RolloutPhase::Waiting, RolloutPhase::Waiting) => {}
-            (RolloutPhase::Waiting, _) => drop(stage.waiting.remove(&cluster)),
-            (_, RolloutPhase::Waiting) => drop(stage.waiting.insert(cluster)),
-            _ => {}
+        let is_waiting = phase == RolloutPhase::Waiting;
+        if is_waiting != (before == RolloutPhase::Waiting) {
+            stage.set_waiting(&cluster, is_waiting, blocked);
         }
         if stage.waiting.is_empty() && stage.failing.is_empty() && stage.started == 0 {
             self.busy.remove(&number);

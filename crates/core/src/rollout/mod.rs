@@ -23,6 +23,7 @@ mod window;
 pub use cluster::{
     ClusterState, ConditionFacts, Truth, WorkConditions, cluster_state, has_apply_failed,
 };
+pub(crate) use engine::saturating_add;
 pub use engine::{Report, Rollout, RolloutPhase, Stopped, Tally};
 pub use gates::{Closed, GateError, GateInputs, Gates, MAX_GATES, PlacedGates, UnknownGroup};
 pub use rollback::rollback;

@@ -32,6 +32,8 @@ pub(super) struct Stage {
     pub(super) max_failures: u32,
     /// Clusters that are neither started nor held.
     pub(super) waiting: BTreeSet<ClusterName>,
+    /// Those of them that nothing outside the rollout blocks. `None` if that is all of them.
+    pub(super) unblocked: Option<BTreeSet<ClusterName>>,
     /// Clusters that failed or timed out.
     pub(super) failing: BTreeSet<ClusterName>,
     /// Number of failing clusters that have not timed out.
@@ -53,6 +55,7 @@ impl Stage {
             concurrency,
             max_failures,
             waiting: BTreeSet::new(),
+            unblocked: None,
             failing: BTreeSet::new(),
             recoverable: 0,
             started: 0,
@@ -69,6 +72,29 @@ impl Stage {
             Some(group) if group.name.is_empty() => group.index.to_string(),
             Some(group) => group.name.clone(),
             None => "rest".to_owned(),
+        }
+    }
+
+    /// Returns the cluster that starts next.
+    pub(super) fn next(&self) -> Option<&ClusterName> {
+        self.unblocked.as_ref().unwrap_or(&self.waiting).first()
+    }
+
+    /// Adds a cluster to those that wait, or removes it.
+    pub(super) fn set_waiting(&mut self, cluster: &ClusterName, is_waiting: bool, blocked: bool) {
+        let set = |clusters: &mut BTreeSet<ClusterName>, is_member| {
+            if is_member {
+                clusters.insert(cluster.clone())
+            } else {
+                clusters.remove(cluster)
+            }
+        };
+        set(&mut self.waiting, is_waiting);
+        if blocked && self.unblocked.is_none() {
+            self.unblocked = Some(self.waiting.clone());
+        }
+        if let Some(unblocked) = &mut self.unblocked {
+            set(unblocked, is_waiting && !blocked);
         }
     }
 

@@ -17,6 +17,20 @@ impl Rollout {
             .map(|cluster| &**cluster)
     }
 
+    /// Returns the number of waiting clusters that are [blocked](Self::block), and the first.
+    pub fn blocked(&self) -> Option<(usize, &str)> {
+        let (mut number, mut first) = (0, None);
+        for stage in self.busy.iter().map(|number| &self.stages[*number]) {
+            if let Some(unblocked) = &stage.unblocked
+                && unblocked.len() < stage.waiting.len()
+            {
+                number += stage.waiting.len() - unblocked.len();
+                first = first.or_else(|| stage.waiting.difference(unblocked).next());
+            }
+        }
+        Some((number, &**first?))
+    }
+
     /// Returns whether the clusters are spread over several stages.
     pub fn has_waves(&self) -> bool {
         self.stages

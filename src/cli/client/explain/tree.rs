@@ -315,6 +315,7 @@ mod tests {
                     condition("Progressing", "True", "")]}});
         let placement = json!({"metadata": {"namespace": "default", "name": "all"}, "spec": {}});
         let tree = explain_set(&FetchedSet {
+            needs: Vec::new(),
             set: serde_json::from_value(set).unwrap(),
             placements: BTreeMap::from([(
                 "all".to_owned(),

@@ -67,6 +67,19 @@ pub(in crate::cli) struct ApproveArgs {
     /// The group that the gate names. Defaults to that of the gate at which the rollout waits.
     #[arg(long)]
     pub(super) group: Option<String>,
+    /// Let the announced removal from many clusters go ahead, instead of opening a gate.
+    #[arg(long, conflicts_with = "group")]
+    pub(super) removal: bool,
+}
+
+/// `muster rollout abort`.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct AbortArgs {
+    #[command(flatten)]
+    pub(super) set: SetArgs,
+    /// Keep the works of a set whose namespace was deleted, and let only the set go.
+    #[arg(long)]
+    pub(super) removal: bool,
 }
 
 /// `muster rollout retry`.

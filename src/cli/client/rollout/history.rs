@@ -4,11 +4,12 @@ use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
+use muster_api::conditions;
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_core::replicaset::{
-    Outcome, Revision, Undo, is_controlled_by, is_paused, owner_label, stored_template,
+    Outcome, Revision, Undo, is_controlled_by, is_paused, last_good, owner_label, stored_template,
     stored_variations, undo,
 };
 use serde_json::{Value, json};
@@ -67,6 +68,9 @@ pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
     if found.is_empty() {
         return print_line(format!("{target} has no revisions"));
     }
+    let known: Vec<Revision> = found.iter().map(|(known, _)| known.clone()).collect();
+    let restored = last_good(&known, &template).filter(|_| has_gone_back(&set));
+    let template = restored.and_then(|it| it.template).unwrap_or(template);
     let rows = found.iter().map(|(revision, object)| {
         let created = object.metadata.creation_timestamp.as_ref();
         row(revision, created.map(|time| time.0), &template)
@@ -75,6 +79,15 @@ pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
         ["REVISION", "CREATED", "CURRENT", "CHANGE-CAUSE"],
         rows,
     ))
+}
+
+/// Returns whether the clusters run an earlier revision than the spec's, or are returning to it.
+fn has_gone_back(set: &ManifestWorkReplicaSet) -> bool {
+    let all = set.status.as_ref().map_or(&[][..], |it| &it.conditions);
+    conditions::find(all, names::MANIFEST_WORK_REPLICA_SET_CONDITION_STALLED).is_some_and(|it| {
+        it.observed_generation == set.metadata.generation
+            && [names::REASON_ROLLING_BACK, names::REASON_ROLLED_BACK].contains(&&*it.reason)
+    })
 }
 
 fn row(revision: &Revision, created: Option<Timestamp>, template: &[u8; 32]) -> [String; 4] {
@@ -150,12 +163,12 @@ fn replace(set: &ManifestWorkReplicaSet, to: &Revision, template: &Value) -> Vec
     operations
 }
 
-/// Returns the operations that restore the variables and overrides of a revision. Each goes where
+/// Returns the operations that restore the options that belong to a revision. Each goes where
 /// the set has it now. One that it lacks goes into an annotation, which no CRD prunes.
 fn restore(set: &ManifestWorkReplicaSet, variations: &Value) -> Vec<Value> {
     let (spec, annotations) = (json!(set.spec.options), set.metadata.annotations.as_ref());
     let mut operations = Vec::new();
-    for field in ["substitute", "overrides"] {
+    for field in ["substitute", "overrides", "updateStrategy", "parts"] {
         let key = format!("{ANNOTATION_PREFIX}{field}");
         let (in_spec, in_annotation) = (format!("/spec/{field}"), annotation_path(&key));
         if annotations.is_some_and(|all| all.contains_key(&key)) {
@@ -187,6 +200,7 @@ mod tests {
             uid: "u".to_owned(),
             version: "1".to_owned(),
             outcome: None,
+            parts: Vec::new(),
             number: 3,
             template: Some([1; 32]),
             cause: cause.map(ToOwned::to_owned),

@@ -6,6 +6,7 @@ mod failure;
 mod history;
 mod pause;
 mod progress;
+mod removal;
 mod restart;
 mod update;
 mod waves;
@@ -14,7 +15,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use self::args::{ApproveArgs, HistoryArgs, PauseArgs, RetryArgs, StatusArgs, UndoArgs};
+use self::args::{AbortArgs, ApproveArgs, HistoryArgs, PauseArgs, RetryArgs, StatusArgs, UndoArgs};
 use super::set::SetArgs;
 use crate::cli::error::finish;
 use crate::runtime;
@@ -32,10 +33,10 @@ pub(in crate::cli) enum RolloutCommand {
     History(HistoryArgs),
     /// Roll back to an earlier revision.
     Undo(UndoArgs),
-    /// Open the manual gate of a group for the current template.
+    /// Open the manual gate of a group for the current template, or approve a mass removal.
     Approve(ApproveArgs),
     /// Stop a rollout and return its clusters to the last good revision.
-    Abort(SetArgs),
+    Abort(AbortArgs),
     /// Try a failed or aborted template again.
     Retry(RetryArgs),
     /// Restart the pods of the template's workloads, cluster by cluster.
@@ -52,8 +53,10 @@ impl RolloutCommand {
                 Self::Resume(args) => pause::run(&args, pause::Action::Resume).await,
                 Self::History(args) => history::show(&args).await,
                 Self::Undo(args) => history::roll_back(&args).await,
+                Self::Approve(args) if args.removal => removal::approve(&args.set).await,
+                Self::Abort(args) if args.removal => removal::abort(&args.set).await,
                 Self::Approve(args) => approve::run(&args).await,
-                Self::Abort(args) => failure::abort(&args).await,
+                Self::Abort(args) => failure::abort(&args.set).await,
                 Self::Retry(args) => failure::retry(&args).await,
                 Self::Restart(args) => restart::run(&args).await,
             };

@@ -117,6 +117,7 @@ impl Fleet {
             None => Lookup::Missing,
         };
         FetchedSet {
+            needs: Vec::new(),
             set,
             placements: BTreeMap::from([("all".to_owned(), placement)]),
             decisions: self

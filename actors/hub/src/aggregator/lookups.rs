@@ -1,0 +1,146 @@
+//! What an aggregator exchanges with others before it can write: the content of its parts, the cause
+//! of its deletion, and its presence for the sets on both sides of `dependsOn`.
+
+use std::time::Duration;
+
+use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
+use k8s_openapi::api::apps::v1::ControllerRevision;
+use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
+use kube::api::{ObjectMeta, PostParams};
+use kube::{Api, Client};
+use muster_core::replicaset::RemovalCause;
+use muster_runtime::supervision::tell;
+use tracing::warn;
+
+use super::parts;
+use super::state::ReplicaSetAggregator;
+use crate::set_messages::FromSet;
+use crate::write_error::WriteError;
+
+/// The least time between two reports of a set's presence.
+const PRESENCE_INTERVAL: Duration = Duration::from_millis(100);
+/// A report costs about 2 µs for each cluster here and in each receiver. Waiting this long for each
+/// keeps a busy set's reports at a few percent of a core.
+const PRESENCE_INTERVAL_PER_CLUSTER: Duration = Duration::from_micros(50);
+
+/// Continues after a lookup.
+type Reconcile = fn(&mut ReplicaSetAggregator, &mut Context<ReplicaSetAggregator>);
+
+impl ReplicaSetAggregator {
+    /// Reads the parts of the set's template, unless they are known. Returns whether their first
+    /// read is still under way.
+    pub(super) fn load_parts(&mut self, then: Reconcile, ctx: &mut Context<Self>) -> bool {
+        let Some(blueprint) = self.blueprint().filter(|it| !it.is_loaded()).cloned() else {
+            return false;
+        };
+        if !std::mem::replace(&mut self.parts.is_busy, true) {
+            let (client, source) = (self.deps.client.clone(), self.parts.source);
+            let request = parts::load(client, self.id.namespace.clone(), blueprint);
+            let task = self.deps.io.run(request);
+            let loaded = async move { task.await? }.into_actor(self);
+            ctx.spawn(loaded.map(move |result, actor, ctx| {
+                if actor.parts.source != source {
+                    return; // the template has changed meanwhile
+                }
+                let result = result.map_err(|error| error.text());
+                if let Err(error) = &result {
+                    warn!(replica_set = %actor.id, error, "failed to read the parts, retrying");
+                    ctx.run_later(actor.parts.backoff.failed(), move |actor, ctx| {
+                        actor.parts.is_busy &= actor.parts.source != source;
+                        then(actor, ctx);
+                    });
+                }
+                actor.parts.result = Some(result);
+                actor.course_changed();
+                then(actor, ctx);
+            }));
+        }
+        self.parts.result.is_none()
+    }
+
+    /// Finds out why the set is being deleted. Returns whether that is known.
+    pub(super) fn begin_deletion(&mut self, then: Reconcile, ctx: &mut Context<Self>) -> bool {
+        if self.set.is_being_deleted() || self.is_finding_cause {
+            return !self.is_finding_cause;
+        }
+        if !self.set.is_widespread() {
+            self.set.set_deletion(Some(RemovalCause::SetDeleted));
+            return true;
+        }
+        self.is_finding_cause = true;
+        let request = deletion_cause(self.deps.client.clone(), self.id.namespace.clone());
+        let task = self.deps.io.run(request);
+        let found = async move { task.await? }.into_actor(self);
+        ctx.spawn(found.map(move |result, actor, ctx| {
+            let delay = match result {
+                Ok(cause) => {
+                    actor.set.set_deletion(actor.deleting().then_some(cause));
+                    Duration::ZERO
+                }
+                Err(error) => {
+                    warn!(
+                        replica_set = %actor.id, error = error.text(),
+                        "failed to check whether the namespace is being deleted, retrying"
+                    );
+                    actor.status_schedule.backoff.failed()
+                }
+            };
+            ctx.run_later(delay, move |actor, ctx| {
+                actor.is_finding_cause = false;
+                actor.status_schedule.dirty = true;
+                then(actor, ctx);
+            });
+        }));
+        false
+    }
+
+    /// Schedules a report of where the set is, if `dependsOn` concerns it.
+    pub(super) fn schedule_presence(&mut self, ctx: &mut Context<Self>) {
+        if self.set.dependencies().is_empty() || self.presence_timer.is_set() {
+            return;
+        }
+        let clusters = u32::try_from(self.set.desired_total()).unwrap_or(u32::MAX);
+        let delay = PRESENCE_INTERVAL.max(PRESENCE_INTERVAL_PER_CLUSTER * clusters);
+        self.presence_timer.set(ctx, delay, |actor, ctx| {
+            let Some(view) = &actor.view else {
+                return;
+            };
+            let generation = view.metadata.generation.unwrap_or_default();
+            let report = FromSet::Presence(actor.id.clone(), generation, actor.set.presence());
+            if tell(&actor.router, report).is_err() {
+                actor.schedule_presence(ctx);
+            }
+        });
+    }
+}
+
+/// A terminating namespace refuses new objects. Asking with a dry run needs no right to read
+/// namespaces.
+async fn deletion_cause(client: Client, namespace: String) -> Result<RemovalCause, WriteError> {
+    let probe = ControllerRevision {
+        metadata: ObjectMeta {
+            generate_name: Some("muster-".to_owned()),
+            ..ObjectMeta::default()
+        },
+        data: RawExtension(serde_json::json!({})),
+        revision: Some(0),
+    };
+    let params = PostParams {
+        dry_run: true,
+        ..PostParams::default()
+    };
+    let api: Api<ControllerRevision> = Api::namespaced(client, &namespace);
+    match api.create(&params, &probe).await {
+        Err(kube::Error::Api(status))
+            if status.code < 500 && ![401, 429].contains(&status.code) =>
+        {
+            let mut causes = status.details.iter().flat_map(|details| &details.causes);
+            Ok(if causes.any(|it| it.reason == "NamespaceTerminating") {
+                RemovalCause::NamespaceDeleted
+            } else {
+                RemovalCause::SetDeleted
+            })
+        }
+        other => Ok(other.map(|_| RemovalCause::SetDeleted)?),
+    }
+}

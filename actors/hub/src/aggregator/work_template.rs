@@ -1,0 +1,82 @@
+//! Renders the spec of one work, with the labels and annotations that go with it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use muster_api::constants as names;
+use muster_api::work::ManifestWorkStatus;
+use muster_core::blueprint::{Blueprint, ClusterValues, Patcher, RenderError};
+use muster_core::replicaset::Departing;
+use serde_json::value::RawValue;
+
+const PATCHER: Patcher = |object, patch| Ok(muster_apiserver::patch_object(object, patch)?);
+
+/// What the spec of one work is made from.
+#[derive(Debug)]
+pub(super) struct WorkTemplate {
+    pub(super) blueprint: Arc<Blueprint>,
+    pub(super) values: Option<Arc<ClusterValues>>,
+    /// Whether the blueprint is that of an automatic rollback.
+    pub(super) goes_back: bool,
+    /// The position of the work in a large set.
+    pub(super) part: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Rendered {
+    pub(super) spec: Arc<RawValue>,
+    pub(super) labels: BTreeMap<String, String>,
+    pub(super) annotations: BTreeMap<&'static str, String>,
+}
+
+impl WorkTemplate {
+    /// Renders the spec. With the work's `status`, the spec holds on to the objects that leave it.
+    /// Returns `None` for a surplus part that has nothing to hold.
+    pub(super) fn render(
+        &self,
+        cluster: &str,
+        status: Option<&ManifestWorkStatus>,
+    ) -> Result<Option<Rendered>, RenderError> {
+        let (blueprint, values) = (&self.blueprint, self.values.as_deref());
+        let parts = blueprint.variations().parts.len();
+        let mut labels = BTreeMap::new();
+        let (mut spec, mut stamp) = if self.part == 0 {
+            // A cluster gets no part of a template unless it can get all.
+            for part in (1..=parts).filter(|_| blueprint.varies()) {
+                blueprint.render_part(part, cluster, values, PATCHER)?;
+            }
+            blueprint.render(cluster, values, PATCHER)?
+        } else {
+            labels.insert(names::PART_LABEL.to_owned(), self.part.to_string());
+            let (spec, stamp) = blueprint.render_part(self.part, cluster, values, PATCHER)?;
+            (spec, Some(stamp))
+        };
+        if let Some(status) = status {
+            let mut value = serde_json::from_str(spec.get())?;
+            let mut departing = Departing::find(status, &value);
+            if self.part > parts {
+                departing = departing.with_data();
+            }
+            if !departing.is_empty() {
+                departing.hold_in(&mut value);
+                let held = blueprint.stamped(&value, values)?;
+                (spec, stamp) = (held.0, Some(held.1));
+                labels.insert(names::HANDOVER_LABEL.to_owned(), "true".to_owned());
+            } else if self.part > parts {
+                return Ok(None);
+            }
+        }
+        let started = Timestamp::now().to_string();
+        let mut annotations = BTreeMap::from([(names::ROLLOUT_STARTED_ANNOTATION, started)]);
+        annotations.extend(stamp.map(|stamp| (names::RENDERED_ANNOTATION, stamp.to_string())));
+        if self.goes_back {
+            annotations.insert(names::ROLLBACK_ANNOTATION, "true".to_owned());
+        }
+        Ok(Some(Rendered {
+            spec,
+            labels,
+            annotations,
+        }))
+    }
+}

@@ -1,0 +1,125 @@
+//! Which sets depend on which, and where those sets are.
+
+use std::collections::{BTreeSet, HashMap};
+
+use muster_core::replicaset::{Dependencies, Neighbour, Presence, find_cycle};
+
+use crate::views::ObjectName;
+
+#[derive(Debug, Default)]
+struct Node {
+    /// `None` if the set is only named by others.
+    generation: Option<i64>,
+    needs: Vec<String>,
+    dependents: BTreeSet<String>,
+    /// What its aggregator has reported for that generation.
+    presence: Option<Presence>,
+}
+
+/// Has a node for each set, and for each name in a `dependsOn`.
+#[derive(Debug, Default)]
+pub(super) struct DependencyGraph(HashMap<ObjectName, Node>);
+
+fn sibling(id: &ObjectName, name: &str) -> ObjectName {
+    ObjectName {
+        namespace: id.namespace.clone(),
+        name: name.to_owned(),
+    }
+}
+
+impl DependencyGraph {
+    /// Records a set's generation and what it needs. Without a generation, it is gone. Returns the
+    /// sets whose [`Dependencies`] may have changed.
+    pub(super) fn set_changed(
+        &mut self,
+        id: &ObjectName,
+        generation: Option<i64>,
+        needs: &[String],
+    ) -> BTreeSet<ObjectName> {
+        let node = self.0.entry(id.clone()).or_default();
+        if (node.generation, &*node.needs) == (generation, needs) {
+            return BTreeSet::new();
+        }
+        (node.generation, node.presence) = (generation, None);
+        let before = std::mem::replace(&mut node.needs, needs.to_vec());
+        for name in &before {
+            let needed = self.0.entry(sibling(id, name)).or_default();
+            needed.dependents.remove(&id.name);
+        }
+        for name in needs {
+            let needed = self.0.entry(sibling(id, name)).or_default();
+            needed.dependents.insert(id.name.clone());
+        }
+        // Any set that the old or the new edges lead to may have joined or left a cycle.
+        let mut affected = BTreeSet::new();
+        let mut next: Vec<_> = before.iter().chain(needs).collect();
+        while let Some(name) = next.pop() {
+            if affected.insert(sibling(id, name)) {
+                next.extend(self.needs(&sibling(id, name)));
+            }
+        }
+        affected.extend(self.neighbours(id));
+        if !affected.is_empty() {
+            affected.insert(id.clone());
+        }
+        for id in before.iter().map(|it| sibling(id, it)).chain([id.clone()]) {
+            let is_unused = |it: &Node| it.generation.is_none() && it.dependents.is_empty();
+            if self.0.get(&id).is_some_and(is_unused) {
+                self.0.remove(&id);
+            }
+        }
+        affected
+    }
+
+    /// Records where a generation of a set is. Returns the sets that must learn of it.
+    pub(super) fn presence_changed(
+        &mut self,
+        id: &ObjectName,
+        generation: i64,
+        presence: Presence,
+    ) -> Vec<ObjectName> {
+        match self.0.get_mut(id) {
+            Some(node)
+                if node.generation == Some(generation)
+                    && node.presence.as_ref() != Some(&presence) =>
+            {
+                node.presence = Some(presence);
+                self.neighbours(id)
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    pub(super) fn dependencies(&self, id: &ObjectName) -> Dependencies {
+        let Some(node) = self.0.get(id) else {
+            return Dependencies::default();
+        };
+        let neighbour = |name: &String| {
+            let node = self.0.get(&sibling(id, name));
+            let state = match node.filter(|it| it.generation.is_some()) {
+                Some(node) => node
+                    .presence
+                    .clone()
+                    .map_or(Neighbour::Unknown, Neighbour::Known),
+                None => Neighbour::Missing,
+            };
+            (name.clone(), state)
+        };
+        Dependencies {
+            needs: node.needs.iter().map(neighbour).collect(),
+            dependents: node.dependents.iter().map(neighbour).collect(),
+            cycle: find_cycle(&id.name, |name| self.needs(&sibling(id, name))),
+        }
+    }
+
+    /// Returns the names of the sets that a set depends on.
+    pub(super) fn needs<'a>(&'a self, id: &ObjectName) -> &'a [String] {
+        self.0.get(id).map_or(&[], |node| &node.needs)
+    }
+
+    fn neighbours(&self, id: &ObjectName) -> Vec<ObjectName> {
+        let nodes = self.0.get(id).into_iter();
+        let names = nodes.flat_map(|node| node.needs.iter().chain(&node.dependents));
+        names.map(|name| sibling(id, name)).collect()
+    }
+}

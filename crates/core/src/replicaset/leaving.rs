@@ -1,0 +1,120 @@
+//! Tracks the clusters that a set leaves, and describes what their removal waits for.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use muster_api::ClusterName;
+use muster_api::constants as names;
+
+use super::removal::{RemovalCause, RemovalRules, Selection};
+use super::rollout_summary::{clusters, format_time};
+use super::state::{Placement, ReplicaSet};
+
+impl ReplicaSet {
+    /// Sets how long removals wait, and up to when mass removals are approved. Until this is
+    /// called, nothing waits.
+    pub const fn set_removal_rules(&mut self, rules: RemovalRules, approved: Option<Timestamp>) {
+        self.removal.rules = rules;
+        self.removal.approved = approved;
+    }
+
+    /// Continues the wait of a mass removal that an earlier hub has announced.
+    pub const fn resume_removal(&mut self, announced: Timestamp) {
+        self.removal.announced = Some(announced);
+    }
+
+    /// Returns whether it would be a mass removal to take the set from all its clusters.
+    pub fn is_widespread(&self) -> bool {
+        let clusters = self.live_clusters().len();
+        clusters > 0 && self.removal.rules.is_mass_removal(clusters, clusters)
+    }
+
+    /// Records why the set is being deleted. While it is, the only actions are deletions. `None` is
+    /// for a new set of the same name.
+    pub fn set_deletion(&mut self, cause: Option<RemovalCause>) {
+        if self.removal.set_deletion(cause) {
+            for cluster in self.live_clusters() {
+                self.observe_leaving(&cluster);
+                self.dirty.insert(cluster);
+            }
+        }
+    }
+
+    /// Returns whether a work that is not wanted is still live.
+    pub fn has_unwanted_works(&self) -> bool {
+        !self.removal.is_idle()
+    }
+
+    fn live_clusters(&self) -> BTreeSet<ClusterName> {
+        let live = self.all_works().filter(|(_, work)| !work.deleting);
+        live.map(|(key, _)| key.cluster).collect()
+    }
+
+    /// Notices whether a cluster has a live work that is not wanted.
+    pub(super) fn observe_leaving(&mut self, cluster: &ClusterName) {
+        let is_leaving = (self.is_being_deleted() || !self.is_selected(cluster))
+            && (self.live_works_in(cluster).next().is_some()
+                || self.parts.firsts_in(cluster).next().is_some());
+        self.removal.observe(cluster, is_leaving);
+    }
+
+    pub(super) fn review_removals(&mut self) {
+        if self.removal.needs_count() {
+            self.removal.set_count(self.live_clusters().len());
+        }
+        let placements = || self.placements.values();
+        let mut facts = placements().filter_map(|it| it.facts.as_ref());
+        let selection = if !placements().all(Placement::is_decided) {
+            Selection::Unknown
+        } else if facts.any(|facts| facts.selected as usize > facts.clusters.len()) {
+            Selection::Inconsistent
+        } else {
+            Selection::Known
+        };
+        self.dirty.extend(self.removal.review(self.now, selection));
+    }
+
+    /// Returns the reason and the message of the condition that announces a mass removal.
+    pub(super) fn pending_removal(&self) -> Option<(&'static str, String)> {
+        let pending = self.removal.pending()?;
+        let why = match pending.cause {
+            RemovalCause::NamespaceDeleted => "its namespace is being deleted",
+            _ => "they are no longer selected",
+        };
+        let when = pending.until.map_or_else(
+            || "once it is approved".to_owned(),
+            |until| format!("at {}, or once it is approved", format_time(until)),
+        );
+        let message = format!(
+            "the set will be removed from {} of {}, first {}, because {why}: this happens {when} \
+             with muster rollout approve {} -n {} --removal",
+            pending.clusters,
+            clusters(pending.out_of),
+            pending.first,
+            self.name,
+            self.namespace
+        );
+        let reason = match pending.until {
+            Some(_) => names::REASON_WAITING_FOR_DELAY,
+            None => names::REASON_WAITING_FOR_APPROVAL,
+        };
+        Some((reason, message))
+    }
+
+    /// Describes what else keeps unwanted works in their clusters.
+    pub(super) fn removal_blocker(&self) -> Option<String> {
+        let undecided = self.placements.iter().find(|(_, it)| !it.is_decided());
+        let waiting = self.removal.waiting();
+        if let Some((name, _)) = undecided.filter(|_| waiting > 0 && !self.hub_state.deleting) {
+            return Some(format!(
+                "the works in {} stay until placement {name} has decisions",
+                clusters(waiting)
+            ));
+        }
+        let cluster = self.removal.released().first()?;
+        let dependent = self.dependencies.first_dependent(cluster)?;
+        Some(format!(
+            "the removal from {cluster} waits for set {dependent}, which depends on this one"
+        ))
+    }
+}
