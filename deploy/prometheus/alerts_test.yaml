@@ -208,6 +208,25 @@ tests:
               summary: "rollouts make no progress"
               description: "1 replica sets are under way, and nothing has changed in them for half an hour."
               runbook_url: docs/troubleshooting.md#musterrolloutstalled
+  - name: MusterMassRemovalPending
+    interval: 1m
+    input_series:
+      - series: 'muster_mwrs_pending_removals{namespace="muster-hub", job="muster-hub", instance="hub-0:9090"}'
+        values: '0x5 1x10'
+    alert_rule_test:
+      - alertname: MusterMassRemovalPending
+        eval_time: 5m
+      - alertname: MusterMassRemovalPending
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              namespace: muster-hub
+              job: muster-hub
+            exp_annotations:
+              summary: "a set is about to be removed from many clusters"
+              description: "The removal of 1 replica sets is announced. Unless it is undone, it deletes their workloads."
+              runbook_url: docs/troubleshooting.md#mustermassremovalpending
   - name: MusterWorkWritesFailing
     interval: 1m
     input_series:

@@ -291,6 +291,15 @@ async function explain(event) {
   }
 }
 
+/**
+ * Returns whether a set is about to be removed from many clusters.
+ * @param {{conditions?: {type: string}[]}} status
+ * @returns {boolean}
+ */
+function isRemovalPending(status) {
+  return (status.conditions ?? []).some((condition) => condition.type === "RemovalPending");
+}
+
 function rollout(set) {
   const [namespace, name] = set.actor.split("/");
   const phase = set.status.phase;
@@ -298,6 +307,7 @@ function rollout(set) {
     make("div", { class: "title" },
       make("h3", {}, set.actor),
       phase ? chip(phase) : chip("waiting", "no clusters selected"),
+      isRemovalPending(set.status) ? chip("Failed", "removal pending") : [],
       make("span", { class: "faint" }, set.complete ? "" : "still loading")),
     make("p", { class: "message" }, set.status.message ?? ""),
     Object.keys(set.stands).length ? bar(set.stands) : [],
@@ -314,7 +324,7 @@ function rollout(set) {
 
 /** Returns the sort key of a set: failed first, ready last. */
 function urgency({ status, stands: phases }) {
-  if (status.phase === "Failed") return 0;
+  if (status.phase === "Failed" || isRemovalPending(status)) return 0;
   if (FAILING_PHASES.some((phase) => phases[phase])) return 1;
   return status.phase === "Ready" ? 3 : 2;
 }

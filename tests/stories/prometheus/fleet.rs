@@ -31,7 +31,7 @@ const WORK: &str = "work.open-cluster-management.io";
 
 /// | Process | Failures |
 /// |---|---|
-/// | `hub` | a selected cluster has no namespace, a work is never applied in time; it may not write statuses of sets |
+/// | `hub` | a selected cluster has no namespace, a work is never applied in time, a removal waits; it may not write statuses of sets |
 /// | `standby` | another process holds the lease |
 /// | `agents` | of three clusters: works that cannot be applied, and fewer watches than wanted; no right to watch, nor to write its statuses; no answer |
 /// | `rules` | its broker is down; one sink fails intermittently and one always; a rule matches nothing |
@@ -286,6 +286,14 @@ async fn prepare_hub(hub: &Cluster) -> Result<()> {
             "manifestWorkTemplate": {"workload": {
                 "manifests": [config_map("missing", "hopeless", "1")]}}}});
     create(hub, &hopeless).await?;
+    let mut deselected = work("standby", "leaving", &config_map("default", "leaving", "1"));
+    deselected["metadata"]["labels"] =
+        json!({format!("{WORK}/manifestworkreplicaset"): "default.leaving"});
+    create(hub, &deselected).await?;
+    let mut leaving = hopeless;
+    leaving["metadata"]["name"] = json!("leaving");
+    leaving["spec"]["massRemoval"] = json!({"minClusters": 1, "percent": 0});
+    create(hub, &leaving).await?;
     // All but the status of sets.
     may(
         hub,

@@ -116,6 +116,14 @@ spec:
             summary: "rollouts make no progress"
             description: "{{ $value }} replica sets are under way, and nothing has changed in them for half an hour."
             runbook_url: docs/troubleshooting.md#musterrolloutstalled
+        - alert: MusterMassRemovalPending
+          expr: sum by (namespace, job) (muster_mwrs_pending_removals) > 0
+          labels:
+            severity: critical
+          annotations:
+            summary: "a set is about to be removed from many clusters"
+            description: "The removal of {{ $value }} replica sets is announced. Unless it is undone, it deletes their workloads."
+            runbook_url: docs/troubleshooting.md#mustermassremovalpending
         - alert: MusterWorkWritesFailing
           expr: sum by (namespace, job) (rate(muster_mwrs_work_writes_total{result="error"}[5m])) > 0
           for: 15m
