@@ -91,6 +91,15 @@ spec:
                 - Background
                 - Foreground
                 type: string
+              dependsOn:
+                description: >-
+                  Names of sets in this namespace that must be healthy in a cluster before this
+                  set is written there. Not in upstream.
+                items:
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
               gates:
                 description: Conditions for moving on from one decision group to the next. Not in upstream.
                 items:
@@ -159,6 +168,14 @@ spec:
                 enum:
                 - Applied
                 - WellKnown
+                type: string
+              hooks:
+                description: >-
+                  With Helm, manifests with the annotation `helm.sh/hook` run in their order
+                  around the others. Defaults to None. Not in upstream.
+                enum:
+                - None
+                - Helm
                 type: string
               manifestWorkTemplate:
                 description: Spec of the work that each cluster gets.
@@ -450,6 +467,33 @@ spec:
                         type: array
                     type: object
                 type: object
+              massRemoval:
+                description: >-
+                  When a removal from many clusters waits. The defaults are settings of the hub.
+                  Not in upstream.
+                properties:
+                  delay:
+                    description: How long it waits, such as `10m`.
+                    type: string
+                  minClusters:
+                    description: >-
+                      A removal waits if it affects at least this many clusters, and more than
+                      `percent`.
+                    format: uint32
+                    minimum: 0.0
+                    type: integer
+                  percent:
+                    description: >-
+                      A removal waits if it affects more than this share of the set's clusters, and
+                      at least `minClusters`. With 100, none waits.
+                    format: uint32
+                    maximum: 100.0
+                    minimum: 0.0
+                    type: integer
+                  requireApproval:
+                    description: Whether it waits for an approval, however long that takes.
+                    type: boolean
+                type: object
               onFailure:
                 description: >-
                   What happens when more clusters fail than maxFailures allows. If unset, the
@@ -531,6 +575,13 @@ spec:
                   - target
                   type: object
                 maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
+              parts:
+                description: "Further manifests, for applications that do not fit into one work: the names of ControllerRevisions in this namespace whose data is `{\"manifests\": [...]}`. Each becomes a work of its own, in order, after the template's. Not in upstream."
+                items:
+                  type: string
+                maxItems: 160
                 type: array
                 x-kubernetes-list-type: atomic
               placementRefs:
@@ -696,6 +747,72 @@ spec:
                   Whether variables such as `${cluster.name}` in the template are replaced. Not
                   in upstream.
                 type: boolean
+              updateStrategy:
+                description: >-
+                  The update strategy of the manifests that have none in manifestConfigs. Not in
+                  upstream.
+                properties:
+                  serverSideApply:
+                    description: Settings for ServerSideApply; without effect under other types.
+                    properties:
+                      fieldManager:
+                        default: work-agent
+                        description: Field manager to apply as. It must start with `work-agent`.
+                        pattern: ^work-agent
+                        type: string
+                      force:
+                        description: Whether fields that another manager owns are taken over.
+                        type: boolean
+                      ignoreFields:
+                        description: Fields that are left out of the apply.
+                        items:
+                          description: Fields that server-side apply leaves alone while a condition holds.
+                          properties:
+                            condition:
+                              default: OnSpokePresent
+                              description: "When the fields are left alone: OnSpokePresent once the object exists, OnSpokeChange while the managed cluster has changed them."
+                              enum:
+                              - OnSpokePresent
+                              - OnSpokeChange
+                              type: string
+                            jqPathExpressions:
+                              description: The fields as jq path expressions.
+                              items:
+                                type: string
+                              type: array
+                            jsonPaths:
+                              description: The fields as Kubernetes JSONPaths.
+                              items:
+                                type: string
+                              type: array
+                            jsonPointers:
+                              description: The fields as JSON pointers (RFC 6901), for example `/spec/replicas`.
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - condition
+                          type: object
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - condition
+                        x-kubernetes-list-type: map
+                    type: object
+                  type:
+                    default: Update
+                    description: >-
+                      Update writes the desired state, CreateOnly leaves an existing object alone,
+                      ServerSideApply owns the fields of the manifest and no others, ReadOnly never
+                      writes and only reports.
+                    enum:
+                    - Update
+                    - CreateOnly
+                    - ServerSideApply
+                    - ReadOnly
+                    type: string
+                required:
+                - type
+                type: object
             required:
             - placementRefs
             - cascadeDeletionPolicy
@@ -704,7 +821,7 @@ spec:
             description: The aggregated status of the set's works.
             properties:
               conditions:
-                description: "Conditions: PlacementVerified, PlacementRolledOut, ManifestworkApplied, Progressing, Ready, and Stalled while it is true."
+                description: "Conditions: PlacementVerified, PlacementRolledOut, ManifestworkApplied, Progressing, Ready, and Stalled and RemovalPending while they are true."
                 items:
                   description: One aspect of the object's state.
                   properties:
