@@ -17,6 +17,7 @@ mod guarded_rollout;
 mod idle_agent;
 mod irrelevant_changes;
 mod joining;
+mod large_set;
 mod mailbox;
 mod many_agents;
 mod many_sets;
@@ -70,6 +71,7 @@ fn main() -> Result<()> {
         Some("idle_agent") => idle_agent::run(),
         Some("irrelevant_changes") => irrelevant_changes::run(),
         Some("joining") => joining::run(),
+        Some("large_set") => large_set::run(),
         Some("mailbox") => mailbox::run(),
         Some("many_agents") => many_agents::run(),
         Some("many_sockets") => many_sockets::run(),
@@ -95,6 +97,7 @@ fn main() -> Result<()> {
         Some(many_sockets::BROKER) => many_sockets::run_broker(),
         Some(grpc::HUB) => grpc::run_hub(),
         Some(stores::STORE) => stores::run_store(),
+        Some(large_set::HUB) => large_set::run_hub(),
         Some(scale::HUB) => scale::run_hub(),
         Some(support::agent::ARGUMENT) => support::agent::run(),
         Some(support::api_process::ARGUMENT) => support::api_process::run(),
