@@ -13,6 +13,7 @@ use crate::cache::records::Records;
 use crate::client::applied_work::Identity;
 use crate::client::hub_works::Hub;
 use crate::client::spoke::Spoke;
+use crate::events::Events;
 use crate::{AgentDeps, AgentSettings};
 
 /// The shared environment of a cluster's works.
@@ -26,6 +27,7 @@ pub(crate) struct Env {
     pub(crate) access: Access,
     /// Objects that works want but do not own yet.
     pub(crate) claims: Claims,
+    pub(crate) events: Events,
     current: watch::Sender<Current>,
 }
 
@@ -94,6 +96,7 @@ impl Env {
             records: Records::default(),
             access: Access::default(),
             claims: Claims::default(),
+            events: Events::new(deps.io.clone(), deps.spoke.clone()),
             current: watch::Sender::new(Current::new(
                 deps.settings.clone(),
                 (liveness, Clocks::now()),

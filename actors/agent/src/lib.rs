@@ -20,7 +20,7 @@
 //! | `client` | requests to the hub and the spoke |
 //! | `work` | a work with its spec and status undecoded |
 //! | `plans`, `requeue` | compiled rules; when to reconcile again |
-//! | `settings`, `metrics` | configuration and metrics |
+//! | `settings`, `metrics`, `events` | configuration, metrics and Events |
 //!
 //! Pure functions in `muster-core` decide what to write and what to report.
 
@@ -30,6 +30,7 @@ mod client;
 mod cluster_agent;
 mod deps;
 mod env;
+mod events;
 mod eviction;
 mod manifest_work;
 mod metrics;

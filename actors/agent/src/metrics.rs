@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use metrics::{counter, gauge, histogram};
+use muster_core::removal::Cause;
 use muster_metrics::{Label, Metric};
 
 const WORKS: Metric = Metric::gauge(
@@ -49,6 +50,26 @@ const APPLY_WRITES: Metric = Metric::counter(
         ("update", "the object differed from its manifest"),
         ("delete", "the object is no longer needed"),
         ("none", "the object was up to date"),
+    ],
+)]);
+const DELETIONS: Metric = Metric::counter(
+    "muster_agent_deletions_total",
+    "Objects that the agent has deleted, by cause.",
+)
+.labels(&[Label::one_of(
+    "cause",
+    &[
+        (Cause::WorkDeleted.as_str(), "the work was deleted"),
+        (
+            Cause::ManifestRemoved.as_str(),
+            "the manifest left the work",
+        ),
+        (
+            Cause::RolledBack.as_str(),
+            "a rollback removed the manifest",
+        ),
+        (Cause::Evicted.as_str(), "the work was missing from the hub"),
+        (Cause::Recreated.as_str(), "the object is created again"),
     ],
 )]);
 const STATUS_PATCHES: Metric = Metric::counter(
@@ -120,6 +141,7 @@ pub const METRICS: &[Metric] = &[
     RECONCILES,
     RECONCILE_DURATION,
     APPLY_WRITES,
+    DELETIONS,
     STATUS_PATCHES,
     FEEDBACK,
     FEEDBACK_LATENCY,
@@ -195,6 +217,11 @@ pub(crate) fn applied(write: Write) {
         Write::None => "none",
     };
     counter!(APPLY_WRITES.name, "write" => write).increment(1);
+}
+
+pub(crate) fn deleted(cause: Cause) {
+    applied(Write::Delete);
+    counter!(DELETIONS.name, "cause" => cause.as_str()).increment(1);
 }
 
 pub(crate) fn feedback_evaluated(failed: bool) {

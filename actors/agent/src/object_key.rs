@@ -1,18 +1,29 @@
 //! The key that identifies an object within a work.
 
 use muster_api::work::ManifestResourceMeta;
+use muster_core::manifest::Gvk;
+use muster_core::ownership::ObjectId;
 use muster_core::watch_plan::Resource;
 use muster_informers::ObjectPath;
 
 /// Returns a key for the object that does not depend on its API version.
 pub(crate) fn key_of(meta: &ManifestResourceMeta) -> String {
-    let ManifestResourceMeta {
+    key_of_id(ObjectId {
+        group: &meta.group,
+        resource: &meta.resource,
+        namespace: &meta.namespace,
+        name: &meta.name,
+    })
+}
+
+/// Like [`key_of`].
+pub(crate) fn key_of_id(id: ObjectId<'_>) -> String {
+    let ObjectId {
         group,
         resource,
         namespace,
         name,
-        ..
-    } = meta;
+    } = id;
     format!("{group}/{resource}/{namespace}/{name}")
 }
 
@@ -22,5 +33,14 @@ pub(crate) fn path_of(meta: &ManifestResourceMeta) -> ObjectPath {
         resource: Resource::new(&*meta.group, &*meta.version, &*meta.resource),
         namespace: meta.namespace.as_str().into(),
         name: meta.name.as_str().into(),
+    }
+}
+
+/// Returns the type of a manifest's object.
+pub(crate) fn gvk_of(meta: &ManifestResourceMeta) -> Gvk<'_> {
+    Gvk {
+        group: &meta.group,
+        version: &meta.version,
+        kind: &meta.kind,
     }
 }

@@ -22,7 +22,8 @@ pub(crate) const PENDING: BackoffPolicy = BackoffPolicy {
     reset_after: Duration::from_secs(300),
 };
 
-/// For workloads that are not ready. Only their pods say why, and those are not watched.
+/// For workloads that are not ready: only their pods say why, and those are not watched. Also for
+/// hooks, conflicts and fights.
 const PODS: BackoffPolicy = BackoffPolicy {
     first: Duration::from_millis(250),
     max: Duration::from_secs(15),
@@ -47,7 +48,7 @@ pub(crate) struct RequeueReasons {
     pub(crate) pending: bool,
     /// The executor lacks a permission.
     pub(crate) denied: bool,
-    /// A workload is not ready.
+    /// A workload is not ready, or the work waits for something else on the cluster.
     pub(crate) pods: bool,
     /// The minimum delay that a server asked for.
     pub(crate) after: Option<Duration>,

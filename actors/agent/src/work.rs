@@ -8,9 +8,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use muster_api::WorkName;
-use muster_api::constants::MANIFEST_WORK_FINALIZER;
+use muster_api::constants::{
+    HANDOVER_LABEL, HOOKS_LABEL, MANIFEST_WORK_FINALIZER,
+    MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY, ROLLBACK_ANNOTATION,
+};
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
+use muster_core::manifest::ParsedManifest;
 use serde_json::value::RawValue;
 
 /// One state of a work. Cheap to clone.
@@ -33,6 +37,8 @@ pub struct Work {
     /// Whether it arrived as a `manifest` event; see
     /// [`is_single_manifest`](muster_cloudevents::work::is_single_manifest).
     pub is_single_manifest: bool,
+    /// Whether its spec is that of an automatic rollback.
+    pub is_rollback: bool,
     /// The spec as JSON; `{}` if there is none.
     spec: Arc<str>,
     /// The status as JSON; `{}` if there is none.
@@ -65,6 +71,9 @@ impl From<RawManifestWork> for Work {
             finalizers: meta.finalizers.unwrap_or_default().into(),
             deleting: meta.deletion_timestamp.is_some(),
             is_single_manifest: is_single_manifest(meta.annotations.as_ref()),
+            is_rollback: (meta.annotations.as_ref())
+                .and_then(|all| all.get(ROLLBACK_ANNOTATION))
+                .is_some_and(|value| value == "true"),
             spec: json(raw.spec),
             status: json(raw.status),
         }
@@ -98,6 +107,29 @@ impl Work {
             check_size(&spec.workload.manifests)?;
         }
         Ok(spec)
+    }
+
+    /// Decodes the manifests that can be read.
+    pub(crate) fn manifests(&self) -> impl Iterator<Item = ParsedManifest> + use<> {
+        let manifests = self.spec().unwrap_or_default().workload.manifests;
+        let all = manifests.into_iter().enumerate();
+        all.filter_map(|(at, manifest)| ParsedManifest::parse(at, manifest.as_json()).ok())
+    }
+
+    /// Returns the owner label, if the work is of a set.
+    pub(crate) fn set(&self) -> Option<&str> {
+        let label = MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
+        self.labels.get(label).map(String::as_str)
+    }
+
+    /// Returns whether Helm's hook annotations order its manifests.
+    pub(crate) fn has_hooks(&self) -> bool {
+        self.labels.get(HOOKS_LABEL).is_some_and(|it| it == "Helm")
+    }
+
+    /// Returns whether it has stubs for objects that leave it for another part of its set.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        self.labels.contains_key(HANDOVER_LABEL)
     }
 
     /// Decodes the status. An invalid one counts as empty and will be overwritten.

@@ -15,6 +15,8 @@ use crate::conditions::{self, Status};
 pub enum FetchOutcome<'a> {
     /// The object exists.
     Found,
+    /// The object does not exist and need not, for this reason.
+    NotNeeded(&'a str),
     /// The object does not exist.
     NotFound,
     /// The request failed with this message.
@@ -37,6 +39,7 @@ pub fn manifest_available(outcome: FetchOutcome<'_>, now: Timestamp) -> Conditio
             RESOURCE_AVAILABLE,
             "Resource is available".into(),
         ),
+        FetchOutcome::NotNeeded(why) => (Status::True, RESOURCE_AVAILABLE, why.into()),
         FetchOutcome::NotFound => (
             Status::False,
             RESOURCE_NOT_AVAILABLE,

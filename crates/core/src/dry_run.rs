@@ -8,11 +8,12 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::constants::{CONDITION_RULE_EVALUATED, MANIFEST_DRIFTED, WORK_COMPLETE};
 use muster_api::work::{ConditionRule, ConditionRuleType, ManifestWorkSpec};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::conditions::{self, Status};
 use crate::diff::Diff;
+use crate::inventory::Item;
 
 const API_VERSION: &str = "muster.dev/v1alpha1";
 const KIND: &str = "DryRun";
@@ -29,6 +30,33 @@ pub struct DryRun {
     /// The positions of the manifests that the cluster already has in this form, in order.
     #[serde(default)]
     pub unchanged: Vec<usize>,
+    /// The objects that would leave.
+    #[serde(default)]
+    pub removals: Removals,
+}
+
+/// Asks what would become of the objects that leave a set. The answers follow those for the
+/// manifests in the status.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Removals {
+    /// The owner label of the set's works.
+    pub set: String,
+    /// The objects that leave.
+    pub objects: Vec<Item>,
+    /// The objects that remain, if a Namespace or CRD leaves.
+    pub remaining: Vec<Item>,
+}
+
+impl Removals {
+    /// Adds the question to a spec from [`DryRun::wrap`]. Earlier agents ignore it.
+    pub fn add_to(&self, wrapped: &mut Value) {
+        if let Some(dry_run) = wrapped.pointer_mut("/workload/manifests/0")
+            && !self.objects.is_empty()
+        {
+            dry_run["removals"] = json!(self);
+        }
+    }
 }
 
 impl DryRun {
@@ -97,6 +125,10 @@ pub enum Effect {
     Update(Diff),
     /// Delete the object and create it again, because immutable fields change.
     Recreate(Diff),
+    /// Delete the object, and with it what these lines describe.
+    Delete(Vec<String>),
+    /// Leave the object on the cluster, for this reason.
+    Keep(String),
 }
 
 impl Effect {
@@ -107,6 +139,11 @@ impl Effect {
             Self::Create(diff) => Some(format!("create\n{diff}")),
             Self::Update(diff) => Some(format!("update\n{diff}")),
             Self::Recreate(diff) => Some(format!("delete and create\n{diff}")),
+            Self::Delete(contents) => {
+                let lines = contents.iter().map(|line| format!("\n- with {line}"));
+                Some(["delete".to_owned()].into_iter().chain(lines).collect())
+            }
+            Self::Keep(why) => Some(format!("keep, because {why}")),
         }
     }
 
@@ -117,10 +154,11 @@ impl Effect {
         let mut text = text.unwrap_or_default();
         match bytes_left.checked_sub(text.len()) {
             Some(left) => *bytes_left = left,
-            None => text.replace_range(
-                text.find('\n').unwrap_or_default()..,
-                "\n… the diffs of this work are too long",
-            ),
+            None => {
+                if let Some(end) = text.find('\n') {
+                    text.replace_range(end.., "\n… the diffs of this work are too long");
+                }
+            }
         }
         conditions::new(
             MANIFEST_DRIFTED,

@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::manifest::{Gvk, ParsedManifest};
 
@@ -17,6 +18,18 @@ pub const MAX_INVENTORY_BYTES: usize = 128 << 10;
 pub struct Item(String, String, String, String);
 
 impl Item {
+    /// Names the object of a manifest.
+    pub fn of(manifest: &Value) -> Self {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let metadata = &manifest["metadata"];
+        Self(
+            text(&manifest["apiVersion"]),
+            text(&manifest["kind"]),
+            text(&metadata["namespace"]),
+            text(&metadata["name"]),
+        )
+    }
+
     /// Returns the group, version and kind.
     pub fn gvk(&self) -> Gvk<'_> {
         Gvk::new(&self.0, &self.1)
@@ -41,15 +54,7 @@ impl Inventory {
     /// Lists the manifests that name an object.
     pub fn of<'a>(manifests: impl IntoIterator<Item = &'a ParsedManifest>) -> Self {
         let named = manifests.into_iter().filter(|it| it.check_name().is_ok());
-        let items = named.map(|it| {
-            Item(
-                it.api_version().into(),
-                it.gvk().kind.into(),
-                it.namespace().into(),
-                it.name().into(),
-            )
-        });
-        Self(items.collect())
+        Self(named.map(|it| Item::of(&it.object)).collect())
     }
 
     /// Returns the items in order.

@@ -30,6 +30,7 @@ pub mod ownership;
 pub mod placement;
 pub mod preview;
 mod recent;
+pub mod removal;
 pub mod replicaset;
 pub mod rollout;
 pub mod rule_events;

@@ -371,6 +371,24 @@ fn is_cluster_scoped(group: &str, kind: &str) -> bool {
     )
 }
 
+/// Returns the types that a manifest defines and serves, if it is a CRD.
+pub fn defined_types(manifest: &Value) -> impl Iterator<Item = Gvk<'_>> {
+    let (gvk, spec) = (Gvk::of(manifest), &manifest["spec"]);
+    let is_crd = (gvk.group, gvk.kind) == ("apiextensions.k8s.io", "CustomResourceDefinition");
+    let versions = spec["versions"].as_array().filter(|_| is_crd);
+    let served = versions
+        .into_iter()
+        .flatten()
+        .filter(|it| it["served"] == true);
+    served.filter_map(|version| {
+        Some(Gvk {
+            group: spec["group"].as_str()?,
+            version: version["name"].as_str()?,
+            kind: spec["names"]["kind"].as_str()?,
+        })
+    })
+}
+
 /// Default limit on the total size of a work's manifests.
 pub const DEFAULT_MANIFEST_LIMIT_BYTES: usize = 500 * 1024;
 

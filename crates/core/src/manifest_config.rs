@@ -69,6 +69,8 @@ pub struct ManifestConfigs<'a> {
     wildcards: HashMap<(&'a str, &'a str), Vec<usize>>,
     /// Positions of the entries that apply to any object.
     unconditional: Vec<usize>,
+    /// The strategy of the entry whose whole identifier is `*`.
+    default_strategy: Option<&'a UpdateStrategy>,
     steps_left: usize,
 }
 
@@ -94,7 +96,12 @@ impl<'a> ManifestConfigs<'a> {
                 exact.entry(object).or_default().push(position);
             }
         }
+        let mut defaults = entries.iter().filter(|entry| {
+            let id = &entry.resource_identifier;
+            [&id.group, &id.resource, &id.namespace, &id.name] == ["*"; 4]
+        });
         Self {
+            default_strategy: defaults.find_map(|entry| entry.update_strategy.as_ref()),
             entries,
             exact,
             wildcards,
@@ -114,7 +121,8 @@ impl<'a> ManifestConfigs<'a> {
 
     /// Finds the options of an object (`ocm`: `pkg/work/helper.FindManifestConfiguration`).
     ///
-    /// Group and resource of an entry match exactly, name and namespace by [`wildcard_match`].
+    /// Group and resource of an entry match exactly, name and namespace by [`wildcard_match`]. An
+    /// entry in which all four are `*` gives the update strategy of the objects that have none.
     ///
     /// Differs from upstream: an object is watched if any matching entry requests it. Upstream uses
     /// the last matching entry, and ignores an entry that sets nothing else. Since the CRD defaults
@@ -149,9 +157,9 @@ impl<'a> ManifestConfigs<'a> {
         }
         matching.sort_unstable();
         let entries = self.entries;
-        Ok(merge_entries(
-            matching.into_iter().map(|position| &entries[position]),
-        ))
+        let mut found = merge_entries(matching.into_iter().map(|position| &entries[position]));
+        found.update_strategy = found.update_strategy.or(self.default_strategy);
+        Ok(found)
     }
 }
 

@@ -1,5 +1,4 @@
-//! Ownership of applied objects: owner references, orphaning, and cleanup of objects that were
-//! removed from a work.
+//! Ownership of applied objects: owner references and orphaning.
 
 use std::collections::HashSet;
 
@@ -11,6 +10,9 @@ use serde_json::{Map, Value};
 const OWNER_API_VERSION: &str = "work.open-cluster-management.io/v1";
 const OWNER_KIND: &str = "AppliedManifestWork";
 
+/// The Namespace that is the second owner of objects. Kubernetes never deletes it.
+pub const ANCHOR_NAMESPACE: &str = "kube-system";
+
 /// The `AppliedManifestWork` of a work, as the owner of its objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Owner {
@@ -18,6 +20,11 @@ pub struct Owner {
     pub name: String,
     /// Its UID.
     pub uid: String,
+    /// The UID of [`ANCHOR_NAMESPACE`], if objects get that as a second owner.
+    ///
+    /// No finalizer stops the garbage collector from deleting the dependents of a record that is
+    /// deleted in the foreground. Only another owner does.
+    pub anchor: Option<String>,
 }
 
 /// The desired change to an object's owner reference.
@@ -57,7 +64,8 @@ impl OwnerChange {
     /// Returns the object's references after the change, or `None` if they are unchanged.
     ///
     /// References match by kind, API group and name. A recreated `AppliedManifestWork` has a new
-    /// UID, so its old reference is replaced.
+    /// UID, so its old reference is replaced. The anchor comes with a record's reference, and goes
+    /// with the last one.
     pub fn merge(&self, references: &[OwnerReference]) -> Option<Vec<OwnerReference>> {
         let (Self::Own(owner) | Self::Disown(owner)) = self;
         let desired = owner.reference();
@@ -75,6 +83,11 @@ impl OwnerChange {
                 merged.remove(index);
             }
             (Self::Disown(_), None) => return None,
+        }
+        if !merged.iter().any(is_record) {
+            merged.retain(|it| !is_anchor(it));
+        } else if matches!(self, Self::Own(_)) && !merged.iter().any(is_anchor) {
+            merged.extend(owner.anchor_reference());
         }
         Some(merged)
     }
@@ -98,6 +111,28 @@ impl Owner {
             ..OwnerReference::default()
         }
     }
+
+    /// Returns the reference to the anchor, if objects get one.
+    pub fn anchor_reference(&self) -> Option<OwnerReference> {
+        Some(OwnerReference {
+            api_version: "v1".into(),
+            kind: "Namespace".into(),
+            name: ANCHOR_NAMESPACE.into(),
+            uid: self.anchor.clone()?,
+            ..OwnerReference::default()
+        })
+    }
+}
+
+/// Returns whether a reference is to the record of a work.
+pub fn is_record(reference: &OwnerReference) -> bool {
+    reference.kind == OWNER_KIND && group(&reference.api_version) == WORK_GROUP_NAME
+}
+
+pub(crate) fn is_anchor(reference: &OwnerReference) -> bool {
+    reference.api_version == "v1"
+        && reference.kind == "Namespace"
+        && reference.name == ANCHOR_NAMESPACE
 }
 
 fn group(api_version: &str) -> &str {
@@ -197,64 +232,10 @@ pub fn untracked(
         .collect()
 }
 
-/// The action for an object that is no longer part of a work.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Removal {
-    /// It is gone, or no longer ours: drop it from the record.
-    Forget,
-    /// Another work owns it, too: write these owner references, then drop it from the record.
-    Disown(Vec<OwnerReference>),
-    /// It is already being deleted: check again later.
-    Wait,
-    /// Delete it with a UID precondition.
-    Delete {
-        /// The expected UID.
-        uid: String,
-    },
-}
-
-/// Decides how to remove a recorded object (`ocm`: `pkg/work/helper.DeleteAppliedResources`).
-/// `live` is the current object of that name.
-pub fn plan_removal(
-    recorded: &AppliedManifestResourceMeta,
-    live: Option<&Value>,
-    owner: &Owner,
-) -> Removal {
-    let Some(metadata) = live.and_then(|live| live.get("metadata")?.as_object()) else {
-        return Removal::Forget;
-    };
-    let references = references(metadata);
-    if !references
-        .iter()
-        .any(|reference| reference.uid == owner.uid)
-    {
-        return Removal::Forget;
-    }
-    let is_other_work = |reference: &OwnerReference| {
-        reference.uid != owner.uid
-            && reference.kind == OWNER_KIND
-            && group(&reference.api_version) == WORK_GROUP_NAME
-    };
-    if references.iter().any(is_other_work) {
-        let others = references
-            .into_iter()
-            .filter(|reference| reference.uid != owner.uid);
-        return Removal::Disown(others.collect());
-    }
-    let uid = metadata
-        .get("uid")
-        .and_then(Value::as_str)
-        .unwrap_or_default();
-    if uid != recorded.uid {
-        return Removal::Forget;
-    }
-    if metadata
-        .get("deletionTimestamp")
-        .is_some_and(|time| !time.is_null())
-    {
-        return Removal::Wait;
-    }
-    Removal::Delete { uid: uid.into() }
+/// Returns the owner references of an object, skipping malformed entries.
+pub fn references_of(object: &Value) -> Vec<OwnerReference> {
+    let metadata = object["metadata"].as_object();
+    metadata.map(references).unwrap_or_default()
 }
 
 /// Returns the owner references in `metadata`, skipping malformed entries.
@@ -270,32 +251,14 @@ pub(crate) fn references(metadata: &Map<String, Value>) -> Vec<OwnerReference> {
 mod tests {
     use std::slice::from_ref;
 
-    use serde_json::json;
-
     use super::*;
 
     fn owner(name: &str, uid: &str) -> Owner {
         Owner {
             name: name.into(),
             uid: uid.into(),
+            anchor: None,
         }
-    }
-
-    fn recorded() -> AppliedManifestResourceMeta {
-        AppliedManifestResourceMeta {
-            uid: "u".into(),
-            name: "a".into(),
-            ..Default::default()
-        }
-    }
-
-    fn live(references: &[OwnerReference], extra: &Value) -> Value {
-        let mut metadata = json!({"name": "a", "uid": "u", "ownerReferences": references});
-        metadata
-            .as_object_mut()
-            .unwrap()
-            .extend(extra.as_object().unwrap().clone());
-        json!({ "metadata": metadata })
     }
 
     #[test]
@@ -327,39 +290,20 @@ mod tests {
     }
 
     #[test]
-    fn an_object_is_deleted_only_if_it_is_ours_alone() {
-        let mine = owner("hash-w", "1");
-        let plan = |live: Option<&Value>| plan_removal(&recorded(), live, &mine);
-        let own = mine.reference();
-        let other_work = owner("hash-x", "2").reference();
-        let deployment = OwnerReference {
-            api_version: "apps/v1".into(),
-            kind: "Deployment".into(),
-            name: "d".into(),
-            uid: "3".into(),
-            ..OwnerReference::default()
+    fn the_anchor_comes_with_the_first_record_and_goes_with_the_last() {
+        let anchored = |name, uid| Owner {
+            anchor: Some("k".into()),
+            ..owner(name, uid)
         };
-
-        assert_eq!(plan(None), Removal::Forget);
-        assert_eq!(plan(Some(&live(&[], &json!({})))), Removal::Forget);
-        assert_eq!(
-            plan(Some(&live(from_ref(&other_work), &json!({})))),
-            Removal::Forget
-        );
-        assert_eq!(
-            plan(Some(&live(&[own.clone(), other_work.clone()], &json!({})))),
-            Removal::Disown(vec![other_work])
-        );
-        assert_eq!(
-            plan(Some(&live(from_ref(&own), &json!({"uid": "v"})))),
-            Removal::Forget
-        );
-        let deleting = json!({"deletionTimestamp": "2026-01-01T00:00:00Z"});
-        assert_eq!(plan(Some(&live(from_ref(&own), &deleting))), Removal::Wait);
-        assert_eq!(
-            plan(Some(&live(&[own, deployment], &json!({})))),
-            Removal::Delete { uid: "u".into() },
-            "owners of other kinds do not count"
-        );
+        let (a, b) = (anchored("a", "1"), anchored("b", "2"));
+        let anchor = a.anchor_reference().unwrap();
+        let one = OwnerChange::Own(a.clone()).merge(&[]).unwrap();
+        assert_eq!(one, [a.reference(), anchor.clone()]);
+        let two = OwnerChange::Own(b.clone()).merge(&one).unwrap();
+        let rest = OwnerChange::Disown(a.clone()).merge(&two).unwrap();
+        assert_eq!(rest, [anchor, b.reference()]);
+        assert_eq!(OwnerChange::Disown(b).merge(&rest), Some(Vec::new()));
+        let taken_over = [a.reference()];
+        assert_eq!(OwnerChange::Own(a).merge(&taken_over), None);
     }
 }

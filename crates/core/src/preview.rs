@@ -7,9 +7,13 @@ use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_DRIFTED};
 use muster_api::work::{FieldValue, ManifestCondition, ManifestWorkSpec, ManifestWorkStatus};
 use serde_json::Value;
 
+use crate::conditions::notes::WARNING;
 use crate::diff::Diff;
-use crate::dry_run::Effect;
+use crate::dry_run::{Effect, Removals};
+use crate::inventory::Item;
+use crate::manifest::{Gvk, defined_types};
 use crate::manifest_config::wildcard_match;
+use crate::removal::{Keep, keep_annotation};
 
 /// The changes on one cluster. Clusters with equal previews are shown together.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,6 +33,19 @@ pub struct Manifests(Vec<(String, Value)>);
 fn object_name(kind: &str, namespace: &str, name: &str) -> String {
     let slash = if namespace.is_empty() { "" } else { "/" };
     format!("{kind} {namespace}{slash}{name}")
+}
+
+/// The kinds that hold data, containers first.
+const DATA_KINDS: [&str; 4] = [
+    "Namespace",
+    "CustomResourceDefinition",
+    "PersistentVolumeClaim",
+    "PersistentVolume",
+];
+
+fn is_one_of(name: &str, kinds: &[&str]) -> bool {
+    let kind = name.split(' ').next();
+    kind.is_some_and(|kind| kinds.contains(&kind))
 }
 
 impl Manifests {
@@ -70,6 +87,28 @@ impl Manifests {
         all.filter(|(_, (name, manifest))| old.get(&**name) == Some(&manifest))
             .map(|(at, _)| at)
             .collect()
+    }
+
+    /// Returns the manifests of `old` whose objects these lack.
+    fn left<'a>(&self, old: &'a Self) -> Vec<&'a (String, Value)> {
+        let new = self.by_name();
+        let gone = old.0.iter().filter(|(name, _)| !new.contains_key(&**name));
+        gone.collect()
+    }
+
+    /// Returns the question about the objects of `old` that these lack. `set` is the owner label of
+    /// the set's works. With no manifests, it asks what deleting the works would do.
+    pub fn removals(&self, old: &Self, set: &str) -> Removals {
+        let left = self.left(old);
+        let has_container = left
+            .iter()
+            .any(|(name, _)| is_one_of(name, &DATA_KINDS[..2]));
+        let remaining = self.0.iter().filter(|_| has_container);
+        Removals {
+            set: set.to_owned(),
+            objects: left.iter().map(|(_, it)| Item::of(it)).collect(),
+            remaining: remaining.map(|(_, it)| Item::of(it)).collect(),
+        }
     }
 
     /// Puts the values that a work has last reported into its manifests, where a path is a plain field.
@@ -123,15 +162,48 @@ fn scalar(value: &FieldValue) -> Option<Value> {
 }
 
 impl Preview {
-    /// Returns a preview with only the objects that would leave the work.
+    /// Returns a preview with only the objects that would leave the work, going by their manifests.
     fn removals(old: &Manifests, new: &Manifests) -> Self {
-        let new = new.by_name();
-        let gone = old.0.iter().filter(|(name, _)| !new.contains_key(&**name));
+        let change = |(name, manifest): &(String, Value)| {
+            let effect = match keep_annotation(manifest) {
+                Some(key) => Effect::Keep(Keep::Annotated(key).to_string()),
+                None if is_one_of(name, &DATA_KINDS[..2]) => {
+                    Effect::Delete(vec!["everything in it".to_owned()])
+                }
+                None => Effect::Delete(Vec::new()),
+            };
+            Some((name.clone(), effect.text()?))
+        };
         Self {
-            changes: gone
-                .map(|(name, _)| (name.clone(), "remove from the work".to_owned()))
-                .collect(),
+            changes: new.left(old).into_iter().filter_map(change).collect(),
             ..Self::default()
+        }
+    }
+
+    /// Returns the Namespaces, CRDs, claims and volumes that would be deleted.
+    pub fn deleted_data(&self) -> impl Iterator<Item = &str> {
+        let deleted = self
+            .changes
+            .iter()
+            .filter(|(_, it)| it.starts_with("delete"));
+        let names = deleted.map(|(name, _)| &**name);
+        names.filter(|name| is_one_of(name, &DATA_KINDS))
+    }
+
+    /// Turns the errors of objects whose type the cluster lacks into creations, if `new` has their
+    /// CRD. A dry run does not create that.
+    pub fn assume_types_of(&mut self, new: &Manifests) {
+        let types: Vec<_> = new.0.iter().flat_map(|(_, it)| defined_types(it)).collect();
+        for (name, manifest) in &new.0 {
+            let error = self.errors.get(name);
+            if error.is_some_and(|it| it.contains("doesn't have a resource type"))
+                && types.contains(&Gvk::of(manifest))
+            {
+                self.errors.remove(name);
+                let create = Effect::Create(Diff::between(&Value::Null, manifest));
+                self.changes
+                    .extend(create.text().map(|it| (name.clone(), it)));
+            }
         }
     }
 
@@ -165,20 +237,33 @@ impl Preview {
             .iter()
             .all(|it| it.resource_meta.group != "muster.dev");
         if !is_understood
-            || entries.len() != new.0.len()
+            || entries.len() < new.0.len()
             || crate::feedback::is_truncated(&status.conditions)
         {
             return None;
         }
         let mut preview = Self::removals(old, new);
-        for ((name, _), entry) in new.0.iter().zip(entries) {
+        let (answers, removals) = entries.split_at(new.0.len());
+        let names = new.0.iter().map(|(name, _)| name.clone());
+        let removals = removals.iter().map(|entry| {
+            let meta = &entry.resource_meta;
+            (object_name(&meta.kind, &meta.namespace, &meta.name), entry)
+        });
+        for (name, entry) in names.zip(answers).chain(removals) {
+            preview.changes.remove(&name);
             let text = |type_, status| {
                 let found = find(&entry.conditions, type_).filter(|it| it.status == status);
                 found.map(|it| (name.clone(), it.message.clone()))
             };
             preview.errors.extend(text(MANIFEST_APPLIED, FALSE));
             preview.changes.extend(text(MANIFEST_DRIFTED, TRUE));
+            if let Some(warning) = WARNING.find(&entry.conditions) {
+                let change = preview.changes.entry(name);
+                let change = change.or_insert_with(|| "no change".to_owned());
+                change.extend(["\nwarning: ", &warning.message]);
+            }
         }
+        preview.assume_types_of(new);
         Some(preview)
     }
 }
@@ -210,7 +295,7 @@ mod tests {
             &serde_json::from_value(before).unwrap(),
             &serde_json::from_value(status).unwrap(),
         );
-        let expected = json!({"K a": "update\n- spec.n[0]: 7\n+ spec.n[0]: 2", "K c": "remove from the work",
+        let expected = json!({"K a": "update\n- spec.n[0]: 7\n+ spec.n[0]: 2", "K c": "delete",
             "K d": "create\n+ metadata.name: \"d\"\n+ spec.n[0]: 1"});
         assert_eq!(json!(Preview::estimate(&old, &new, None).changes), expected);
     }

@@ -72,8 +72,7 @@ async fn an_unchanged_job_is_left_alone_and_a_changed_one_is_reported(world: Wor
     let applied = manifest_condition(&work, 0, "Applied")?;
     let message = applied["message"].as_str().unwrap_or_default();
     ensure!(
-        message.contains("Job.batch \"pi\" is invalid: spec.template: Invalid value: ")
-            && message.ends_with(": field is immutable"),
+        message.ends_with("Job.batch \"pi\" is invalid: spec.template: field is immutable"),
         "{applied}"
     );
     agent.cm("cm").has_data(json!({"a": "2"})).await?;

@@ -68,7 +68,7 @@ async fn a_diff_is_summed_over_clusters_and_changes_nothing(world: World) -> Res
     let parts = [
         "ConfigMap default/app: update",
         r#"+ data.a: "c""#,
-        "default/old: remove",
+        "default/old: delete",
         "Secret default/key: update",
     ];
     ensure!(

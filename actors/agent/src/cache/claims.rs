@@ -5,7 +5,7 @@
 //! recreate the objects.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use muster_api::WorkName;
 use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
@@ -16,8 +16,7 @@ use crate::work::Work;
 /// The claim of one work's latest spec.
 #[derive(Debug)]
 struct Claim {
-    uid: Arc<str>,
-    generation: i64,
+    work: Work,
     /// The objects that could not be applied; `None` until the spec has been tried.
     unsettled: Option<Vec<ManifestResourceMeta>>,
 }
@@ -34,18 +33,36 @@ impl Claims {
     /// Claims every object for a work until this spec of it is settled.
     pub(crate) fn expect(&self, work: &Work) {
         let claim = Claim {
-            uid: Arc::clone(&work.uid),
-            generation: work.generation,
+            work: work.clone(),
             unsettled: None,
         };
         self.lock().insert(work.name.clone(), claim);
     }
 
+    /// Takes a newer state of the same spec, so that no second copy of the spec stays in memory.
+    pub(crate) fn refresh(&self, work: &Work) {
+        if let Some(claim) = self.lock().get_mut(&work.name)
+            && !claim.work.needs_pass(work)
+        {
+            claim.work = work.clone();
+        }
+    }
+
+    /// Returns the latest state of a work.
+    pub(crate) fn work(&self, name: &str) -> Option<Work> {
+        self.lock().get(name).map(|claim| claim.work.clone())
+    }
+
+    /// Returns the latest state of every work.
+    pub(crate) fn works(&self) -> Vec<Work> {
+        self.lock().values().map(|it| it.work.clone()).collect()
+    }
+
     /// Narrows the claim to the objects that could not be applied, unless the spec has changed since.
     pub(crate) fn settle(&self, work: &Work, unsettled: Vec<ManifestResourceMeta>) {
         if let Some(claim) = self.lock().get_mut(&work.name)
-            && claim.uid == work.uid
-            && claim.generation == work.generation
+            && claim.work.uid == work.uid
+            && claim.work.generation == work.generation
         {
             claim.unsettled = Some(unsettled);
         }

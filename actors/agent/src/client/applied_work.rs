@@ -9,17 +9,20 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
-use muster_api::constants::{APPLIED_MANIFEST_WORK_FINALIZER, INVENTORY_ANNOTATION};
+use muster_api::constants::{
+    APPLIED_MANIFEST_WORK_FINALIZER, INVENTORY_ANNOTATION,
+    MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY,
+};
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork, AppliedManifestWorkSpec};
 use muster_core::applied_work::applied_work_name;
-use muster_core::ownership::{Owner, Removal, plan_removal};
+use muster_core::ownership::Owner;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tracing::warn;
 
 use crate::client::calls::{ApiError, Lookup};
 use crate::client::served::Served;
 use crate::client::spoke::{Spoke, Target};
-use crate::metrics::{self, Write};
 use crate::work::Work;
 
 /// Identifies the records of an agent.
@@ -148,7 +151,54 @@ pub(crate) fn owner(record: &AppliedManifestWork) -> Owner {
     Owner {
         name: record.metadata.name.clone().unwrap_or_default(),
         uid: record.metadata.uid.clone().unwrap_or_default(),
+        anchor: None,
     }
+}
+
+/// Returns the owner label, if the record's work is of a set.
+pub(crate) fn set_of(record: &AppliedManifestWork) -> Option<&str> {
+    let label = MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
+    record.labels().get(label).map(String::as_str)
+}
+
+/// Returns when the record was created.
+pub(crate) fn created_at(record: &AppliedManifestWork) -> Option<Timestamp> {
+    record.creation_timestamp().map(|time| time.0)
+}
+
+/// Returns an annotation of the record.
+pub(crate) fn annotation<'a>(record: &'a AppliedManifestWork, key: &str) -> Option<&'a str> {
+    record.annotations().get(key).map(String::as_str)
+}
+
+/// Sets annotations of a record, and removes those that are null.
+pub(crate) async fn annotate(
+    spoke: &Spoke,
+    record: &Owner,
+    annotations: Value,
+) -> Result<AppliedManifestWork, ApiError> {
+    let patch = json!({"metadata": {"uid": record.uid, "annotations": annotations}});
+    spoke.merge(target(&record.name), &patch).await
+}
+
+/// Creates the CRD of records. Returns whether it exists now.
+pub(crate) async fn restore_definition(spoke: &Spoke) -> bool {
+    let definitions = Target {
+        group: "apiextensions.k8s.io",
+        resource: "customresourcedefinitions",
+        ..target("")
+    };
+    for definition in muster_api::crds::spoke() {
+        match spoke.create::<IgnoredAny>(definitions, &definition).await {
+            Ok(_) => warn!(
+                cluster = spoke.cluster(),
+                "the CRD of AppliedManifestWorks was missing, created it"
+            ),
+            Err(error) if error.is_already_exists() => {}
+            Err(_) => return false,
+        }
+    }
+    true
 }
 
 /// The objects on record.
@@ -161,8 +211,7 @@ pub(crate) fn recorded(record: &AppliedManifestWork) -> &[AppliedManifestResourc
 
 /// The annotation with the objects that may exist without being on record.
 pub(crate) fn inventory(record: &AppliedManifestWork) -> &str {
-    let annotation = record.annotations().get(INVENTORY_ANNOTATION);
-    annotation.map_or("", String::as_str)
+    annotation(record, INVENTORY_ANNOTATION).unwrap_or_default()
 }
 
 /// Writes the sorted, deduplicated list of objects if it has changed. Returns the updated record.
@@ -211,7 +260,7 @@ pub(crate) async fn set_eviction_start(
 pub(crate) async fn delete(spoke: &Spoke, record: &AppliedManifestWork) -> Result<(), ApiError> {
     let name = record.metadata.name.as_deref().unwrap_or_default();
     let uid = record.metadata.uid.as_deref().unwrap_or_default();
-    spoke.delete(target(name), uid, None).await
+    spoke.delete(target(name), uid, None).await.map(drop)
 }
 
 /// Removes our finalizer from a record. Returns a description of anything else that blocks it.
@@ -236,103 +285,8 @@ pub(crate) async fn release(
     }
 }
 
-/// The result of removing objects.
-#[derive(Debug, Default)]
-pub(crate) struct Removed {
-    /// Objects that still exist or could not be checked. They stay in the record.
-    pub(crate) pending: Vec<AppliedManifestResourceMeta>,
-    /// A description of the first of them and what blocks it.
-    pub(crate) waits_for: Option<String>,
-    /// The first request that failed.
-    pub(crate) error: Option<ApiError>,
-}
-
-/// Removes the recorded objects that `owner` still owns. A failure does not stop the others.
-pub(crate) async fn remove(
-    spoke: &Spoke,
-    owner: &Owner,
-    resources: Vec<AppliedManifestResourceMeta>,
-) -> Removed {
-    let mut removed = Removed::default();
-    for resource in resources {
-        // Do not retry an unreachable cluster for every object.
-        let lost = removed.error.as_ref().is_some_and(ApiError::is_unreachable);
-        let outcome = if lost {
-            Ok(Some(None))
-        } else {
-            remove_one(spoke, owner, &resource).await
-        };
-        match outcome {
-            Ok(None) => {}
-            Ok(Some(waits_for)) => {
-                removed.waits_for = removed.waits_for.or(waits_for);
-                removed.pending.push(resource);
-            }
-            Err(error) => {
-                let what = Target::from(&resource);
-                removed
-                    .waits_for
-                    .get_or_insert_with(|| format!("{what}: {error}"));
-                removed.error.get_or_insert(error);
-                removed.pending.push(resource);
-            }
-        }
-    }
-    removed
-}
-
-/// Advances the removal of one object. Returns what it waits for, or `None` when it is done.
-async fn remove_one(
-    spoke: &Spoke,
-    owner: &Owner,
-    resource: &AppliedManifestResourceMeta,
-) -> Result<Option<Option<String>>, ApiError> {
-    let (served, live) = match locate(spoke, resource).await? {
-        Located::At(served, live) => (served, live),
-        Located::Gone => return Ok(None),
-        Located::OutOfReach => {
-            let target = Target::from(resource);
-            return Ok(Some(Some(format!("{target} (no version of it is served)"))));
-        }
-    };
-    let target = Target::from(&served);
-    match plan_removal(&served, live.as_ref(), owner) {
-        Removal::Forget => Ok(None),
-        Removal::Disown(references) => {
-            let metadata = live.as_ref().map(|live| &live["metadata"]);
-            let patch = json!({"metadata": {
-                "uid": metadata.map(|metadata| &metadata["uid"]),
-                "resourceVersion": metadata.map(|metadata| &metadata["resourceVersion"]),
-                "ownerReferences": references,
-            }});
-            match spoke.merge::<Value>(target, &patch).await {
-                Err(error) if error.is_missing_route() => Err(error),
-                Err(error) if error.is_not_found() => Ok(None),
-                // It has changed, so the next pass decides again.
-                Err(error) if error.is_conflict() => Ok(Some(None)),
-                answer => answer.map(|_| None),
-            }
-        }
-        Removal::Wait => Ok(Some(Some(describe_wait(target, live.as_ref())))),
-        Removal::Delete { uid } => {
-            metrics::applied(Write::Delete);
-            // Another work may have become an owner since the object was read.
-            let version = live
-                .as_ref()
-                .map(|live| &live["metadata"]["resourceVersion"]);
-            spoke
-                .delete(target, &uid, version.and_then(Value::as_str))
-                .await?;
-            // Most objects disappear immediately. Checking now saves a pass and a short-lived
-            // status.
-            let rest: Option<Value> = spoke.get(target).await?;
-            Ok(rest.map(|rest| Some(describe_wait(target, Some(&rest)))))
-        }
-    }
-}
-
 /// Where a recorded object is.
-enum Located {
+pub(crate) enum Located {
     /// In this version, if it exists.
     At(AppliedManifestResourceMeta, Option<Value>),
     /// Nowhere: its type is gone.
@@ -344,7 +298,7 @@ enum Located {
 /// Finds a recorded object in its recorded version or, if that is no longer served, in another.
 ///
 /// Differs from upstream, which treats an object in an unserved version as deleted and leaks it.
-async fn locate(
+pub(crate) async fn locate(
     spoke: &Spoke,
     resource: &AppliedManifestResourceMeta,
 ) -> Result<Located, ApiError> {
@@ -376,7 +330,7 @@ async fn locate(
 }
 
 /// `configmaps ns1/a (finalizer example.io/hold)`.
-fn describe_wait(target: Target<'_>, live: Option<&Value>) -> String {
+pub(crate) fn describe_wait(target: Target<'_>, live: Option<&Value>) -> String {
     let finalizers = live.and_then(|live| live["metadata"]["finalizers"].as_array());
     match finalizers.and_then(|finalizers| finalizers.first()?.as_str()) {
         Some(finalizer) => format!("{target} (finalizer {finalizer})"),

@@ -4,12 +4,14 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::HeaderMap;
 use http::Request;
-use http::header::RETRY_AFTER;
+use http::header::{RETRY_AFTER, WARNING};
 use kube::Client;
 use kube::client::Body;
 use kube::core::Status;
 use kube::core::response::StatusDetails;
+use muster_core::apply::refusal::{is_immutable, shorten, warning_text};
 use muster_workqueue::Retry;
 use serde::de::DeserializeOwned;
 
@@ -42,7 +44,7 @@ fn refusal(status: &Status) -> String {
     match (status.message.trim(), status.reason.trim()) {
         ("", "") => format!("the API server answered with HTTP status {}", status.code),
         ("", reason) => reason.to_owned(),
-        (message, _) => message.to_owned(),
+        (message, _) => shorten(message),
     }
 }
 
@@ -108,6 +110,11 @@ impl ApiError {
         };
         let causes = details.into_iter().flat_map(|details| &details.causes);
         causes.map(|cause| (cause.field.as_str(), cause.message.as_str()))
+    }
+
+    /// The write changes a field that only a new object can have.
+    pub(crate) fn is_immutable(&self) -> bool {
+        self.fields().any(|(_, message)| is_immutable(message))
     }
 
     /// An object of this name exists.
@@ -221,8 +228,21 @@ impl Calls {
         &self,
         request: Result<Request<Vec<u8>>, kube::core::request::Error>,
     ) -> Result<T, ApiError> {
-        let bytes = within_limit(self.answer(request?)).await?;
-        serde_json::from_slice(&bytes).map_err(|error| ApiError::Malformed(error.to_string()))
+        Ok(self.send_for_warnings(request).await?.0)
+    }
+
+    /// Like [`Self::send`], and also returns the server's warnings.
+    pub(crate) async fn send_for_warnings<T: DeserializeOwned>(
+        &self,
+        request: Result<Request<Vec<u8>>, kube::core::request::Error>,
+    ) -> Result<(T, Vec<String>), ApiError> {
+        let (bytes, headers) = within_limit(self.answer(request?)).await?;
+        let body = serde_json::from_slice(&bytes);
+        let body = body.map_err(|error| ApiError::Malformed(error.to_string()))?;
+        let warnings = headers.get_all(WARNING).into_iter();
+        let warnings =
+            warnings.filter_map(|it| warning_text(&String::from_utf8_lossy(it.as_bytes())));
+        Ok((body, warnings.collect()))
     }
 
     /// Sends a delete, whose answer is the object or a status.
@@ -234,16 +254,16 @@ impl Calls {
         Ok(())
     }
 
-    /// Returns the body of a successful response.
+    /// Returns the body and the headers of a successful response.
     ///
     /// kube's own error conversion drops the headers, and API priority and fairness sends its delay
     /// only there.
-    async fn answer(&self, request: Request<Vec<u8>>) -> Result<Bytes, ApiError> {
+    async fn answer(&self, request: Request<Vec<u8>>) -> Result<(Bytes, HeaderMap), ApiError> {
         let response = self.0.send(request.map(Body::from)).await?;
         let (head, body) = response.into_parts();
         let bytes = body.collect_bytes().await?;
         if !head.status.is_client_error() && !head.status.is_server_error() {
-            return Ok(bytes);
+            return Ok((bytes, head.headers));
         }
         let mut status: Status = serde_json::from_slice(&bytes).unwrap_or_else(|_| {
             let text = String::from_utf8_lossy(&bytes);

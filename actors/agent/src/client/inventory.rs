@@ -3,10 +3,12 @@
 //! Differs from upstream, which has no inventory. If its agent stops between creating and recording
 //! an object, and the manifest is then removed, the object stays.
 
+use std::collections::HashSet;
+
 use muster_api::constants::INVENTORY_ANNOTATION;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_core::inventory::{Inventory, Item};
-use muster_core::ownership::{Owner, untracked};
+use muster_core::ownership::{ObjectId, Owner, untracked};
 use serde_json::{Value, json};
 
 use crate::client::applied_work;
@@ -46,9 +48,29 @@ pub(crate) async fn replace(
     if annotation == applied_work::inventory(&record) {
         return Ok(record);
     }
-    let patch =
-        json!({"metadata": {"uid": owner.uid, "annotations": {INVENTORY_ANNOTATION: annotation}}});
-    spoke.merge(applied_work::target(&owner.name), &patch).await
+    applied_work::annotate(spoke, &owner, json!({INVENTORY_ANNOTATION: annotation})).await
+}
+
+/// Returns the objects of a record's inventory that it owns but does not list.
+pub(crate) async fn unrecorded(
+    spoke: &Spoke,
+    record: &AppliedManifestWork,
+) -> Result<Vec<AppliedManifestResourceMeta>, ApiError> {
+    let (owner, mut found) = (applied_work::owner(record), Vec::new());
+    let recorded = applied_work::recorded(record).iter();
+    let recorded: HashSet<_> = recorded.map(ObjectId::from).collect();
+    for item in Inventory::default().dropped_from(applied_work::inventory(record)) {
+        // An object of a type that cannot be resolved has hardly been applied.
+        if !matches!(resolve(spoke, &item).await, Ok(it) if !recorded.contains(&(&it).into())) {
+            continue;
+        }
+        match find_owned(spoke, &item, &owner).await {
+            Err(ApiError::Malformed(_)) => {}
+            Err(error) if error.is_forbidden() || error.is_invalid() => {}
+            object => found.extend(object?),
+        }
+    }
+    Ok(found)
 }
 
 /// Returns whether a record has no inventory and needs none, because its status lists every object.
@@ -72,7 +94,10 @@ pub(crate) async fn is_redundant(
 }
 
 /// Names an item as the status of a record does, without a UID.
-async fn resolve(spoke: &Spoke, item: &Item) -> Result<AppliedManifestResourceMeta, MapError> {
+pub(crate) async fn resolve(
+    spoke: &Spoke,
+    item: &Item,
+) -> Result<AppliedManifestResourceMeta, MapError> {
     let gvk = item.gvk();
     let mapping = spoke.mapper.find(gvk).await?;
     let namespace = mapping.namespaced.then(|| item.namespace());

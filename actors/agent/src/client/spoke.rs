@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use http::HeaderValue;
 use k8s_openapi::api::authorization::v1::SubjectAccessReview;
@@ -16,16 +16,23 @@ use kube::core::Request;
 use muster_api::ClusterName;
 use muster_api::constants::DEFAULT_FIELD_MANAGER;
 use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
+use muster_core::apply::refusal::shorten;
+use muster_core::ownership::{ANCHOR_NAMESPACE, ObjectId};
+use muster_core::removal::ORIGIN_ANNOTATION;
 use muster_core::secrets;
 use muster_workqueue::{Backoff, BackoffPolicy};
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde_json::Value;
+use serde_json::{Value, json};
+use tracing::warn;
 
 use crate::client::calls::{ApiError, Calls, Lookup, if_found};
 use crate::client::rest_mapper::RestMapper;
 use crate::client::served::{Served, served};
 use crate::metrics;
 use muster_runtime::supervision::{Health, StreamHealth};
+
+/// The most objects in one page of a list.
+const PAGE_SIZE: u32 = 500;
 
 /// Identifies an object on the cluster by its path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,7 +87,17 @@ impl fmt::Display for Target<'_> {
     }
 }
 
-impl Target<'_> {
+impl<'a> Target<'a> {
+    /// Returns the object's identity.
+    pub(crate) const fn id(self) -> ObjectId<'a> {
+        ObjectId {
+            group: self.group,
+            resource: self.resource,
+            namespace: self.namespace,
+            name: self.name,
+        }
+    }
+
     /// Returns a request builder for the collection.
     ///
     /// # Errors
@@ -115,12 +132,35 @@ fn check_segment(field: &str, text: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The kind of write in a dry run.
+/// A way to write a whole object.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum DryWrite<'a> {
+pub(crate) enum Verb<'a> {
     Create,
+    /// Conditional on the resource version.
     Replace,
-    Apply { manager: &'a str, force: bool },
+    /// By server-side apply, which creates a missing object.
+    Apply {
+        manager: &'a str,
+        force: bool,
+    },
+}
+
+/// How much of each object a list returns.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Detail {
+    Full,
+    Metadata,
+}
+
+/// Returns a patch that replaces a whole list in the metadata, and therefore holds only for the
+/// object as it was read.
+pub(crate) fn metadata_patch(live: &Value, field: &str, list: &impl serde::Serialize) -> Value {
+    let metadata = &live["metadata"];
+    json!({"metadata": {
+        "uid": metadata["uid"],
+        "resourceVersion": metadata["resourceVersion"],
+        field: list,
+    }})
 }
 
 /// One managed cluster. Cheap to clone.
@@ -130,6 +170,7 @@ pub(crate) struct Spoke {
     /// Paths of its kinds.
     pub(crate) mapper: RestMapper,
     reachability: Arc<Reachability>,
+    anchor: Arc<OnceLock<Option<String>>>,
 }
 
 /// Whether the cluster responds. It appears in [`Health`] only while failing, because an idle
@@ -183,6 +224,7 @@ impl Spoke {
         Self {
             mapper: RestMapper::new(calls.clone()),
             calls,
+            anchor: Arc::default(),
             reachability: Arc::new(Reachability {
                 cluster: cluster.into(),
                 health,
@@ -285,32 +327,114 @@ impl Spoke {
         self.written(target, object, answer).map(|_| ())
     }
 
-    /// Returns the object that a write would store, and stores nothing.
-    pub(crate) async fn dry_run(
+    /// Writes an object. Returns it as it is stored, or would be without `dry_run`, and the server's
+    /// warnings as one text.
+    pub(crate) async fn write(
         &self,
         target: Target<'_>,
-        write: DryWrite<'_>,
+        verb: Verb<'_>,
         object: &Value,
-    ) -> Result<Value, ApiError> {
+        dry_run: bool,
+    ) -> Result<(Value, String), ApiError> {
         let (requests, params) = (
             target.requests()?,
             PostParams {
-                dry_run: true,
+                dry_run,
                 ..posted()
             },
         );
-        let request = match write {
-            DryWrite::Create => requests.create(&params, encoded(object)?),
-            DryWrite::Replace => requests.replace(target.name, &params, encoded(object)?),
-            DryWrite::Apply { manager, force } => {
+        let request = match verb {
+            Verb::Create => requests.create(&params, encoded(object)?),
+            Verb::Replace => requests.replace(target.name, &params, encoded(object)?),
+            Verb::Apply { manager, force } => {
                 let params = PatchParams {
                     force,
-                    ..PatchParams::apply(manager).dry_run()
+                    dry_run,
+                    ..PatchParams::apply(manager)
                 };
                 requests.patch(target.name, &params, &Patch::Apply(object))
             }
         };
-        self.written(target, object, self.calls.send(request).await)
+        let answer = self.calls.send_for_warnings(request).await;
+        let (stored, warnings) = self.written(target, object, answer)?;
+        let mut warnings = warnings.join("; ");
+        if (target.group, target.resource) == ("", "secrets") {
+            warnings = secrets::redact(&warnings, object);
+        }
+        Ok((stored, shorten(&warnings)))
+    }
+
+    /// Sets the origin of an object that holds data. It is written as a field manager of its own, so
+    /// that no server-side apply removes it.
+    pub(crate) async fn mark_origin(
+        &self,
+        target: Target<'_>,
+        live: &Value,
+        origin: &str,
+    ) -> Result<Value, ApiError> {
+        let patch = json!({"metadata": {
+            "uid": live["metadata"]["uid"],
+            "annotations": {ORIGIN_ANNOTATION: origin},
+        }});
+        let params = PatchParams {
+            field_manager: Some("muster-agent".to_owned()),
+            ..PatchParams::default()
+        };
+        let request = (target.requests()?).patch(target.name, &params, &Patch::Merge(&patch));
+        self.noted(self.calls.send(request).await)
+    }
+
+    /// Returns the UID of the Namespace that anchors objects, unless it cannot be read.
+    pub(crate) async fn anchor(&self) -> Result<Option<String>, ApiError> {
+        if let Some(known) = self.anchor.get() {
+            return Ok(known.clone());
+        }
+        let target = Target {
+            group: "",
+            version: "v1",
+            resource: "namespaces",
+            namespace: "",
+            name: ANCHOR_NAMESPACE,
+        };
+        let namespace: Option<Value> = match self.get(target).await {
+            Err(error) if error.is_forbidden() => {
+                warn!(
+                    cluster = self.cluster(), %error,
+                    "failed to read kube-system, so a foreground deletion of a record takes its objects"
+                );
+                None
+            }
+            read => read?,
+        };
+        let uid = namespace.and_then(|it| Some(it["metadata"]["uid"].as_str()?.to_owned()));
+        Ok(self.anchor.get_or_init(|| uid).clone())
+    }
+
+    /// Lists the collection of a target.
+    pub(crate) async fn list<T: DeserializeOwned>(
+        &self,
+        collection: Target<'_>,
+        detail: Detail,
+    ) -> Result<Vec<T>, ApiError> {
+        #[derive(serde::Deserialize)]
+        struct Page<T> {
+            metadata: kube::core::ListMeta,
+            items: Option<Vec<T>>,
+        }
+        let (requests, mut all) = (collection.requests()?, Vec::new());
+        let mut params = ListParams::default().limit(PAGE_SIZE);
+        loop {
+            let request = match detail {
+                Detail::Full => requests.list(&params),
+                Detail::Metadata => requests.list_metadata(&params),
+            };
+            let page: Page<T> = self.noted(self.calls.send(request).await)?;
+            all.extend(page.items.into_iter().flatten());
+            match page.metadata.continue_ {
+                Some(token) if !token.is_empty() => params = params.continue_token(&token),
+                _ => return Ok(all),
+            }
+        }
     }
 
     /// Lists up to `limit` pods.
@@ -338,18 +462,8 @@ impl Spoke {
         Ok(self.noted(self.calls.send::<List>(request).await)?.items)
     }
 
-    /// Replaces an object, conditional on its resource version.
-    pub(crate) async fn replace(
-        &self,
-        target: Target<'_>,
-        object: &Value,
-    ) -> Result<Value, ApiError> {
-        let requests = target.requests()?;
-        let request = requests.replace(target.name, &posted(), encoded(object)?);
-        self.written(target, object, self.calls.send(request).await)
-    }
-
-    /// Applies an object by server-side apply as `manager`; creates it if there is none.
+    /// Applies an object as another client would.
+    #[cfg(test)]
     pub(crate) async fn apply(
         &self,
         target: Target<'_>,
@@ -357,14 +471,8 @@ impl Spoke {
         manager: &str,
         force: bool,
     ) -> Result<Value, ApiError> {
-        let params = PatchParams {
-            field_manager: Some(manager.to_owned()),
-            force,
-            ..PatchParams::default()
-        };
-        let requests = target.requests()?;
-        let request = requests.patch(target.name, &params, &Patch::Apply(object));
-        self.written(target, object, self.calls.send(request).await)
+        let verb = Verb::Apply { manager, force };
+        Ok(self.write(target, verb, object, false).await?.0)
     }
 
     /// Changes an object by a JSON merge patch.
@@ -391,13 +499,13 @@ impl Spoke {
     }
 
     /// Deletes the object with background propagation, if it still has this UID and `version`.
-    /// Succeeds if it does not.
+    /// Returns whether it did.
     pub(crate) async fn delete(
         &self,
         target: Target<'_>,
         uid: &str,
         version: Option<&str>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<bool, ApiError> {
         let params = DeleteParams {
             preconditions: Some(Preconditions {
                 uid: Some(uid.to_owned()),
@@ -408,8 +516,8 @@ impl Spoke {
         let request = target.requests()?.delete(target.name, &params);
         match self.noted(self.calls.delete(request).await) {
             Err(error) if error.is_missing_route() => Err(error),
-            Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
-            answer => answer,
+            Err(error) if error.is_not_found() || error.is_conflict() => Ok(false),
+            answer => answer.map(|()| true),
         }
     }
 

@@ -191,6 +191,8 @@ impl ManifestWork {
         if needs_pass {
             self.env.claims.expect(&self.work);
             self.backoff = RequeueBackoff::new();
+        } else {
+            self.env.claims.refresh(&self.work);
         }
         needs_pass
     }

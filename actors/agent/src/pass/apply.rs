@@ -4,104 +4,29 @@ use std::sync::Arc;
 
 use muster_api::conditions as read;
 use muster_api::constants::MANIFEST_COMPLETE;
-use muster_api::work::UpdateStrategyType;
-use muster_core::apply::server_side::{
-    IgnoreFieldsError, Intent, IntentError, IntentPlan, LastIntent, add_owner,
-    conflicts_only_with_own_updates, require_uid, take_over_updates,
-};
-use muster_core::apply::{self, Desired, History, LastApplied, UpdatePlan, plan_update};
+use muster_api::work::{ManifestResourceMeta, UpdateStrategyType};
+use muster_core::apply::server_side::{Intent, IntentPlan, LastIntent};
+use muster_core::apply::sharing::Sharing;
+use muster_core::apply::{Desired, Digest, History, LastApplied, UpdatePlan, plan_update};
 use muster_core::condition_rules::RulePlan;
-use muster_core::conditions::ApplyFailure;
-use muster_core::executor::ExecutorError;
-use muster_core::manifest::{DuplicateManifest, ManifestError};
-use muster_core::ownership::OwnerChange;
-use serde::Serialize;
+use muster_core::manifest::ParsedManifest;
+use muster_core::ownership::{Owner, OwnerChange, is_record, references_of};
+use muster_core::removal::{ADOPTED, CREATED, holds_data, needs_adoption_mark};
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::client::calls::ApiError;
-use crate::client::rest_mapper::MapError;
-use crate::client::spoke::{Spoke, Target};
+use crate::client::spoke::{Spoke, Target, Verb};
+use crate::env::Env;
 use crate::metrics::{self, Write};
-use crate::pass::evaluation::{blocking, derive_conditions};
-
-/// Maximum number of attempts on conflicts. Upstream allows as many for a whole pass.
-const CONFLICT_TRIES: usize = 4;
-
-/// Why a manifest was not applied. The texts are what users read in the manifest's condition.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ApplyError {
-    /// The manifest is not an object or has no valid name.
-    #[error(transparent)]
-    Manifest(#[from] ManifestError),
-    /// The manifest contradicts itself.
-    #[error(transparent)]
-    Prepare(#[from] apply::ApplyError),
-    /// The kind could not be resolved.
-    #[error(transparent)]
-    Map(#[from] MapError),
-    /// The cluster refused, or did not answer.
-    #[error("{0}")]
-    Api(#[from] ApiError),
-    /// The work could not be recorded on the cluster, without which nothing is applied.
-    #[error("failed to record the work as AppliedManifestWork {name}: {source}")]
-    Record {
-        /// Name of the record.
-        name: String,
-        /// The cause.
-        #[source]
-        source: ApiError,
-    },
-    /// Objects of the kind need a namespace.
-    #[error("metadata.namespace: Required value: objects of kind {0} have a namespace")]
-    NoNamespace(String),
-    /// Another manifest of the work is for the same object.
-    #[error(transparent)]
-    Duplicate(#[from] DuplicateManifest),
-    /// An unknown update strategy. Falling back to another could overwrite what the user wants to
-    /// keep.
-    #[error("the update strategy {0} is not supported by this version of the agent")]
-    Strategy(String),
-    /// Settings of server-side apply that cannot be used.
-    #[error(transparent)]
-    ServerSide(#[from] IntentError),
-    /// The fields to ignore cannot be found.
-    #[error(transparent)]
-    IgnoreFields(#[from] IgnoreFieldsError),
-    /// The object belongs to someone else.
-    #[error(transparent)]
-    Adoption(#[from] muster_core::adoption::Refusal),
-    /// The executor is invalid.
-    #[error(transparent)]
-    Executor(#[from] ExecutorError),
-    /// The executor lacks a permission; see [`muster_core::executor::denial_message`].
-    #[error("{0}")]
-    Denied(String),
-    /// The access review failed, so nothing is applied.
-    #[error("failed to ask what the executor may do: {0}")]
-    Review(#[source] ApiError),
-}
-
-impl ApplyError {
-    /// Returns the category that determines the condition's reason.
-    pub(crate) const fn failure(&self) -> ApplyFailure {
-        match self {
-            Self::IgnoreFields(_) => ApplyFailure::IgnoreFields,
-            _ => ApplyFailure::Apply,
-        }
-    }
-
-    /// The failed request, if it was one.
-    pub(crate) const fn request(&self) -> Option<&ApiError> {
-        match self {
-            Self::Api(error)
-            | Self::Review(error)
-            | Self::Record { source: error, .. }
-            | Self::Map(MapError::Discovery { source: error, .. }) => Some(error),
-            _ => None,
-        }
-    }
-}
+use crate::pass::apply_error::ApplyError;
+use crate::pass::evaluation::derive_conditions;
+use crate::pass::peers::peers;
+use crate::pass::removal::make_room;
+use crate::pass::server_side::{
+    CONFLICT_TRIES, Earlier, Written, apply_intent, owner_patch, planned,
+};
+use crate::work::Work;
 
 /// How an object is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,11 +63,18 @@ pub(crate) enum Wanted {
 }
 
 impl Wanted {
-    pub(crate) const fn strategy(&self) -> Strategy {
+    /// Returns the prepared manifest.
+    fn manifest(&self) -> Value {
         match self {
-            Self::Update(_) => Strategy::Update,
-            Self::CreateOnly(_) => Strategy::CreateOnly,
-            Self::ServerSideApply(_) => Strategy::ServerSideApply,
+            Self::Update(desired) | Self::CreateOnly(desired) => desired.to_value(),
+            Self::ServerSideApply(intent) => intent.manifest().clone(),
+        }
+    }
+
+    fn fingerprint(&self, live: &Value) -> Digest {
+        match self {
+            Self::Update(desired) | Self::CreateOnly(desired) => desired.fingerprint(live),
+            Self::ServerSideApply(intent) => intent.fingerprint(live),
         }
     }
 }
@@ -176,9 +108,23 @@ impl Last {
 
 /// The live object after an apply, and the state to keep.
 #[derive(Debug)]
-pub(crate) struct Applied {
-    pub(crate) live: Value,
-    pub(crate) last: Option<Last>,
+pub(super) struct Applied {
+    pub(super) live: Value,
+    pub(super) last: Option<Last>,
+    pub(super) written: Option<Written>,
+    /// Its fingerprint, if the server has stored it differently from the manifest.
+    pub(super) normalized: Option<Digest>,
+}
+
+impl Applied {
+    const fn untouched(live: Value) -> Self {
+        Self {
+            live,
+            last: None,
+            written: None,
+            normalized: None,
+        }
+    }
 }
 
 /// Decides when an object is complete and must no longer be written.
@@ -191,8 +137,8 @@ pub(crate) struct Completion {
 impl Completion {
     /// Returns whether the object is complete. It checks the state that a write would replace,
     /// because the write could undo the completion.
-    async fn is_reached(&self, live: Option<&Value>) -> bool {
-        let (Some((rules, generation)), Some(live)) = (&self.rules, live) else {
+    async fn is_reached(&self, live: &Value) -> bool {
+        let Some((rules, generation)) = &self.rules else {
             return false;
         };
         let derived = derive_conditions(rules.clone(), live.clone(), *generation).await;
@@ -200,288 +146,313 @@ impl Completion {
     }
 }
 
-/// Creates an object that probably does not exist, without reading it first. Returns `None` if it
-/// has to be applied as usual.
-pub(crate) async fn create_new(
-    spoke: &Spoke,
-    target: Target<'_>,
-    wanted: &Wanted,
-    owner: &OwnerChange,
-) -> Result<Option<Applied>, ApiError> {
-    let (Wanted::Update(desired) | Wanted::CreateOnly(desired)) = wanted else {
-        return Ok(None);
-    };
-    match update(spoke, target, desired, None, owner, History::Unapplied).await {
-        Ok(live) => {
-            let is_update = wanted.strategy() == Strategy::Update;
-            let last = is_update.then(|| Last::Update(desired.applied(&live)));
-            Ok(Some(Applied { live, last }))
-        }
-        Err(error) if error.is_already_exists() => Ok(None),
-        Err(error) if error.is_unreachable() || error.retry_after().is_some() => Err(error),
-        // Authorization, quotas and validation reject a create before the name is checked.
-        Err(error) => match spoke.get::<IgnoredAny>(target).await? {
-            Some(_) => Ok(None),
-            None => Err(error),
-        },
+/// One manifest to apply, and what is known of its earlier applies.
+pub(super) struct Request<'a> {
+    pub(super) env: &'a Env,
+    pub(super) work: &'a Work,
+    pub(super) meta: &'a ManifestResourceMeta,
+    pub(super) wanted: &'a Wanted,
+    pub(super) owner: &'a OwnerChange,
+    /// From this process.
+    pub(super) last: Option<&'a Last>,
+    /// Whether the status says that this generation was applied.
+    pub(super) applied_before: bool,
+    /// Whether it says that any generation was.
+    pub(super) was_ours: bool,
+    /// The fingerprint in the ledger.
+    pub(super) normalized: Option<&'a Digest>,
+    pub(super) completion: &'a Completion,
+    pub(super) may_recreate: bool,
+}
+
+impl<'a> Request<'a> {
+    fn target(&self) -> Target<'a> {
+        self.meta.into()
     }
-}
 
-/// Applies a manifest. After a conflict, it reads the object again and retries.
-pub(crate) async fn apply(
-    spoke: &Spoke,
-    target: Target<'_>,
-    strategy: Strategy,
-    desired: &Desired,
-    owner: &OwnerChange,
-    history: History<'_>,
-    completion: &Completion,
-) -> Result<Applied, ApiError> {
-    let attempt = |live| async move {
-        let live = match (strategy, live) {
-            (Strategy::Update, live) => update(spoke, target, desired, live, owner, history).await,
-            (_, Some(live)) => own(spoke, target, live, owner).await,
-            // Update and CreateOnly create the same object.
-            (_, None) => update(spoke, target, desired, None, owner, history).await,
-        }?;
-        let last = (strategy == Strategy::Update).then(|| Last::Update(desired.applied(&live)));
-        Ok(Applied { live, last })
-    };
-    let is_stale = |error: &ApiError| error.is_conflict() || error.is_already_exists();
-    read_and_apply(spoke, target, completion, attempt, is_stale).await
-}
+    const fn record(&self) -> &'a Owner {
+        let (OwnerChange::Own(owner) | OwnerChange::Disown(owner)) = self.owner;
+        owner
+    }
 
-/// Passes the live object to `attempt`, unless it is complete. Starts over if another writer was
-/// faster, which `is_stale` tells from the error.
-async fn read_and_apply<E: From<ApiError>, F: Future<Output = Result<Applied, E>>>(
-    spoke: &Spoke,
-    target: Target<'_>,
-    completion: &Completion,
-    mut attempt: impl FnMut(Option<Value>) -> F,
-    is_stale: fn(&E) -> bool,
-) -> Result<Applied, E> {
-    let mut tries = CONFLICT_TRIES;
-    loop {
-        tries -= 1;
-        let live: Option<Value> = spoke.get(target).await?;
-        if completion.is_reached(live.as_ref()).await {
-            let live = live.unwrap_or_default();
-            return Ok(Applied { live, last: None });
-        }
-        match attempt(live).await {
-            Err(error) if is_stale(&error) && tries > 0 => {}
-            result => return result,
+    fn history(&self) -> History<'a> {
+        match self.last.and_then(Last::update) {
+            Some(last) => History::Applied(last),
+            None if self.applied_before => History::AppliedBefore,
+            None => History::Unapplied,
         }
     }
-}
 
-async fn update(
-    spoke: &Spoke,
-    target: Target<'_>,
-    desired: &Desired,
-    live: Option<Value>,
-    owner: &OwnerChange,
-    history: History<'_>,
-) -> Result<Value, ApiError> {
-    match (plan_update(desired, live.as_ref(), owner, history), live) {
-        (UpdatePlan::Create(object), _) => {
-            let created = spoke.create(target, &object).await?;
-            metrics::applied(Write::Create);
-            Ok(created)
-        }
-        (UpdatePlan::Replace(object), _) => {
-            let replaced = spoke.replace(target, &object).await?;
-            metrics::applied(Write::Update);
-            Ok(replaced)
-        }
-        (UpdatePlan::Recreate(object), live) => {
-            // If a finalizer holds the old object, this fails and a later pass retries.
-            let uid = live
-                .as_ref()
-                .and_then(|live| live["metadata"]["uid"].as_str());
-            spoke.delete(target, uid.unwrap_or_default(), None).await?;
-            let created = spoke.create(target, &object).await?;
-            metrics::applied(Write::Update);
-            Ok(created)
-        }
-        (UpdatePlan::Unchanged, live) => {
-            metrics::applied(Write::None);
-            Ok(live.unwrap_or_default())
+    /// Returns whether this manifest has been applied, so that a write can only repair drift.
+    pub(super) fn is_repeat(&self) -> bool {
+        match (self.last, self.wanted) {
+            _ if self.applied_before => true,
+            (Some(Last::Update(last)), Wanted::Update(desired)) => last.is_of(desired),
+            (Some(Last::ServerSideApply(last)), Wanted::ServerSideApply(it)) => last.is_of(it),
+            _ => false,
         }
     }
-}
 
-/// Runs a server-side apply. A conflict with another manager is not retried.
-///
-/// Fields from the agent's earlier updates are taken over before every apply. With `first_pass`,
-/// they are taken over even if the applied fields already match, because another strategy may have
-/// added fields in the meantime.
-pub(crate) async fn apply_on_server(
-    spoke: &Spoke,
-    target: Target<'_>,
-    intent: &Arc<Intent>,
-    owner: &OwnerChange,
-    mut last: Option<LastIntent>,
-    first_pass: bool,
-    completion: &Completion,
-) -> Result<Applied, ApplyError> {
-    let attempt = |live| apply_intent(spoke, target, intent, live, owner, last.take(), first_pass);
-    let is_stale = |error: &_| matches!(error, ApplyError::Api(error) if error.is_uid_mismatch());
-    read_and_apply(spoke, target, completion, attempt, is_stale).await
-}
-
-/// Makes one attempt of [`apply_on_server`], for the object as it was read.
-async fn apply_intent(
-    spoke: &Spoke,
-    target: Target<'_>,
-    intent: &Arc<Intent>,
-    live: Option<Value>,
-    owner: &OwnerChange,
-    last: Option<LastIntent>,
-    first_pass: bool,
-) -> Result<Applied, ApplyError> {
-    let (mut live, mut plan) = planned(intent, live, last).await;
-    let mut taken_over = false;
-    let mut tries = CONFLICT_TRIES;
-    while let (Ok(next), Some(object)) = (&plan, &live)
-        && (first_pass || matches!(next, IntentPlan::Apply(_)))
-        && tries > 0
-        && let Some(patch) =
-            takeover_patch(object, intent).or_else(|| release_patch(object, intent, owner))
-    {
-        tries -= 1;
-        let current = match spoke.merge::<Value>(target, &patch).await {
-            Ok(patched) => {
-                taken_over = true;
-                Some(patched)
-            }
-            Err(error) if error.is_conflict() && tries > 0 => spoke.get(target).await?,
-            Err(error) => return Err(error.into()),
+    /// Creates an object that probably does not exist, without reading it first. Returns `None` if
+    /// it has to be applied as usual.
+    pub(super) async fn create_new(&self) -> Result<Option<Applied>, ApplyError> {
+        if matches!(self.wanted, Wanted::ServerSideApply(_)) {
+            return Ok(None);
+        }
+        let error = match self.write(None).await {
+            Err(ApplyError::Api(error)) => error,
+            written => return written.map(Some),
         };
-        (live, plan) = planned(intent, current, None).await;
+        if error.is_unreachable() || error.retry_after().is_some() {
+            return Err(error.into());
+        }
+        // Authorization, quotas and validation reject a create before the name is checked.
+        let spoke = &self.env.spoke;
+        if error.is_already_exists() || spoke.get::<IgnoredAny>(self.target()).await?.is_some() {
+            return Ok(None);
+        }
+        Err(error.into())
     }
-    let (mut live, mut wrote) = match (plan?, live) {
-        (IntentPlan::Unchanged, live) => {
-            let wrote = if taken_over {
-                Write::Update
-            } else {
-                Write::None
-            };
-            (live.unwrap_or_default(), wrote)
-        }
-        (IntentPlan::Apply(mut object), live) => {
-            match &live {
-                None => add_owner(&mut object, owner),
-                Some(live) => require_uid(&mut object, live),
-            }
-            let write = live.map_or(Write::Create, |_| Write::Update);
-            let applied = spoke
-                .apply(target, &object, intent.manager(), intent.force())
-                .await;
-            let applied = match applied {
-                Err(error) if conflicts_only_with_own_updates(intent.manager(), error.causes()) => {
-                    spoke.apply(target, &object, intent.manager(), true).await?
+
+    /// Applies the manifest, unless the object is complete. Starts over if another writer was
+    /// faster.
+    pub(super) async fn apply(&self) -> Result<Applied, ApplyError> {
+        let is_stale =
+            |it: &ApiError| it.is_conflict() || it.is_already_exists() || it.is_uid_mismatch();
+        let mut tries = CONFLICT_TRIES;
+        loop {
+            tries -= 1;
+            let live: Option<Value> = self.env.spoke.get(self.target()).await?;
+            let applied = match live {
+                Some(live) if self.completion.is_reached(&live).await => {
+                    Ok(Applied::untouched(live))
                 }
-                applied => applied?,
+                Some(live) => Box::pin(self.apply_to(live)).await,
+                None => Box::pin(self.write(None)).await,
             };
-            (applied, write)
-        }
-    };
-    let mut tries = CONFLICT_TRIES;
-    while let Some(patch) =
-        owner_patch(&live, owner).or_else(|| release_patch(&live, intent, owner))
-    {
-        tries -= 1;
-        match spoke.merge(target, &patch).await {
-            Ok(patched) => {
-                live = patched;
-                if wrote == Write::None {
-                    wrote = Write::Update;
-                }
-                break;
+            match applied {
+                Err(ApplyError::Api(error)) if is_stale(&error) && tries > 0 => {}
+                applied => return applied,
             }
-            // Another writer was faster, and the owner references may have changed.
-            Err(error) if error.is_conflict() && tries > 0 => {
-                live = spoke.get(target).await?.ok_or(error)?;
-            }
-            Err(error) => return Err(error.into()),
         }
     }
-    metrics::applied(wrote);
-    let last = Some(Last::ServerSideApply(intent.applied(&live)));
-    Ok(Applied { live, last })
-}
 
-/// The patch that makes the agent's former updates part of what it applies; `None` if there are none.
-fn takeover_patch(live: &Value, intent: &Intent) -> Option<Value> {
-    let fields = take_over_updates(live, intent.manager())?;
-    Some(metadata_patch(live, "managedFields", &fields))
-}
+    async fn apply_to(&self, mut live: Value) -> Result<Applied, ApplyError> {
+        let (spoke, target) = (&self.env.spoke, self.target());
+        let takes_data = holds_data(target.id()) && matches!(self.owner, OwnerChange::Own(_));
+        if takes_data && needs_adoption_mark(&live) {
+            // Before it gets an owner, which would make it look like one of ours.
+            live = spoke.mark_origin(target, &live, ADOPTED).await?;
+        }
+        let normalized = (self.normalized).filter(|it| **it == self.wanted.fingerprint(&live));
+        let may_write = if normalized.is_some() || matches!(self.wanted, Wanted::CreateOnly(_)) {
+            Ok(false)
+        } else {
+            self.peers_allow(&live).await
+        };
+        if !matches!(may_write, Ok(true)) {
+            // Also in a conflict, so that the object stays if the other set lets go of it.
+            own(spoke, target, &mut live, self.owner).await?;
+            return may_write.map(|_| Applied {
+                normalized: normalized.cloned(),
+                ..Applied::untouched(live)
+            });
+        }
+        let earlier = self.may_recreate.then(|| live.clone());
+        match (self.write(Some(live)).await, earlier) {
+            (Err(ApplyError::Api(error)), Some(earlier)) if error.is_immutable() => {
+                Box::pin(self.recreate(&earlier, &error)).await
+            }
+            (written, _) => written,
+        }
+    }
 
-/// The patch that keeps the next apply from removing the owner reference, if it would.
-fn release_patch(live: &Value, intent: &Intent, owner: &OwnerChange) -> Option<Value> {
-    let fields = intent.release_owner(live, owner)?;
-    Some(metadata_patch(live, "managedFields", &fields))
-}
+    /// Returns whether a write of the content would leave the other owners' manifests intact, or
+    /// prevails over them.
+    async fn peers_allow(&self, live: &Value) -> Result<bool, ApplyError> {
+        let peers = peers(self.env, self.work, live);
+        if peers.is_empty() {
+            return Ok(true);
+        }
+        let (siblings, rivals): (Vec<_>, Vec<_>) =
+            (peers.iter()).partition(|it| it.work.set() == self.work.set());
+        // One of the two is about to hand the object over, and they may have different revisions.
+        if !siblings.is_empty() && self.is_repeat() {
+            return Ok(false);
+        }
+        if rivals.is_empty() || self.is_current(live, self.history(), self.last).await {
+            return Ok(true);
+        }
+        let (object, namespaced) = (self.wanted.manifest(), !self.meta.namespace.is_empty());
+        let ours = Desired::new(ParsedManifest { ordinal: 0, object }, namespaced)?;
+        let manager = match self.wanted {
+            Wanted::ServerSideApply(intent) => Some(intent.manager()),
+            Wanted::Update(_) | Wanted::CreateOnly(_) => None,
+        };
+        for rival in rivals {
+            match rival.judge(self.meta, &ours, manager, live) {
+                Sharing::Write => {}
+                Sharing::Leave => return Ok(false),
+                Sharing::Conflict(field) => {
+                    // The label is `namespace.name`, and a namespace has no dot.
+                    let set = rival.work.set().unwrap_or_default().replacen('.', "/", 1);
+                    return Err(ApplyError::Conflict { set, field });
+                }
+            }
+        }
+        Ok(true)
+    }
 
-/// Replaces a whole list in the metadata, and therefore holds only for the object as it was read.
-fn metadata_patch(live: &Value, field: &str, list: &impl Serialize) -> Value {
-    let metadata = &live["metadata"];
-    json!({"metadata": {
-        "uid": metadata["uid"],
-        "resourceVersion": metadata["resourceVersion"],
-        field: list,
-    }})
-}
+    /// Returns whether the object needs no write.
+    async fn is_current(&self, live: &Value, history: History<'_>, last: Option<&Last>) -> bool {
+        match self.wanted {
+            Wanted::CreateOnly(_) => true,
+            Wanted::Update(desired) => {
+                plan_update(desired, Some(live), self.owner, history) == UpdatePlan::Unchanged
+            }
+            Wanted::ServerSideApply(intent) => {
+                let last = last.and_then(Last::intent).cloned();
+                planned(intent, Some(live.clone()), last).await.1 == Ok(IntentPlan::Unchanged)
+            }
+        }
+    }
 
-/// Plans the request, on a blocking thread if that may be slow.
-pub(crate) async fn planned(
-    intent: &Arc<Intent>,
-    live: Option<Value>,
-    last: Option<LastIntent>,
-) -> (Option<Value>, Result<IntentPlan, IgnoreFieldsError>) {
-    let (is_costly, intent) = (intent.is_costly(), Arc::clone(intent));
-    let plan = move || {
-        let plan = intent.plan(live.as_ref(), last.as_ref());
-        (live, plan)
-    };
-    if is_costly {
-        blocking(plan).await
-    } else {
-        plan()
+    /// Replaces an object whose change the server has refused as immutable.
+    async fn recreate(&self, live: &Value, refusal: &ApiError) -> Result<Applied, ApplyError> {
+        let (target, manifest) = (self.target(), self.wanted.manifest());
+        // The name is checked last, so this finds what else is wrong while the object still exists.
+        match self
+            .env
+            .spoke
+            .write(target, Verb::Create, &manifest, true)
+            .await
+        {
+            Err(error) if !error.is_already_exists() => return Err(error.into()),
+            _ => {}
+        }
+        if self.make_room(live, refusal).await? {
+            self.write(None).await
+        } else {
+            Err(ApplyError::Terminating(target.to_string()))
+        }
+    }
+
+    /// Deletes the object. Returns whether it is gone.
+    async fn make_room(
+        &self,
+        live: &Value,
+        change: &(impl ToString + Sync),
+    ) -> Result<bool, ApplyError> {
+        let made = Box::pin(make_room(self.env, self.target(), live, self.record())).await?;
+        made.map_err(|why| ApplyError::Kept {
+            why,
+            change: change.to_string(),
+        })
+    }
+
+    /// Writes the object if it needs it.
+    async fn write(&self, live: Option<Value>) -> Result<Applied, ApplyError> {
+        let (spoke, target) = (&self.env.spoke, self.target());
+        let (mut live, written) = match self.wanted {
+            Wanted::Update(desired) | Wanted::CreateOnly(desired) => {
+                self.update(desired, live).await?
+            }
+            Wanted::ServerSideApply(intent) => {
+                let earlier = self.earlier(live.as_ref());
+                Box::pin(apply_intent(
+                    spoke, target, intent, live, self.owner, earlier,
+                ))
+                .await?
+            }
+        };
+        if holds_data(target.id()) && written.as_ref().is_some_and(|it| it.before.is_none()) {
+            // Without the mark, the age of its record says the same.
+            live = spoke
+                .mark_origin(target, &live, CREATED)
+                .await
+                .unwrap_or(live);
+        }
+        let last = match self.wanted {
+            Wanted::Update(desired) => Some(Last::Update(desired.applied(&live))),
+            Wanted::CreateOnly(_) => None,
+            Wanted::ServerSideApply(intent) => Some(Last::ServerSideApply(intent.applied(&live))),
+        };
+        // More users can read a record than a Secret, and could test guesses against a digest.
+        let is_normalized = written.is_some()
+            && (target.group, target.resource) != ("", "secrets")
+            && !self.is_current(&live, History::AppliedBefore, None).await;
+        Ok(Applied {
+            normalized: is_normalized.then(|| self.wanted.fingerprint(&live)),
+            live,
+            last,
+            written,
+        })
+    }
+
+    fn earlier(&self, live: Option<&Value>) -> Earlier {
+        let last = self.last.and_then(Last::intent).cloned();
+        let references = live.map(references_of).unwrap_or_default();
+        let (ours, others): (Vec<_>, Vec<_>) = (references.iter().filter(|it| is_record(it)))
+            .partition(|it| it.name == self.record().name);
+        Earlier {
+            is_first_pass: last.is_none() && self.history() != History::AppliedBefore,
+            is_ours_alone: others.is_empty() && (self.was_ours || !ours.is_empty()),
+            last,
+        }
+    }
+
+    async fn update(
+        &self,
+        desired: &Desired,
+        live: Option<Value>,
+    ) -> Result<(Value, Option<Written>), ApplyError> {
+        let plan = plan_update(desired, live.as_ref(), self.owner, self.history());
+        let (verb, object, write) = match (plan, &live) {
+            (UpdatePlan::Unchanged, _) => {
+                metrics::applied(Write::None);
+                return Ok((live.unwrap_or_default(), None));
+            }
+            (UpdatePlan::Replace(object), _) => (Verb::Replace, object, Write::Update),
+            (UpdatePlan::Recreate(object), Some(live)) => {
+                // If a finalizer holds the old object, the create fails and a later pass retries.
+                self.make_room(live, &"the change is immutable").await?;
+                (Verb::Create, object, Write::Update)
+            }
+            (UpdatePlan::Create(object) | UpdatePlan::Recreate(object), _) => {
+                (Verb::Create, object, Write::Create)
+            }
+        };
+        let (stored, warnings) = self
+            .env
+            .spoke
+            .write(self.target(), verb, &object, false)
+            .await?;
+        metrics::applied(write);
+        let before = live;
+        Ok((stored, Some(Written { before, warnings })))
     }
 }
 
 /// Corrects only the owner reference of a live object.
-async fn own(
+pub(super) async fn own(
     spoke: &Spoke,
     target: Target<'_>,
-    live: Value,
+    live: &mut Value,
     owner: &OwnerChange,
-) -> Result<Value, ApiError> {
-    let Some(patch) = owner_patch(&live, owner) else {
+) -> Result<(), ApiError> {
+    let Some(patch) = owner_patch(live, owner) else {
         metrics::applied(Write::None);
-        return Ok(live);
+        return Ok(());
     };
-    let patched = spoke.merge(target, &patch).await?;
+    *live = spoke.merge(target, &patch).await?;
     metrics::applied(Write::Update);
-    Ok(patched)
-}
-
-/// Returns the patch that corrects the owner reference, if needed.
-fn owner_patch(live: &Value, owner: &OwnerChange) -> Option<Value> {
-    let metadata = &live["metadata"];
-    let references = serde_json::from_value::<Option<Vec<_>>>(metadata["ownerReferences"].clone())
-        .ok()
-        .flatten()
-        .unwrap_or_default();
-    let references = owner.merge(&references)?;
-    Some(metadata_patch(live, "ownerReferences", &references))
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::rest_mapper::MapError;
 
     #[test]
     fn a_strategy_that_is_not_there_is_named_and_never_taken_for_update() {

@@ -7,14 +7,19 @@
 //! ```
 
 use jiff::Timestamp;
+use muster_api::constants::INVENTORY_ANNOTATION;
 use muster_api::work::AppliedManifestWork;
+use muster_core::ownership::Orphans;
+use muster_core::removal::{CAUSE_ANNOTATION, Cause};
+use serde_json::json;
 
-use crate::client::applied_work::{self, Removed};
-use crate::client::calls::ApiError;
-use crate::env::Env;
+use crate::client::calls::{ApiError, if_found};
+use crate::client::{applied_work, inventory};
+use crate::env::{Env, HubLiveness};
 use crate::metrics::ReconcileResult;
 use crate::pass::memory::Memory;
 use crate::pass::outcome::Outcome;
+use crate::pass::removal::{Removed, SIBLING_TIMEOUT, Sweep};
 use crate::pass::work_status;
 use crate::requeue::RequeueReasons;
 use crate::work::Work;
@@ -32,21 +37,48 @@ pub(crate) enum Progress {
     },
 }
 
-/// Removes a record and the objects it owns, as far as possible now.
+/// Evicts a record whose work is missing from the hub, as far as possible now.
 pub(crate) async fn remove_record(
     env: &Env,
     record: &AppliedManifestWork,
 ) -> Result<Progress, ApiError> {
-    if record.metadata.deletion_timestamp.is_none() {
+    // A user may have deleted the record of a work that the hub has yet to send.
+    let is_missing = record.metadata.deletion_timestamp.is_none()
+        || applied_work::eviction_start(record).is_some()
+        || env.liveness() == HubLiveness::Always;
+    let begun = applied_work::annotation(record, CAUSE_ANNOTATION).and_then(Cause::parse);
+    let cause = begun.or(is_missing.then_some(Cause::Evicted));
+    Box::pin(remove(env, record, cause, &Orphans::new(None))).await
+}
+
+/// Removes a record, as far as possible now. Without a cause, all its objects stay.
+pub(crate) async fn remove(
+    env: &Env,
+    record: &AppliedManifestWork,
+    cause: Option<Cause>,
+    orphans: &Orphans<'_>,
+) -> Result<Progress, ApiError> {
+    let since = record.metadata.deletion_timestamp.as_ref();
+    if since.is_none() {
         applied_work::delete(&env.spoke, record).await?;
     }
-    let owner = applied_work::owner(record);
+    let may_wait = since.is_none_or(|since| {
+        Timestamp::now().duration_since(since.0).unsigned_abs() < SIBLING_TIMEOUT
+    });
+    let record = &prepare(
+        env,
+        record,
+        cause.filter(|_| *orphans == Orphans::new(None)),
+    )
+    .await?;
     let resources = applied_work::recorded(record).to_vec();
+    let sweep = Sweep::new(env, record, cause, orphans, may_wait);
     let Removed {
         pending,
         waits_for,
         error,
-    } = applied_work::remove(&env.spoke, &owner, resources).await;
+        ..
+    } = sweep.run(resources).await;
     if pending.is_empty() {
         return Ok(match applied_work::release(&env.spoke, record).await? {
             None => Progress::Gone,
@@ -63,6 +95,29 @@ pub(crate) async fn remove_record(
     })
 }
 
+/// Makes a terminating record list all its objects, and name the cause. With that, an agent can go
+/// on that no longer has the work. It gets none if only the work knows which objects to orphan.
+async fn prepare(
+    env: &Env,
+    record: &AppliedManifestWork,
+    cause: Option<Cause>,
+) -> Result<AppliedManifestWork, ApiError> {
+    let cause = cause.map(Cause::as_str);
+    let mut resources = inventory::unrecorded(&env.spoke, record).await?;
+    resources.extend_from_slice(applied_work::recorded(record));
+    let record = applied_work::record_resources(&env.spoke, record.clone(), resources).await?;
+    let is_prepared = applied_work::annotation(&record, CAUSE_ANNOTATION) == cause
+        && applied_work::inventory(&record).is_empty();
+    if is_prepared || applied_work::recorded(&record).is_empty() {
+        return Ok(record);
+    }
+    let annotations = json!({CAUSE_ANNOTATION: cause, INVENTORY_ANNOTATION: null});
+    let owner = applied_work::owner(&record);
+    // A record without our finalizer is gone already.
+    let annotated = if_found(applied_work::annotate(&env.spoke, &owner, annotations).await)?;
+    Ok(annotated.unwrap_or(record))
+}
+
 /// Advances the deletion of a work as far as possible.
 pub(crate) async fn run(env: &Env, work: Work, mut memory: Memory) -> Outcome {
     if !work.has_finalizer() {
@@ -72,7 +127,12 @@ pub(crate) async fn run(env: &Env, work: Work, mut memory: Memory) -> Outcome {
     let name = applied_work::name_of(&env.identity, &work.name);
     let progress = match applied_work::get(&env.spoke, &name).await {
         Ok(None) => Ok(Progress::Gone),
-        Ok(Some(record)) => remove_record(env, &record).await,
+        Ok(Some(record)) => {
+            // The option may have changed just before the deletion, without a pass in between.
+            let option = work.spec().unwrap_or_default().delete_option;
+            let (cause, orphans) = (Some(Cause::WorkDeleted), Orphans::new(option.as_ref()));
+            Box::pin(remove(env, &record, cause, &orphans)).await
+        }
         Err(error) => Err(error),
     };
     let (what, error) = match progress {

@@ -6,21 +6,24 @@ use std::time::Duration;
 
 use actix::MailboxError;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use muster_api::conditions as read;
 use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_COMPLETE};
 use muster_api::set_options::AdoptionPolicy;
-use muster_api::work::{AppliedManifestResourceMeta, FeedbackScrapeType, ManifestResourceMeta};
-use muster_core::apply::server_side;
-use muster_core::apply::{Desired, History};
+use muster_api::work::{
+    AppliedManifestResourceMeta, FeedbackScrapeType, ManifestResourceMeta, UpdateStrategyType,
+};
+use muster_core::apply::hooks::Stage;
+use muster_core::apply::runs::{Ended, Run, asks_for_recreation};
+use muster_core::apply::{Desired, Digest, server_side};
 use muster_core::availability::is_identified;
-use muster_core::conditions::ApplyFailure;
+use muster_core::conditions::{ApplyFailure, describe};
 use muster_core::dry_run::{Effect, reports_drift};
 use muster_core::executor::{self, Denial, Verb, could_escalate, verbs_to_apply};
 use muster_core::feedback::{Feedback, FeedbackPlan};
 use muster_core::health;
 use muster_core::manifest::{DuplicateManifest, Gvk, ManifestError, ParsedManifest};
 use muster_core::manifest_config::EffectiveConfig;
-use muster_core::ownership::{ObjectId, Owner, OwnerChange};
+use muster_core::ownership::{ObjectId, Owner};
+use muster_core::removal::keep_annotation;
 use muster_informers::{Concern, ObjectRead, Stamp};
 use muster_watchdog::working_on;
 use serde_json::Value;
@@ -31,32 +34,23 @@ use crate::client::calls::{ApiError, Lookup};
 use crate::client::rest_mapper::MapError;
 use crate::client::spoke::Target;
 use crate::metrics;
-use crate::object_key::{key_of, path_of};
+use crate::object_key::{gvk_of, key_of, path_of};
 use crate::observe::Reading;
-use crate::pass::apply::{
-    ApplyError, Completion, Last, Strategy, Wanted, apply, apply_on_server, create_new,
-};
+use crate::pass::apply::{Completion, Strategy, Wanted};
+use crate::pass::apply_error::ApplyError;
 use crate::pass::evaluation::{compile_ignore_fields, compile_rules};
 use crate::pass::health::{awaits_pods, conditions};
+use crate::pass::memory::Repairs;
 use crate::pass::preview::drift;
-use crate::pass::state::{Pass, completes};
+use crate::pass::sequence::Standby;
+use crate::pass::state::{Pass, Tracked, completes};
 use crate::pass::work_status::{ManifestReport, NotApplied, ReadOutcome};
+use crate::pass::write::Subject;
 use crate::plans::Plans;
 use crate::plans::RulesOfKind;
 
 /// How long to wait for a subscription. The supervisor replies at once unless it is restarting.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A manifest's entry in the record.
-#[derive(Debug)]
-pub(crate) enum Tracked {
-    /// This object exists.
-    Object(AppliedManifestResourceMeta),
-    /// Its object does not exist.
-    Absent,
-    /// It is not known which object it is for, or whether that exists.
-    Unresolved,
-}
 
 /// The result for one manifest.
 #[derive(Debug)]
@@ -75,6 +69,20 @@ enum Live {
 }
 
 impl Live {
+    fn outcome(&self) -> ReadOutcome {
+        match self {
+            Self::Found(_) => ReadOutcome::Found,
+            Self::NotFound => ReadOutcome::NotFound,
+            Self::Failed(error) => ReadOutcome::Failed(error.clone()),
+            Self::Unidentified => ReadOutcome::Unidentified,
+        }
+    }
+
+    /// Returns whether the object exists and is not being deleted.
+    fn is_staying(&self) -> bool {
+        matches!(self, Self::Found(live) if live["metadata"]["deletionTimestamp"].is_null())
+    }
+
     fn drift_from(&self, manifest: &Desired) -> Option<Effect> {
         match self {
             Self::Found(live) => Some(drift(manifest, Some(live))),
@@ -93,6 +101,29 @@ enum Intent {
     Read,
     /// Apply the manifest.
     Write(Wanted),
+}
+
+/// What a manifest asks for besides its content.
+struct Traits {
+    /// Set if its object runs to completion.
+    run: Option<Run>,
+    /// Whether later manifests wait for that.
+    is_hook: bool,
+    may_recreate: bool,
+    is_orphan: bool,
+    /// The digest of the manifest, if it has a `Complete` rule.
+    version: Option<Digest>,
+}
+
+/// What has become of an object.
+#[derive(Default)]
+struct Done {
+    /// The object, if the step has read it and it exists.
+    live: Option<Value>,
+    /// How it has finished, if it is a run.
+    ended: Option<Ended>,
+    /// What a dry run has found.
+    effect: Option<Effect>,
 }
 
 /// Returns the identity in a manifest, without the resource.
@@ -153,7 +184,7 @@ impl<'a> Pass<'a> {
                     ..ManifestResourceMeta::default()
                 };
                 let error = error.to_string();
-                return self.not_applied(meta, error, Live::Unidentified, Tracked::Unresolved);
+                return self.not_applied(meta, error, &Live::Unidentified, Tracked::Unresolved);
             }
         };
         let gvk = parsed.gvk();
@@ -162,11 +193,12 @@ impl<'a> Pass<'a> {
         if let Err(error) = parsed.check_name() {
             // Such a manifest can never have been applied.
             let error = error.to_string();
-            return self.not_applied(meta, error, Live::Unidentified, Tracked::Absent);
+            return self.not_applied(meta, error, &Live::Unidentified, Tracked::Absent);
         }
-        if let Err(error) = owner {
-            return self.given_up(meta, error);
-        }
+        let owner = match owner {
+            Ok(owner) => owner,
+            Err(error) => return self.given_up(meta, error),
+        };
         if let Some(lost) = self.lost.clone() {
             return self.given_up(meta, &lost.into());
         }
@@ -177,28 +209,94 @@ impl<'a> Pass<'a> {
             // The first manifest for this object reports the missing kind.
             (Err(MapError::NoKind { .. }), Err(duplicate)) => {
                 let error = duplicate.to_string();
-                return self.not_applied(meta, error, Live::Unidentified, Tracked::Absent);
+                return self.not_applied(meta, error, &Live::Unidentified, Tracked::Absent);
             }
-            (Err(error), _) => return self.unmapped(meta, &error),
+            (Err(error), _) => return self.unmapped(meta, &parsed, &error),
         };
         meta.resource = mapping.resource;
         if !mapping.namespaced {
             meta.namespace.clear();
         } else if meta.namespace.is_empty() {
             let error = ApplyError::NoNamespace(meta.kind.clone()).to_string();
-            return self.not_applied(meta, error, Live::NotFound, Tracked::Absent);
+            return self.not_applied(meta, error, &Live::NotFound, Tracked::Absent);
         }
 
         match self.configs.find(id_of(&meta)) {
             Ok(config) => {
-                self.object(meta, config, parsed, mapping.namespaced, owner.ok())
+                let is_read_only = *config.strategy() == UpdateStrategyType::ReadOnly;
+                if let Some(standby) = self.standby(&parsed, is_read_only) {
+                    return Box::pin(self.stand_by(meta, ordinal, standby)).await;
+                }
+                self.object(meta, config, parsed, mapping.namespaced, owner)
                     .await
             }
             Err(error) => {
                 let error = error.to_string();
                 let live = Live::Failed(error.clone());
-                self.not_applied(meta, error, live, Tracked::Unresolved)
+                self.not_applied(meta, error, &live, Tracked::Unresolved)
             }
+        }
+    }
+
+    /// Only looks an object up, so that it stays in the record.
+    async fn stand_by(
+        &mut self,
+        meta: ManifestResourceMeta,
+        ordinal: usize,
+        why: Standby,
+    ) -> Object {
+        let key = key_of(&meta);
+        self.memory.subscriptions.remove(&key);
+        self.objects.entry(key.into()).or_insert(ordinal);
+        let mut live = self.look_up(&meta).await;
+        if let (Stage::Skipped, Live::Found(object)) = (self.stage, &mut live) {
+            // No pass waits for its result any longer.
+            self.let_go(Target::from(&meta), object).await;
+        }
+        self.reads
+            .extend(object_read(&live, &meta, Concern::Nothing));
+        let (_, tracked) = reading_of(&live, &meta);
+        let seen = live.outcome();
+        let report = match why {
+            Standby::Waiting(wait) => ManifestReport::new(meta, Err(wait), seen),
+            Standby::NotNeeded(why) if seen == ReadOutcome::NotFound => {
+                ManifestReport::new(meta, Ok(()), ReadOutcome::NotNeeded(why))
+            }
+            Standby::NotNeeded(_) => ManifestReport::new(meta, Ok(()), seen),
+        };
+        Object { report, tracked }
+    }
+
+    /// Reads what a manifest asks for, and adds to it what a run needs.
+    fn traits(
+        &self,
+        meta: &ManifestResourceMeta,
+        config: EffectiveConfig<'_>,
+        manifest: &mut Value,
+    ) -> Traits {
+        let strategy = config.strategy();
+        let is_create_only = *strategy == UpdateStrategyType::CreateOnly;
+        let is_run = match (&*meta.group, &*meta.kind) {
+            _ if *strategy == UpdateStrategyType::ReadOnly => false,
+            ("batch", "Job") => true,
+            ("", "Pod") => self.stage.is_hook(),
+            _ => false,
+        };
+        let is_hook = is_run && self.stage.is_hook();
+        // CreateOnly does not bring the annotation to an existing object.
+        let is_orphan = self.orphans.contains(id_of(meta))
+            || is_create_only && keep_annotation(manifest).is_some();
+        // An executor is only checked for the right to delete what goes with its work.
+        let may_delete = self.executor.is_none() || !self.orphans.contains(id_of(meta));
+        let may_recreate =
+            (is_hook || asks_for_recreation(manifest)) && !is_create_only && may_delete;
+        Traits {
+            version: completes(config.condition_rules).then(|| Digest::of(manifest)),
+            run: (is_run && self.extras.dry_run.is_none())
+                .then(|| Run::prepare(manifest, may_recreate)),
+            is_hook,
+            may_recreate,
+            is_orphan,
         }
     }
 
@@ -207,22 +305,25 @@ impl<'a> Pass<'a> {
         &mut self,
         meta: ManifestResourceMeta,
         mut config: EffectiveConfig<'a>,
-        parsed: ParsedManifest,
+        mut parsed: ParsedManifest,
         namespaced: bool,
-        owner: Option<&Owner>,
+        owner: &Owner,
     ) -> Object {
         let (key, ordinal) = (key_of(&meta), parsed.ordinal);
-        let has_health = self.extras.checks_health && health::applies_to(gvk_of(&meta));
-        if has_health {
-            config.scrape = &FeedbackScrapeType::Watch;
-        }
         let shows_drift = reports_drift(config.condition_rules);
         let is_guarded =
             self.extras.adoption != AdoptionPolicy::Always && !self.applied_before(&meta);
         let compared = (shows_drift || is_guarded || self.extras.dry_run.is_some())
             .then(|| Desired::new(parsed.clone(), namespaced));
         let rights = could_escalate(id_of(&meta)).then(|| parsed.object.clone());
-        let mut wanted = self.wanted(&meta, config, &key, parsed, namespaced).await;
+        let traits = self.traits(&meta, config, &mut parsed.object);
+        let has_health =
+            (self.extras.checks_health || traits.is_hook) && health::applies_to(gvk_of(&meta));
+        if has_health {
+            config.scrape = &FeedbackScrapeType::Watch;
+        }
+        let is_complete = self.is_complete(&meta, &key, traits.version.as_ref());
+        let mut wanted = self.wanted(&meta, config, &key, parsed, is_complete).await;
         let touches = matches!(wanted, Ok(Intent::Read | Intent::Write(_)));
         let grants = rights.filter(|_| matches!(wanted, Ok(Intent::Write(_))));
         let (allowed, hidden) = self.executor_may(&meta, config, touches, grants).await;
@@ -247,22 +348,30 @@ impl<'a> Pass<'a> {
         }
         let completion = self.completion(&meta, config, &plans);
         let concern = self.concern(&key, config, wanted.as_ref().ok());
-        let (applied, live, tried) = match (wanted, owner, &manifest) {
-            (Ok(Intent::Write(wanted)), Some(owner), Some(manifest))
-                if self.extras.dry_run.is_some() =>
-            {
-                let tried = Box::pin(self.try_write(&meta, wanted, manifest, owner)).await;
-                let effect = tried.as_ref().ok().cloned();
-                (tried.map(drop), None, effect)
-            }
-            (Ok(Intent::Write(wanted)), Some(owner), _) => {
-                let (applied, live) = self.write(&meta, &key, wanted, owner, &completion).await;
-                (applied, live, None)
-            }
-            (wanted, ..) => (wanted.map(drop), None, None),
+        let subject = Subject {
+            meta: &meta,
+            key: &key,
+            owner,
+            is_orphan: traits.is_orphan,
+            may_recreate: traits.may_recreate,
         };
-        let live = match live {
+        let done = match wanted {
+            Ok(intent) => {
+                let step = self.step(subject, &traits, intent, manifest.as_ref(), &completion);
+                Box::pin(step).await
+            }
+            Err(error) => Err(error),
+        };
+        let (mut applied, done) = match done {
+            Ok(done) => (Ok(()), done),
+            Err(error) => (Err(error), Done::default()),
+        };
+        if traits.is_hook && applied.is_ok() {
+            applied = self.hook_result(&meta, done.ended.as_ref());
+        }
+        let live = match done.live {
             Some(live) => Live::Found(live),
+            None if done.ended.is_some() => Live::NotFound,
             None => self.look_up(&meta).await,
         };
         self.reads.extend(object_read(&live, &meta, concern));
@@ -270,29 +379,88 @@ impl<'a> Pass<'a> {
         if self.extras.dry_run.is_some() || matches!(applied, Err(ApplyError::Adoption(_))) {
             tracked = Tracked::Absent;
         }
+        let stand_in = (traits.run.zip(done.ended))
+            .filter(|_| !live.is_staying())
+            .map(|(run, ended)| run.stand_in(&ended));
+        let is_removed = stand_in.is_some();
+        let live = stand_in.map_or(live, Live::Found);
         let compared = manifest.filter(|_| shows_drift && hidden.is_none());
-        let effect = tried.or_else(|| live.drift_from(&compared?));
-        let applied = applied.map_err(|error| NotApplied {
-            reason: error.failure(),
-            message: error.to_string(),
-        });
-        let (seen, feedback, mut derived) = self.read(live, hidden, &plans).await;
-        self.requeue.pods |= derived.as_ref().is_some_and(|it| awaits_pods(&meta, it));
-        if let Some(effect) = effect {
-            derived.get_or_insert_default().push(self.drifted(&effect));
+        let effect = done.effect.or_else(|| live.drift_from(&compared?));
+        let mut report =
+            ManifestReport::new(meta, applied.map_err(NotApplied::from), live.outcome());
+        if is_removed {
+            report.seen = ReadOutcome::NotNeeded("It has finished, and was removed");
         }
-        let polled = self.compare(&key, read, feedback.as_ref());
-        Object {
-            report: ManifestReport {
-                meta,
-                applied,
-                seen,
-                feedback,
-                derived,
-                plans,
-                polled,
-            },
-            tracked,
+        (report.feedback, report.derived) = self.read(live, hidden, &plans).await;
+        self.requeue.pods |=
+            (report.derived.as_ref()).is_some_and(|it| awaits_pods(&report.meta, it));
+        if let Some(effect) = effect {
+            report
+                .derived
+                .get_or_insert_default()
+                .push(self.drifted(&effect));
+        }
+        report.polled = self.compare(&key, read, report.feedback.as_ref());
+        report.warnings = self.memory.warnings.get(&*key).cloned();
+        report.fight = self.memory.repairs.get(&*key).and_then(Repairs::fight);
+        report.plans = plans;
+        Object { report, tracked }
+    }
+
+    /// Carries out an intent. `manifest` is set in a dry run.
+    async fn step(
+        &mut self,
+        subject: Subject<'_>,
+        traits: &Traits,
+        intent: Intent,
+        manifest: Option<&Desired>,
+        completion: &Completion,
+    ) -> Result<Done, ApplyError> {
+        let mut done = Done::default();
+        let repairs = self.memory.repairs.get(subject.key);
+        let wanted = match intent {
+            Intent::Read => return Ok(done),
+            Intent::Write(_) if repairs.is_some_and(Repairs::is_paused) => {
+                self.wait();
+                return Ok(done);
+            }
+            Intent::Write(wanted) => Some(wanted),
+            Intent::Nothing => None,
+        };
+        if let (Some(_), Some(manifest)) = (self.extras.dry_run, manifest) {
+            if let Some(wanted) = wanted {
+                done.effect = Some(Box::pin(self.try_write(subject, wanted, manifest)).await?);
+            }
+            return Ok(done);
+        }
+        if let Some(run) = &traits.run {
+            (done.live, done.ended) = Box::pin(self.advance(subject, run, wanted.as_ref())).await?;
+        } else if let Some(wanted) = &wanted {
+            done.live = Some(self.write(subject, wanted, completion).await?);
+        } else if let Live::Found(mut live) = self.look_up(subject.meta).await {
+            self.keep_owner(subject, &mut live).await;
+            done.live = Some(live);
+        }
+        if let Some(version) = traits.version.clone() {
+            let completable = &mut self.memory.ledger.completable;
+            completable.insert(Digest::of(&subject.key), version);
+        }
+        Ok(done)
+    }
+
+    /// A hook only counts as applied once it has succeeded.
+    fn hook_result(
+        &mut self,
+        meta: &ManifestResourceMeta,
+        ended: Option<&Ended>,
+    ) -> Result<(), ApplyError> {
+        match ended.map(Ended::failure) {
+            Some(None) => Ok(()),
+            Some(Some(reason)) => Err(ApplyError::HookFailed(reason.to_owned())),
+            None => {
+                self.wait();
+                Err(ApplyError::HookRunning(describe(meta)))
+            }
         }
     }
 
@@ -414,15 +582,12 @@ impl<'a> Pass<'a> {
         live: Live,
         hidden: Option<Feedback>,
         plans: &Plans,
-    ) -> (ReadOutcome, Option<Feedback>, Option<Vec<Condition>>) {
-        let object = match live {
-            Live::Found(object) => object,
-            Live::NotFound => return (ReadOutcome::NotFound, None, None),
-            Live::Failed(error) => return (ReadOutcome::Failed(error), None, None),
-            Live::Unidentified => return (ReadOutcome::Unidentified, None, None),
+    ) -> (Option<Feedback>, Option<Vec<Condition>>) {
+        let Live::Found(object) = live else {
+            return (None, None);
         };
         if hidden.is_some() {
-            return (ReadOutcome::Found, hidden, None);
+            return (hidden, None);
         }
         let values = plans.feedback.evaluate(&object, self.settings.feedback);
         if !plans.feedback.is_empty() {
@@ -430,7 +595,7 @@ impl<'a> Pass<'a> {
         }
         let generation = self.work.generation;
         let derived = conditions(&self.env.spoke, &plans.rules, object, generation).await;
-        (ReadOutcome::Found, Some(values), derived)
+        (Some(values), derived)
     }
 
     /// Checks that the executor, if any, may apply the manifest or read the object. On a denial,
@@ -501,8 +666,9 @@ impl<'a> Pass<'a> {
         config: EffectiveConfig<'_>,
         key: &str,
         parsed: ParsedManifest,
-        namespaced: bool,
+        is_complete: bool,
     ) -> Result<Intent, ApplyError> {
+        let namespaced = !meta.namespace.is_empty();
         let first = *self.objects.entry(key.into()).or_insert(parsed.ordinal);
         if first != parsed.ordinal {
             return Err(ApplyError::Duplicate(DuplicateManifest {
@@ -514,7 +680,7 @@ impl<'a> Pass<'a> {
                 name: meta.name.clone(),
             }));
         }
-        if self.is_complete(meta, config.condition_rules) {
+        if is_complete {
             return Ok(Intent::Nothing);
         }
         match Strategy::try_from(config.strategy())? {
@@ -559,79 +725,6 @@ impl<'a> Pass<'a> {
         )?)
     }
 
-    /// Writes the object if it needs it. Returns the object, unless that is not known.
-    async fn write(
-        &mut self,
-        meta: &ManifestResourceMeta,
-        key: &str,
-        wanted: Wanted,
-        owner: &Owner,
-        completion: &Completion,
-    ) -> (Result<(), ApplyError>, Option<Value>) {
-        let goes_with_work = !self.orphans.contains(id_of(meta));
-        let owner = OwnerChange::new(owner.clone(), goes_with_work);
-        let last = self.memory.applied.get(key);
-        let history = match last.and_then(Last::update) {
-            Some(last) => History::Applied(last),
-            None if self.applied_before(meta) => History::AppliedBefore,
-            None => History::Unapplied,
-        };
-        let target = Target::from(meta);
-        let spoke = &self.env.spoke;
-        let created = if self.expects_new_objects {
-            create_new(spoke, target, &wanted, &owner).await.transpose()
-        } else {
-            None
-        };
-        self.expects_new_objects &= created.is_some();
-        let strategy = wanted.strategy();
-        let outcome = match (created, wanted) {
-            (Some(created), _) => created.map_err(ApplyError::from),
-            (None, Wanted::Update(desired) | Wanted::CreateOnly(desired)) => {
-                let applied = apply(
-                    spoke, target, strategy, &desired, &owner, history, completion,
-                )
-                .await;
-                applied.map_err(ApplyError::from)
-            }
-            (None, Wanted::ServerSideApply(intent)) => {
-                let last = last.and_then(Last::intent).cloned();
-                let first_pass = last.is_none() && history != History::AppliedBefore;
-                apply_on_server(spoke, target, &intent, &owner, last, first_pass, completion).await
-            }
-        };
-        match outcome {
-            Ok(applied) => {
-                if let Some(last) = applied.last {
-                    self.memory.applied.insert(key.into(), last);
-                }
-                (Ok(()), Some(applied.live))
-            }
-            Err(error) => {
-                // The cached state may no longer match the object.
-                self.memory.applied.remove(key);
-                if let Some(request) = error.request() {
-                    if request.is_not_found() && !request.is_missing_namespace() {
-                        // The path has gone, most likely with its CRD.
-                        self.env.spoke.mapper.forget(gvk_of(meta)).await;
-                    }
-                    if !request.is_field_conflict() {
-                        self.failed(request);
-                    }
-                }
-                (Err(error), None)
-            }
-        }
-    }
-
-    /// Whether the status says that this generation of the manifest was applied.
-    fn applied_before(&self, meta: &ManifestResourceMeta) -> bool {
-        let generation = self.work.generation;
-        self.known
-            .get(meta)
-            .is_some_and(|known| read::is_true_for(&known.conditions, MANIFEST_APPLIED, generation))
-    }
-
     async fn look_up(&mut self, meta: &ManifestResourceMeta) -> Live {
         if let Some(lost) = &self.lost {
             return Live::Failed(lost.to_string());
@@ -652,16 +745,44 @@ impl<'a> Pass<'a> {
         }
     }
 
-    fn unmapped(&mut self, meta: ManifestResourceMeta, error: &MapError) -> Object {
+    fn unmapped(
+        &mut self,
+        meta: ManifestResourceMeta,
+        parsed: &ParsedManifest,
+        error: &MapError,
+    ) -> Object {
         match error {
-            MapError::NoKind { .. } => self.requeue.types = true,
+            MapError::NoKind { .. } => {
+                let standby = self.standby(parsed, true);
+                let (applied, seen, tracked) = match standby.or_else(|| self.awaited_type(&meta)) {
+                    Some(Standby::NotNeeded(why)) => {
+                        (Ok(()), ReadOutcome::NotNeeded(why), Tracked::Absent)
+                    }
+                    Some(Standby::Waiting(wait)) => {
+                        (Err(wait), ReadOutcome::Unidentified, Tracked::Unresolved)
+                    }
+                    None => {
+                        self.requeue.types = true;
+                        let error = error.to_string();
+                        return self.not_applied(
+                            meta,
+                            error,
+                            &Live::Unidentified,
+                            Tracked::Unresolved,
+                        );
+                    }
+                };
+                self.requeue.types |= applied.is_err();
+                let report = ManifestReport::new(meta, applied, seen);
+                return Object { report, tracked };
+            }
             MapError::Discovery { source, .. } if source.is_unreachable() => {
                 return self.given_up(meta, &source.clone().into());
             }
             MapError::Discovery { source, .. } => self.failed(source),
         }
         let error = error.to_string();
-        self.not_applied(meta, error, Live::Unidentified, Tracked::Unresolved)
+        self.not_applied(meta, error, &Live::Unidentified, Tracked::Unresolved)
     }
 
     /// Reports a manifest that was not tried, since requests to the cluster fail. The resource is
@@ -685,7 +806,7 @@ impl<'a> Pass<'a> {
             meta = known.clone();
         }
         let live = Live::Failed(error.to_string());
-        self.not_applied(meta, error.to_string(), live, Tracked::Unresolved)
+        self.not_applied(meta, error.to_string(), &live, Tracked::Unresolved)
     }
 
     /// Builds the report of a manifest that was not applied.
@@ -693,31 +814,19 @@ impl<'a> Pass<'a> {
         &self,
         meta: ManifestResourceMeta,
         message: String,
-        live: Live,
+        live: &Live,
         tracked: Tracked,
     ) -> Object {
         let ordinal = usize::try_from(meta.ordinal).unwrap_or(usize::MAX);
-        let seen = match live {
-            Live::Found(_) => ReadOutcome::Found,
-            Live::NotFound => ReadOutcome::NotFound,
-            Live::Failed(error) => ReadOutcome::Failed(error),
-            Live::Unidentified => ReadOutcome::Unidentified,
+        let applied = Err(NotApplied {
+            reason: ApplyFailure::default(),
+            message,
+        });
+        let report = ManifestReport {
+            plans: self.memory.plans.get(&ordinal).cloned().unwrap_or_default(),
+            ..ManifestReport::new(meta, applied, live.outcome())
         };
-        Object {
-            report: ManifestReport {
-                meta,
-                applied: Err(NotApplied {
-                    reason: ApplyFailure::default(),
-                    message,
-                }),
-                seen,
-                feedback: None,
-                derived: None,
-                polled: None,
-                plans: self.memory.plans.get(&ordinal).cloned().unwrap_or_default(),
-            },
-            tracked,
-        }
+        Object { report, tracked }
     }
 }
 
@@ -738,20 +847,7 @@ fn is_entry_for(
 }
 
 fn id_of(meta: &ManifestResourceMeta) -> ObjectId<'_> {
-    ObjectId {
-        group: &meta.group,
-        resource: &meta.resource,
-        namespace: &meta.namespace,
-        name: &meta.name,
-    }
-}
-
-fn gvk_of(meta: &ManifestResourceMeta) -> Gvk<'_> {
-    Gvk {
-        group: &meta.group,
-        version: &meta.version,
-        kind: &meta.kind,
-    }
+    Target::from(meta).id()
 }
 
 fn record_of(meta: &ManifestResourceMeta, object: &Value) -> AppliedManifestResourceMeta {

@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use muster_core::apply::drift::{Drift, FIGHT_TIMEOUT, pause_after};
+use muster_core::apply::ledger::Ledger;
 use muster_core::apply::server_side::IgnoreFields;
 use tokio::time::Instant;
 
@@ -36,6 +38,62 @@ pub(crate) struct Memory {
     pub(crate) quiet_since: Option<Instant>,
     /// The generation of the last complete pass.
     pub(crate) reconciled_generation: Option<i64>,
+    /// The record's ledger, with the changes of the running pass.
+    pub(crate) ledger: Ledger,
+    /// The ledger as the record has it.
+    pub(crate) saved_ledger: Option<String>,
+    /// The warnings of the last write by object. An empty text removes those in the status.
+    pub(crate) warnings: HashMap<Box<str>, String>,
+    /// Recently repaired drift by object.
+    pub(crate) repairs: HashMap<Box<str>, Repairs>,
+    pub(crate) pruning: Pruning,
+    /// Whether an object that becomes ready or finishes needs a pass.
+    pub(crate) is_waiting: bool,
+    /// Since when the CRD of the record has been on its way back.
+    pub(crate) unrecorded_since: Option<Instant>,
+}
+
+/// What has become of the objects that left the work with this generation.
+#[derive(Debug, Default)]
+pub(crate) struct Pruning {
+    /// When their removal began.
+    pub(crate) since: Option<Instant>,
+    /// Those that were released, each with the reason.
+    pub(crate) kept: Vec<String>,
+    /// A description of those that wait for the work to be healthy.
+    pub(crate) deferred: String,
+}
+
+/// The repairs of one object that followed each other closely.
+#[derive(Debug)]
+pub(crate) struct Repairs {
+    count: u32,
+    last: Instant,
+    drift: Drift,
+}
+
+impl Repairs {
+    pub(crate) fn after(earlier: Option<Self>, drift: Drift) -> Self {
+        Self {
+            count: earlier.map_or(1, |it| it.count.saturating_add(1)),
+            last: Instant::now(),
+            drift,
+        }
+    }
+
+    /// Returns whether the next repair has to wait.
+    pub(crate) fn is_paused(&self) -> bool {
+        pause_after(self.count).is_some_and(|pause| self.last.elapsed() < pause)
+    }
+
+    /// Describes the fight, if they are one.
+    pub(crate) fn fight(&self) -> Option<String> {
+        pause_after(self.count)?;
+        let Self { count, drift, .. } = self;
+        Some(format!(
+            "repaired {count} times in a row, now with growing pauses: {drift}"
+        ))
+    }
 }
 
 impl Memory {
@@ -55,7 +113,12 @@ impl Memory {
             self.refused = Refused::default();
             self.resting = false;
             self.quiet_since = None;
+            self.repairs.clear();
+            self.pruning = Pruning::default();
         }
+        self.is_waiting = false;
+        self.repairs
+            .retain(|_, it| it.last.elapsed() < FIGHT_TIMEOUT);
         self
     }
 

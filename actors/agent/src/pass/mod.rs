@@ -1,15 +1,24 @@
 //! The jobs that a work runs on the workers: a full reconcile, or a report of observations.
 
 pub(crate) mod apply;
+mod apply_error;
 pub(crate) mod deletion;
 pub(crate) mod evaluation;
 pub(crate) mod health;
 pub(crate) mod manifest;
 pub(crate) mod memory;
+mod occupants;
 pub(crate) mod outcome;
+mod peers;
 pub(crate) mod preview;
+mod prune;
 pub(crate) mod reconcile;
 mod record;
+mod removal;
 pub(crate) mod report;
+mod runs;
+mod sequence;
+mod server_side;
 pub(crate) mod state;
 pub(crate) mod work_status;
+mod write;

@@ -1,19 +1,40 @@
 //! What happens before a write, or in its place: the check of the adoption policy, and the dry run.
 
+use std::collections::HashMap;
+
 use jiff::Timestamp;
 use muster_api::Condition;
-use muster_api::work::ManifestResourceMeta;
+use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork, ManifestResourceMeta};
 use muster_core::adoption;
+use muster_core::apply::runs::has_finished;
 use muster_core::apply::server_side::{IntentPlan, conflicts_only_with_own_updates};
 use muster_core::apply::{Desired, History, UpdatePlan, plan_update};
 use muster_core::diff::Diff;
-use muster_core::dry_run::Effect;
-use muster_core::ownership::{Owner, OwnerChange};
+use muster_core::dry_run::{DryRun, Effect, Removals};
+use muster_core::ownership::{ObjectId, Owner, OwnerChange, is_record, references_of};
+use muster_core::removal::{Cause, Facts, Keep, Removal, decide, is_container};
 use serde_json::Value;
 
-use crate::client::spoke::{DryWrite, Spoke, Target};
-use crate::pass::apply::{ApplyError, Wanted, planned};
+use crate::client::calls::ApiError;
+use crate::client::spoke::{Spoke, Target, Verb};
+use crate::client::{applied_work, inventory};
+use crate::object_key::key_of;
+use crate::pass::apply::Wanted;
+use crate::pass::apply_error::ApplyError;
+use crate::pass::occupants::{Container, Remover, Tenant, occupant, tenants};
+use crate::pass::removal::{recreation, removal_order};
+use crate::pass::server_side::planned;
 use crate::pass::state::Pass;
+use crate::pass::work_status::{ManifestReport, ReadOutcome};
+use crate::pass::write::Subject;
+
+/// What the preview of one removal passes on to the next.
+#[derive(Default)]
+struct Findings {
+    records: HashMap<String, Option<AppliedManifestWork>>,
+    tenants: Vec<Tenant>,
+    kept: Vec<AppliedManifestResourceMeta>,
+}
 
 impl Pass<'_> {
     /// Fails if the object exists, and the policy does not let the work have it.
@@ -31,12 +52,13 @@ impl Pass<'_> {
 
     /// Takes the place of a write in a dry run.
     pub(super) async fn try_write(
-        &self,
-        meta: &ManifestResourceMeta,
+        &mut self,
+        subject: Subject<'_>,
         wanted: Wanted,
         manifest: &Desired,
-        owner: &Owner,
     ) -> Result<Effect, ApplyError> {
+        let Subject { meta, owner, .. } = subject;
+        let (spoke, target) = (&self.env.spoke, Target::from(meta));
         let unchanged = self.extras.dry_run.unwrap_or_default();
         let is_known =
             usize::try_from(meta.ordinal).is_ok_and(|at| unchanged.binary_search(&at).is_ok());
@@ -45,15 +67,148 @@ impl Pass<'_> {
         } else {
             History::Unapplied
         };
-        dry_run(
-            &self.env.spoke,
-            Target::from(meta),
+        let is_job = (target.group, target.resource) == ("batch", "jobs");
+        if is_job && is_known {
+            // It may have finished and gone, and does not run again.
+            return Ok(Effect::Update(Diff::default()));
+        }
+        let live: Option<Value> = spoke.get(target).await?;
+        let tried = dry_run(
+            spoke,
+            target,
             wanted,
             manifest,
             owner,
             history,
+            live.as_ref(),
         )
-        .await
+        .await;
+        if let Some(live) = live.filter(|_| subject.may_recreate)
+            && matches!(recreation(target, &live, owner), Removal::Delete(_))
+            && match &tried {
+                Ok(_) => is_job && has_finished(&live),
+                Err(error) => error.request().is_some_and(ApiError::is_immutable),
+            }
+        {
+            return Ok(Effect::Recreate(manifest.missing_in(&live)));
+        }
+        let (effect, warnings) = tried?;
+        self.memory.warnings.insert(subject.key.into(), warnings);
+        Ok(effect)
+    }
+
+    /// Adds a report for each object that would leave a set.
+    pub(super) async fn try_removals(
+        &mut self,
+        asked: &Removals,
+        reports: &mut Vec<ManifestReport>,
+    ) {
+        let mut objects = Vec::new();
+        for item in &asked.objects {
+            // The preview keeps its own estimate for a type that the cluster lacks.
+            if let Ok(object) = inventory::resolve(&self.env.spoke, item).await {
+                objects.push((object, item.gvk().kind));
+            }
+        }
+        objects.sort_by_key(|(object, _)| removal_order(object.into()));
+        let mut known = Findings::default();
+        for (object, kind) in objects {
+            let meta = ManifestResourceMeta {
+                ordinal: i32::try_from(reports.len()).unwrap_or(i32::MAX),
+                group: object.group.clone(),
+                version: object.version.clone(),
+                kind: kind.to_owned(),
+                resource: object.resource.clone(),
+                namespace: object.namespace.clone(),
+                name: object.name.clone(),
+            };
+            let effect = if self.objects.contains_key(&*key_of(&meta)) {
+                Ok(Effect::Update(Diff::default()))
+            } else {
+                Box::pin(self.try_removal(asked, object, &mut known)).await
+            };
+            let complete = DryRun::complete(self.work.generation, Timestamp::now());
+            let drifted = effect.as_ref().ok().map(|effect| self.drifted(effect));
+            let applied = effect.map(drop).map_err(|it| ApplyError::from(it).into());
+            reports.push(ManifestReport {
+                derived: Some(drifted.into_iter().chain([complete]).collect()),
+                ..ManifestReport::new(meta, applied, ReadOutcome::Found)
+            });
+        }
+    }
+
+    async fn try_removal(
+        &self,
+        asked: &Removals,
+        object: AppliedManifestResourceMeta,
+        known: &mut Findings,
+    ) -> Result<Effect, ApiError> {
+        let (env, id) = (self.env, ObjectId::from(&object));
+        let Some(mut live) = env.spoke.get::<Value>(Target::from(&object)).await? else {
+            return Ok(Effect::Update(Diff::default()));
+        };
+        // All works of the set let go of it, so they count as one.
+        let (mut record, mut references) = (None::<AppliedManifestWork>, Vec::new());
+        for reference in references_of(&live) {
+            if is_record(&reference) && !known.records.contains_key(&reference.name) {
+                let read = applied_work::get(&env.spoke, &reference.name).await?;
+                known.records.insert(reference.name.clone(), read);
+            }
+            let of_set = known.records.get(&reference.name).and_then(Option::as_ref);
+            let of_set = of_set.filter(|it| applied_work::set_of(it) == Some(&asked.set));
+            if of_set.is_none() || record.is_none() {
+                references.push(reference);
+            }
+            record = record.or_else(|| of_set.cloned());
+        }
+        live["metadata"]["ownerReferences"] = serde_json::json!(references);
+        let record = record.unwrap_or_default();
+        let facts = Facts {
+            cause: Some(Cause::ManifestRemoved),
+            id,
+            live: &live,
+            recorded_uid: live["metadata"]["uid"].as_str().unwrap_or_default(),
+            owner: &applied_work::owner(&record),
+            recorded_at: applied_work::created_at(&record),
+            is_orphaned: self.orphans.contains(id),
+            occupant: None,
+        };
+        let (mut removal, mut contents) = (decide(&facts), Vec::new());
+        if matches!(removal, Removal::Delete(_)) && is_container(id) {
+            if known.tenants.is_empty() {
+                known.tenants = tenants(env, Remover::Set(&asked.set)).await?;
+                known.tenants.insert(
+                    0,
+                    Tenant {
+                        name: "the set".to_owned(),
+                        wanted: asked.remaining.clone(),
+                        recorded: Vec::new(),
+                        is_leaving: false,
+                    },
+                );
+            }
+            let container = Container { id, live: &live };
+            let inside = container.contents(env).await?;
+            let occupant = occupant(env, container, &known.kept, &known.tenants).await;
+            let occupant = occupant.or_else(|| inside.protected());
+            removal = decide(&Facts {
+                occupant: occupant.as_ref(),
+                ..facts
+            });
+            // An executor may not be allowed to know.
+            contents = match self.executor {
+                None => inside.describe(),
+                Some(_) => vec!["everything in it".to_owned()],
+            };
+        }
+        Ok(match removal {
+            Removal::Delete(_) | Removal::Wait(_) => Effect::Delete(contents),
+            Removal::Forget => Effect::Keep("the set does not own it".to_owned()),
+            Removal::Release(why, _) => {
+                known.kept.extend((why != Keep::Shared).then_some(object));
+                Effect::Keep(why.to_string())
+            }
+        })
     }
 
     /// Returns the condition that reports an effect.
@@ -74,7 +229,7 @@ pub(crate) fn drift(manifest: &Desired, live: Option<&Value>) -> Effect {
     }
 }
 
-/// Sends the write that a pass would send as a dry run, and returns its effect.
+/// Sends the write that a pass would send as a dry run, and returns its effect and warnings.
 async fn dry_run(
     spoke: &Spoke,
     target: Target<'_>,
@@ -82,36 +237,35 @@ async fn dry_run(
     manifest: &Desired,
     owner: &Owner,
     history: History<'_>,
-) -> Result<Effect, ApplyError> {
-    let unchanged = Ok(Effect::Update(Diff::default()));
-    let live: Option<Value> = spoke.get(target).await?;
+    live: Option<&Value>,
+) -> Result<(Effect, String), ApplyError> {
+    let unchanged = Ok((Effect::Update(Diff::default()), String::new()));
     // The owner reference would be that of another work.
     let owner = OwnerChange::new(owner.clone(), false);
     let result = match wanted {
         Wanted::CreateOnly(_) if live.is_some() => return unchanged,
         Wanted::Update(desired) | Wanted::CreateOnly(desired) => {
-            match plan_update(&desired, live.as_ref(), &owner, history) {
+            match plan_update(&desired, live, &owner, history) {
                 UpdatePlan::Unchanged => return unchanged,
                 UpdatePlan::Recreate(_) => {
-                    return Ok(Effect::Recreate(
-                        manifest.missing_in(&live.unwrap_or_default()),
-                    ));
+                    let missing = manifest.missing_in(live.unwrap_or(&Value::Null));
+                    return Ok((Effect::Recreate(missing), String::new()));
                 }
                 UpdatePlan::Create(object) => {
-                    spoke.dry_run(target, DryWrite::Create, &object).await
+                    spoke.write(target, Verb::Create, &object, true).await
                 }
                 UpdatePlan::Replace(object) => {
-                    spoke.dry_run(target, DryWrite::Replace, &object).await
+                    spoke.write(target, Verb::Replace, &object, true).await
                 }
             }
         }
         Wanted::ServerSideApply(intent) => {
-            let (_, plan) = planned(&intent, live.clone(), None).await;
+            let (_, plan) = planned(&intent, live.cloned(), None).await;
             let IntentPlan::Apply(object) = plan? else {
                 return unchanged;
             };
             let manager = intent.manager();
-            let apply = |force| spoke.dry_run(target, DryWrite::Apply { manager, force }, &object);
+            let apply = |force| spoke.write(target, Verb::Apply { manager, force }, &object, true);
             match apply(intent.force()).await {
                 Err(error) if conflicts_only_with_own_updates(manager, error.causes()) => {
                     apply(true).await
@@ -121,10 +275,12 @@ async fn dry_run(
         }
     };
     match (result, live) {
-        (Ok(after), Some(live)) => Ok(Effect::Update(Diff::between(&live, &after))),
+        (Ok((after, warnings)), Some(live)) => {
+            Ok((Effect::Update(Diff::between(live, &after)), warnings))
+        }
         // The namespace may be among the manifests, and a dry run has not created it.
         (Err(error), _) if !error.is_missing_namespace() => Err(error.into()),
         // What the server adds to a new object differs from cluster to cluster.
-        _ => Ok(drift(manifest, None)),
+        (result, _) => Ok((drift(manifest, None), result.unwrap_or_default().1)),
     }
 }

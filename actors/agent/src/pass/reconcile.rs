@@ -19,38 +19,40 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions as read;
 use muster_api::constants::{WORK_APPLIED, WORK_AVAILABLE, WORK_COMPLETE, WORK_PROGRESSING};
 use muster_api::work::{
-    AppliedManifestResourceMeta, AppliedManifestWork, ManifestResourceMeta, ManifestWorkSpec,
-    ManifestWorkStatus,
+    AppliedManifestWork, ManifestResourceMeta, ManifestWorkSpec, ManifestWorkStatus,
 };
 use muster_cloudevents::work::MAX_CONTENT_BYTES;
-use muster_core::apply::apply_order;
+use muster_core::apply::hooks::Stage;
 use muster_core::dry_run::DryRun;
 use muster_core::executor::Executor;
 use muster_core::feedback::FeedbackLimits;
 use muster_core::inventory::Inventory;
 use muster_core::manifest::{ManifestError, ManifestObjects, ParsedManifest};
 use muster_core::manifest_config::ManifestConfigs;
-use muster_core::ownership::{Orphans, Owner, untracked};
+use muster_core::ownership::Orphans;
 use tokio::time::Instant;
 
 use crate::AgentSettings;
-use crate::cache::records::KnownRecord;
 use crate::client::applied_work;
 use crate::client::calls::ApiError;
 use crate::env::Env;
 use crate::metrics::ReconcileResult;
 use crate::object_key::key_of;
-use crate::pass::apply::ApplyError;
+use crate::pass::apply_error::ApplyError;
 use crate::pass::deletion::{self, Progress};
-use crate::pass::manifest::{Object, Tracked};
+use crate::pass::manifest::Object;
 use crate::pass::memory::Memory;
 use crate::pass::outcome::Outcome;
+use crate::pass::prune;
 use crate::pass::record::Record;
-use crate::pass::state::{Extras, KnownManifests, Pass, completes};
+use crate::pass::state::{Extras, KnownManifests, Pass, Tracked, completes};
 use crate::pass::work_status::{self, ManifestReport};
 use crate::requeue::RequeueReasons;
 use crate::work::Work;
-use muster_informers::SubscriptionClient;
+use muster_informers::{ObjectRead, SubscriptionClient};
+
+/// How long the CRD of records may take to go and come back before works report a failure.
+const DEFINITION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why a pass runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,10 +93,17 @@ pub(crate) async fn reconcile(
     match work.admitted_spec() {
         Ok(spec) => {
             let dry_run = DryRun::of(&spec);
-            let (spec, unchanged) = dry_run
-                .as_ref()
-                .map_or((&spec, None), |it| (&it.spec, Some(&*it.unchanged)));
-            apply_and_report(env, work, spec, unchanged, memory, informers, purpose).await
+            let spec = dry_run.as_ref().map_or(&spec, |it| &it.spec);
+            apply_and_report(
+                env,
+                work,
+                spec,
+                dry_run.as_ref(),
+                memory,
+                informers,
+                purpose,
+            )
+            .await
         }
         Err(error) => {
             memory.subscriptions.clear();
@@ -156,8 +165,8 @@ async fn apply_and_report(
     env: &Env,
     work: Work,
     spec: &ManifestWorkSpec,
-    dry_run: Option<&[usize]>,
-    memory: Memory,
+    dry_run: Option<&DryRun>,
+    mut memory: Memory,
     informers: &SubscriptionClient,
     purpose: Purpose,
 ) -> Outcome {
@@ -169,10 +178,20 @@ async fn apply_and_report(
     let (before, mut requeue) = (work.status(), RequeueReasons::default());
     let (is_unreported, known) = (before.conditions.is_empty(), memory.record.as_ref());
     let record = Record::ensure(env, &work, is_unreported, objects, known, &mut requeue).await;
-    if let Ok(Record::Read(record)) = &record
-        && record.metadata.deletion_timestamp.is_some()
-    {
-        return remove_and_begin_again(env, work, memory, record).await;
+    match &record {
+        Ok(record) => {
+            record.load_ledger(&mut memory);
+            memory.unrecorded_since = None;
+            if let Record::Read(record) = record
+                && record.metadata.deletion_timestamp.is_some()
+            {
+                return Box::pin(release_and_begin_again(env, work, memory, record)).await;
+            }
+        }
+        Err(error) if Box::pin(definition_returns(env, error, &mut memory)).await => {
+            return await_definition(work, memory, error);
+        }
+        Err(_) => {}
     }
     let mut pass = Pass {
         env,
@@ -181,7 +200,7 @@ async fn apply_and_report(
         settings: settings_for(&work, env.settings()),
         memory,
         requeue,
-        complete: is_complete(spec, &before.conditions),
+        complete: is_complete(spec, &before.conditions, work.generation),
         executor: spec.executor.as_ref().map(Executor::from_spec),
         expects_new_objects: matches!(record, Ok(Record::New(_))),
         lost: None,
@@ -193,16 +212,22 @@ async fn apply_and_report(
         compiled: HashMap::new(),
         ignore_fields: HashMap::new(),
         configs: configs_for(&work, spec),
-        extras: Extras::of(&work, spec, dry_run),
+        extras: Extras::of(&work, spec, dry_run.map(|it| &*it.unchanged)),
         orphans: Orphans::new(spec.delete_option.as_ref()),
         known: KnownManifests::of(&before.resource_status.manifests),
+        stage: Stage::Main,
+        blocker: None,
+        defined_types: None,
+        has_saved_ledger: false,
     };
-    let owner = record.as_ref().map(Record::owner);
-    let (reports, tracked) = pass.manifests(parsed, owner).await;
+    let (mut reports, tracked) = pass.manifests(parsed, record.as_ref()).await;
     env.claims.settle(&work, unsettled(&reports));
+    if let Some(dry_run) = dry_run {
+        Box::pin(pass.try_removals(&dry_run.removals, &mut reports)).await;
+    }
     let mut error = None;
     if let Ok(record) = record {
-        let left = pass.clean_up(record, tracked).await;
+        let left = pass.clean_up(record, tracked, &reports).await;
         pass.memory.record = left.unwrap_or_else(|failed| {
             pass.requeue.retry(&failed);
             error = Some(format!("failed to record the applied objects: {failed}"));
@@ -217,16 +242,21 @@ async fn apply_and_report(
     } = pass;
     memory.reconciled_generation = Some(work.generation);
 
-    let failed = reports
-        .iter()
-        .find_map(|report| report.applied.as_ref().err());
+    let mut tried = reports.iter().filter(|report| !report.is_waiting());
+    let failed = tried.find_map(|report| report.applied.as_ref().err());
     let error = error.or_else(|| failed.map(ToString::to_string));
     let result = result_of(error.is_some(), requeue);
-    let written = if purpose == Purpose::Repair && result == ReconcileResult::Ok {
+    let is_routine =
+        result == ReconcileResult::Ok && read::is_true(&before.conditions, WORK_APPLIED);
+    let written = if purpose == Purpose::Repair && is_routine {
         Ok(Some(work.clone()))
     } else {
         let (now, generation) = (Timestamp::now(), work.generation);
-        let compose = |before: &_| work_status::compose(before, &reports, generation, now);
+        let compose = |before: &_| {
+            let mut status = work_status::compose(before, &reports, generation, now);
+            prune::report(&memory.pruning, &mut status, generation);
+            status
+        };
         let refused = &mut memory.refused;
         env.hub
             .patch_feedback(&work, &before, refused, compose)
@@ -236,16 +266,24 @@ async fn apply_and_report(
     outcome.requeue = requeue;
     outcome.error = error;
     outcome.has_executor = spec.executor.is_some();
-    let mut outcome = report(outcome, written);
+    let reads = Some(reads).filter(|reads| reads.len() == reports.len());
+    settle(env, report(outcome, written), &before, reads)
+}
+
+/// Decides whether a work goes on watching and polling. `reads` is set if all objects were read.
+fn settle(
+    env: &Env,
+    mut outcome: Outcome,
+    before: &ManifestWorkStatus,
+    reads: Option<Vec<ObjectRead>>,
+) -> Outcome {
     let settings = env.settings();
     if settings.stop_when_ready {
-        release_watches_when_ready(&mut outcome, &before, settings.poll_interval);
+        release_watches_when_ready(&mut outcome, before, settings.poll_interval);
     } else {
         outcome.again |= std::mem::take(&mut outcome.memory.resting);
     }
-    if reads.len() == reports.len() && !needs_polls(&outcome, &settings) {
-        outcome.settled_at = Some(reads);
-    }
+    outcome.settled_at = reads.filter(|_| !needs_polls(&outcome, &settings));
     outcome
 }
 
@@ -262,10 +300,12 @@ fn result_of(has_failed: bool, requeue: RequeueReasons) -> ReconcileResult {
     }
 }
 
-/// Returns whether a work has completed, and still has a rule that can complete it.
-fn is_complete(spec: &ManifestWorkSpec, conditions: &[Condition]) -> bool {
+/// Returns whether this generation of a work is applied and has completed, and still has a rule
+/// that can complete it.
+fn is_complete(spec: &ManifestWorkSpec, conditions: &[Condition], generation: i64) -> bool {
     let mut configs = spec.manifest_configs.iter();
-    read::is_true(conditions, WORK_COMPLETE)
+    read::is_true_for(conditions, WORK_COMPLETE, generation)
+        && read::is_true_for(conditions, WORK_APPLIED, generation)
         && configs.any(|config| completes(&config.condition_rules))
 }
 
@@ -275,6 +315,8 @@ fn needs_polls(outcome: &Outcome, settings: &AgentSettings) -> bool {
     outcome.result != ReconcileResult::Ok
         // Authorizers other than RBAC change without an event.
         || outcome.has_executor
+        // The end of a fight is no event.
+        || outcome.memory.repairs.values().any(|it| it.fight().is_some())
         || subscriptions.is_lagging()
         || settings.stop_when_ready && !subscriptions.is_empty()
 }
@@ -312,15 +354,38 @@ fn release_watches_when_ready(outcome: &mut Outcome, before: &ManifestWorkStatus
     }
 }
 
-/// Handles the deletion of a record whose work still exists. Its objects are removed, and the next
-/// pass starts over.
-async fn remove_and_begin_again(
+/// Creates the CRD of records if `error` says that it is gone. Returns whether the status should wait
+/// for it, since a failure would count against a rollout.
+async fn definition_returns(env: &Env, error: &ApplyError, memory: &mut Memory) -> bool {
+    let Some(error) = error.request() else {
+        return false;
+    };
+    let returns = error.to_string().contains("definition is terminating")
+        || error.is_missing_route() && applied_work::restore_definition(&env.spoke).await;
+    returns
+        && memory
+            .unrecorded_since
+            .get_or_insert_with(Instant::now)
+            .elapsed()
+            < DEFINITION_TIMEOUT
+}
+
+fn await_definition(work: Work, memory: Memory, error: &ApplyError) -> Outcome {
+    let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Pending);
+    outcome.requeue.types = true;
+    outcome.error = Some(error.to_string());
+    outcome
+}
+
+/// Handles the deletion of a record whose work still exists. Its objects are released, and the next
+/// pass gives them a new record.
+async fn release_and_begin_again(
     env: &Env,
     work: Work,
     memory: Memory,
     record: &AppliedManifestWork,
 ) -> Outcome {
-    let progress = deletion::remove_record(env, record).await;
+    let progress = deletion::remove(env, record, None, &Orphans::new(None)).await;
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Pending);
     outcome.memory.applied.clear();
     outcome.memory.record = None;
@@ -339,32 +404,42 @@ async fn remove_and_begin_again(
 }
 
 impl Pass<'_> {
-    /// Applies the manifests in the order of their kinds; reports in the order of the spec. One
-    /// that fails does not stop the others.
+    /// Applies the manifests in the order of their stages and kinds; reports in the order of the
+    /// spec. One that fails stops only what a hook makes wait for it.
     async fn manifests(
         &mut self,
         parsed: Vec<Result<ParsedManifest, ManifestError>>,
-        owner: Result<Owner, &ApplyError>,
+        record: Result<&Record, &ApplyError>,
     ) -> (Vec<ManifestReport>, Vec<Tracked>) {
-        let order = apply_order(&parsed);
+        let order = self.order(&parsed, record.ok().map(Record::has_objects));
+        let owner = record.map(Record::owner);
+        let mut failed = None::<usize>;
         let mut parsed: Vec<_> = parsed.into_iter().map(Some).collect();
-        let mut reports: Vec<_> = parsed.iter().map(|_| None).collect();
+        let mut reports: Vec<Option<ManifestReport>> = parsed.iter().map(|_| None).collect();
         let mut tracked = Vec::with_capacity(parsed.len());
-        for ordinal in order {
+        for (ordinal, stage) in order {
             let Some(manifest) = parsed[ordinal].take() else {
                 continue;
             };
+            self.enter(stage, failed.and_then(|at| reports[at].as_ref()));
             let owner = owner.as_ref().map_err(|error| *error);
             let mut object: Object = self.manifest(ordinal, manifest, owner).await;
             if self.extras.dry_run.is_some() {
                 let complete = DryRun::complete(self.work.generation, Timestamp::now());
                 object.report.derived.get_or_insert_default().push(complete);
             }
+            if object.report.applied.is_err() {
+                failed.get_or_insert(ordinal);
+            }
             tracked.push(object.tracked);
             reports[ordinal] = Some(object.report);
         }
+        if let Some(release) = &mut self.memory.ledger.release {
+            release.done |= failed.is_none();
+        }
         // Drop the state of removed manifests.
         let objects = &self.objects;
+        (self.memory.warnings).retain(|object, _| objects.contains_key(object));
         self.memory
             .applied
             .retain(|object, _| objects.contains_key(object));
@@ -374,57 +449,5 @@ impl Pass<'_> {
                 .retain(|object| objects.contains_key(object));
         }
         (reports.into_iter().flatten().collect(), tracked)
-    }
-
-    /// Removes objects that left the spec and updates the record. Returns the record if its state
-    /// is known.
-    async fn clean_up(
-        &mut self,
-        record: Record,
-        tracked: Vec<Tracked>,
-    ) -> Result<Option<KnownRecord>, ApiError> {
-        // While one manifest cannot be resolved, it may be for any of the recorded objects.
-        let unresolved = tracked
-            .iter()
-            .any(|tracked| matches!(tracked, Tracked::Unresolved));
-        let mut resources: Vec<AppliedManifestResourceMeta> = tracked
-            .into_iter()
-            .filter_map(|tracked| match tracked {
-                Tracked::Object(meta) => Some(meta),
-                Tracked::Absent | Tracked::Unresolved => None,
-            })
-            .collect();
-        resources.sort();
-        let spoke = &self.env.spoke;
-        let record = match record {
-            Record::Known(known) if known.lists(&resources) => return Ok(Some(known)),
-            Record::Known(known) => {
-                let read = applied_work::get(spoke, &known.owner.name).await?;
-                let Some(record) = read else {
-                    self.requeue.pending = true;
-                    return Ok(None);
-                };
-                record
-            }
-            Record::New(record) | Record::Read(record) => *record,
-        };
-        let left = untracked(applied_work::recorded(&record), &resources);
-        // A work without Applied is new. After the hub was restored or replaced, its spec may still
-        // be catching up with the record.
-        let first_time = read::find(&self.before.conditions, WORK_APPLIED).is_none();
-        if unresolved || first_time || self.complete {
-            self.requeue.pending |= first_time && !unresolved && !left.is_empty();
-            resources.extend(left);
-        } else if !left.is_empty() {
-            let owner: Owner = applied_work::owner(&record);
-            let removed = applied_work::remove(spoke, &owner, left).await;
-            if let Some(error) = &removed.error {
-                self.requeue.retry(error);
-            }
-            self.requeue.pending |= !removed.pending.is_empty();
-            resources.extend(removed.pending);
-        }
-        let record = applied_work::record_resources(spoke, record, resources).await?;
-        Ok(Some(KnownRecord::new(&record, &self.work.labels)))
     }
 }

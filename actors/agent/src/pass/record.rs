@@ -1,13 +1,15 @@
 //! The first step of a pass: the record must name a work's objects before they are created.
 
 use muster_api::work::AppliedManifestWork;
+use muster_core::apply::ledger::{LEDGER_ANNOTATION, Ledger};
 use muster_core::inventory::Inventory;
 use muster_core::ownership::Owner;
 
 use crate::cache::records::KnownRecord;
 use crate::client::{applied_work, inventory};
 use crate::env::Env;
-use crate::pass::apply::ApplyError;
+use crate::pass::apply_error::ApplyError;
+use crate::pass::memory::Memory;
 use crate::requeue::RequeueReasons;
 use crate::work::Work;
 
@@ -55,6 +57,26 @@ impl Record {
             record = replaced.await.map_err(failed)?;
         }
         Ok(Self::Read(Box::new(record)))
+    }
+
+    /// Takes the ledger from a record that was read. A new record inherits the one in memory, which
+    /// is from a record that was deleted.
+    pub(super) fn load_ledger(&self, memory: &mut Memory) {
+        if let Self::New(record) | Self::Read(record) = self {
+            let annotation = applied_work::annotation(record, LEDGER_ANNOTATION);
+            memory.saved_ledger = annotation.map(str::to_owned);
+            if let Some(annotation) = annotation {
+                memory.ledger = Ledger::parse(annotation);
+            }
+        }
+    }
+
+    /// Returns whether an earlier pass has applied anything.
+    pub(super) fn has_objects(&self) -> bool {
+        match self {
+            Self::New(record) | Self::Read(record) => !applied_work::recorded(record).is_empty(),
+            Self::Known(known) => !known.lists(&[]),
+        }
     }
 
     pub(super) fn owner(&self) -> Owner {

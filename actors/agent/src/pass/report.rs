@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use muster_api::conditions::is_true;
+use muster_api::constants::{MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
+use muster_core::apply::Digest;
 use muster_core::feedback::is_truncated;
 use muster_informers::{ObjectState, Observation, SubscriptionId};
 use muster_watchdog::working_on;
@@ -40,6 +43,12 @@ pub(crate) async fn report(
             .and_then(|ordinal| manifests.get(ordinal))
             .filter(|known| key_of(&known.resource_meta) == **key);
         let Some(known) = known else { continue };
+        let runs = &memory.ledger.runs;
+        if !runs.is_empty() && runs.contains_key(&Digest::of(&&**key)) {
+            // Only a pass reports a finished Job that is removed as done.
+            needs_pass = true;
+            continue;
+        }
         working_on(Arc::clone(key));
         let filter = Arc::clone(&subscribed.filter);
         let plans = filter.plans.clone();
@@ -58,6 +67,10 @@ pub(crate) async fn report(
                         && derived
                             .as_ref()
                             .is_some_and(|it| awaits_pods(&known.resource_meta, it));
+                    let is_settled = |all: &Vec<_>| {
+                        !is_true(all, MANIFEST_PROGRESSING) || is_true(all, MANIFEST_DEGRADED)
+                    };
+                    needs_pass |= memory.is_waiting && derived.as_ref().is_some_and(is_settled);
                     (feedback, derived)
                 };
                 if !plans.feedback.is_empty() {

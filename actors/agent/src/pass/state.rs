@@ -4,19 +4,25 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use muster_api::conditions as read;
-use muster_api::constants::MANIFEST_COMPLETE;
+use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_COMPLETE};
 use muster_api::set_options::AdoptionPolicy;
 use muster_api::work::{
-    ConditionRule, ManifestCondition, ManifestResourceMeta, ManifestWorkSpec, ManifestWorkStatus,
+    AppliedManifestResourceMeta, ConditionRule, ManifestCondition, ManifestResourceMeta,
+    ManifestWorkSpec, ManifestWorkStatus,
 };
+use muster_core::apply::Digest;
+use muster_core::apply::hooks::Stage;
+use muster_core::apply::ledger::LEDGER_ANNOTATION;
 use muster_core::apply::server_side::IgnoreFields;
 use muster_core::executor::{Executor, ExecutorError};
 use muster_core::manifest::ManifestObjects;
 use muster_core::manifest_config::ManifestConfigs;
-use muster_core::ownership::Orphans;
+use muster_core::ownership::{Orphans, Owner};
 use muster_core::{adoption, dry_run, health};
+use serde_json::json;
 
 use crate::AgentSettings;
+use crate::client::applied_work;
 use crate::client::calls::ApiError;
 use crate::env::Env;
 use crate::pass::memory::Memory;
@@ -27,6 +33,7 @@ use crate::work::Work;
 use muster_informers::{ObjectRead, SubscriptionClient};
 
 /// One pass over the manifests of a work.
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Pass<'a> {
     pub(crate) env: &'a Env,
     pub(crate) work: &'a Work,
@@ -65,6 +72,25 @@ pub(crate) struct Pass<'a> {
     pub(crate) extras: Extras<'a>,
     /// The previous status of the manifests.
     pub(crate) known: KnownManifests<'a>,
+    /// The stage of the current manifest.
+    pub(crate) stage: Stage,
+    /// The object that all further manifests wait for.
+    pub(crate) blocker: Option<String>,
+    /// The types whose CRDs are in the work or its set. Read when the cluster lacks a type.
+    pub(crate) defined_types: Option<HashSet<String>>,
+    /// Whether this pass has written the ledger.
+    pub(crate) has_saved_ledger: bool,
+}
+
+/// A manifest's entry in the record.
+#[derive(Debug)]
+pub(crate) enum Tracked {
+    /// This object exists.
+    Object(AppliedManifestResourceMeta),
+    /// Its object does not exist.
+    Absent,
+    /// It is not known which object it is for, or whether that exists.
+    Unresolved,
 }
 
 /// What a work asks for beyond OCM's behaviour.
@@ -91,13 +117,47 @@ impl<'a> Extras<'a> {
 }
 
 impl Pass<'_> {
-    /// Returns whether the object is complete and must not be written again.
+    /// Returns whether the object is complete and must not be written again. `version` is the digest
+    /// of its manifest if that has a `Complete` rule.
+    ///
+    /// Differs from upstream, where a complete object or work ignores every change of the spec.
     pub(crate) fn is_complete(
         &self,
-        meta: &muster_api::work::ManifestResourceMeta,
-        rules: &[ConditionRule],
+        meta: &ManifestResourceMeta,
+        key: &str,
+        version: Option<&Digest>,
     ) -> bool {
-        self.complete || completes(rules) && self.known.is_complete(meta)
+        let is_unchanged = |version| {
+            let applied = self.memory.ledger.completable.get(&Digest::of(&key));
+            applied.is_none_or(|applied| applied == version)
+        };
+        self.complete || version.is_some_and(is_unchanged) && self.known.is_complete(meta)
+    }
+
+    /// Whether the status says that this generation of the manifest was applied.
+    pub(super) fn applied_before(&self, meta: &ManifestResourceMeta) -> bool {
+        let generation = self.work.generation;
+        self.known
+            .get(meta)
+            .is_some_and(|known| read::is_true_for(&known.conditions, MANIFEST_APPLIED, generation))
+    }
+
+    /// Requeues for something that only the cluster can bring about.
+    pub(super) const fn wait(&mut self) {
+        self.requeue.pods = true;
+        self.memory.is_waiting = true;
+    }
+
+    /// Writes the ledger if it has changed. Returns whether this pass has written it.
+    pub(super) async fn save_ledger(&mut self, record: &Owner) -> Result<bool, ApiError> {
+        let annotation = self.memory.ledger.annotation();
+        if annotation != self.memory.saved_ledger {
+            let annotations = json!({LEDGER_ANNOTATION: annotation});
+            applied_work::annotate(&self.env.spoke, record, annotations).await?;
+            self.memory.saved_ledger = annotation;
+            self.has_saved_ledger = true;
+        }
+        Ok(self.has_saved_ledger)
     }
 
     /// Requeues after a failed request, and stops using an unreachable cluster.
@@ -113,8 +173,8 @@ impl Pass<'_> {
 pub(crate) struct KnownManifests<'a> {
     pub(crate) exact: HashMap<&'a ManifestResourceMeta, &'a ManifestCondition>,
     pub(crate) at: HashMap<i32, &'a ManifestCondition>,
-    /// Group, kind, namespace and name of objects that are complete.
-    pub(crate) complete: HashSet<[&'a str; 4]>,
+    /// By group, kind, namespace and name.
+    objects: HashMap<[&'a str; 4], &'a ManifestCondition>,
 }
 
 impl<'a> KnownManifests<'a> {
@@ -122,15 +182,13 @@ impl<'a> KnownManifests<'a> {
         let mut all = Self {
             exact: HashMap::with_capacity(manifests.len()),
             at: HashMap::with_capacity(manifests.len()),
-            complete: HashSet::new(),
+            objects: HashMap::with_capacity(manifests.len()),
         };
         for known in manifests {
             let meta = &known.resource_meta;
             all.exact.entry(meta).or_insert(known);
             all.at.entry(meta.ordinal).or_insert(known);
-            if read::is_true(&known.conditions, MANIFEST_COMPLETE) {
-                all.complete.insert(object_of(meta));
-            }
+            all.objects.entry(object_of(meta)).or_insert(known);
         }
         all
     }
@@ -145,8 +203,18 @@ impl<'a> KnownManifests<'a> {
         self.at.get(&ordinal).map(|known| &known.resource_meta)
     }
 
+    /// The entry of an object, at any position.
+    pub(crate) fn of_object<'s>(
+        &'s self,
+        meta: &'s ManifestResourceMeta,
+    ) -> Option<&'s ManifestCondition> {
+        let objects: &HashMap<[&str; 4], &ManifestCondition> = &self.objects;
+        objects.get(&object_of(meta)).copied()
+    }
+
     pub(crate) fn is_complete(&self, meta: &ManifestResourceMeta) -> bool {
-        self.complete.contains(&object_of(meta))
+        let known = self.of_object(meta);
+        known.is_some_and(|known| read::is_true(&known.conditions, MANIFEST_COMPLETE))
     }
 }
 

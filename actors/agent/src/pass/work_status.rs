@@ -10,6 +10,7 @@ use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
 use muster_core::availability::{FetchOutcome, manifest_available};
+use muster_core::conditions::notes::{CONTESTED, WARNING};
 use muster_core::conditions::{
     self, ApplyFailure, Status, aggregate, manifest_applied, merge_manifest_conditions,
     prune_rule_conditions, work_applied, work_deleting,
@@ -22,6 +23,8 @@ use crate::plans::Plans;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ReadOutcome {
     Found,
+    /// It does not exist and need not, for this reason.
+    NotNeeded(&'static str),
     NotFound,
     Failed(String),
     Unidentified,
@@ -31,6 +34,7 @@ impl ReadOutcome {
     fn fetch_outcome(&self) -> FetchOutcome<'_> {
         match self {
             Self::Found => FetchOutcome::Found,
+            Self::NotNeeded(why) => FetchOutcome::NotNeeded(why),
             Self::NotFound => FetchOutcome::NotFound,
             Self::Failed(error) => FetchOutcome::Failed(error),
             Self::Unidentified => FetchOutcome::Unidentified,
@@ -61,6 +65,36 @@ pub(crate) struct ManifestReport {
     pub(crate) plans: Plans,
     /// Why the object is polled instead of watched.
     pub(crate) polled: Option<String>,
+    /// The warnings of the last write; `None` leaves those in the status.
+    pub(crate) warnings: Option<String>,
+    /// The fight over the object, if there is one.
+    pub(crate) fight: Option<String>,
+}
+
+impl ManifestReport {
+    /// Creates a report without values, conditions or notes.
+    pub(crate) fn new(
+        meta: ManifestResourceMeta,
+        applied: Result<(), NotApplied>,
+        seen: ReadOutcome,
+    ) -> Self {
+        Self {
+            meta,
+            applied,
+            seen,
+            feedback: None,
+            derived: None,
+            plans: Plans::default(),
+            polled: None,
+            warnings: None,
+            fight: None,
+        }
+    }
+
+    /// Returns whether the manifest waits for its turn.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.applied.as_ref().is_err_and(|it| it.reason.is_wait())
+    }
 }
 
 /// The evaluated observation of a manifest's object.
@@ -97,6 +131,11 @@ pub(crate) fn compose(
     let mut manifests = merge_manifest_conditions(&before.resource_status.manifests, applied);
     for (manifest, report) in manifests.iter_mut().zip(reports) {
         record_object(manifest, report, generation, now);
+        if let Some(warnings) = &report.warnings {
+            WARNING.set(&mut manifest.conditions, warnings, generation, now);
+        }
+        let fight = report.fight.as_deref().unwrap_or_default();
+        CONTESTED.set(&mut manifest.conditions, fight, generation, now);
     }
     of_manifests(before, manifests, generation, now)
 }
@@ -139,13 +178,11 @@ pub(crate) fn observe(
             None => (ReadOutcome::NotFound, None, None),
         };
         let report = ManifestReport {
-            meta: meta.clone(),
-            applied: Ok(()),
-            seen,
             feedback,
             derived,
             plans: plans.clone(),
             polled: polled.clone(),
+            ..ManifestReport::new(meta.clone(), Ok(()), seen)
         };
         record_object(manifest, &report, generation, now);
     }
@@ -196,6 +233,14 @@ fn of_manifests(
         conditions::set(&mut status.conditions, condition);
     }
     prune_rule_conditions(&mut status.conditions, generation);
+    for note in [WARNING, CONTESTED] {
+        note.set(
+            &mut status.conditions,
+            &note.summary(&manifests),
+            generation,
+            now,
+        );
+    }
     status.resource_status.manifests = manifests;
     status
 }

@@ -62,11 +62,11 @@ async fn a_rule_marks_a_work_complete() {
         .work("w", |work| has_condition(work, WORK_COMPLETE, "True"))
         .await;
     let mut spec_complete = spec;
-    // A complete object is no longer written, even after drift or a spec change.
+    // A complete object is no longer written, even after drift or another change of the spec.
     world
         .merge(cm("cm1"), json!({"data": {"a": "drift"}}))
         .await;
-    spec_complete["workload"]["manifests"][0]["data"]["a"] = "edited".into();
+    spec_complete["deleteOption"] = json!({"ttlSecondsAfterFinished": 600});
     world.edit_work("w", spec_complete.clone()).await;
     world
         .work("w", |work| has_condition(work, WORK_COMPLETE, "True"))
@@ -74,6 +74,14 @@ async fn a_rule_marks_a_work_complete() {
     world.polls(2).await;
     let live = world.get(cm("cm1")).await.unwrap();
     assert_eq!(live["data"]["a"], "drift");
+    // A change of its own manifest is applied.
+    spec_complete["workload"]["manifests"][0]["data"] = json!({"a": "edited", "complete": "true"});
+    world.edit_work("w", spec_complete.clone()).await;
+    world.settled("w").await;
+    assert_eq!(world.get(cm("cm1")).await.unwrap()["data"]["a"], "edited");
+    world
+        .merge(cm("cm1"), json!({"data": {"a": "drift"}}))
+        .await;
     // Without the rule, the work is reconciled again.
     spec_complete["manifestConfigs"] = json!([]);
     world.edit_work("w", spec_complete).await;

@@ -58,7 +58,7 @@ async fn apply_restart_and_delete(adopted: bool) {
     world.settled("w").await;
     world.delete_work("w").await;
     world.work_gone("w").await;
-    assert!(world.get(deep).await.is_none());
+    assert_eq!(world.get(deep).await.is_some(), adopted);
     world.end().await;
 }
 

@@ -45,6 +45,8 @@ async fn an_immutable_secret_is_recreated() {
         assert_eq!(owners, &last["metadata"]["ownerReferences"]);
         last = live;
     }
+    // The count of the second Event is written a little later.
+    world.polls(2).await;
     world.spoke_gate.clear();
     world.polls(2).await;
     assert_eq!(world.spoke_gate.writes(), []);

@@ -20,7 +20,10 @@ mod failures;
 mod feedback;
 mod immutable;
 mod interrupted;
+mod jobs;
+mod keeping;
 mod new_works;
+mod other_writers;
 mod polling;
 mod server_side;
 mod watching;
@@ -33,12 +36,14 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use muster_api::conditions::status as status_of;
-use muster_api::constants::{WORK_APPLIED, WORK_AVAILABLE};
+use muster_api::constants::{
+    MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY, WORK_APPLIED, WORK_AVAILABLE,
+};
 use muster_api::work::{
     AppliedManifestResourceMeta, AppliedManifestWork, FeedbackValue, ManifestWork,
     ManifestWorkStatus,
 };
-use muster_apiserver::{ApiServer, Authorization};
+use muster_apiserver::{ApiServer, ApiServerBuilder, Authorization, GarbageCollection};
 use muster_core::applied_work::{applied_work_name, hub_hash};
 use muster_runtime::supervision::{Health, stop};
 use muster_testing::{Fault, Gate, Wait, World};
@@ -48,7 +53,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::{AgentDeps, AgentSettings, ClusterAgent, start};
-use crate::client::spoke::{Spoke, Target};
+use crate::client::spoke::{Detail, Spoke, Target};
 
 const CLUSTER: &str = "cluster1";
 const HUB_ID: &str = "https://hub:6443";
@@ -85,6 +90,12 @@ impl AgentFixture {
         Self::build(adjust, muster_api::crds::hub(), None).await
     }
 
+    /// Starts with a cluster that collects garbage and finalizes namespaces and claims.
+    async fn with_garbage_collector() -> Self {
+        let spoke = ApiServer::builder().garbage_collection(GarbageCollection::default());
+        Self::build_on(spoke, |_| {}, muster_api::crds::hub(), None).await
+    }
+
     /// Starts an agent that behaves as if its works arrived over a bus.
     async fn linked(adjust: impl FnOnce(&mut AgentSettings), link: HubLink) -> Self {
         Self::build(adjust, muster_api::crds::hub(), Some(link)).await
@@ -108,9 +119,18 @@ impl AgentFixture {
         hub_crds: Vec<CustomResourceDefinition>,
         hub_link: Option<HubLink>,
     ) -> Self {
+        Self::build_on(ApiServer::builder(), adjust, hub_crds, hub_link).await
+    }
+
+    async fn build_on(
+        spoke: ApiServerBuilder,
+        adjust: impl FnOnce(&mut AgentSettings),
+        hub_crds: Vec<CustomResourceDefinition>,
+        hub_link: Option<HubLink>,
+    ) -> Self {
         tokio::time::pause();
-        let hub = start_cluster(hub_crds).await;
-        let spoke = start_cluster(muster_api::crds::spoke()).await;
+        let hub = start_cluster(ApiServer::builder(), hub_crds).await;
+        let spoke = start_cluster(spoke, muster_api::crds::spoke()).await;
         let mut settings = AgentSettings {
             poll_interval: POLL,
             ..AgentSettings::default()
@@ -160,10 +180,22 @@ impl AgentFixture {
     }
 
     async fn create_work(&self, name: &str, spec: Value) -> ManifestWork {
+        let labels = json!({"test-label": "a", "test-label-2": "b"});
+        self.create_labelled(name, labels, spec).await
+    }
+
+    /// Creates a work of a set in the namespace `default`.
+    async fn create_in_set(&self, set: &str, name: &str, spec: Value) -> ManifestWork {
+        let label = MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
+        let labels = json!({label: format!("default.{set}")});
+        self.create_labelled(name, labels, spec).await
+    }
+
+    async fn create_labelled(&self, name: &str, labels: Value, spec: Value) -> ManifestWork {
         let work: ManifestWork = serde_json::from_str(
             &json!({
                 "apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
-                "metadata": {"name": name, "labels": {"test-label": "a", "test-label-2": "b"}},
+                "metadata": {"name": name, "labels": labels},
                 "spec": spec,
             })
             .to_string(),
@@ -317,14 +349,30 @@ impl AgentFixture {
         let _: Value = self.spoke.merge_status(target, &patch).await.unwrap();
     }
 
+    /// Waits for an Event on the cluster.
+    async fn event(&self, reason: &str, text: &str) {
+        let events = Target {
+            namespace: "",
+            ..target("", "events", "")
+        };
+        let list = || async {
+            self.spoke
+                .list::<Value>(events, Detail::Full)
+                .await
+                .unwrap()
+        };
+        let is_it = |it: &Value| it["reason"] == reason && it["message"].to_string().contains(text);
+        eventually(list, |all| all.iter().any(is_it)).await;
+    }
+
     /// Sleeps long enough for at least `count` polls.
     async fn polls(&self, count: u32) {
         tokio::time::sleep(POLL * 2 * count).await;
     }
 }
 
-async fn start_cluster(crds: Vec<CustomResourceDefinition>) -> World {
-    let builder = ApiServer::builder().authorization(Authorization::Rbac);
+async fn start_cluster(builder: ApiServerBuilder, crds: Vec<CustomResourceDefinition>) -> World {
+    let builder = builder.authorization(Authorization::Rbac);
     let world = World::start_with(builder, crds).await;
     // Lets other tasks run during each request, as on a real connection.
     world.gate.set_latency(Duration::ZERO);
@@ -387,6 +435,22 @@ fn message<'a>(work: &'a ManifestWork, ordinal: usize, type_: &str) -> &'a str {
     muster_api::conditions::find(&manifest.conditions, type_)
         .map(|condition| condition.message.as_str())
         .unwrap_or_default()
+}
+
+/// Returns the message of a work's condition, or an empty text.
+fn work_message(work: &ManifestWork, type_: &str) -> String {
+    let conditions = work.status.as_ref().map(|status| &status.conditions);
+    let found = conditions.and_then(|all| muster_api::conditions::find(all, type_));
+    found.map(|it| it.message.clone()).unwrap_or_default()
+}
+
+/// Gives all manifests of a spec an update strategy, as a set does.
+fn with_default(mut spec: Value, strategy: &str) -> Value {
+    spec["manifestConfigs"] = json!([{
+        "resourceIdentifier": {"group": "*", "resource": "*", "namespace": "*", "name": "*"},
+        "updateStrategy": {"type": strategy, "serverSideApply": {"force": true}},
+    }]);
+    spec
 }
 
 /// Returns the feedback values of a manifest.

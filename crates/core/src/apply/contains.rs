@@ -32,6 +32,12 @@ pub(super) fn contains_at(path: &str, live: &Value, desired: &Value) -> bool {
     )
 }
 
+/// Like [`contains_at`], but a zero value equals an absent field, as the server stores most of them.
+pub(super) fn contains_stored(path: &str, live: &Value, desired: &Value) -> bool {
+    let is_zero = *desired == false || *desired == 0 || *desired == "";
+    live.is_null() && is_zero || contains_at(path, live, desired)
+}
+
 fn contains_as(live: Option<&Value>, desired: &Value, quantity: bool) -> bool {
     let live = live.unwrap_or(&Value::Null);
     match (live, desired) {

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use muster_api::work::ManifestWorkSpec;
 use ring::digest::{SHA256, digest};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -22,6 +22,17 @@ pub(crate) fn value_hash(value: &impl Serialize) -> [u8; 32] {
     let mut json = Vec::with_capacity(TYPICAL_BYTES);
     serde_json::to_writer(&mut json, value).expect("a JSON value serializes");
     sha256(&json)
+}
+
+/// A short hash, for annotations. Its 48 bits tell the objects and versions of one work apart.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Digest(String);
+
+impl Digest {
+    /// Hashes a value, ignoring key order.
+    pub fn of(value: &impl Serialize) -> Self {
+        Self(hex::encode(&value_hash(value)[..6]))
+    }
 }
 
 /// `ring` is twice as fast as `sha2` on processors without SHA instructions.

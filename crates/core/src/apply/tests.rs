@@ -1,12 +1,14 @@
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
-use crate::ownership::Owner;
+use crate::manifest::ParsedManifest;
+use crate::ownership::{Owner, OwnerChange};
 
 fn owner() -> OwnerChange {
     OwnerChange::Own(Owner {
         name: "hash-w".into(),
         uid: "owner-uid".into(),
+        anchor: None,
     })
 }
 
@@ -62,6 +64,13 @@ fn deployment(image: &str) -> Value {
         "metadata": {"name": "web", "namespace": "ns1", "labels": {"app": "web"}},
         "spec": {"template": {"spec": {"containers": [{"name": "c", "image": image}]}}},
     })
+}
+
+/// The spec of an update: the manifest's, with the replicas that it leaves to the cluster.
+fn with_live_replicas() -> Value {
+    let mut spec = deployment("a:1")["spec"].take();
+    spec["replicas"] = 1.into();
+    spec
 }
 
 fn deployment_defaults() -> Value {
@@ -164,7 +173,7 @@ fn a_changed_manifest_is_sent_even_if_it_only_removes_fields() {
             .is_current(live.as_object().unwrap(), &reduced.object, true)
     );
     let sent = replace(&reduced, &live, History::Applied(&last));
-    assert_eq!(sent["spec"], deployment("a:1")["spec"]);
+    assert_eq!(sent["spec"], with_live_replicas());
     replace(&reduced, &live, History::Unapplied);
     // After a restart, a manifest whose fields the object already has counts as applied.
     let plan = plan_update(&reduced, Some(&live), &owner(), History::AppliedBefore);
@@ -182,7 +191,7 @@ fn drift_is_repaired() {
     drifted["metadata"]["generation"] = 2.into();
     for history in [History::Applied(&last), History::AppliedBefore] {
         let sent = replace(&manifest, &drifted, history);
-        assert_eq!(sent["spec"], deployment("a:1")["spec"]);
+        assert_eq!(sent["spec"], with_live_replicas());
         assert_eq!(sent["metadata"]["resourceVersion"], "8");
     }
     // A lost owner reference or label is also drift, but does not change the generation.
@@ -191,6 +200,37 @@ fn drift_is_repaired() {
     assert_eq!(
         replace(&manifest, &stripped, History::Applied(&last))["metadata"]["ownerReferences"],
         live["metadata"]["ownerReferences"]
+    );
+}
+
+#[test]
+fn a_fingerprint_follows_only_what_the_manifest_mentions() {
+    let mut manifest = deployment("a:1");
+    manifest["spec"]["template"]["spec"]["hostNetwork"] = false.into();
+    let manifest = desired(&manifest);
+    // The server has dropped the zero value, and a webhook has rewritten the image.
+    let live = stored(&deployment("mirror/a:1"), &deployment_defaults());
+    let is_same_with = |pointer: &str, value: Value| {
+        let mut changed = live.clone();
+        *changed.pointer_mut(pointer).unwrap() = value;
+        manifest.fingerprint(&changed) == manifest.fingerprint(&live)
+    };
+    assert!(is_same_with("/spec/replicas", json!(12)));
+    assert!(is_same_with(
+        "/metadata/labels",
+        json!({"app": "web", "b": "c"})
+    ));
+    assert!(!is_same_with("/metadata/labels", json!({})));
+    assert!(!is_same_with(
+        "/spec/template/spec/containers/0/image",
+        json!("b")
+    ));
+    let mut pod = live["spec"]["template"]["spec"].clone();
+    pod["hostNetwork"] = true.into();
+    assert!(!is_same_with("/spec/template/spec", pod));
+    assert_ne!(
+        desired(&deployment("a:2")).fingerprint(&live),
+        manifest.fingerprint(&live)
     );
 }
 

@@ -13,7 +13,8 @@ use muster_api::constants::{
 };
 use muster_api::work::{ManifestCondition, ManifestResourceMeta};
 
-use super::{Status, manifest::APPLY_FAILED, new};
+use super::manifest::{APPLY_FAILED, is_wait};
+use super::{Status, new};
 
 /// Reason prefix of all conditions produced by condition rules.
 const RULE_REASON_PREFIX: &str = "ConditionRule";
@@ -38,8 +39,13 @@ pub fn work_applied(
         .iter()
         .filter(|(_, applied)| applied.status == FALSE)
         .collect();
+    let waiting = tried.iter().find(|(_, it)| is_wait(it));
     let (status, reason, message) = match failed.first() {
         _ if tried.is_empty() => return None,
+        None if waiting.is_some() => {
+            let (_, applied) = waiting?;
+            (Status::Unknown, &*applied.reason, applied.message.clone())
+        }
         None => {
             let message = "Apply manifest work complete".to_owned();
             (Status::True, APPLIED_MANIFEST_WORK_COMPLETE, message)
@@ -69,7 +75,7 @@ pub fn work_applied(
 }
 
 /// Formats an object as `ConfigMap ns/name`, or by ordinal if it has no kind or name.
-fn describe(meta: &ManifestResourceMeta) -> String {
+pub fn describe(meta: &ManifestResourceMeta) -> String {
     let ManifestResourceMeta {
         ordinal,
         kind,

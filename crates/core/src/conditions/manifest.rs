@@ -4,10 +4,13 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::constants::{
     APPLIED_MANIFEST_COMPLETE, APPLIED_MANIFEST_FAILED, APPLIED_MANIFEST_SSA_IGNORE_FIELD_ERROR,
-    MANIFEST_APPLIED,
+    MANIFEST_APPLIED, REASON_WAITING_FOR_HOOK,
 };
 
-use super::new;
+use super::{Status, new};
+
+/// Applied is Unknown: the cluster has yet to serve a new type, or to remove an earlier object.
+const REASON_WAITING_FOR_CLUSTER: &str = "WaitingForCluster";
 
 /// Message prefix for a manifest that failed to apply.
 pub(super) const APPLY_FAILED: &str = "Failed to apply manifest: ";
@@ -23,6 +26,22 @@ pub enum ApplyFailure {
     Apply,
     /// Processing `ignoreFields` for server-side apply.
     IgnoreFields,
+    /// None yet: a hook has not finished.
+    WaitingForHook,
+    /// None yet: the cluster is not ready for the manifest.
+    WaitingForCluster,
+}
+
+impl ApplyFailure {
+    /// Returns whether the manifest only waits.
+    pub const fn is_wait(self) -> bool {
+        matches!(self, Self::WaitingForHook | Self::WaitingForCluster)
+    }
+}
+
+/// Returns whether an `Applied` condition says that a manifest only waits.
+pub fn is_wait(applied: &Condition) -> bool {
+    [REASON_WAITING_FOR_HOOK, REASON_WAITING_FOR_CLUSTER].contains(&&*applied.reason)
 }
 
 /// Returns the manifest's `Applied` condition. A failed `outcome` holds the step and the message.
@@ -40,10 +59,16 @@ pub fn manifest_applied(
             APPLIED_MANIFEST_SSA_IGNORE_FIELD_ERROR,
             format!("{IGNORE_FIELDS_FAILED}{error}"),
         ),
+        Err((ApplyFailure::WaitingForHook, what)) => (REASON_WAITING_FOR_HOOK, what.into()),
+        Err((ApplyFailure::WaitingForCluster, what)) => (REASON_WAITING_FOR_CLUSTER, what.into()),
+    };
+    let status = match outcome {
+        Err((step, _)) if step.is_wait() => Status::Unknown,
+        _ => outcome.is_ok().into(),
     };
     new(
         MANIFEST_APPLIED,
-        outcome.is_ok().into(),
+        status,
         reason,
         message,
         Some(generation),

@@ -3,13 +3,14 @@
 mod aggregate;
 mod manifest;
 mod merge;
+pub mod notes;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 pub(crate) use aggregate::is_from_rule;
-pub use aggregate::{aggregate, prune_rule_conditions, work_applied, work_deleting};
-pub use manifest::{ApplyFailure, manifest_applied};
+pub use aggregate::{aggregate, describe, prune_rule_conditions, work_applied, work_deleting};
+pub use manifest::{ApplyFailure, is_wait, manifest_applied};
 pub use merge::merge_manifest_conditions;
 
 /// Maximum message length that the condition schema allows, in characters.

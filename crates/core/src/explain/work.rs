@@ -11,6 +11,8 @@ use super::reasons;
 use crate::apply::raw_spec_hash;
 use crate::blueprint::Stamp;
 use crate::condition_rules::CONDITION_RULES_REFUSED;
+use crate::conditions::is_wait;
+use crate::conditions::notes::{KEPT, PRUNING_DEFERRED, is_note};
 use crate::replicaset::{ProblemKind, WorkProblem};
 
 /// The fields of a work needed to explain it.
@@ -99,7 +101,7 @@ pub fn work_problem(all: &[Condition], generation: i64) -> Option<WorkProblem> {
 pub fn work_wait(all: &[Condition], generation: i64) -> Option<WorkProblem> {
     let waits = all.iter().find(|it| {
         let is_wait = match &*it.type_ {
-            names::WORK_APPLIED => it.reason == names::REASON_WAITING_FOR_HOOK,
+            names::WORK_APPLIED => is_wait(it),
             names::WORK_PROGRESSING => it.reason == names::HEALTH_EVALUATED && it.status == TRUE,
             _ => false,
         };
@@ -141,7 +143,7 @@ pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> Verdict {
     if let Some((_, condition)) = problem_condition(all, generation) {
         return Verdict::from_condition(State::Failed, condition);
     }
-    if applied.reason == names::REASON_WAITING_FOR_HOOK {
+    if is_wait(applied) {
         return Verdict::from_condition(State::Waiting, applied);
     }
     if applied.status != TRUE {
@@ -175,7 +177,7 @@ fn manifest_verdict(all: &[Condition]) -> Verdict {
         return Verdict::from_condition(State::Failed, failed);
     }
     if let Some(applied) = find(names::MANIFEST_APPLIED)
-        && applied.reason == names::REASON_WAITING_FOR_HOOK
+        && is_wait(applied)
     {
         return Verdict::from_condition(State::Waiting, applied);
     }
@@ -218,6 +220,7 @@ fn manifest_node(manifest: &ManifestCondition) -> Node {
         let unsynced =
             condition.type_ == names::STATUS_FEEDBACK_SYNCED && condition.status == FALSE;
         unsynced
+            || is_note(condition)
             || condition.type_ == CONDITION_RULES_REFUSED
             || [
                 names::CONDITION_RULE_INVALID,
@@ -251,5 +254,8 @@ pub(super) fn explain_work(work: &FetchedWork) -> Node {
     {
         node.warnings.push(warning(truncated));
     }
+    let notes = [KEPT, PRUNING_DEFERRED].map(|note| note.find(&work.status.conditions));
+    node.warnings
+        .extend(notes.into_iter().flatten().map(warning));
     node.with_verdict(verdict).with_children(children)
 }

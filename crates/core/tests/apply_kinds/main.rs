@@ -20,6 +20,7 @@ fn owner() -> OwnerChange {
     OwnerChange::Own(Owner {
         name: "hash-w".into(),
         uid: "owner-uid".into(),
+        anchor: None,
     })
 }
 

@@ -68,7 +68,10 @@ fn cluster(history: &History, place: Role, name: &str, works: &[&Value]) -> Chec
     for work in works {
         let first = live.get(&key(name, &work.manifests()[0]));
         let first = first.copied().unwrap_or(&Value::Null);
-        let owner = first.text("/metadata/ownerReferences/0/uid");
+        // The other owner is the anchor.
+        let is_record = |it: &&Value| it["kind"] != "Namespace";
+        let mut owners = first.list("/metadata/ownerReferences").iter();
+        let owner = owners.find(is_record).map_or("", |it| it.text("/uid"));
         let record = records.iter().find(|it| it.uid() == owner);
         for manifest in work.manifests().iter().filter(is_valid) {
             let key = key(name, manifest);
@@ -85,7 +88,8 @@ fn cluster(history: &History, place: Role, name: &str, works: &[&Value]) -> Chec
             let is_owner = record.is_some() && owners.iter().any(|it| it["uid"] == owner);
             require!(
                 ObjectsHaveOneOwner,
-                is_owner && (owners.len() == 1 || object.name() == SHARED),
+                is_owner
+                    && (owners.iter().filter(is_record).count() == 1 || object.name() == SHARED),
                 "{name}: {object}"
             );
             let is_recorded = history.recorded.contains(object.uid());

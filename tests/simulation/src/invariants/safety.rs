@@ -140,7 +140,7 @@ fn workload(state: &State, cluster: &str, change: &Change) -> Checked {
     let is_abandoned = is_unreported(state, |it| it.0 == key);
     require!(
         ObjectsHaveOneOwner,
-        owners.len() <= 1 || is_abandoned,
+        owners.iter().filter(|it| it["kind"] != "Namespace").count() <= 1 || is_abandoned,
         "{change}"
     );
     Ok(())

@@ -34,6 +34,7 @@ mod webhooks;
 
 pub(super) use fields::{Object, preserve};
 pub(super) use rule::Rule;
+pub(super) use secret::fold_string_data;
 
 use crate::manifest::Gvk;
 

@@ -62,7 +62,7 @@ fn secret_type(secret: &Object) -> &str {
 
 /// Moves `stringData` into `data` for comparison, as the server does. Malformed values are left for
 /// the server to reject.
-fn fold_string_data(secret: &mut Object) -> Result<(), ApplyError> {
+pub(in crate::apply) fn fold_string_data(secret: &mut Object) -> Result<(), ApplyError> {
     let Some(string_data) = secret.get("stringData").and_then(Value::as_object) else {
         return Ok(());
     };

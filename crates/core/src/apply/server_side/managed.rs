@@ -8,6 +8,7 @@
 //! and values. Comparing whole values multiplies that by the depth, which is at most 127.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::LazyLock;
 
 use muster_apimachinery::fieldpath::Element;
 use serde_json::{Map, Value};
@@ -35,6 +36,9 @@ pub(super) fn applied_fields<'a>(
 /// Maximum number of distinct key sets per list. A list normally has one, but other clients could
 /// write one per item. Items that use further key sets are not matched.
 pub(super) const MAX_KEY_SETS: usize = 8;
+
+/// The protocol of a port without one. It is the only key of a built-in list that has a default.
+static TCP: LazyLock<Value> = LazyLock::new(|| "TCP".into());
 
 /// Returns the element that a key names. Skips `.`, malformed keys, and indexes, which are
 /// meaningless once a list has changed.
@@ -75,7 +79,7 @@ fn member_identity(value: &Value) -> String {
 }
 
 /// Returns the elements of a `fieldsV1` node, each with its children.
-fn elements(fields: &Map<String, Value>) -> Vec<(Element, &Map<String, Value>)> {
+pub(super) fn elements(fields: &Map<String, Value>) -> Vec<(Element, &Map<String, Value>)> {
     fields
         .iter()
         .filter_map(|(key, children)| Some((parse_element(key)?, children.as_object()?)))
@@ -84,13 +88,13 @@ fn elements(fields: &Map<String, Value>) -> Vec<(Element, &Map<String, Value>)> 
 
 /// The schemes by which a node identifies list items: by key fields or by value.
 #[derive(Default)]
-struct KeySchemes {
+pub(super) struct KeySchemes {
     key_sets: Vec<Vec<String>>,
     members: bool,
 }
 
 impl KeySchemes {
-    fn new<'e>(elements: impl Iterator<Item = &'e Element>) -> Self {
+    pub(super) fn new<'e>(elements: impl Iterator<Item = &'e Element>) -> Self {
         let mut schemes = Self::default();
         for element in elements {
             match element {
@@ -112,14 +116,15 @@ impl KeySchemes {
     /// Returns the identity of `item` under each scheme.
     fn identities<'s>(&'s self, item: &'s Value) -> impl Iterator<Item = String> + 's {
         let by_keys = self.key_sets.iter().filter_map(|set| {
-            let pairs: Option<Vec<_>> = set.iter().map(|key| Some((key, item.get(key)?))).collect();
+            let value = |key: &str| item.get(key).or((key == "protocol").then(|| &*TCP));
+            let pairs: Option<Vec<_>> = set.iter().map(|key| Some((key, value(key)?))).collect();
             Some(item_identity(pairs?.into_iter()))
         });
         by_keys.chain(self.members.then(|| member_identity(item)))
     }
 
     /// Indexes the items of a list. Any other value yields an empty index.
-    fn index(&self, value: &Value) -> Index {
+    pub(super) fn index(&self, value: &Value) -> Index {
         let mut index = Index::default();
         for (position, item) in value.as_array().into_iter().flatten().enumerate() {
             for identity in self.identities(item) {
@@ -139,22 +144,26 @@ impl KeySchemes {
 
 /// Positions of list items by identity.
 #[derive(Default)]
-struct Index(HashMap<String, usize>);
+pub(super) struct Index(HashMap<String, usize>);
 
 impl Index {
-    fn position(&self, element: &Element) -> Option<usize> {
+    pub(super) fn position(&self, element: &Element) -> Option<usize> {
         self.0.get(&element_identity(element)?).copied()
     }
 
     /// Returns the field or item of the indexed `value` that `element` names.
-    fn find<'v>(&self, element: &Element, value: &'v Value) -> Option<&'v Value> {
+    pub(super) fn find<'v>(&self, element: &Element, value: &'v Value) -> Option<&'v Value> {
         match element {
             Element::Field(field) => value.as_object()?.get(field),
             _ => value.as_array()?.get(self.position(element)?),
         }
     }
 
-    fn find_mut<'v>(&self, element: &Element, value: &'v mut Value) -> Option<&'v mut Value> {
+    pub(super) fn find_mut<'v>(
+        &self,
+        element: &Element,
+        value: &'v mut Value,
+    ) -> Option<&'v mut Value> {
         match element {
             Element::Field(field) => value.as_object_mut()?.get_mut(field),
             _ => value.as_array_mut()?.get_mut(self.position(element)?),
@@ -304,7 +313,7 @@ pub(super) fn preserve_ignored(
 }
 
 /// Returns the owned part of a value, in the value's own shape.
-fn owned(fields: &Map<String, Value>, value: &Value) -> Value {
+pub(super) fn owned(fields: &Map<String, Value>, value: &Value) -> Value {
     if fields.is_empty() {
         return value.clone();
     }
@@ -332,7 +341,7 @@ fn owned(fields: &Map<String, Value>, value: &Value) -> Value {
 }
 
 /// Adds the identifying key fields to a partial list item.
-fn with_keys(element: &Element, mut part: Value) -> Value {
+pub(super) fn with_keys(element: &Element, mut part: Value) -> Value {
     if let (Element::Key(keys), Some(part)) = (element, part.as_object_mut()) {
         part.extend(
             keys.iter()

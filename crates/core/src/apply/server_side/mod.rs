@@ -13,6 +13,7 @@
 //! | hash annotation differs or is missing | live values | manifest values |
 
 mod conflict;
+mod foreign;
 mod ignore;
 mod jq;
 mod managed;
@@ -28,16 +29,20 @@ use serde_json::{Map, Value};
 use thiserror::Error;
 
 pub use conflict::conflicts_only_with_own_updates;
+pub(super) use foreign::preserve_foreign;
 pub use ignore::{IgnoreFields, IgnoreFieldsError, Ignored, MAX_IGNORED_PATHS, MAX_JQ_EXPRESSIONS};
 pub use jq::JqError;
 pub use owner::{add_owner, require_uid};
 pub use removal::PointerError;
-pub use takeover::take_over_updates;
+pub use takeover::{take_over_earlier_manager, take_over_updates};
 
-use super::hash::{strip_creation_timestamps, value_hash};
+use super::hash::{Digest, strip_creation_timestamps, value_hash};
+use super::kinds::fold_string_data;
 use super::metadata::strip_server_fields;
-use crate::manifest::ParsedManifest;
+use super::projection::project;
+use crate::manifest::{Gvk, ParsedManifest};
 use crate::ownership::OwnerChange;
+use crate::secrets::is_secret;
 use managed::{applied_fields, covers, extract, preserve_ignored};
 
 /// An invalid server-side apply configuration.
@@ -80,6 +85,13 @@ pub struct LastIntent {
     owned: [u8; 32],
 }
 
+impl LastIntent {
+    /// Returns whether it is from this intent.
+    pub fn is_of(&self, intent: &Intent) -> bool {
+        self.intent == intent.hash
+    }
+}
+
 impl Intent {
     /// Prepares a manifest. Drops the server-owned fields found in exported manifests (UID,
     /// resource version, status, …), null creation timestamps, and the namespace of a
@@ -105,10 +117,20 @@ impl Intent {
             }
         }
         strip_creation_timestamps(&mut object);
+        let is_secret = is_secret(Gvk::of(&object));
         if let Value::Object(fields) = &mut object {
             fields.remove("status");
+            // Templates leave these behind. We would own such a field until its first real writer.
+            fields.retain(|_, value| !value.is_null());
+            // The server turns `stringData` into fields that no manager owns, so their drift would
+            // not show, and a removed key would stay.
+            if is_secret && config.force && !ignore.is_configured() {
+                // If a key is in both, the server's rule decides.
+                let _ = fold_string_data(fields);
+            }
             if let Some(Value::Object(metadata)) = fields.get_mut("metadata") {
                 strip_server_fields(metadata);
+                metadata.retain(|_, value| !value.is_null());
                 if !namespaced {
                     metadata.remove("namespace");
                 }
@@ -122,6 +144,16 @@ impl Intent {
             force: config.force,
             ignore,
         })
+    }
+
+    /// Returns the prepared manifest.
+    pub fn manifest(&self) -> &Value {
+        &self.object
+    }
+
+    /// Hashes this intent and the fields of `live` that it owns.
+    pub fn fingerprint(&self, live: &Value) -> Digest {
+        Digest::of(&(self.hash, self.owned_hash(live)))
     }
 
     /// Returns the field manager to apply as.
@@ -195,7 +227,9 @@ impl Intent {
 
     fn owned_hash(&self, live: &Value) -> [u8; 32] {
         let fields = self.fields(live);
-        value_hash(&(fields, fields.map(|fields| extract(fields, live))))
+        // An empty map in the manifest does not own what others put into it.
+        let values = fields.map(|it| project(&extract(it, live), &extract(it, &self.object)));
+        value_hash(&(fields, values))
     }
 
     fn is_applied(&self, live: &Value, desired: &Value) -> bool {

@@ -18,9 +18,17 @@ pub fn add_owner(object: &mut Value, change: &OwnerChange) {
         && !owner.owns(object)
         && let Some(Value::Object(metadata)) = object.get_mut("metadata")
     {
+        let added = [owner.reference()]
+            .into_iter()
+            .chain(owner.anchor_reference());
+        let added = added.map(|reference| json!(reference));
         match metadata.entry("ownerReferences").or_insert(Value::Null) {
-            Value::Array(references) => references.push(json!(owner.reference())),
-            none @ Value::Null => *none = json!([owner.reference()]),
+            Value::Array(references) => {
+                // An exported manifest has the anchor already.
+                let added: Vec<_> = added.filter(|it| !references.contains(it)).collect();
+                references.extend(added);
+            }
+            none @ Value::Null => *none = added.collect(),
             // The server rejects it.
             _ => {}
         }
@@ -42,8 +50,14 @@ pub fn require_uid(object: &mut Value, live: &Value) {
 pub(super) fn release(live: &Value, manager: &str, owner: &Owner) -> Option<Value> {
     let metadata = applied_fields(live, manager, None)?.get("f:metadata")?;
     let references = metadata.get("f:ownerReferences")?;
-    let key = format!("k:{}", json!({"uid": owner.uid}));
-    let moved = json!({"f:metadata": {"f:ownerReferences": {&key: references.get(&key)?}}});
+    let key = |uid: &str| format!("k:{}", json!({ "uid": uid }));
+    let mut moved = json!({key(&owner.uid): references.get(key(&owner.uid))?});
+    if let Some(key) = owner.anchor.as_deref().map(key)
+        && let Some(anchor) = references.get(&key)
+    {
+        moved[key] = anchor.clone();
+    }
+    let moved = json!({"f:metadata": {"f:ownerReferences": moved}});
     let moved = FieldSet::from_json(&moved).ok()?;
     let fields = |entry: &Value| FieldSet::from_json(&entry["fieldsV1"]).ok();
 
@@ -72,6 +86,7 @@ mod tests {
         Owner {
             name: "record".into(),
             uid: "1".into(),
+            anchor: None,
         }
     }
 

@@ -50,6 +50,30 @@ pub fn take_over_updates(live: &Value, manager: &str) -> Option<Value> {
     changed.then_some(Value::Array(migrated))
 }
 
+/// Returns `managedFields` in which `manager` has the fields that the work applied under another
+/// name, or `None` if there are none. The caller must know that no other work applies the object.
+///
+/// Differs from upstream, where those fields stay behind and conflict with the new manager.
+pub fn take_over_earlier_manager(live: &Value, manager: &str) -> Option<Value> {
+    let entries = live.pointer("/metadata/managedFields")?.as_array()?;
+    if entries.iter().any(|it| entry_matches(it, manager, "Apply")) {
+        return None;
+    }
+    let (earlier, mut others): (Vec<_>, Vec<_>) = entries.iter().cloned().partition(|entry| {
+        let name = entry["manager"].as_str().unwrap_or_default();
+        name.starts_with(DEFAULT_FIELD_MANAGER) && entry_matches(entry, name, "Apply")
+    });
+    let mut renamed = earlier.first()?.clone();
+    let fields = earlier
+        .iter()
+        .flat_map(|it| FieldSet::from_json(&it["fieldsV1"]));
+    let fields = fields.fold(FieldSet::default(), |all, more| all.union(&more));
+    renamed["manager"] = manager.into();
+    renamed["fieldsV1"] = fields.to_json();
+    others.push(renamed);
+    Some(others.into())
+}
+
 pub(super) fn entry_matches(entry: &Value, manager: &str, operation: &str) -> bool {
     let text = |field| entry.get(field).and_then(Value::as_str).unwrap_or_default();
     text("manager") == manager && text("operation") == operation && text("subresource").is_empty()

@@ -1,0 +1,113 @@
+//! The reasons for which a manifest is not applied.
+
+use muster_core::apply;
+use muster_core::apply::server_side::{IgnoreFieldsError, IntentError};
+use muster_core::conditions::ApplyFailure;
+use muster_core::executor::ExecutorError;
+use muster_core::manifest::{DuplicateManifest, ManifestError};
+use muster_core::removal::Keep;
+
+use crate::client::calls::ApiError;
+use crate::client::rest_mapper::MapError;
+use crate::pass::work_status::NotApplied;
+
+/// Why a manifest was not applied. The texts are what users read in the manifest's condition.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApplyError {
+    /// The manifest is not an object or has no valid name.
+    #[error(transparent)]
+    Manifest(#[from] ManifestError),
+    /// The manifest contradicts itself.
+    #[error(transparent)]
+    Prepare(#[from] apply::ApplyError),
+    /// The kind could not be resolved.
+    #[error(transparent)]
+    Map(#[from] MapError),
+    /// The cluster refused, or did not answer.
+    #[error("{0}")]
+    Api(#[from] ApiError),
+    /// The work could not be recorded on the cluster, without which nothing is applied.
+    #[error("failed to record the work as AppliedManifestWork {name}: {source}")]
+    Record {
+        /// Name of the record.
+        name: String,
+        /// The cause.
+        #[source]
+        source: ApiError,
+    },
+    /// Objects of the kind need a namespace.
+    #[error("metadata.namespace: Required value: objects of kind {0} have a namespace")]
+    NoNamespace(String),
+    /// Another manifest of the work is for the same object.
+    #[error(transparent)]
+    Duplicate(#[from] DuplicateManifest),
+    /// An unknown update strategy. Falling back to another could overwrite what the user wants to
+    /// keep.
+    #[error("the update strategy {0} is not supported by this version of the agent")]
+    Strategy(String),
+    /// Settings of server-side apply that cannot be used.
+    #[error(transparent)]
+    ServerSide(#[from] IntentError),
+    /// The fields to ignore cannot be found.
+    #[error(transparent)]
+    IgnoreFields(#[from] IgnoreFieldsError),
+    /// The object belongs to someone else.
+    #[error(transparent)]
+    Adoption(#[from] muster_core::adoption::Refusal),
+    /// The executor is invalid.
+    #[error(transparent)]
+    Executor(#[from] ExecutorError),
+    /// The executor lacks a permission; see [`muster_core::executor::denial_message`].
+    #[error("{0}")]
+    Denied(String),
+    /// The access review failed, so nothing is applied.
+    #[error("failed to ask what the executor may do: {0}")]
+    Review(#[source] ApiError),
+    /// An earlier owner of the object wants other content.
+    #[error("conflict with set {set}, whose manifest for this object differs at {field}")]
+    Conflict { set: String, field: String },
+    /// The change is immutable, and the object may not be deleted.
+    #[error("not recreated, because {why}: {change}")]
+    Kept { why: Keep, change: String },
+    /// The earlier object of this name has not gone yet.
+    #[error("waiting for the deletion of the earlier {0}")]
+    Terminating(String),
+    /// A hook has not finished.
+    #[error("waiting for hook {0}")]
+    HookRunning(String),
+    /// A hook has failed for this reason.
+    #[error("the hook failed: {0}")]
+    HookFailed(String),
+}
+
+impl ApplyError {
+    /// Returns the category that determines the condition's reason.
+    pub(crate) const fn failure(&self) -> ApplyFailure {
+        match self {
+            Self::IgnoreFields(_) => ApplyFailure::IgnoreFields,
+            Self::Terminating(_) => ApplyFailure::WaitingForCluster,
+            Self::HookRunning(_) => ApplyFailure::WaitingForHook,
+            _ => ApplyFailure::Apply,
+        }
+    }
+
+    /// The failed request, if it was one.
+    pub(crate) const fn request(&self) -> Option<&ApiError> {
+        match self {
+            Self::Api(error)
+            | Self::Review(error)
+            | Self::Record { source: error, .. }
+            | Self::Map(MapError::Discovery { source: error, .. }) => Some(error),
+            _ => None,
+        }
+    }
+}
+
+impl From<ApplyError> for NotApplied {
+    fn from(error: ApplyError) -> Self {
+        Self {
+            reason: error.failure(),
+            message: error.to_string(),
+        }
+    }
+}

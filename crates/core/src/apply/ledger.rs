@@ -1,0 +1,75 @@
+//! What a work must remember across restarts, as an annotation of its `AppliedManifestWork`.
+//!
+//! Most works have nothing to remember, and so no annotation.
+
+use std::collections::{BTreeMap, HashSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::hash::Digest;
+use super::hooks::Release;
+use super::runs::Ended;
+
+/// The key of the annotation.
+pub const LEDGER_ANNOTATION: &str = "muster.dev/ledger";
+
+/// The maps have the digest of an object's key as their key, which bounds their size.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ledger {
+    /// The Jobs and hook Pods that have finished.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub runs: BTreeMap<Digest, Ended>,
+    /// The manifest last applied to each object that has a `Complete` rule.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub completable: BTreeMap<Digest, Digest>,
+    /// The fingerprint of each object that the server has stored differently from its manifest.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub normalized: BTreeMap<Digest, Digest>,
+    /// The current release of a work with hooks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release: Option<Release>,
+}
+
+impl Ledger {
+    /// Reads an annotation. A malformed one is empty.
+    pub fn parse(annotation: &str) -> Self {
+        serde_json::from_str(annotation).unwrap_or_default()
+    }
+
+    /// Returns the annotation, or `None` if there is nothing to remember.
+    pub fn annotation(&self) -> Option<String> {
+        let text = serde_json::to_string(self).ok();
+        text.filter(|text| text != "{}")
+    }
+
+    /// Forgets all objects but these.
+    pub fn retain<'a>(&mut self, keys: impl Iterator<Item = &'a str>) {
+        if self.runs.is_empty() && self.completable.is_empty() && self.normalized.is_empty() {
+            return;
+        }
+        let keys: HashSet<_> = keys.map(|key| Digest::of(&key)).collect();
+        self.runs.retain(|key, _| keys.contains(key));
+        self.completable.retain(|key, _| keys.contains(key));
+        self.normalized.retain(|key, _| keys.contains(key));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ledger_survives_its_annotation_and_an_empty_one_has_none() {
+        let mut ledger = Ledger::default();
+        for key in ["a", "b"] {
+            ledger.normalized.insert(Digest::of(&key), Digest::of(&1));
+        }
+        assert_eq!(Ledger::parse(&ledger.annotation().unwrap()), ledger);
+        ledger.retain(["b"].into_iter());
+        assert!(ledger.normalized.keys().eq([&Digest::of(&"b")]));
+        ledger.retain([].into_iter());
+        assert_eq!(ledger.annotation(), None);
+        assert_eq!(Ledger::parse("[1"), ledger);
+    }
+}

@@ -1,0 +1,90 @@
+//! Conditions that inform without making a work fail. Each is only present while it is True.
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use muster_api::conditions::find;
+use muster_api::work::ManifestCondition;
+
+use super::{Status, describe, new, set};
+
+/// The type and reason of such a condition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Note {
+    /// The type.
+    pub type_: &'static str,
+    reason: &'static str,
+}
+
+/// Of a manifest and its work: the API server has warned about the last write.
+pub const WARNING: Note = Note {
+    type_: "Warning",
+    reason: "APIServerWarning",
+};
+/// Of a manifest and its work: another writer keeps changing the object.
+pub const CONTESTED: Note = Note {
+    type_: "Contested",
+    reason: "RepeatedDrift",
+};
+/// Of a work: objects have left this generation, and stay on the cluster.
+pub const KEPT: Note = Note {
+    type_: "Kept",
+    reason: "ObjectsReleased",
+};
+/// Of a work: objects have left it, and are deleted once it is healthy.
+pub const PRUNING_DEFERRED: Note = Note {
+    type_: "PruningDeferred",
+    reason: "NotHealthyYet",
+};
+
+/// Returns whether a condition is one of these.
+pub fn is_note(condition: &Condition) -> bool {
+    let all = [WARNING, CONTESTED, KEPT, PRUNING_DEFERRED];
+    all.iter().any(|note| note.is(condition))
+}
+
+impl Note {
+    /// A condition rule may use the same type.
+    fn is(self, condition: &Condition) -> bool {
+        condition.type_ == self.type_ && condition.reason == self.reason
+    }
+
+    /// Returns the condition, if it is present.
+    pub fn find(self, all: &[Condition]) -> Option<&Condition> {
+        find(all, self.type_).filter(|it| self.is(it))
+    }
+
+    /// Sets the condition, or removes it if the message is empty.
+    pub fn set(self, all: &mut Vec<Condition>, message: &str, generation: i64, now: Timestamp) {
+        if message.is_empty() {
+            all.retain(|it| !self.is(it));
+        } else if find(all, self.type_).is_none_or(|it| self.is(it)) {
+            let generation = Some(generation);
+            set(
+                all,
+                new(
+                    self.type_,
+                    Status::True,
+                    self.reason,
+                    message,
+                    generation,
+                    now,
+                ),
+            );
+        }
+    }
+
+    /// Returns the message for a work with these manifests: the first of theirs, and a count.
+    pub fn summary(self, manifests: &[ManifestCondition]) -> String {
+        let mut all = manifests.iter().filter_map(|manifest| {
+            Some((&manifest.resource_meta, self.find(&manifest.conditions)?))
+        });
+        let Some((object, first)) = all.next() else {
+            return String::new();
+        };
+        let first = format!("{}: {}", describe(object), first.message);
+        match all.count() {
+            0 => first,
+            others => format!("{first} (and {others} more)"),
+        }
+    }
+}
