@@ -5,6 +5,15 @@ kind: ClusterRole
 metadata:
   name: muster-agent
 rules:
+  # The second owner of objects: actors/agent/src/client/spoke.rs, anchor.
+  - apiGroups: [""]
+    resources: [namespaces]
+    resourceNames: [kube-system]
+    verbs: [get]
+  # Optional. Records Events for drift, deletions and watch rules: actors/src/events/mod.rs.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [create, patch]
   # AppliedManifestWorks. list, watch: actors/agent/src/cluster_agent/records.rs. The others:
   # actors/agent/src/client/applied_work.rs, ensure, delete and release.
   - apiGroups: [work.open-cluster-management.io]

@@ -10,6 +10,13 @@ metadata:
   labels:
     {{- $labels | nindent 4 }}
 rules:
+  - apiGroups: [""]
+    resources: [namespaces]
+    resourceNames: [kube-system]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [create, patch]
   - apiGroups: [work.open-cluster-management.io]
     resources: [appliedmanifestworks]
     verbs: [get, list, watch, create, patch, delete]
@@ -119,9 +126,6 @@ rules:
   - apiGroups: [rules.muster.dev]
     resources: [watchrules/status, clusterwatchrules/status]
     verbs: [patch]
-  - apiGroups: [""]
-    resources: [events]
-    verbs: [create, patch]
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
     verbs: [list, watch]

@@ -12,10 +12,6 @@ rules:
   - apiGroups: [rules.muster.dev]
     resources: [watchrules/status, clusterwatchrules/status]
     verbs: [patch]
-  # Optional. Records Events for rules: actors/rules/src/status_writer.rs, write.
-  - apiGroups: [""]
-    resources: [events]
-    verbs: [create, patch]
   # Detects new and removed types: actors/rules/src/rule_supervisor.rs, watch_crds. Without
   # this, detection takes up to watch.heartbeat.
   - apiGroups: [apiextensions.k8s.io]
