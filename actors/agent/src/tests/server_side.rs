@@ -67,6 +67,8 @@ async fn a_conflict_is_retried_once_per_pass_and_blocks_no_other_manifest() {
         "{text}"
     );
 
+    // The repair of the other manager's change may be running at this very instant.
+    tokio::time::sleep(Duration::from_secs(1)).await;
     world.spoke_gate.clear();
     world.polls(4).await;
     let (writes, reads) = (writes(&world), reads(&world));
