@@ -19,6 +19,8 @@ pub mod exit;
 pub mod features;
 mod fetch;
 pub mod http;
+#[cfg(any(feature = "client", feature = "demo"))]
+mod input;
 mod log_level;
 mod print;
 pub mod reference;

@@ -6,7 +6,10 @@ use kube::api::{DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::GroupVersionKind;
 use kube::discovery::{self, Scope};
 use kube::{Api, Client, ResourceExt};
-use serde_json::{Value, json};
+use muster_core::documents::{self, Document};
+use serde_json::json;
+
+use crate::input::{self, InputError};
 
 /// The built-in sample manifests.
 pub(super) const SAMPLE: &str = include_str!("sample.yaml");
@@ -17,68 +20,47 @@ const DEFAULT_NAMESPACE: &str = "default";
 /// A failure to load or apply the objects. Each message names the file or object.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DocumentError {
-    #[error("failed to read {file}: {source}")]
-    Read {
-        file: String,
-        source: std::io::Error,
-    },
-    #[error("{file}: {source}")]
-    Yaml {
-        file: String,
-        source: Box<serde_saphyr::Error>,
-    },
-    #[error("{file}: document {number}: {reason}")]
+    #[error(transparent)]
+    Input(#[from] InputError),
+    #[error("{what}: {source}")]
     Shape {
-        file: String,
-        number: usize,
-        reason: String,
+        what: String,
+        source: serde_json::Error,
     },
     #[error("{file}: no ManifestWorkReplicaSet found")]
     NoReplicaSet { file: String },
     #[error("{what}: apiVersion: {reason}")]
     ApiVersion { what: String, reason: String },
-    #[error("{what}: {source}")]
+    #[error("{what}: {}", message(.source))]
     Api { what: String, source: kube::Error },
+}
+
+fn message(error: &kube::Error) -> String {
+    match error {
+        kube::Error::Api(status) => status.message.clone(),
+        other => other.to_string(),
+    }
 }
 
 /// Reads the objects of a file, or of the sample.
 pub(super) fn read(file: Option<&Path>) -> Result<Vec<DynamicObject>, DocumentError> {
-    let Some(path) = file else {
-        return parse("the sample", SAMPLE);
-    };
-    let name = path.display().to_string();
-    let text = std::fs::read_to_string(path).map_err(|source| DocumentError::Read {
-        file: name.clone(),
-        source,
-    })?;
-    parse(&name, &text)
+    match file {
+        Some(path) => convert(&input::name(path), input::read(&[path.into()], false)?),
+        None => parse("the sample", SAMPLE),
+    }
 }
 
 fn parse(file: &str, text: &str) -> Result<Vec<DynamicObject>, DocumentError> {
-    let documents: Vec<Value> =
-        serde_saphyr::from_multiple(text).map_err(|source| DocumentError::Yaml {
-            file: file.to_owned(),
-            source: Box::new(source),
-        })?;
+    let documents = documents::read(file, text.as_bytes());
+    convert(file, documents.map_err(InputError::from)?)
+}
+
+fn convert(file: &str, documents: Vec<Document>) -> Result<Vec<DynamicObject>, DocumentError> {
     let mut objects = Vec::new();
-    for (index, document) in documents.into_iter().enumerate() {
-        if document.is_null() {
-            continue; // an empty document
-        }
-        let shape = |reason: String| DocumentError::Shape {
-            file: file.to_owned(),
-            number: index + 1,
-            reason,
-        };
-        let object: DynamicObject =
-            serde_json::from_value(document).map_err(|error| shape(error.to_string()))?;
-        if object.types.is_none() {
-            return Err(shape("apiVersion and kind must be set".to_owned()));
-        }
-        if object.metadata.name.is_none() {
-            return Err(shape("metadata.name must be set".to_owned()));
-        }
-        objects.push(object);
+    for document in documents {
+        let what = document.to_string();
+        let object = serde_json::from_value(document.object);
+        objects.push(object.map_err(|source| DocumentError::Shape { what, source })?);
     }
     if !objects
         .iter()
@@ -211,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_file_and_document() {
+    fn errors_name_the_file_and_line() {
         let error_for = |text: &str| parse("f.yaml", text).unwrap_err().to_string();
         assert_eq!(
             error_for("kind: X\napiVersion: v1\nmetadata: {name: a}"),
@@ -219,14 +201,14 @@ mod tests {
         );
         assert_eq!(
             error_for("metadata: {name: a}"),
-            "f.yaml: document 1: apiVersion and kind must be set"
+            "f.yaml:1: a: apiVersion must be set"
         );
         assert_eq!(
             error_for("apiVersion: v1\nkind: X"),
-            "f.yaml: document 1: metadata.name must be set"
+            "f.yaml:1: X: metadata.name must be set"
         );
         assert!(
-            error_for("a: [").starts_with("f.yaml: "),
+            error_for("a: [").starts_with("f.yaml:1: "),
             "{}",
             error_for("a: [")
         );

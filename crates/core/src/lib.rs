@@ -13,6 +13,7 @@ pub mod conditions;
 pub mod debouncer;
 pub mod departures;
 pub mod diff;
+pub mod documents;
 pub mod dry_run;
 pub mod events;
 pub mod execute_as;
