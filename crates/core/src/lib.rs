@@ -3,6 +3,7 @@
 //! Each module takes and returns plain values. Actors only carry out the resulting decisions.
 
 pub mod adoption;
+pub mod application;
 pub mod applied_work;
 pub mod apply;
 pub mod availability;

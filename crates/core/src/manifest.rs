@@ -321,7 +321,7 @@ impl ManifestObjects {
 }
 
 /// Returns whether this is a built-in cluster-scoped kind.
-fn is_cluster_scoped(group: &str, kind: &str) -> bool {
+pub(crate) fn is_cluster_scoped(group: &str, kind: &str) -> bool {
     matches!(
         (group, kind),
         ("", "Namespace" | "Node" | "PersistentVolume")

@@ -51,6 +51,21 @@ impl Requirement {
         }
     }
 
+    pub(super) fn to_expression(&self) -> Option<LabelSelectorRequirement> {
+        let (key, operator, values) = match self {
+            Self::In(key, values) => (key, "In", Some(values)),
+            Self::NotIn(key, values) => (key, "NotIn", Some(values)),
+            Self::Exists(key) => (key, "Exists", None),
+            Self::DoesNotExist(key) => (key, "DoesNotExist", None),
+            Self::GreaterThan(..) | Self::LessThan(..) => return None,
+        };
+        Some(LabelSelectorRequirement {
+            key: key.clone(),
+            operator: operator.to_owned(),
+            values: values.map(|values| values.iter().cloned().collect()),
+        })
+    }
+
     pub(super) fn matches<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         let integer = |key: &str| label(key).and_then(|v| v.parse::<i64>().ok());
         match self {

@@ -69,6 +69,16 @@ impl Selector {
         requirements.collect::<Result<_, _>>().map(Self)
     }
 
+    /// Returns the structured form, or `None` if it uses `>` or `<`, which that form lacks.
+    pub fn to_structured(&self) -> Option<LabelSelector> {
+        let expressions = self.0.iter().map(Requirement::to_expression);
+        let expressions: Vec<_> = expressions.collect::<Option<_>>()?;
+        Some(LabelSelector {
+            match_expressions: (!expressions.is_empty()).then_some(expressions),
+            match_labels: None,
+        })
+    }
+
     /// Returns the number of distinct requirements.
     pub fn len(&self) -> usize {
         self.0.len()
@@ -107,6 +117,16 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+
+    #[test]
+    fn the_structured_form_means_the_same() {
+        for text in ["", "a=b,c!=d,e in (f,g),h,!i"] {
+            let selector = Selector::parse(text).unwrap();
+            let structured = selector.to_structured().unwrap();
+            assert_eq!(Selector::compile("", &structured), Ok(selector));
+        }
+        assert_eq!(Selector::parse("a>1").unwrap().to_structured(), None);
+    }
 
     fn structured(selector: Value) -> LabelSelector {
         serde_json::from_value(selector).unwrap()
