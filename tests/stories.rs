@@ -14,6 +14,7 @@ mod stories {
 
     pub(crate) mod agent_flags;
     pub(crate) mod api_semantics;
+    pub(crate) mod applications;
     pub(crate) mod benches;
     pub(crate) mod bundles;
     pub(crate) mod chart;
@@ -71,6 +72,7 @@ fn main() -> anyhow::Result<ExitCode> {
     });
     let subjects = [
         // These have the longest stories, which would keep the run waiting at its end.
+        stories::applications::stories(),
         stories::watching::stories(),
         stories::living::stories(),
         stories::health::stories(),

@@ -22,7 +22,7 @@ use crate::settings::{HubApi, Settings, Store};
 pub(super) struct AccessArgs {
     /// Namespace of the object. Defaults to the kubeconfig context's namespace, then `default`.
     #[arg(short, long, value_name = "NAMESPACE", value_parser = namespace)]
-    namespace: Option<String>,
+    pub(super) namespace: Option<String>,
     #[command(flatten)]
     hub: HubArgs,
 }

@@ -79,6 +79,9 @@ pub(super) enum CommandError {
     /// The operation is not possible in the current state.
     #[error("{0}")]
     Refused(String),
+    /// The files or flags are invalid.
+    #[error("{0}")]
+    Usage(String),
     /// A backup could not be downloaded or written.
     #[error("failed to back up to {}: {source}", file.display())]
     Backup {
@@ -160,10 +163,16 @@ fn paused_clusters(paused: &[String]) -> String {
 }
 
 impl CommandError {
+    pub(super) fn usage(reason: impl std::fmt::Display) -> Self {
+        Self::Usage(reason.to_string())
+    }
+
     /// Returns the exit code for this error.
     pub(super) const fn code(&self) -> u8 {
         match self {
-            Self::Access(AccessError::Settings(_) | AccessError::NoDataDir) => USAGE_ERROR,
+            Self::Access(AccessError::Settings(_) | AccessError::NoDataDir) | Self::Usage(_) => {
+                USAGE_ERROR
+            }
             Self::Incomplete(_) => INCOMPLETE,
             _ => FAILED,
         }

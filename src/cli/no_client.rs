@@ -8,13 +8,15 @@ use clap::{Command, Subcommand};
 use crate::exit::{USAGE_ERROR, fail};
 use crate::features::Feature;
 
-const OTHER_NAMES: [&str; 18] = [
+const OTHER_NAMES: [&str; 20] = [
     "accept",
+    "apply",
     "backup",
     "ca",
     "clusters",
     "completions",
     "crds",
+    "delete",
     "detach",
     "diff",
     "explain",

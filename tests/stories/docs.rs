@@ -28,6 +28,7 @@ pub(crate) fn stories() -> Vec<Story> {
     once![
         every_command_is_tried,
         the_readme_can_be_followed,
+        the_page_on_applications_can_be_followed,
         operations_and_troubleshooting_can_be_followed,
         a_deployment_can_be_followed,
         the_dashboard_of_a_pod_can_be_reached,
@@ -52,6 +53,9 @@ use Tried::{By, Here};
 const SECTIONS: &[(&str, &str, Tried)] = &[
     ("README.md", "See it", Here),
     ("README.md", "Test it", By("this very run")),
+    ("docs/applications.md", "Applications", Here),
+    ("docs/applications.md", "Flux and Argo CD", Here),
+    ("docs/getting-started.md", "Ship an application", Here),
     ("docs/getting-started.md", "Run it", Here),
     ("docs/getting-started.md", "Roll out and roll back", Here),
     ("README.md", "Why is it stuck?", Here),
@@ -202,15 +206,10 @@ async fn the_readme_can_be_followed(servers: Arc<Servers>) -> Result<()> {
     shell.run(&readme("See it")?.lines()).await?;
     shell.run(&guide("Settings")?.lines()).await?;
 
-    let run = guide("Run it")?;
-    shell.run(&run.lines()).await?;
-    let smallest = run.texts("yaml");
-    ensure!(smallest.len() == 1, "{smallest:?}");
-    let mut everywhere = placement();
-    everywhere["metadata"]["name"] = "everywhere".into();
-    fleet.create(&everywhere).await?;
-    std::fs::write(dir.join("set.yaml"), smallest[0])?;
-    shell.run(&["kubectl apply -f set.yaml"]).await?;
+    shell.run(&guide("Run it")?.lines()).await?;
+    let ship = guide("Ship an application")?;
+    let manifests = shell.save(ship.texts("yaml").first().context("no manifests")?)?;
+    shell.run(&ship.lines()).await?;
 
     let lines = guide("Roll out and roll back")?.lines();
     let [status, pause, history, undo] = &lines[..] else {
@@ -228,10 +227,9 @@ async fn the_readme_can_be_followed(servers: Arc<Servers>) -> Result<()> {
     shell.run(&[status]).await?;
     line(pause).await?;
     line(&pause.replace("pause", "resume")).await?;
-    let text = "/spec/manifestWorkTemplate/workload/manifests/0/data/text";
-    let other = json!([{"op": "replace", "path": text, "value": "Good bye"}]);
-    fleet.patch("hello", &other).await?;
-    is_rolled_out(&shell, "hello").await?;
+    let other = std::fs::read_to_string(&manifests)?.replace("from the hub", "again");
+    std::fs::write(&manifests, other)?;
+    shell.run(&ship.lines()).await?;
     let known = line(history).await?;
     ensure!(known.lines().count() == 3, "two revisions: {known}");
     line(undo).await?;
@@ -240,6 +238,43 @@ async fn the_readme_can_be_followed(servers: Arc<Servers>) -> Result<()> {
         .kubectl(&["get", "mwrs", "hello", "-o", "yaml"])
         .await?;
     ensure!(set.contains("Hello from the hub"), "{set}");
+    fleet.muster.kill().await
+}
+
+async fn the_page_on_applications_can_be_followed(servers: Arc<Servers>) -> Result<()> {
+    let dir = servers.new_dir(&unique_name("applications"))?;
+    let helm = format!("{} template", servers.part(Part::Helm)?.display());
+    let world = World::new(Backend::Embedded, servers);
+    let cluster = "[[clusters]]\nname = 'a'\nsimulated = true\nlabels = { env = 'prod' }";
+    let fleet = Fleet::on(&world, cluster).await?;
+    let shell = Shell::new(&dir, &world.kubectl()?, &fleet.hub)?
+        .with("helm template", &helm)
+        .with("diff shop -f -", "diff shop -f - || [ $? = 1 ]");
+    let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: shop}, data: {text: TEXT}}";
+    for (file, text) in [
+        (
+            "chart/Chart.yaml",
+            "{apiVersion: v2, name: shop, version: 1.0.0}",
+        ),
+        ("chart/templates/map.yaml", &*map.replace("TEXT", "one")),
+        ("next/kustomization.yaml", "resources: [map.yaml]"),
+        ("next/map.yaml", &*map.replace("TEXT", "two")),
+        ("rendered.yaml", map),
+    ] {
+        shell.save(&format!("# {file}\n{text}\n"))?;
+    }
+    let page = |heading| section("docs/applications.md", heading);
+    let printed = shell.run(&page("Applications")?.lines()).await?;
+    for expected in [
+        "shop created",
+        "+ data.text: \"two\"",
+        "shop configured",
+        "shop deleted",
+    ] {
+        ensure!(printed.contains(expected), "{printed}");
+    }
+    let printed = shell.run(&page("Flux and Argo CD")?.lines()).await?;
+    ensure!(printed.contains("/shop serverside-applied"), "{printed}");
     fleet.muster.kill().await
 }
 

@@ -259,6 +259,15 @@ impl Bed {
         Ok(lines.filter(is_write).collect())
     }
 
+    /// Counts the objects that agents have created by a request whose URI starts like this.
+    pub(crate) fn creations(&self, uri: &str) -> Result<usize> {
+        let is_creation = |it: &&Value| {
+            let asked = it["requestURI"].as_str().unwrap_or_default();
+            it["responseStatus"]["code"] == 201 && asked.starts_with(uri)
+        };
+        Ok(self.plane.writes()?.iter().filter(is_creation).count())
+    }
+
     /// Runs `muster` with the words of `line` against the hub, with `input` as standard input.
     pub(crate) async fn run(&self, line: &str, input: &str) -> Result<Ended> {
         let file = self.hub_file.to_string_lossy();

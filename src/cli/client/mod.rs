@@ -1,15 +1,20 @@
 //! The commands that operate a hub, with completions and man pages: the `client` feature.
 
+mod apply;
 mod completion;
+mod confirm;
 mod crds;
+mod delete;
 mod diff;
 mod explain;
 mod fleet;
 mod get;
 mod init;
+mod interrupt;
 mod kubeconfig;
 mod manual;
 mod pagination;
+mod proposal;
 mod rollout;
 mod set;
 mod status;
@@ -65,9 +70,12 @@ pub(super) enum ClientCommand {
     Backup(store::ExportArgs),
     /// Load a backup into the store of a stopped hub. Short for `store import`.
     Restore(store::ImportArgs),
+    /// Create or update a ManifestWorkReplicaSet from rendered manifests.
+    Apply(Box<apply::ApplyArgs>),
     /// Show what a rollout would change in which cluster; exit code 1 if it would change something.
-    #[command(subcommand)]
-    Diff(diff::DiffCommand),
+    Diff(Box<diff::DiffCommand>),
+    /// Delete a ManifestWorkReplicaSet, and its objects on the clusters.
+    Delete(delete::DeleteArgs),
     /// Follow and steer the rollout of a ManifestWorkReplicaSet.
     #[command(subcommand)]
     Rollout(rollout::RolloutCommand),
@@ -133,6 +141,8 @@ impl ClientCommand {
             Self::Restore(args) | Self::Store(StoreCommand::Import(args)) => args.run(),
             Self::Crds { set } => crds::print(set),
             Self::Kubeconfig { works, config } => kubeconfig::print(&config.sources(), works),
+            Self::Apply(args) => args.run(),
+            Self::Delete(args) => args.run(),
             Self::Diff(command) => command.run(),
             Self::Rollout(command) => command.run(),
             Self::Explain(command) => command.run(),

@@ -3,6 +3,8 @@
 use std::fmt::Display;
 
 use clap::Args;
+use k8s_openapi::NamespaceResourceScope;
+use kube::Resource;
 use kube::api::Api;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
@@ -27,6 +29,14 @@ pub(in crate::cli) struct SetArgs {
     access: AccessArgs,
 }
 
+impl SetArgs {
+    /// Returns the namespace and the name, without reading a kubeconfig.
+    pub(super) fn without_hub(&self) -> (&str, &str) {
+        let namespace = self.access.namespace.as_deref();
+        (namespace.unwrap_or("default"), &self.name)
+    }
+}
+
 /// One set on the hub.
 pub(super) struct Target {
     pub(super) access: Access,
@@ -49,6 +59,14 @@ impl Target {
     }
 
     pub(super) fn sets(&self) -> Api<ManifestWorkReplicaSet> {
+        self.api()
+    }
+
+    /// Returns the objects of a kind in the set's namespace.
+    pub(super) fn api<K>(&self) -> Api<K>
+    where
+        K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
+    {
         Api::namespaced(self.access.client.clone(), &self.access.namespace)
     }
 

@@ -1,6 +1,7 @@
 //! Asks the agents what a spec would change.
 //!
-//! The question is a short-lived work, so it takes whichever transport the cluster uses.
+//! A question is a short-lived work, so it takes whichever transport the cluster uses. A cluster gets
+//! one for each work of the set, and one about the objects that would leave.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -15,17 +16,31 @@ use muster_api::constants::WORK_APPLIED;
 use muster_api::work::{ManifestWork, ManifestWorkStatus, RawManifestWork};
 use muster_core::dry_run::DryRun;
 use muster_core::preview::{Manifests, Preview};
-use serde::de::DeserializeOwned;
+use muster_core::replicaset::owner_label;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
-use super::plan::{Plan, Sides};
+use super::plan::Plan;
+use super::sides::{Contents, Sides, parse};
+use crate::cli::client::interrupt::interruptible;
 use crate::cli::client::set::{CONCURRENT_WRITES, Target};
 use crate::cli::error::{CommandError, api_message};
-use crate::{print, runtime};
+use crate::print;
 
-/// The status of a cluster's dry run, or why there is none.
-type Answer = Result<ManifestWorkStatus, NoAnswer>;
+/// Marks the works of one invocation.
+const LABEL: &str = "muster.dev/diff";
+/// The hub has to store the questions. Clusters beyond this many bytes get an estimate.
+const MAX_QUESTION_BYTES: usize = 256 << 20;
+
+/// Keeps a question about removals and its answer well within the size of a work.
+const REMOVALS_PER_QUESTION: usize = 200;
+
+/// What to ask about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    All,
+    /// Only removals, and only the clusters in which they may include data.
+    Data,
+}
 
 #[derive(Debug, thiserror::Error)]
 enum NoAnswer {
@@ -33,165 +48,217 @@ enum NoAnswer {
     NotAsked,
     #[error("the agent is offline")]
     Offline,
+    #[error("the dry runs of all clusters would be too large; use --cluster")]
+    TooLarge,
     #[error("the agent did not answer in time")]
     Late,
+    #[error("the agent cannot do this dry run")]
+    NotUnderstood,
     #[error("failed to create a dry run: {}", api_message(.0))]
     Refused(Box<kube::Error>),
-}
-
-fn parse<T: DeserializeOwned + Default>(raw: Option<&RawValue>) -> T {
-    raw.and_then(|raw| serde_json::from_str(raw.get()).ok())
-        .unwrap_or_default()
 }
 
 /// Returns the preview of each cluster. One without a dry run gets an estimate.
 pub(super) async fn preview(
     target: &Target,
     plan: &Plan,
+    scope: Scope,
     timeout: Duration,
 ) -> Result<BTreeMap<String, Preview>, CommandError> {
     let mut runs = DryRuns {
         target,
-        name: format!("muster-diff-{:016x}", rand::random::<u64>()),
-        answers: BTreeMap::new(),
+        plan,
+        scope,
+        id: format!("{:016x}", rand::random::<u64>()),
+        asked: BTreeMap::new(),
+        failures: BTreeMap::new(),
     };
-    if !timeout.is_zero() {
-        let stop = runtime::stop_signal();
-        let asking = async {
-            runs.create(plan).await;
+    let may_lose_data = |sides: &Sides| {
+        let removals = Preview::estimate(&sides.contents().gone, &Manifests::default(), None);
+        sides.error.is_none() && removals.deleted_data().next().is_some()
+    };
+    let clusters = plan.clusters.iter().map(|(name, sides)| (&**name, sides));
+    let clusters = clusters.filter(|(_, sides)| scope == Scope::All || may_lose_data(sides));
+    let clusters: Vec<_> = clusters.collect();
+    if !timeout.is_zero() && !clusters.is_empty() {
+        let asked = interruptible(async {
+            runs.create(&clusters).await;
             let _ = tokio::time::timeout(timeout, runs.wait()).await;
-        };
-        let signal = tokio::select! {
-            () = asking => None,
-            signal = stop => Some(signal),
-        };
+            Ok(())
+        });
+        let asked = asked.await;
         runs.delete().await;
-        if let Some(signal) = signal {
-            return Err(CommandError::Refused(format!("interrupted by {signal}")));
-        }
+        asked?;
     }
-    let previews = plan.clusters.iter().map(|(cluster, sides)| {
-        let answer = runs.answers.remove(&**cluster);
-        (
-            cluster.clone(),
-            compare(sides, answer.unwrap_or(Err(NoAnswer::NotAsked))),
-        )
-    });
+    let previews = clusters.into_iter();
+    let previews =
+        previews.map(|(cluster, sides)| (cluster.to_owned(), runs.compare(cluster, sides)));
     Ok(previews.collect())
 }
 
-fn old_manifests(sides: &Sides) -> Manifests {
-    Manifests::of(&parse(sides.old.as_ref().and_then(|it| it.spec.as_deref())))
-}
-
-fn compare(sides: &Sides, answer: Answer) -> Preview {
-    let mut old = old_manifests(sides);
-    let new = match &sides.new {
-        None => return Preview::estimate(&old, &Manifests::default(), None),
-        Some(Ok(spec)) => Manifests::of(&parse(Some(spec))),
-        Some(Err(error)) => {
-            let errors = [("the template".to_owned(), error.to_string())].into();
-            return Preview {
-                errors,
-                ..Preview::default()
-            };
-        }
-    };
-    let why = match answer.map(|status| Preview::from_dry_run(&old, &new, &status)) {
-        Ok(Some(preview)) => return preview,
-        Ok(None) => "the agent cannot do this dry run".to_owned(),
-        Err(reason) => reason.to_string(),
-    };
-    if let Some(work) = &sides.old {
-        old.update_from_feedback(&parse(work.spec.as_deref()), &parse(work.status.as_deref()));
-    }
-    Preview::estimate(&old, &new, Some(&why))
-}
-
-/// The works of one invocation. They have the same name in every cluster.
+/// The works of one invocation.
 struct DryRuns<'a> {
     target: &'a Target,
-    name: String,
-    answers: BTreeMap<&'a str, Answer>,
+    plan: &'a Plan,
+    scope: Scope,
+    id: String,
+    /// The answers of each cluster by position, as far as they have come.
+    asked: BTreeMap<&'a str, Vec<Option<ManifestWorkStatus>>>,
+    failures: BTreeMap<&'a str, NoAnswer>,
 }
 
 impl<'a> DryRuns<'a> {
-    async fn create(&mut self, plan: &'a Plan) {
-        let (client, name) = (&self.target.access.client, &self.name);
-        let mut questions = Vec::new();
-        for (cluster, sides) in &plan.clusters {
-            match &sides.new {
-                Some(Ok(_)) if sides.is_offline => {
-                    self.answers.insert(cluster, Err(NoAnswer::Offline));
+    fn name(&self, position: usize) -> String {
+        format!("muster-diff-{}-{position}", self.id)
+    }
+
+    /// Returns the new specs to try.
+    fn specs(&self, sides: &Sides) -> Vec<Value> {
+        let specs = sides.new.iter().filter(|_| self.scope == Scope::All);
+        specs.map(|spec| parse(Some(spec))).collect()
+    }
+
+    fn questions(&self, sides: &Sides) -> Vec<Value> {
+        let Contents { old, new, .. } = sides.contents();
+        let wrap = |spec: &Value| DryRun::wrap(spec, &Manifests::of(spec).unchanged(&old));
+        let mut questions: Vec<_> = self.specs(sides).iter().map(wrap).collect();
+        let owner = owner_label(&self.target.access.namespace, &self.target.name);
+        let removals = new.removals(&old, &owner);
+        for objects in removals.objects.chunks(REMOVALS_PER_QUESTION) {
+            let mut some = removals.clone();
+            some.objects = objects.to_vec();
+            let mut question = wrap(&sides.spec_of_removal());
+            some.add_to(&mut question);
+            questions.push(question);
+        }
+        questions
+    }
+
+    async fn create(&mut self, clusters: &[(&'a str, &Sides)]) {
+        let mut bytes = 0;
+        let clusters: Vec<_> = clusters.iter().filter(|it| it.1.error.is_none()).collect();
+        for batch in clusters.chunks(CONCURRENT_WRITES) {
+            let mut questions = Vec::new();
+            for &&(cluster, sides) in batch {
+                if sides.is_offline {
+                    self.failures.insert(cluster, NoAnswer::Offline);
+                } else if bytes > MAX_QUESTION_BYTES {
+                    self.failures.insert(cluster, NoAnswer::TooLarge);
+                } else {
+                    bytes += sides.new.iter().map(|it| it.get().len()).sum::<usize>();
+                    let own = self.questions(sides);
+                    self.asked.insert(cluster, vec![None; own.len()]);
+                    questions.extend(own.into_iter().enumerate().map(|it| (cluster, it)));
                 }
-                Some(Ok(spec)) => {
-                    self.answers.insert(cluster, Err(NoAnswer::Late));
-                    questions.push((&**cluster, sides, spec));
-                }
-                Some(Err(_)) | None => {}
+            }
+            let this = &*self;
+            let writes = stream::iter(questions).map(|(cluster, (position, spec))| async move {
+                (cluster, this.ask(cluster, position, spec).await)
+            });
+            let results: Vec<_> = writes.buffer_unordered(CONCURRENT_WRITES).collect().await;
+            for (cluster, result) in results {
+                let refused = result.err().map(|error| NoAnswer::Refused(Box::new(error)));
+                self.failures.extend(refused.map(|it| (cluster, it)));
             }
         }
-        let writes = stream::iter(questions).map(|(cluster, sides, spec)| async move {
-            let spec: Value = parse(Some(spec));
-            let unchanged = Manifests::of(&spec).unchanged(&old_manifests(sides));
-            let created = async {
-                let spec = serde_json::from_value(DryRun::wrap(&spec, &unchanged));
-                let mut work = ManifestWork::new(name, spec.map_err(kube::Error::SerdeError)?);
-                work.labels_mut().clone_from(&plan.labels);
-                let api = Api::namespaced(client.clone(), cluster);
-                api.create(&PostParams::default(), &work).await
-            };
-            (cluster, created.await.err())
-        });
-        let mut writes = writes.buffer_unordered(CONCURRENT_WRITES);
-        while let Some((cluster, error)) = writes.next().await {
-            if let Some(error) = error {
-                self.answers
-                    .insert(cluster, Err(NoAnswer::Refused(Box::new(error))));
-            }
-        }
+    }
+
+    async fn ask(&self, cluster: &str, position: usize, spec: Value) -> kube::Result<()> {
+        let spec = serde_json::from_value(spec).map_err(kube::Error::SerdeError)?;
+        let mut work = ManifestWork::new(&self.name(position), spec);
+        work.labels_mut().clone_from(&self.plan.labels);
+        work.labels_mut().insert(LABEL.to_owned(), self.id.clone());
+        let api = Api::namespaced(self.target.access.client.clone(), cluster);
+        api.create(&PostParams::default(), &work).await.map(drop)
     }
 
     /// Returns when every agent has answered.
     async fn wait(&mut self) {
-        let is_open = |answer: &Answer| matches!(answer, Err(NoAnswer::Late));
-        let mut open = self.answers.values().filter(|it| is_open(it)).count();
+        let awaited = self
+            .asked
+            .iter()
+            .filter(|it| !self.failures.contains_key(it.0));
+        let mut open: usize = awaited.map(|(_, answers)| answers.len()).sum();
         let api: Api<RawManifestWork> = Api::all(self.target.access.client.clone());
-        let config = watcher::Config::default().fields(&format!("metadata.name={}", self.name));
+        let config = watcher::Config::default().labels(&format!("{LABEL}={}", self.id));
         let mut works = pin!(watcher(api, config).default_backoff().applied_objects());
         while open > 0
             && let Some(work) = works.next().await
         {
             let Ok(work) = work else { continue };
             let status: ManifestWorkStatus = parse(work.status.as_deref());
-            let answer = self.answers.get_mut(&*work.namespace().unwrap_or_default());
-            if let Some(answer) = answer.filter(|it| is_open(it))
+            let (cluster, name) = (work.namespace().unwrap_or_default(), work.name_any());
+            let position = name
+                .rsplit('-')
+                .next()
+                .and_then(|it| it.parse::<usize>().ok());
+            let answers = self.asked.get_mut(&*cluster).zip(position);
+            if let Some(answer @ None) = answers.and_then(|(all, at)| all.get_mut(at))
                 && conditions::find(&status.conditions, WORK_APPLIED).is_some()
+                && !self.failures.contains_key(&*cluster)
             {
-                *answer = Ok(status);
+                *answer = Some(status);
                 open -= 1;
             }
         }
     }
 
     async fn delete(&self) {
-        let created = self.answers.iter();
-        let created = created.filter(|(_, it)| matches!(it, Ok(_) | Err(NoAnswer::Late)));
-        let writes = stream::iter(created).map(|(cluster, _)| async {
+        let asked = self.asked.iter();
+        let works = asked.flat_map(|(cluster, all)| (0..all.len()).map(move |at| (*cluster, at)));
+        let writes = stream::iter(works).map(|(cluster, position)| async move {
             let api =
                 Api::<RawManifestWork>::namespaced(self.target.access.client.clone(), cluster);
-            match api.delete(&self.name, &DeleteParams::default()).await {
+            let name = self.name(position);
+            match api.delete(&name, &DeleteParams::default()).await {
                 Err(kube::Error::Api(status)) if status.is_not_found() => None,
-                result => result.err(),
+                // What could not be created need not be deleted.
+                Err(_) if self.failures.contains_key(cluster) => None,
+                result => result.err().map(|error| (name, error)),
             }
         });
         let results: Vec<_> = writes.buffer_unordered(CONCURRENT_WRITES).collect().await;
-        if let Some(error) = results.iter().flatten().next() {
-            print::note(format_args!(
-                "failed to delete work {}: {}",
-                self.name,
-                api_message(error)
-            ));
+        if let Some((name, error)) = results.iter().flatten().next() {
+            let error = api_message(error);
+            print::note(format_args!("failed to delete work {name}: {error}"));
         }
+    }
+
+    fn compare(&mut self, cluster: &str, sides: &Sides) -> Preview {
+        if let Some(error) = &sides.error {
+            let errors = [("the template".to_owned(), error.to_string())].into();
+            return Preview {
+                errors,
+                ..Preview::default()
+            };
+        }
+        let contents = sides.contents();
+        match self.combine(cluster, sides, &contents) {
+            Ok(preview) => preview,
+            Err(why) => sides.estimate(contents, &why.to_string()),
+        }
+    }
+
+    fn combine(
+        &mut self,
+        cluster: &str,
+        sides: &Sides,
+        contents: &Contents,
+    ) -> Result<Preview, NoAnswer> {
+        self.failures.remove(cluster).map_or(Ok(()), Err)?;
+        let answers = self.asked.remove(cluster).ok_or(NoAnswer::NotAsked)?;
+        let none = Manifests::default();
+        // An earlier agent does not answer for these.
+        let mut all = Preview::estimate(&contents.gone, &none, None);
+        let mut specs = self.specs(sides).into_iter();
+        for answer in answers {
+            let new = Manifests::of(&specs.next().unwrap_or_default());
+            let one = Preview::from_dry_run(&none, &new, &answer.ok_or(NoAnswer::Late)?);
+            let one = one.ok_or(NoAnswer::NotUnderstood)?;
+            all.changes.extend(one.changes);
+            all.errors.extend(one.errors);
+        }
+        all.assume_types_of(&contents.new);
+        Ok(all)
     }
 }

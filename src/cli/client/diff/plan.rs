@@ -1,59 +1,123 @@
 //! Finds what each cluster has, and what the set would give it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use k8s_openapi::api::apps::v1::ControllerRevision;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
 use muster_api::cluster::ManagedCluster;
 use muster_api::conditions;
 use muster_api::constants as names;
-use muster_api::placement::Placement;
-use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
-use muster_core::blueprint::{ClusterValues, Patcher, RenderError};
+use muster_core::application::Objects;
+use muster_core::blueprint::{ClusterValues, Patcher};
 use muster_core::replicaset::SetConfig;
+use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::selection::selected;
+use super::sides::{Sides, Work};
 use crate::cli::client::pagination::list_each;
 use crate::cli::client::set::Target;
 use crate::cli::error::{CommandError, failed_to};
-use crate::fetch;
 
 /// The two sides of a diff.
-pub(super) struct Plan {
+#[derive(Default)]
+pub(in crate::cli) struct Plan {
     pub(super) clusters: BTreeMap<String, Sides>,
     /// The labels that change how a work is applied.
     pub(super) labels: BTreeMap<String, String>,
 }
 
-#[derive(Default)]
-pub(super) struct Sides {
-    /// The work that the cluster has.
-    pub(super) old: Option<RawManifestWork>,
-    /// The spec that it would get, or `None` if no placement selects it.
-    pub(super) new: Option<Result<Arc<RawValue>, RenderError>>,
-    /// Whether the hub has lost its agent.
-    pub(super) is_offline: bool,
+/// What the hub knows of the clusters: their values, and whether they are offline.
+type Known = BTreeMap<String, (ClusterValues, bool)>;
+
+impl Plan {
+    /// Reads both sides for the clusters in `only`, or for all if that is empty.
+    pub(in crate::cli) async fn read(
+        target: &Target,
+        objects: &Objects,
+        only: &[String],
+    ) -> Result<Self, CommandError> {
+        let config = SetConfig::of(&objects.set).map_err(|error| target.refused(error))?;
+        let parts = &config.blueprint.variations().parts;
+        let blueprint = config
+            .blueprint
+            .with_parts(contents(target, objects, parts).await?);
+        let blueprint = blueprint.map_err(|error| target.refused(error))?;
+        let known = match known(target).await {
+            Err(error) if blueprint.uses_values() => return Err(error),
+            known => known.unwrap_or_default(),
+        };
+        let mut clusters = existing(target).await?;
+        let patcher: Patcher = |object, patch| Ok(muster_apiserver::patch_object(object, patch)?);
+        let is_wanted = |cluster: &String| only.is_empty() || only.contains(cluster);
+        for cluster in selected(target, objects)
+            .await?
+            .into_iter()
+            .filter(is_wanted)
+        {
+            let values = known.get(&cluster).map(|(values, _)| values);
+            let render = |part| Ok(blueprint.render_part(part, &cluster, values, patcher)?.0);
+            let rendered = (0..=parts.len()).map(render).collect();
+            let sides = clusters.entry(cluster).or_default();
+            match rendered {
+                Ok(specs) => sides.new = specs,
+                Err(error) => sides.error = Some(error),
+            }
+        }
+        clusters.retain(|cluster, _| is_wanted(cluster));
+        if let Some(other) = only.iter().find(|it| !clusters.contains_key(*it)) {
+            return Err(target.refused(format_args!("cluster {other} is not one of its clusters")));
+        }
+        Ok(Self {
+            labels: config.labels,
+            ..Self::new(clusters, &known)
+        })
+    }
+
+    /// Returns the plan in which the set leaves every cluster.
+    pub(in crate::cli) async fn of_deletion(target: &Target) -> Result<Self, CommandError> {
+        let known = known(target).await.unwrap_or_default();
+        Ok(Self::new(existing(target).await?, &known))
+    }
+
+    fn new(mut clusters: BTreeMap<String, Sides>, known: &Known) -> Self {
+        for (cluster, sides) in &mut clusters {
+            sides.is_offline = known
+                .get(cluster)
+                .is_some_and(|(_, is_offline)| *is_offline);
+            sides.old.sort_by(|a, b| a.name.cmp(&b.name));
+        }
+        Self {
+            clusters,
+            ..Self::default()
+        }
+    }
 }
 
-/// Reads both sides for the clusters in `only`, or for all if that is empty.
-pub(super) async fn read(
-    target: &Target,
-    set: &ManifestWorkReplicaSet,
-    only: &[String],
-) -> Result<Plan, CommandError> {
-    let config = SetConfig::of(set).map_err(|error| target.refused(error))?;
-    let is_wanted = |cluster: &String| only.is_empty() || only.contains(cluster);
+/// Reads the works of the set. Equal specs share their memory.
+async fn existing(target: &Target) -> Result<BTreeMap<String, Sides>, CommandError> {
     let mut clusters = BTreeMap::<_, Sides>::new();
+    let mut last = HashMap::<_, Arc<RawValue>>::new();
     let each = |work: RawManifestWork| {
-        if let Some(cluster) = work.namespace().filter(is_wanted) {
-            clusters.entry(cluster).or_default().old.get_or_insert(work);
-        }
+        let (name, cluster) = (work.name_any(), work.namespace().unwrap_or_default());
+        let is_first = !work.labels().contains_key(names::PART_LABEL);
+        let Some(spec) = work.spec else { return };
+        let same = last.get(&name).filter(|it| it.get() == spec.get()).cloned();
+        let spec = same.unwrap_or_else(|| spec.into());
+        last.insert(name.clone(), Arc::clone(&spec));
+        let status = work.status.filter(|_| is_first);
+        let sides = clusters.entry(cluster).or_default();
+        sides.old.push(Work { name, spec, status });
     };
     target.works(each).await?;
+    Ok(clusters)
+}
 
-    let mut known = BTreeMap::new();
+async fn known(target: &Target) -> Result<Known, CommandError> {
+    let mut known = Known::new();
     let api: Api<ManagedCluster> = Api::all(target.access.client.clone());
     let each = |cluster: ManagedCluster| {
         let all = cluster.status.as_ref().map_or(&[][..], |it| &it.conditions);
@@ -65,50 +129,25 @@ pub(super) async fn read(
         );
     };
     let listed = list_each(&api, &ListParams::default(), each).await;
-    if config.blueprint.uses_values() {
-        listed.map_err(failed_to("list the ManagedClusters"))?;
-    }
-
-    let patcher: Patcher = |object, patch| Ok(muster_apiserver::patch_object(object, patch)?);
-    for cluster in selected(target, set).await?.into_iter().filter(is_wanted) {
-        let (values, is_offline) = known.remove(&cluster).unzip();
-        let rendered = config.blueprint.render(&cluster, values.as_ref(), patcher);
-        let sides = clusters.entry(cluster).or_default();
-        sides.new = Some(rendered.map(|(spec, _)| spec));
-        sides.is_offline = is_offline.unwrap_or_default();
-    }
-    if let Some(other) = only.iter().find(|it| !clusters.contains_key(*it)) {
-        return Err(target.refused(format_args!("cluster {other} is not one of its clusters")));
-    }
-    Ok(Plan {
-        clusters,
-        labels: config.labels,
-    })
+    listed.map_err(failed_to("list the ManagedClusters"))?;
+    Ok(known)
 }
 
-/// Returns the clusters that the set's placements select now.
-async fn selected(
+/// Returns the data of each part, from `objects` or else from the hub.
+async fn contents(
     target: &Target,
-    set: &ManifestWorkReplicaSet,
-) -> Result<BTreeSet<String>, CommandError> {
-    let (client, namespace) = (&target.access.client, &target.access.namespace);
-    let placements: Api<Placement> = Api::namespaced(client.clone(), namespace);
-    let mut clusters = BTreeSet::new();
-    for reference in &set.spec.placement_refs {
-        let name = &reference.name;
-        let failed = |source| CommandError::Api {
-            what: format!("read placement {name}"),
-            source,
+    objects: &Objects,
+    parts: &[String],
+) -> Result<Vec<Value>, CommandError> {
+    let mut contents = Vec::new();
+    for name in parts {
+        let part = if let Some(own) = objects.parts.iter().find(|it| it.name_any() == *name) {
+            own.clone()
+        } else {
+            let stored = target.api::<ControllerRevision>().get(name).await;
+            stored.map_err(failed_to(format!("read part {name}")))?
         };
-        placements.get_metadata(name).await.map_err(failed)?;
-        let decisions = fetch::decisions(client, namespace, name)
-            .await
-            .map_err(failed)?;
-        let all = decisions
-            .into_iter()
-            .filter_map(|it| it.status)
-            .flat_map(|it| it.decisions);
-        clusters.extend(all.map(|it| it.cluster_name));
+        contents.push(part.data.0);
     }
-    Ok(clusters)
+    Ok(contents)
 }

@@ -12,12 +12,13 @@ mod update;
 mod waves;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Subcommand;
 
 use self::args::{AbortArgs, ApproveArgs, HistoryArgs, PauseArgs, RetryArgs, StatusArgs, UndoArgs};
 use super::set::SetArgs;
-use crate::cli::error::finish;
+use crate::cli::error::{CommandError, finish};
 use crate::runtime;
 
 /// The subcommands of `muster rollout`.
@@ -41,6 +42,17 @@ pub(in crate::cli) enum RolloutCommand {
     Retry(RetryArgs),
     /// Restart the pods of the template's workloads, cluster by cluster.
     Restart(SetArgs),
+}
+
+/// Does what `muster rollout status` does.
+pub(super) async fn wait(set: SetArgs, timeout: Duration) -> Result<(), CommandError> {
+    let args = StatusArgs {
+        set,
+        watch: true,
+        timeout,
+        output: None,
+    };
+    progress::run(&args).await
 }
 
 impl RolloutCommand {

@@ -1,0 +1,67 @@
+//! An application of our own, and ways to look at what a set has delivered.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::Value;
+
+use crate::support::bed::{Bed, EDGE};
+
+/// Renders `shop.yaml`. From 260,000 bytes of padding on, each CRD needs a work of its own.
+pub(super) fn shop(unique: &str, version: &str, image: &str, padding: usize) -> String {
+    include_str!("shop.yaml")
+        .replace("UNIQUE", unique)
+        .replace("VERSION", version)
+        .replace("IMAGE", image)
+        .replace(
+            "description: PADDING",
+            &format!("description: a{}", "x".repeat(padding)),
+        )
+}
+
+pub(super) fn has(text: &str, expected: &[&str]) -> Result<()> {
+    for part in expected {
+        ensure!(text.contains(part), "no {part:?} in:\n{text}");
+    }
+    Ok(())
+}
+
+/// Returns the API path of each object that the works of the controlled cluster report.
+pub(super) async fn delivered(bed: &Bed) -> Result<Vec<String>> {
+    let works = format!("/apis/work.open-cluster-management.io/v1/namespaces/{EDGE}/manifestworks");
+    let works = bed.hub_rest().await?.get(&works).await?.ok()?;
+    let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
+    let entries = items(&works["items"]).into_iter();
+    let entries = entries.flat_map(|it| items(&it["status"]["resourceStatus"]["manifests"]));
+    let paths = entries.map(|entry| {
+        let [group, version, namespace, resource, name] =
+            ["group", "version", "namespace", "resource", "name"]
+                .map(|field| entry["resourceMeta"][field].as_str().unwrap_or_default());
+        let root = if group.is_empty() { "/api" } else { "/apis/" };
+        let scope = if namespace.is_empty() {
+            ""
+        } else {
+            "/namespaces/"
+        };
+        format!("{root}{group}/{version}{scope}{namespace}/{resource}/{name}")
+    });
+    Ok(paths.collect())
+}
+
+/// Returns those of the paths that exist.
+pub(super) async fn existing(bed: &Bed, paths: &[String]) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    for path in paths {
+        if bed.cluster().rest().get(path).await?.code != 404 {
+            found.push(path.clone());
+        }
+    }
+    Ok(found)
+}
+
+/// Returns what the agent writes to its cluster within `time`.
+pub(super) async fn idle_writes(bed: &Bed, time: Duration) -> Result<Vec<String>> {
+    let before = bed.writes()?.len();
+    tokio::time::sleep(time).await;
+    Ok(bed.writes()?.split_off(before))
+}

@@ -1,0 +1,19 @@
+//! `muster apply`, `muster diff` and `muster delete` with whole applications.
+
+mod fixture;
+mod lifecycle;
+mod previews;
+mod published;
+mod reading;
+
+use crate::support::Story;
+
+pub(crate) fn stories() -> Vec<Story> {
+    let all = [
+        published::stories(),
+        lifecycle::stories(),
+        previews::stories(),
+        reading::stories(),
+    ];
+    all.into_iter().flatten().collect()
+}
