@@ -10,6 +10,7 @@
 mod error;
 mod patch;
 mod stamp;
+mod stored;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -135,8 +136,11 @@ impl Blueprint {
         let mut spec: serde_json::Map<_, _> = serde_json::from_str(self.template().get())?;
         let mut parts = Vec::new();
         for (index, mut data) in contents.into_iter().enumerate() {
-            let manifests = data.get_mut("manifests").filter(|it| it.is_array());
-            let manifests = manifests.ok_or(BlueprintError::Part(index))?.take();
+            let Some(Value::Array(mut manifests)) = data.get_mut("manifests").map(Value::take)
+            else {
+                return Err(BlueprintError::Part(index));
+            };
+            manifests.iter_mut().for_each(stored::normalize_metadata);
             let workload = Value::from_iter([("manifests", manifests)]);
             spec.insert("workload".to_owned(), workload);
             parts.push(Arc::<RawValue>::from(serde_json::value::to_raw_value(&spec)?).into());
