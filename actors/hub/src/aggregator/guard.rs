@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use muster_core::blueprint::{Blueprint, template_id};
-use muster_core::replicaset::{Course, Failure, Outcome};
+use muster_core::replicaset::{Course, Failure, NO_ROLLBACK_TARGET, Outcome};
 
 use crate::set_messages::Compiled;
 use crate::views::{SetView, parse_version};
@@ -82,7 +82,7 @@ impl Guard {
             (Some(error), ..) => Course::Invalid(error.to_string()),
             (None, None, _) => Course::Forward,
             (None, Some(Failure { reason, .. }), None) if self.has_no_target => {
-                Course::Stopped(format!("{reason}, and there is no revision to go back to"))
+                Course::Stopped(format!("{reason}{NO_ROLLBACK_TARGET}"))
             }
             (None, Some(failure), None) => Course::Stopped(failure.reason.clone()),
             (None, Some(failure), Some((revision, _))) => Course::Back {

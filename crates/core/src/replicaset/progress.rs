@@ -6,6 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::replicaset::{
     ManifestWorkReplicaSet, ManifestWorkReplicaSetStatus, ReplicaSetPhase,
 };
+use muster_api::set_options::OnFailure;
 use muster_api::{conditions, constants as names};
 
 use crate::rollout::Strategy;
@@ -16,6 +17,9 @@ const HALTED: [&str; 3] = [
     names::REASON_ROLLED_BACK,
     names::REASON_NOT_AS_EXPECTED,
 ];
+
+/// Ends the cause of a failure that cannot be rolled back.
+pub const NO_ROLLBACK_TARGET: &str = ", and there is no revision to go back to";
 
 /// The overall progress of a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +54,9 @@ impl Progress {
         };
         if ready.status == conditions::TRUE {
             Self::Ready
-        } else if progressing.reason == names::REASON_ROLLING_BACK {
+        } else if progressing.reason == names::REASON_ROLLING_BACK
+            || starts_rollback(set, progressing)
+        {
             Self::UnderWay
         } else if HALTED.contains(&&*progressing.reason)
             || status.phase == Some(ReplicaSetPhase::Failed) && is_settled(set, status, progressing)
@@ -60,6 +66,18 @@ impl Progress {
             Self::UnderWay
         }
     }
+}
+
+/// The hub reports a failure before it has read the revision that it will go back to.
+fn starts_rollback(set: &ManifestWorkReplicaSet, progressing: &Condition) -> bool {
+    let rolls_back = || {
+        let options = set.spec.options.clone();
+        let options = options.with_annotations(set.metadata.annotations.as_ref());
+        options.is_ok_and(|it| it.on_failure == Some(OnFailure::Rollback))
+    };
+    progressing.reason == names::REASON_ROLLOUT_FAILED
+        && !progressing.message.contains(NO_ROLLBACK_TARGET)
+        && rolls_back()
 }
 
 /// Returns whether a set with failed clusters is expected to make no further progress.
@@ -189,6 +207,22 @@ mod tests {
     use super::*;
 
     const HASH: [u8; 32] = [1; 32];
+
+    #[test]
+    fn a_failure_is_not_final_before_its_rollback() {
+        let progress = |on_failure: &str, message: &str| {
+            let conditions = ["Ready", "Progressing"].map(|type_| {
+                json!({"type": type_, "status": "False", "reason": "RolloutFailed",
+                    "message": message, "lastTransitionTime": "2020-01-01T00:00:00Z"})
+            });
+            let set =
+                json!({"spec": {"onFailure": on_failure}, "status": {"conditions": conditions}});
+            Progress::from_set(&serde_json::from_value(set).unwrap())
+        };
+        assert_eq!(progress("Rollback", ""), Progress::UnderWay);
+        assert_eq!(progress("Rollback", NO_ROLLBACK_TARGET), Progress::Failed);
+        assert_eq!(progress("Stop", ""), Progress::Failed);
+    }
 
     /// The hub's state for one set, with a manual clock.
     struct Hub {
