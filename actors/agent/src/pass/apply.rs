@@ -21,7 +21,7 @@ use crate::env::Env;
 use crate::metrics::{self, Write};
 use crate::pass::apply_error::ApplyError;
 use crate::pass::evaluation::derive_conditions;
-use crate::pass::peers::peers;
+use crate::pass::peers::{Peer, peers};
 use crate::pass::removal::make_room;
 use crate::pass::server_side::{
     CONFLICT_TRIES, Earlier, Written, apply_intent, owner_patch, planned,
@@ -257,6 +257,11 @@ impl<'a> Request<'a> {
                 normalized: normalized.cloned(),
                 ..Applied::untouched(live)
             });
+        }
+        let is_sibling = |it: &Peer| it.work.set() == self.work.set();
+        if peers(self.env, self.work, &live).iter().any(is_sibling) {
+            // Until it sees a second owner, the other work takes our write for drift.
+            own(spoke, target, &mut live, self.owner).await?;
         }
         let earlier = self.may_recreate.then(|| live.clone());
         match (self.write(Some(live)).await, earlier) {

@@ -419,7 +419,11 @@ impl<'a> Pass<'a> {
         let mut done = Done::default();
         let repairs = self.memory.repairs.get(subject.key);
         let wanted = match intent {
-            Intent::Read => return Ok(done),
+            Intent::Read => {
+                // Another work may write it now. If the manifest returns, that is no repair.
+                self.memory.applied.remove(subject.key);
+                return Ok(done);
+            }
             Intent::Write(_) if repairs.is_some_and(Repairs::is_paused) => {
                 self.wait();
                 return Ok(done);
