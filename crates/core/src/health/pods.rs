@@ -95,12 +95,15 @@ impl CurrentPods {
             ("apps", "ReplicaSet") => String::new(),
             ("apps", "Deployment") => {
                 // The condition quotes the name of the new ReplicaSet, which ends with its hash.
-                let name = object
-                    .condition("Progressing")?
-                    .text("/message")
-                    .split('"')
-                    .nth(1)?;
-                format!(",pod-template-hash={}", name.rsplit('-').next()?)
+                let condition = object.condition("Progressing")?;
+                let name = condition.text("/message").split('"').nth(1)?;
+                // After a conflicting write, the controller keeps the condition of the previous
+                // rollout until a new pod gets ready.
+                let is_previous = condition.text("/reason") == "NewReplicaSetAvailable"
+                    && object.integer("/status/updatedReplicas")
+                        < object.integer("/status/replicas");
+                let not = if is_previous { "!" } else { "" };
+                format!(",pod-template-hash{not}={}", name.rsplit('-').next()?)
             }
             ("apps", "StatefulSet") => {
                 format!(
