@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use jiff::Timestamp;
 use muster_api::work::{FeedbackRule, ServerSideApplyConfig};
 use muster_apimachinery::fieldpath::FieldSet;
 use muster_core::apply::Desired;
@@ -49,7 +48,7 @@ fn fuzz_health() {
     let mut reported = objects();
     reported.retain(|object| object.get("status").is_some());
     Corpus::json(reported).fuzz_json(|object| {
-        let _ = Health::of(Gvk::of(&object), &object, Timestamp::UNIX_EPOCH);
+        let _ = Health::of(Gvk::of(&object), &object);
     });
 }
 

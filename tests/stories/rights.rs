@@ -117,6 +117,8 @@ impl Site {
         let maps = json!({"rules": [
             {"apiGroups": [""], "resources": ["configmaps"],
                 "verbs": ["get", "list", "watch", "create", "update", "patch", "delete"]},
+            {"apiGroups": [""], "resources": ["persistentvolumeclaims"],
+                "verbs": ["get", "list", "watch", "create", "update", "patch", "delete"]},
             {"apiGroups": ["rbac.authorization.k8s.io"], "resources": ["roles"],
                 "verbs": ["get", "create", "update", "patch", "delete"]}]});
         let role = format!("{ROLES}/clusterroles/muster-agent-works");
@@ -467,6 +469,52 @@ impl Site {
         .await
     }
 
+    /// A claim that is healthy because no pod mounts it.
+    async fn check_health(&self) -> Result<()> {
+        let class = json!({"metadata": {"name": "late"}, "provisioner": "example.org/disk",
+            "volumeBindingMode": "WaitForFirstConsumer"});
+        self.create("/apis/storage.k8s.io/v1/storageclasses", &class)
+            .await?;
+        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+            "metadata": {"namespace": "default", "name": "data"},
+            "spec": {"accessModes": ["ReadWriteOnce"], "storageClassName": "late",
+                "resources": {"requests": {"storage": "1Gi"}}}});
+        let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
+            "metadata": {"name": "claim"}, "spec": {"workload": {"manifests": [claim]},
+                "manifestConfigs": [muster_core::health::request()]}});
+        self.create(WORKS, &work).await?;
+        let path = format!("{WORKS}/claim");
+        eventually(LIMIT, "the claim to be healthy", || async {
+            let live = self.server.cluster().rest().get(&path).await?.ok()?;
+            let waits =
+                condition(&live["status"]["conditions"], "Progressing").context("nothing")?;
+            ensure!(waits["status"] == "False", "{waits}\n{}", self.logs());
+            Ok(())
+        })
+        .await
+    }
+
+    async fn says_that_it_may_not_list_pods(&self) -> Result<()> {
+        let (rest, role) = (
+            self.server.cluster().rest(),
+            format!("{ROLES}/clusterroles/muster-agent"),
+        );
+        let mut rules = rest.get(&role).await?.ok()?["rules"].take();
+        let all = rules.as_array_mut().context("no rules")?;
+        all.retain(|rule| rule["resources"] != json!(["pods"]));
+        rest.merge_patch(&role, &json!({"rules": rules}))
+            .await?
+            .ok()?;
+        let path = format!("{WORKS}/claim");
+        eventually(LIMIT, "the work to name the right", || async {
+            let again = json!({"metadata": {"labels": {"pass": unique_name("again")}}});
+            let status = rest.merge_patch(&path, &again).await?.ok()?["status"].to_string();
+            ensure!(status.contains("the agent may not list pods"), "{status}");
+            Ok(())
+        })
+        .await
+    }
+
     async fn is_applied(&self, work: &str) -> Result<()> {
         let path = format!("{WORKS}/{work}");
         eventually(LIMIT, "the work to be applied", || async {
@@ -554,6 +602,7 @@ async fn the_rights_are_enough_and_each_is_needed(servers: Arc<Servers>) -> Resu
     site.roll_out().await?;
     site.meet_others().await?;
     site.execute().await?;
+    site.check_health().await?;
     site.give_up().await?;
     site.nothing_is_refused()?;
     for (account, roles) in [
@@ -582,6 +631,7 @@ async fn the_rights_are_enough_and_each_is_needed(servers: Arc<Servers>) -> Resu
     }
     site.needs_finalizers("clusterroles/muster-hub-placements")
         .await?;
+    site.says_that_it_may_not_list_pods().await?;
     site.server.stop().await
 }
 

@@ -24,6 +24,13 @@ rules:
   - apiGroups: [work.open-cluster-management.io]
     resources: [appliedmanifestworks/status]
     verbs: [patch]
+  # Why a workload is not ready, or a claim not bound: actors/agent/src/pass/health.rs.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [list]
+  - apiGroups: [storage.k8s.io]
+    resources: [storageclasses]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

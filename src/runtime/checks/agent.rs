@@ -31,6 +31,11 @@ const SPOKE_RIGHTS: &[Right] = &[
     ),
     (WORK, "appliedmanifestworks/status", "patch"),
 ];
+/// What health checks read beyond the objects of works.
+const HEALTH_RIGHTS: &[Right] = &[
+    ("", "pods", "list"),
+    ("storage.k8s.io", "storageclasses", "get"),
+];
 const WORK_RIGHTS: &[Right] = &[
     (WORK, "manifestworks", "list watch patch"),
     (WORK, "manifestworks/status", "patch"),
@@ -96,13 +101,20 @@ async fn check_spoke(cluster: &Cluster, report: &mut Report) {
     };
     if server.reachable(hint).await {
         server.serves(&muster_api::crds::spoke()).await;
-        server
-            .allows(
-                SPOKE_RIGHTS,
-                None,
-                "apply deploy/kustomize/agent/rbac.yaml for this user",
-            )
-            .await;
+        let hint = "apply deploy/kustomize/agent/rbac.yaml for this user";
+        server.allows(SPOKE_RIGHTS, None, hint).await;
+        let missing = server
+            .missing(HEALTH_RIGHTS, None)
+            .await
+            .unwrap_or_default();
+        if !missing.is_empty() {
+            let missing = missing.join(" or ");
+            server.report.warn(
+                format!("{} health checks", server.name),
+                format_args!("may not {missing}, so they cannot say why an object is not ready"),
+                hint,
+            );
+        }
     }
 }
 

@@ -118,7 +118,25 @@ impl Server<'_> {
         cluster: Option<&str>,
         hint: &'static str,
     ) {
-        let (name, mut missing) = (format!("{} rights", self.name), Vec::new());
+        let name = format!("{} rights", self.name);
+        match self.missing(rights, cluster).await {
+            Ok(missing) if missing.is_empty() => self.report.ok(name, "all are granted"),
+            Ok(missing) => {
+                let missing = some_of(&missing);
+                self.report
+                    .fail(name, format_args!("may not {missing}"), hint);
+            }
+            Err(error) => self.report.fail(name, text(&error), hint),
+        }
+    }
+
+    /// Returns the rights that are not granted.
+    pub(super) async fn missing(
+        &mut self,
+        rights: &[Right],
+        cluster: Option<&str>,
+    ) -> kube::Result<Vec<String>> {
+        let mut missing = Vec::new();
         let reviews: Api<SelfSubjectAccessReview> = Api::all(self.client.clone());
         for (group, path, verbs) in rights {
             let (resource, subresource) = path.split_once('/').unwrap_or((path, ""));
@@ -136,18 +154,12 @@ impl Server<'_> {
                         .map(str::to_owned),
                     ..ResourceAttributes::default()
                 });
-                match in_time(reviews.create(&PostParams::default(), &review)).await {
-                    Ok(review) if review.status.as_ref().is_some_and(|status| status.allowed) => {}
-                    Ok(_) => missing.push(format!("{verb} {path}")),
-                    Err(error) => return self.report.fail(name, text(&error), hint),
+                let review = in_time(reviews.create(&PostParams::default(), &review)).await?;
+                if !review.status.is_some_and(|status| status.allowed) {
+                    missing.push(format!("{verb} {path}"));
                 }
             }
         }
-        if missing.is_empty() {
-            self.report.ok(name, "all are granted");
-        } else {
-            self.report
-                .fail(name, format_args!("may not {}", some_of(&missing)), hint);
-        }
+        Ok(missing)
     }
 }

@@ -24,6 +24,8 @@ pub(crate) struct Mapping {
     pub(crate) resource: String,
     /// Whether the objects have a namespace.
     pub(crate) namespaced: bool,
+    /// Whether it has a status subresource.
+    pub(crate) has_status: bool,
 }
 
 /// Failure to map a kind.
@@ -159,9 +161,14 @@ fn group_version(gvk: Gvk<'_>) -> String {
 /// known by the first.
 fn kinds_of(list: APIResourceList) -> HashMap<String, Mapping> {
     let mut kinds = HashMap::with_capacity(list.resources.len());
+    let names = list.resources.iter().map(|resource| &resource.name);
+    let with_status: Vec<_> = names
+        .filter_map(|name| Some(name.strip_suffix("/status")?.to_owned()))
+        .collect();
     for resource in list.resources {
         if !resource.name.contains('/') {
             kinds.entry(resource.kind).or_insert(Mapping {
+                has_status: with_status.contains(&resource.name),
                 resource: resource.name,
                 namespaced: resource.namespaced,
             });

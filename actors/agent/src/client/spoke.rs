@@ -25,6 +25,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tracing::warn;
 
+use crate::cache::failures::Failures;
 use crate::client::calls::{ApiError, Calls, Lookup, if_found};
 use crate::client::rest_mapper::RestMapper;
 use crate::client::served::{Served, served};
@@ -169,6 +170,8 @@ pub(crate) struct Spoke {
     calls: Calls,
     /// Paths of its kinds.
     pub(crate) mapper: RestMapper,
+    /// Its unhealthy objects.
+    pub(crate) failures: Arc<Failures>,
     reachability: Arc<Reachability>,
     anchor: Arc<OnceLock<Option<String>>>,
 }
@@ -225,6 +228,7 @@ impl Spoke {
             mapper: RestMapper::new(calls.clone()),
             calls,
             anchor: Arc::default(),
+            failures: Arc::default(),
             reachability: Arc::new(Reachability {
                 cluster: cluster.into(),
                 health,

@@ -4,17 +4,22 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::work::ManifestResourceMeta;
 use muster_core::condition_rules::RulePlan;
-use muster_core::health::pods::CurrentPods;
-use muster_core::health::{Health, needs_polling};
+use muster_core::health::history::{Inherited, own_failure};
+use muster_core::health::pods::{CurrentPods, stuck_pod};
+use muster_core::health::{Health, claims};
 use muster_core::manifest::Gvk;
 use serde_json::Value;
 use tracing::debug;
 
-use crate::client::spoke::Spoke;
+use crate::cache::failures::{Past, Verdict};
+use crate::client::calls::ApiError;
+use crate::client::spoke::{Spoke, Target};
 use crate::pass::evaluation::derive_conditions;
 
 /// The most pods that are read for one workload. A bad template shows in nearly all of them.
 const MAX_PODS: u32 = 50;
+/// The most pods that are read to find a single one.
+const MAX_PODS_SEARCHED: u32 = 500;
 
 /// Returns the conditions of the user's rules and of the health rules, or `None` if there are none.
 pub(crate) async fn conditions(
@@ -26,38 +31,109 @@ pub(crate) async fn conditions(
     if !rules.has_health() {
         return derive_conditions(rules.clone(), object, generation).await;
     }
-    let health = Box::pin(judge(spoke, &object))
+    let health = Box::pin(judge(spoke, &object, generation))
         .await
         .conditions(generation, Timestamp::now());
     let derived = derive_conditions(rules.clone(), object, generation).await;
     Some(derived.into_iter().flatten().chain(health).collect())
 }
 
-async fn judge(spoke: &Spoke, object: &Value) -> Health {
-    let health = Health::of(Gvk::of(object), object, Timestamp::now());
-    let Some(current) = CurrentPods::of(object).filter(|_| health != Health::Succeeded) else {
+async fn judge(spoke: &Spoke, object: &Value, generation: i64) -> Health {
+    let gvk = Gvk::of(object);
+    let uid = object["metadata"]["uid"].as_str().unwrap_or_default();
+    let health = Health::of(gvk, object);
+    if health == Health::Succeeded {
+        spoke.failures.forget(uid);
+        return match Health::before_first_status(gvk, object, Timestamp::now()) {
+            Some(waiting) if spoke.mapper.find(gvk).await.is_ok_and(|it| it.has_status) => waiting,
+            _ => health,
+        };
+    }
+    if let Some(class) = claims::class_to_check(object) {
+        return judge_claim(spoke, object, class, health).await;
+    }
+    let inherited = match spoke.failures.past(uid, generation) {
+        Past::Known(inherited) => inherited,
+        Past::Unhealthy(Verdict { pods, failure }) => {
+            let pods = match pods {
+                Some(selector) => spoke.pods(namespace_of(object), &selector, MAX_PODS).await,
+                None => Ok(Vec::new()),
+            };
+            Inherited::new(failure, &pods.unwrap_or_default())
+        }
+    };
+    let current = CurrentPods::of(object);
+    let verdict = Verdict {
+        pods: current.as_ref().map(|it| it.selector.clone()),
+        failure: own_failure(object, &health),
+    };
+    (spoke.failures).record(uid, generation, inherited.clone(), verdict);
+    let health = inherited.excuse(object, health);
+    let Some(current) = current else {
         return health;
     };
-    let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
-    match spoke.pods(namespace, &current.selector, MAX_PODS).await {
-        Ok(pods) => current.explain(health, &pods, Timestamp::now()),
-        Err(error) => {
-            debug!(%error, "failed to list the pods of a workload, going by its own status");
-            health
-        }
+    let explained = judge_pods(spoke, object, &current, health.clone(), &inherited).await;
+    explained.unwrap_or_else(|error| without(health, "list pods", &error))
+}
+
+async fn judge_pods(
+    spoke: &Spoke,
+    workload: &Value,
+    current: &CurrentPods,
+    health: Health,
+    inherited: &Inherited,
+) -> Result<Health, ApiError> {
+    let namespace = namespace_of(workload);
+    let pods = spoke.pods(namespace, &current.selector, MAX_PODS).await?;
+    let health = current.explain(health, &pods, inherited);
+    let (Health::Progressing(_), Some(others)) = (&health, &current.others) else {
+        return Ok(health);
+    };
+    let others = spoke.pods(namespace, others, MAX_PODS_SEARCHED).await?;
+    Ok(stuck_pod(&others).unwrap_or(health))
+}
+
+/// A claim that is bound only for a pod is healthy while no pod mounts it.
+async fn judge_claim(spoke: &Spoke, claim: &Value, class: &str, health: Health) -> Health {
+    let class = Target {
+        group: "storage.k8s.io",
+        version: "v1",
+        resource: "storageclasses",
+        namespace: "",
+        name: class,
+    };
+    match spoke.get::<Value>(class).await {
+        Ok(Some(class)) if claims::waits_for_consumer(&class) => {}
+        Ok(Some(_)) => return health,
+        Ok(None) => return health.noting(", which does not exist"),
+        Err(error) => return without(health, "get storageclasses", &error),
+    }
+    match spoke.pods(namespace_of(claim), "", MAX_PODS_SEARCHED).await {
+        Ok(pods) if claims::is_mounted(claim, &pods) => health,
+        Ok(_) => Health::Succeeded,
+        Err(error) => without(health, "list pods", &error),
     }
 }
 
-/// Returns whether a workload with these conditions could fail without a change of its object.
+/// Returns the health of an object that is judged by its own status, because a request has failed.
+fn without(health: Health, request: &str, error: &ApiError) -> Health {
+    if error.is_forbidden() {
+        return health.noting(&format!("; the agent may not {request} to find out more"));
+    }
+    debug!(request, %error, "failed to read more about an object, going by its own status");
+    health
+}
+
+fn namespace_of(object: &Value) -> &str {
+    object["metadata"]["namespace"].as_str().unwrap_or_default()
+}
+
+/// Returns whether the health in these conditions can change without a change of the object.
 pub(crate) fn awaits_pods(meta: &ManifestResourceMeta, conditions: &[Condition]) -> bool {
     let gvk = Gvk {
         group: &meta.group,
         version: &meta.version,
         kind: &meta.kind,
     };
-    needs_polling(gvk)
-        && matches!(
-            Health::from_conditions(conditions),
-            Some(Health::Progressing(_))
-        )
+    Health::from_conditions(conditions).is_some_and(|health| health.needs_polling(gvk))
 }

@@ -3,14 +3,6 @@
 use super::object::Object;
 use super::state::Health;
 
-pub(super) fn claim(object: Object<'_>) -> Health {
-    match object.text("/status/phase") {
-        "Bound" => Health::Succeeded,
-        "Lost" => Health::failed("Lost", "its volume no longer exists"),
-        _ => Health::progressing("Pending", "it is not bound"),
-    }
-}
-
 pub(super) fn service(object: Object<'_>) -> Health {
     match object.text("/spec/type") {
         "LoadBalancer" => load_balancer(object),
@@ -53,7 +45,8 @@ pub(super) fn disruption_budget(object: Object<'_>) -> Health {
     cause.map_or(Health::Succeeded, Object::failed)
 }
 
-/// Differs from Argo CD: new pods have no metrics for a while, so that is not a failure.
+/// Differs from Argo CD: missing metrics do not count. New pods have none for a while, some clusters
+/// never do, and the workload runs without them.
 pub(super) fn autoscaler(object: Object<'_>) -> Health {
     let broken = ["AbleToScale", "ScalingActive"]
         .into_iter()
@@ -61,6 +54,7 @@ pub(super) fn autoscaler(object: Object<'_>) -> Health {
             let condition = object.condition_at(type_, "False")?;
             match condition.text("/reason") {
                 "InvalidSelector" => Some(condition.failed()),
+                reason if reason.contains("Metric") => None,
                 reason if reason.starts_with("Failed") => Some(condition.progressing()),
                 _ => None,
             }

@@ -1,11 +1,15 @@
 //! Whether a live object works, by fixed rules for its kind.
 //!
 //! The rules are those of kstatus (`kubernetes-sigs/cli-utils`: `pkg/kstatus/status`). Where it
-//! passes anything, they are Argo CD's. `docs/safe-rollouts.md` lists the differences.
+//! passes anything, they are Argo CD's. `docs/health.md` lists the differences.
+//!
+//! A state that Kubernetes can resolve by itself is progressing. The hub's deadline ends the wait.
 //!
 //! A work asks for them with one entry of `manifestConfigs`, see [`request`]. Other agents find no
 //! object for that entry, so it is harmless there.
 
+pub mod claims;
+pub mod history;
 mod kinds;
 mod object;
 pub mod pods;
@@ -14,8 +18,8 @@ mod state;
 mod tests;
 mod workloads;
 
-use jiff::Timestamp;
-use muster_api::constants::{MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
+use jiff::{SignedDuration, Timestamp};
+use muster_api::constants::{HEALTH_ANNOTATION, MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
 use muster_api::work::{ConditionRuleType, ManifestConfigOption};
 use serde_json::{Value, json};
 
@@ -23,15 +27,58 @@ use self::object::Object;
 pub use self::state::Health;
 use crate::manifest::Gvk;
 
+/// How long a new custom resource waits for its first status. Some never get one.
+const FIRST_STATUS_GRACE: SignedDuration = SignedDuration::from_secs(30);
+const NO_STATUS: &str = "NoStatus";
+
 impl Health {
     /// Judges a live object of this type.
-    pub fn of(gvk: Gvk<'_>, object: &Value, now: Timestamp) -> Self {
+    pub fn of(gvk: Gvk<'_>, object: &Value) -> Self {
+        if is_ignored(object) {
+            return Self::Succeeded;
+        }
         let object = Object(object);
-        generic(object).unwrap_or_else(|| match rule_for(gvk) {
-            Some(rule) => rule(object, now),
-            None => ready_condition(object),
-        })
+        generic(object).unwrap_or_else(|| rule_for(gvk).unwrap_or(ready_condition)(object))
     }
+
+    /// Returns the health of a new custom resource that has no status yet. It applies only if its
+    /// type has a status subresource.
+    pub fn before_first_status(gvk: Gvk<'_>, object: &Value, now: Timestamp) -> Option<Self> {
+        let created = Object(object).text("/metadata/creationTimestamp");
+        let age = now.duration_since(created.parse().ok()?);
+        // A clock that is far behind must not prolong the wait.
+        let is_new = age.abs() < FIRST_STATUS_GRACE;
+        (is_new && !is_built_in(gvk) && !is_ignored(object) && is_empty(&object["status"]))
+            .then(|| Self::progressing(NO_STATUS, "its controller has not written a status yet"))
+    }
+
+    /// Returns whether an object of this type can leave this state without a change of its own.
+    pub fn needs_polling(&self, gvk: Gvk<'_>) -> bool {
+        let Self::Progressing(text) = self else {
+            return false;
+        };
+        text.starts_with(NO_STATUS)
+            || matches!(
+                (gvk.group, gvk.kind),
+                ("apps", _) | ("batch", "Job") | ("", "PersistentVolumeClaim")
+            )
+    }
+}
+
+fn is_ignored(object: &Value) -> bool {
+    object["metadata"]["annotations"][HEALTH_ANNOTATION] == "ignore"
+}
+
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Object(fields) => fields.values().all(is_empty),
+        Value::Array(items) => items.is_empty(),
+        other => other.is_null(),
+    }
+}
+
+fn is_built_in(gvk: Gvk<'_>) -> bool {
+    !gvk.group.contains('.') || gvk.group.ends_with(".k8s.io") && !gvk.group.starts_with("gateway.")
 }
 
 /// Returns the entry of `manifestConfigs` that asks for the health of all objects.
@@ -57,37 +104,25 @@ pub fn is_requested(entries: &[ManifestConfigOption]) -> bool {
 
 /// Returns whether objects of a type can be anything but healthy, and so are worth a watch.
 pub fn applies_to(gvk: Gvk<'_>) -> bool {
-    let is_built_in = !gvk.group.contains('.')
-        || gvk.group.ends_with(".k8s.io") && !gvk.group.starts_with("gateway.");
-    !is_built_in || rule_for(gvk).is_some()
+    !is_built_in(gvk) || rule_for(gvk).is_some()
 }
 
-/// Returns whether the health of a type can change without a change of its object.
-pub fn needs_polling(gvk: Gvk<'_>) -> bool {
-    matches!(
-        (gvk.group, gvk.kind),
-        ("apps", _) | ("batch", "Job") | ("", "Pod")
-    )
-}
-
-type Rule = fn(Object<'_>, Timestamp) -> Health;
-
-fn rule_for(gvk: Gvk<'_>) -> Option<Rule> {
+fn rule_for(gvk: Gvk<'_>) -> Option<fn(Object<'_>) -> Health> {
     Some(match (gvk.group, gvk.kind) {
-        ("apps", "Deployment") => |it, _| workloads::deployment(it),
-        ("apps", "StatefulSet") => |it, _| workloads::stateful_set(it),
-        ("apps", "DaemonSet") => |it, _| workloads::daemon_set(it),
-        ("apps", "ReplicaSet") => |it, _| workloads::replica_set(it),
-        ("batch", "Job") => |it, _| workloads::job(it),
-        ("batch", "CronJob") => |it, _| workloads::cron_job(it),
+        ("apps", "Deployment") => workloads::deployment,
+        ("apps", "StatefulSet") => workloads::stateful_set,
+        ("apps", "DaemonSet") => workloads::daemon_set,
+        ("apps", "ReplicaSet") | ("", "ReplicationController") => workloads::replica_set,
+        ("batch", "Job") => workloads::job,
+        ("batch", "CronJob") => workloads::cron_job,
         ("", "Pod") => pods::pod,
-        ("", "PersistentVolumeClaim") => |it, _| kinds::claim(it),
-        ("", "Service") => |it, _| kinds::service(it),
-        ("networking.k8s.io", "Ingress") => |it, _| kinds::load_balancer(it),
-        ("apiextensions.k8s.io", "CustomResourceDefinition") => |it, _| kinds::definition(it),
-        ("apiregistration.k8s.io", "APIService") => |it, _| kinds::api_service(it),
-        ("policy", "PodDisruptionBudget") => |it, _| kinds::disruption_budget(it),
-        ("autoscaling", "HorizontalPodAutoscaler") => |it, _| kinds::autoscaler(it),
+        ("", "PersistentVolumeClaim") => claims::claim,
+        ("", "Service") => kinds::service,
+        ("networking.k8s.io", "Ingress") => kinds::load_balancer,
+        ("apiextensions.k8s.io", "CustomResourceDefinition") => kinds::definition,
+        ("apiregistration.k8s.io", "APIService") => kinds::api_service,
+        ("policy", "PodDisruptionBudget") => kinds::disruption_budget,
+        ("autoscaling", "HorizontalPodAutoscaler") => kinds::autoscaler,
         _ => return None,
     })
 }
@@ -114,14 +149,15 @@ fn generic(object: Object<'_>) -> Option<Health> {
 }
 
 fn ready_condition(object: Object<'_>) -> Health {
-    let Some(ready) = object.condition("Ready") else {
+    let ready = object.condition("Ready");
+    let Some(ready) = ready.or_else(|| object.condition("Available")) else {
         return Health::Succeeded;
     };
     let observed = ready.integer("/observedGeneration");
     if observed.is_some() && observed < object.integer("/metadata/generation") {
         Health::progressing(
             "LatestGenerationNotObserved",
-            "Ready is of an earlier generation",
+            format_args!("{} is of an earlier generation", ready.text("/type")),
         )
     } else if ready.is_true() {
         Health::Succeeded

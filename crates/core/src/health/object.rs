@@ -36,6 +36,12 @@ impl<'a> Object<'a> {
         items.into_iter().flatten().map(Object)
     }
 
+    /// Returns the statuses of a pod's containers.
+    pub(super) fn containers(self) -> impl Iterator<Item = Self> + use<'a> {
+        self.items("/status/initContainerStatuses")
+            .chain(self.items("/status/containerStatuses"))
+    }
+
     pub(super) fn conditions(self) -> impl Iterator<Item = Self> + use<'a> {
         self.items("/status/conditions")
     }

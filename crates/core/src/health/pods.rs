@@ -1,32 +1,26 @@
 //! The health of pods. Only they say why a workload does not become ready.
 
-use jiff::{SignedDuration, Timestamp};
 use muster_apimachinery::labels::selector_text;
 use serde_json::Value;
 
+use super::history::Inherited;
 use super::object::Object;
 use super::state::Health;
 use crate::manifest::Gvk;
 
-/// How long a pod may be unschedulable, as in kstatus.
-const SCHEDULING_GRACE: SignedDuration = SignedDuration::from_secs(15);
+const UNSCHEDULABLE: &str = "Unschedulable";
 
-pub(super) fn pod(pod: Object<'_>, now: Timestamp) -> Health {
+pub(super) fn pod(pod: Object<'_>) -> Health {
     match pod.text("/status/phase") {
         "Succeeded" => Health::Succeeded,
         "Failed" => {
-            let exit = containers(pod).find_map(|it| last_exit(it, "state"));
+            let exit = pod.containers().find_map(|it| last_exit(it, "state"));
             let text = exit.unwrap_or_else(|| pod.text("/status/message").to_owned());
             Health::failed("PodFailed", text)
         }
         "Running" if pod.condition_at("Ready", "True").is_some() => Health::Succeeded,
-        _ => blocker(pod, now).unwrap_or_else(|| Health::progressing("", "it is not ready")),
+        _ => blocker(pod).unwrap_or_else(|| Health::progressing("", "it is not ready")),
     }
-}
-
-fn containers(pod: Object<'_>) -> impl Iterator<Item = Object<'_>> {
-    pod.items("/status/initContainerStatuses")
-        .chain(pod.items("/status/containerStatuses"))
 }
 
 /// Describes an unsuccessful exit in `state` or `lastState`.
@@ -40,23 +34,15 @@ fn last_exit(container: Object<'_>, state: &str) -> Option<String> {
 }
 
 /// Returns what keeps a pod from running, if it says so.
-fn blocker(pod: Object<'_>, now: Timestamp) -> Option<Health> {
-    if let Some(scheduled) = pod.condition_at("PodScheduled", "False")
-        && scheduled.text("/reason") == "Unschedulable"
-    {
-        let created = pod.text("/metadata/creationTimestamp").parse::<Timestamp>();
-        let is_overdue =
-            created.is_ok_and(|created| now.duration_since(created) >= SCHEDULING_GRACE);
-        return Some(if is_overdue {
-            scheduled.failed()
-        } else {
-            scheduled.progressing()
-        });
+fn blocker(pod: Object<'_>) -> Option<Health> {
+    // An autoscaler may be adding a node, or old pods may be making room.
+    if let Some(scheduled) = pod.condition_at("PodScheduled", "False") {
+        return Some(scheduled.progressing());
     }
     if pod.text("/status/reason") == "NodeLost" {
         return Some(Health::progressing("NodeLost", "its node does not respond"));
     }
-    containers(pod).find_map(|container| {
+    pod.containers().find_map(|container| {
         let waiting = Object(&container.0["state"]["waiting"]);
         match waiting.text("/reason") {
             "CrashLoopBackOff" => {
@@ -78,6 +64,8 @@ fn blocker(pod: Object<'_>, now: Timestamp) -> Option<Health> {
 pub struct CurrentPods {
     /// A label selector for them.
     pub selector: String,
+    /// For a StatefulSet, a label selector for the pods of its other revisions.
+    pub others: Option<String>,
     /// A Job decides by itself how often its pods may crash.
     tolerates_crashes: bool,
 }
@@ -91,7 +79,7 @@ impl CurrentPods {
             object.integer("/status/observedGeneration") == object.integer("/metadata/generation");
         let revision = match (gvk.group, gvk.kind) {
             ("batch", "Job") => String::new(),
-            _ if !is_observed => return None,
+            _ if !is_observed || workload["spec"]["paused"] == true => return None,
             ("apps", "ReplicaSet") => String::new(),
             ("apps", "Deployment") => {
                 // The condition quotes the name of the new ReplicaSet, which ends with its hash.
@@ -121,35 +109,60 @@ impl CurrentPods {
         };
         let labels = workload["spec"].get("selector").map(selector_text)?;
         (!labels.is_empty()).then(|| Self {
+            others: (gvk.kind == "StatefulSet")
+                .then(|| labels.clone() + &revision.replacen('=', "!=", 1)),
             selector: labels + &revision,
             tolerates_crashes: gvk.kind == "Job",
         })
     }
 
     /// Adds what the pods say to the health of a workload that has not succeeded.
-    pub fn explain(&self, health: Health, pods: &[Value], now: Timestamp) -> Health {
-        let live = pods
-            .iter()
-            .map(Object)
-            .filter(|pod| !pod.has("/metadata/deletionTimestamp"));
-        let causes = live.filter_map(|pod| {
+    pub fn explain(&self, health: Health, pods: &[Value], inherited: &Inherited) -> Health {
+        let causes = live(pods).filter_map(|pod| {
             let name = pod.text("/metadata/name");
-            match blocker(pod, now)? {
-                Health::Failed(text)
-                    if !(self.tolerates_crashes && text.starts_with("CrashLoop")) =>
-                {
-                    Some((true, format!("{text}, in pod {name}")))
+            let cause = blocker(pod)?.noting(&format!(", in pod {name}"));
+            Some(match &cause {
+                Health::Failed(text) if self.tolerates_crashes && text.starts_with("CrashLoop") => {
+                    cause.tolerated()
                 }
-                Health::Failed(text) | Health::Progressing(text) => {
-                    Some((false, format!("{text}, in pod {name}")))
-                }
-                Health::Succeeded => None,
-            }
+                Health::Failed(_) if inherited.has_pod(pod) => cause.inherited(),
+                _ => cause,
+            })
         });
-        match (causes.min_by_key(|(is_failure, _)| !is_failure), health) {
-            (Some((true, text)), _) => Health::Failed(text),
-            (Some((false, text)), Health::Progressing(_)) => Health::Progressing(text),
+        let worst = causes.min_by_key(|cause| !matches!(cause, Health::Failed(_)));
+        match (worst, health) {
+            (Some(failed @ Health::Failed(_)), _) => failed,
+            (Some(cause), Health::Progressing(_)) => cause,
+            // The rollout's deadline decides how long to wait for a node, not the Deployment's.
+            (Some(Health::Progressing(cause)), Health::Failed(own))
+                if cause.starts_with(UNSCHEDULABLE) && own.starts_with("ProgressDeadline") =>
+            {
+                Health::Progressing(cause)
+            }
             (_, health) => health,
         }
     }
+}
+
+/// Names a pod among the [`CurrentPods::others`] that blocks its StatefulSet. The controller waits
+/// for such a pod to get ready before it would replace it.
+pub fn stuck_pod(others: &[Value]) -> Option<Health> {
+    live(others).find_map(|pod| {
+        let cause = match blocker(pod)? {
+            Health::Failed(cause) => cause,
+            Health::Progressing(cause) if !cause.starts_with("NodeLost") => cause,
+            _ => return None,
+        };
+        let name = pod.text("/metadata/name");
+        let text = format!(
+            "delete pod {name}, which has an earlier template and is not replaced before it is \
+             ready: {cause}"
+        );
+        Some(Health::progressing("StuckPod", text))
+    })
+}
+
+fn live(pods: &[Value]) -> impl Iterator<Item = Object<'_>> {
+    let pods = pods.iter().map(Object);
+    pods.filter(|pod| !pod.has("/metadata/deletionTimestamp"))
 }

@@ -30,6 +30,28 @@ impl Health {
         Self::Failed(explained(reason, &text.to_string()))
     }
 
+    /// Appends to the text of an object that has not succeeded.
+    #[must_use]
+    pub fn noting(mut self, note: &str) -> Self {
+        if let Self::Progressing(text) | Self::Failed(text) = &mut self {
+            text.push_str(note);
+        }
+        self
+    }
+
+    /// Turns a failure into a wait.
+    pub(super) fn tolerated(self) -> Self {
+        match self {
+            Self::Failed(text) => Self::Progressing(text),
+            other => other,
+        }
+    }
+
+    /// Turns a failure into a wait, because it began under an earlier template.
+    pub(super) fn inherited(self) -> Self {
+        self.tolerated().noting(" (from before this template)")
+    }
+
     /// Returns the conditions `Progressing` and `Degraded`. Rollouts take both being True as a failure.
     pub fn conditions(&self, generation: i64, now: Timestamp) -> [Condition; 2] {
         let (progressing, degraded, text) = match self {

@@ -1,9 +1,8 @@
 //! The states on which kstatus, Argo CD and kubectl were compared, with muster's verdict.
 
-use super::pods::CurrentPods;
+use super::history::{Inherited, own_failure};
+use super::pods::{CurrentPods, stuck_pod};
 use super::*;
-
-const NOW: &str = "2026-01-01T00:01:00Z";
 
 /// Builds an object from words such as `spec.replicas=3` and `Available:True:Reason`. The status
 /// is the default parent of a field.
@@ -56,7 +55,7 @@ fn object(kind: &str, words: &str) -> Value {
 }
 
 fn judge(object: &Value) -> Health {
-    Health::of(Gvk::of(object), object, NOW.parse().unwrap())
+    Health::of(Gvk::of(object), object)
 }
 
 /// Row, kind, state and the start of the verdict. A `!` marks where kstatus differs.
@@ -71,15 +70,18 @@ const TABLE: &str = r#"
 8 | Deployment | ALL Progressing:True:ReplicaSetUpdated Available:True | Progressing
 9 | Deployment | ALL spec.progressDeadlineSeconds=2147483647 Available:True | Succeeded
 10 | Deployment | ALL Progressing:True:NewReplicaSetAvailable Available:False | Progressing
+11 | Deployment | spec.paused=true ALL updatedReplicas=0 | Progressing("DeploymentPaused: it is paused
 11 | Deployment | ALL Progressing:Unknown:DeploymentPaused Available:True | Progressing("DeploymentPaused
 12 | Deployment | spec.replicas=0 DONE | Succeeded
-13! | Deployment | ReplicaFailure:True:FailedCreate | Failed("FailedCreate
+13 | Deployment | ReplicaFailure:True:FailedCreate | Progressing("FailedCreate
+13! | Deployment | ReplicaFailure:True:FailedCreate Progressing:False:ProgressDeadlineExceeded | Progressing("FailedCreate
 14 | Deployment | spec.replicas=1 | Progressing("0 of 1 pods are created
 15 | Deployment | ALL DONE availableReplicas=2 readyReplicas=2 | Progressing
 16 | Widget | metadata.deletionTimestamp=now | Progressing("Terminating
 17 | Deployment | observedGeneration=1 Progressing:False:ProgressDeadlineExceeded | Progressing
 18 | StatefulSet | ALL PARTITION=0 observedGeneration=2 | Succeeded
-19 | StatefulSet | spec.updateStrategy.type=OnDelete readyReplicas=1 | Succeeded
+19! | StatefulSet | spec.updateStrategy.type=OnDelete ALL readyReplicas=1 | Progressing("1 of 3 pods are ready
+19! | StatefulSet | spec.updateStrategy.type=OnDelete | Progressing("0 of 3 pods are created
 20 | StatefulSet | spec.updateStrategy.type=OnDelete ALL updateRevision=b | Succeeded
 21 | StatefulSet | ALL PARTITION=2 updatedReplicas=1 | Succeeded
 22 | StatefulSet | ALL PARTITION=2 updatedReplicas=0 | Progressing("0 of 1 pods are updated
@@ -90,13 +92,16 @@ const TABLE: &str = r#"
 26 | StatefulSet | ALL readyReplicas=2 | Progressing
 27 | StatefulSet | ALL spec.replicas=1 PARTITION=0 | Progressing("old pods that are left: 2
 28 | StatefulSet | ALL PARTITION=5 updatedReplicas=0 | Succeeded
+28 | StatefulSet | ALL PARTITION=5 readyReplicas=0 | Progressing("0 of 3 pods are ready
 29 | StatefulSet | ALL PARTITION=0 availableReplicas=0 | Succeeded
 30 | DaemonSet | desiredNumberScheduled=0 | Progressing("NoObservedGeneration
 31 | DaemonSet | observedGeneration=2 desiredNumberScheduled=0 | Succeeded
 32 | DaemonSet | NODES updatedNumberScheduled=2 | Progressing("2 of 3 pods are updated
 33! | DaemonSet | NODES spec.updateStrategy.type=OnDelete | Succeeded
+33 | DaemonSet | NODES spec.updateStrategy.type=OnDelete numberReady=0 | Progressing("0 of 3 pods are ready
 34 | DaemonSet | NODES updatedNumberScheduled=3 numberMisscheduled=2 | Succeeded
-35! | ReplicaSet | ReplicaFailure:True | Failed("ReplicaFailure
+35! | ReplicationController | spec.replicas=1 | Progressing("0 of 1
+35 | ReplicaSet | ReplicaFailure:True | Progressing("ReplicaFailure
 36 | ReplicaSet | ALL fullyLabeledReplicas=2 | Progressing("2 of 3 pods are labelled
 37 | ReplicaSet | spec.replicas=0 | Succeeded
 38 | Job | | Progressing("it has not started
@@ -108,8 +113,8 @@ const TABLE: &str = r#"
 44! | Job | FailureTarget:True startTime=t | Progressing
 45 | CronJob | spec.suspend=true | Succeeded
 46 | CronJob | lastScheduleTime=2 lastSuccessfulTime=1 | Succeeded
-47 | Pod | phase=Pending PodScheduled:False:Unschedulable metadata.creationTimestamp=2026-01-01T00:00:55Z | Progressing("Unschedulable
-47 | Pod | phase=Pending PodScheduled:False:Unschedulable | Failed("Unschedulable
+47 | Pod | phase=Pending PodScheduled:False:SchedulingGated | Progressing("SchedulingGated
+47! | Pod | phase=Pending PodScheduled:False:Unschedulable | Progressing("Unschedulable
 48 | Pod | phase=Running Ready:True | Succeeded
 49 | Pod | phase=Running Ready:True spec.restartPolicy=Never | Succeeded
 50 | Pod | phase=Running containerStatuses=[{"name":"c","state":{"waiting":{"reason":"CrashLoopBackOff"}},"lastState":{"terminated":{"exitCode":137,"reason":"OOMKilled"}}}] | Failed("CrashLoopBackOff: container c exited with code 137 (OOMKilled)
@@ -118,7 +123,7 @@ const TABLE: &str = r#"
 53! | Pod | phase=Unknown | Progressing
 54! | Pod | phase=Pending initContainerStatuses=[{"state":{"waiting":{"reason":"CrashLoopBackOff"}}}] | Failed
 55 | Pod | phase=Running containerStatuses=[{"lastState":{"terminated":{"exitCode":1}}}] | Progressing
-56 | PersistentVolumeClaim | phase=Pending | Progressing
+56 | PersistentVolumeClaim | phase=Pending spec.storageClassName=late | Progressing("Pending: it waits for a volume of StorageClass late
 56! | PersistentVolumeClaim | phase=Lost | Failed
 56 | PersistentVolumeClaim | phase=Bound | Succeeded
 57! | Service | spec.type=LoadBalancer | Progressing
@@ -131,12 +136,14 @@ const TABLE: &str = r#"
 63! | APIService | Available:False:MissingEndpoints | Progressing("MissingEndpoints
 64 | PodDisruptionBudget | DisruptionAllowed:False:InsufficientPods | Succeeded
 64! | PodDisruptionBudget | DisruptionAllowed:False:SyncFailed | Failed
-65! | HorizontalPodAutoscaler | AbleToScale:True ScalingActive:False:FailedGetResourceMetric | Progressing
+65 | HorizontalPodAutoscaler | AbleToScale:True ScalingActive:False:FailedGetResourceMetric | Succeeded
+65! | HorizontalPodAutoscaler | AbleToScale:False:FailedGetScale | Progressing
 65! | HorizontalPodAutoscaler | ScalingActive:False:InvalidSelector | Failed
 66 | ConfigMap | | Succeeded
 67 | Widget | Ready:True | Succeeded
 67 | Widget | Ready:False | Progressing
 67 | Widget | Ready:Unknown | Progressing
+67! | Widget | Available:False:NoPodReady | Progressing("NoPodReady
 68 | Widget | Reconciling:True Stalled:True | Progressing
 68 | Widget | Stalled:True Reconciling:True | Failed
 69 | Widget | | Succeeded
@@ -221,7 +228,7 @@ fn the_worst_pod_explains_its_workload() {
         let health = pods.explain(
             judge(&workload),
             &reasons.map(waiting),
-            NOW.parse().unwrap(),
+            &Inherited::default(),
         );
         assert!(format!("{health:?}").starts_with(expected), "{health:?}");
     }
@@ -233,5 +240,122 @@ fn the_request_is_recognized_and_static_kinds_are_not_watched() {
     assert!(!is_requested(&[ManifestConfigOption::default()]));
     for (kind, expected) in [("ConfigMap", false), ("Deployment", true), ("Widget", true)] {
         assert_eq!(applies_to(Gvk::of(&object(kind, ""))), expected);
+    }
+}
+
+fn crashing(restarts: u32) -> Value {
+    let state = r#""state":{"waiting":{"reason":"CrashLoopBackOff"}}"#;
+    let statuses = format!(r#"containerStatuses=[{{{state},"restartCount":{restarts}}}]"#);
+    object("Pod", &statuses)
+}
+
+fn deployment(words: &str) -> Value {
+    let mut workload = object("Deployment", &format!("observedGeneration=2 {words}"));
+    workload["spec"]["selector"] = json!({"matchLabels": {"a": "b"}});
+    workload["status"]["conditions"][0]["message"] = r#"ReplicaSet "web-1""#.into();
+    workload
+}
+
+#[test]
+fn a_crash_from_before_the_template_counts_once_it_recurs() {
+    let workload = deployment("Progressing:True:ReplicaSetUpdated");
+    let inherited = Inherited::new(None, &[crashing(4)]);
+    let pods = CurrentPods::of(&workload).unwrap();
+    let with = |pod| pods.explain(judge(&workload), &[pod], &inherited);
+    let Health::Progressing(text) = with(crashing(4)) else {
+        panic!("an old crash has failed the template");
+    };
+    assert!(text.ends_with("in pod p (from before this template)"));
+    assert!(matches!(with(crashing(5)), Health::Failed(_)));
+    let mut other = crashing(4);
+    other["metadata"]["uid"] = "other".into();
+    assert!(matches!(with(other), Health::Failed(_)));
+}
+
+#[test]
+fn an_old_failure_of_the_object_itself_is_a_wait_unless_it_is_final() {
+    let widget = |words| object("Widget", &format!("Stalled:True {words}"));
+    let late = deployment("Progressing:False:ProgressDeadlineExceeded");
+    let job = object("Job", "Failed:True");
+    for (before, now, is_excused) in [
+        (late.clone(), late, true),
+        (widget(""), widget(""), true),
+        (widget(""), widget("metadata.generation=3"), false),
+        (crashing(1), crashing(1), true),
+        (crashing(1), crashing(2), false),
+        (job.clone(), job, false),
+    ] {
+        let inherited = Inherited::new(own_failure(&before, &judge(&before)), &[]);
+        let health = inherited.excuse(&now, judge(&now));
+        assert_eq!(
+            matches!(health, Health::Progressing(_)),
+            is_excused,
+            "{now}"
+        );
+    }
+}
+
+#[test]
+fn a_pod_waits_for_a_node_beyond_the_deadline_of_its_deployment() {
+    let workload = deployment("Progressing:False:ProgressDeadlineExceeded");
+    let pods = CurrentPods::of(&workload).unwrap();
+    let with = |words| {
+        let pod = object("Pod", words);
+        pods.explain(judge(&workload), &[pod], &Inherited::default())
+    };
+    assert_eq!(
+        with("PodScheduled:False:Unschedulable"),
+        Health::Progressing("Unschedulable, in pod p".to_owned())
+    );
+    assert!(matches!(with("phase=Running"), Health::Failed(_)));
+}
+
+#[test]
+fn the_stuck_pod_of_a_stateful_set_is_named() {
+    let words = "spec.selector.matchLabels.a=b observedGeneration=2 updateRevision=db-1";
+    let pods = CurrentPods::of(&object("StatefulSet", words)).unwrap();
+    assert_eq!(pods.others.unwrap(), "a=b,controller-revision-hash!=db-1");
+    let ready = object("Pod", "phase=Running Ready:True");
+    assert_eq!(stuck_pod(std::slice::from_ref(&ready)), None);
+    let health = format!("{:?}", stuck_pod(&[ready, crashing(1)]).unwrap());
+    assert!(health.starts_with("Progressing(\"StuckPod: delete pod p"));
+}
+
+#[test]
+fn a_new_custom_resource_waits_for_its_status_for_a_while() {
+    for (kind, words, now, waits) in [
+        ("Widget", "", "2026-01-01T00:00:29Z", true),
+        ("Widget", "", "2026-01-01T00:00:30Z", false),
+        ("Widget", "", "2025-12-31T23:00:00Z", false),
+        ("Widget", "phase=Up", "2026-01-01T00:00:01Z", false),
+        ("Service", "", "2026-01-01T00:00:01Z", false),
+    ] {
+        let object = object(kind, words);
+        let gvk = Gvk::of(&object);
+        let health = Health::before_first_status(gvk, &object, now.parse().unwrap());
+        assert_eq!(health.is_some(), waits, "{kind} {words} {now}");
+        assert!(health.is_none_or(|it| it.needs_polling(gvk)));
+    }
+}
+
+#[test]
+fn only_a_claim_that_no_pod_has_asked_for_may_stay_unbound() {
+    let mut claim = object("PersistentVolumeClaim", "spec.storageClassName=late");
+    assert_eq!(claims::class_to_check(&claim), Some("late"));
+    let pod = |name| json!({"spec": {"volumes": [{"persistentVolumeClaim": {"claimName": name}}]}});
+    assert!(!claims::is_mounted(&claim, &[pod("other")]));
+    assert!(claims::is_mounted(&claim, &[pod("other"), pod("p")]));
+    claim["metadata"]["annotations"] = json!({"volume.kubernetes.io/selected-node": "n"});
+    assert_eq!(claims::class_to_check(&claim), None);
+}
+
+#[test]
+fn an_annotation_exempts_an_object() {
+    for mut object in [crashing(1), object("APIService", ""), object("Widget", "")] {
+        object["metadata"]["annotations"] = json!({HEALTH_ANNOTATION: "ignore"});
+        assert_eq!(judge(&object), Health::Succeeded);
+        let now = "2026-01-01T00:00:01Z".parse().unwrap();
+        let first = Health::before_first_status(Gvk::of(&object), &object, now);
+        assert_eq!(first, None);
     }
 }

@@ -24,18 +24,25 @@ fn surplus(object: Object<'_>) -> Option<Health> {
     (extra > 0).then(|| Health::progressing("", format_args!("old pods that are left: {extra}")))
 }
 
-/// A quota or an admission controller refuses the pods.
+/// A quota or an admission controller refuses the pods. The controller keeps trying, and a quota
+/// may have room once old pods are gone.
 fn replica_failure(object: Object<'_>) -> Option<Health> {
     object
         .condition_at("ReplicaFailure", "True")
-        .map(Object::failed)
+        .map(Object::progressing)
 }
 
 pub(super) fn deployment(object: Object<'_>) -> Health {
+    if object.0["spec"]["paused"] == true {
+        return Health::progressing(
+            "DeploymentPaused",
+            "it is paused, and rolls nothing out while spec.paused is true",
+        );
+    }
     let progress = object.condition("Progressing");
     let reason = progress.map_or("", |it| it.text("/reason"));
     if let Some(progress) = progress.filter(|_| reason == "ProgressDeadlineExceeded") {
-        return progress.failed();
+        return replica_failure(object).unwrap_or_else(|| progress.failed());
     }
     let wanted = replicas(object);
     let deadline = object.integer("/spec/progressDeadlineSeconds");
@@ -71,9 +78,8 @@ pub(super) fn deployment(object: Object<'_>) -> Health {
 }
 
 pub(super) fn stateful_set(object: Object<'_>) -> Health {
-    if object.text("/spec/updateStrategy/type") == "OnDelete" {
-        return Health::Succeeded;
-    }
+    // With OnDelete, old pods stay until someone deletes them.
+    let updates = object.text("/spec/updateStrategy/type") != "OnDelete";
     let wanted = replicas(object);
     let updating = || match object.integer("/spec/updateStrategy/rollingUpdate/partition") {
         Some(partition) => lacking(
@@ -92,7 +98,7 @@ pub(super) fn stateful_set(object: Object<'_>) -> Health {
         &[("replicas", "created"), ("readyReplicas", "ready")],
     )
     .or_else(|| surplus(object))
-    .or_else(updating)
+    .or_else(|| updates.then(updating).flatten())
     .unwrap_or(Health::Succeeded)
 }
 

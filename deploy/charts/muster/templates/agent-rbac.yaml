@@ -23,6 +23,12 @@ rules:
   - apiGroups: [work.open-cluster-management.io]
     resources: [appliedmanifestworks/status]
     verbs: [patch]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [list]
+  - apiGroups: [storage.k8s.io]
+    resources: [storageclasses]
+    verbs: [get]
 ---
 {{ include "muster.binding" (list . "agent" $name $name) }}
 ---
