@@ -42,7 +42,10 @@ impl Owners {
         if change.removed {
             self.deleting.remove(uid);
             for dependent in self.dependents.get(uid).cloned().unwrap_or_default() {
-                self.enqueue(dependent, vec![uid.to_owned()]);
+                // As in Kubernetes, a namespaced object cannot own a cluster-scoped one.
+                if object.key.namespace.is_empty() || !dependent.key.namespace.is_empty() {
+                    self.enqueue(dependent, vec![uid.to_owned()]);
+                }
             }
         } else if object.deleting {
             self.deleting.insert(uid.to_owned(), id.clone());

@@ -77,6 +77,23 @@ async fn dependents_go_with_their_last_owner() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_cluster_scoped_object_outlives_a_namespaced_owner() {
+    let (client, maps) = start().await;
+    let owner = maps.put("a", &[], &[]).await;
+    let object = json!({"metadata": {"name": "owned", "ownerReferences": [
+        {"apiVersion": "v1", "kind": "ConfigMap", "name": "a", "uid": owner.uid()}]}});
+    let (namespaces, object) = (
+        Api::<Namespace>::all(client),
+        serde_json::from_value(object),
+    );
+    let params = PostParams::default();
+    let created = namespaces.create(&params, &object.unwrap()).await.unwrap();
+    maps.delete("a", DeleteParams::background()).await;
+    assert_eq!(maps.settled().await, "");
+    assert_eq!(namespaces.get("owned").await.unwrap(), created);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_foreground_deletion_waits_for_all_descendants() {
     let (_, maps) = start().await;
     let child = maps
