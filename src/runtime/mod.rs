@@ -49,7 +49,10 @@ pub use agents::{ClusterError, enrollment};
 pub use events::LinkError;
 pub use file_changes::wait_for_change;
 #[cfg(feature = "hub-core")]
-pub use hub::{MEMORY_METRICS, create_data_dir, hub_config, storage, temporary_kubeconfig};
+pub use hub::{
+    MEMORY_METRICS, confirm_store, create_data_dir, hub_config, last_sets, storage,
+    temporary_kubeconfig,
+};
 pub use kube_client::kube_client;
 pub use kubeconfig_files::{
     identity_dir, kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig,

@@ -27,6 +27,7 @@ use tracing::{info, warn};
 use crate::AgentSettings;
 use crate::client::applied_work;
 use crate::client::calls::ApiError;
+use crate::client::spoke::Target;
 use crate::env::{Env, HubLiveness};
 use crate::pass::deletion::{self, Progress};
 use crate::requeue::PENDING;
@@ -159,9 +160,12 @@ async fn step(env: &Env, name: &str) -> Result<Next, ApiError> {
             }
             Plan::Stays => return Ok(Next::Stays),
             Plan::Begin(due) => {
-                info!(
+                warn!(
                     cluster = env.cluster.as_str(),
+                    work = record.spec.manifest_work_name,
                     record = name,
+                    objects = describe(&record),
+                    grace = ?env.settings().eviction_grace,
                     "work not found on the hub, evicting after the grace period"
                 );
                 applied_work::set_eviction_start(&env.spoke, &record, Some(now)).await?;
@@ -175,6 +179,19 @@ async fn step(env: &Env, name: &str) -> Result<Next, ApiError> {
         }
     }
     end(env, &record).await
+}
+
+/// Names the first objects of a record.
+fn describe(record: &AppliedManifestWork) -> String {
+    const NAMED: usize = 20;
+    let objects = applied_work::recorded(record);
+    let names = objects
+        .iter()
+        .take(NAMED)
+        .map(|it| Target::from(it).to_string());
+    let more = objects.len().checked_sub(NAMED).filter(|more| *more > 0);
+    let names: Vec<_> = names.chain(more.map(|it| format!("{it} more"))).collect();
+    names.join(", ")
 }
 
 async fn end(env: &Env, record: &AppliedManifestWork) -> Result<Next, ApiError> {

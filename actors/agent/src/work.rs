@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use muster_api::WorkName;
@@ -28,6 +29,9 @@ pub struct Work {
     pub generation: i64,
     /// Counts all changes.
     pub resource_version: Arc<str>,
+    /// Counts the lists of the hub's works. Resource versions compare only within one epoch, because
+    /// the hub may have been restored in between.
+    pub(crate) epoch: u64,
     /// Labels.
     pub labels: Arc<BTreeMap<String, String>>,
     /// Finalizers.
@@ -67,6 +71,7 @@ impl From<RawManifestWork> for Work {
             uid: meta.uid.unwrap_or_default().into(),
             generation: meta.generation.unwrap_or_default(),
             resource_version: meta.resource_version.unwrap_or_default().into(),
+            epoch: 0,
             labels: Arc::new(meta.labels.unwrap_or_default()),
             finalizers: meta.finalizers.unwrap_or_default().into(),
             deleting: meta.deletion_timestamp.is_some(),
@@ -150,11 +155,28 @@ impl Work {
     /// Returns whether this is an older state of the same work. Non-numeric resource versions do
     /// not compare, so the later arrival wins.
     pub fn is_older_than(&self, other: &Self) -> bool {
+        if self.epoch != other.epoch {
+            return self.epoch < other.epoch;
+        }
         let number = |work: &Self| work.resource_version.parse::<u64>();
         match (number(self), number(other)) {
             (Ok(mine), Ok(others)) => self.uid == other.uid && mine < others,
             _ => false,
         }
+    }
+
+    /// Returns whether a later state comes from a hub that has lost this one, in a restore.
+    pub(crate) fn is_undone_by(&self, later: &Self) -> bool {
+        self.uid == later.uid
+            && (later.generation < self.generation
+                || later.generation == self.generation && later.spec != self.spec)
+    }
+
+    /// Returns a digest of the spec. After a restore, a generation can stand for another spec.
+    pub(crate) fn spec_digest(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.spec.hash(&mut hasher);
+        hasher.finish()
     }
 
     /// Returns whether both states have the same status, byte for byte.
@@ -167,6 +189,7 @@ impl Work {
     pub fn needs_pass(&self, newer: &Self) -> bool {
         self.uid != newer.uid
             || self.generation != newer.generation
+            || self.spec != newer.spec
             || self.labels != newer.labels
             || self.deleting != newer.deleting
             || (!newer.deleting && !newer.has_finalizer())
@@ -231,12 +254,18 @@ mod tests {
             work["metadata"]["resourceVersion"] = "9".into();
         });
         assert!(!reborn.is_older_than(&at("10")), "another work");
+        let restored = Work {
+            epoch: 1,
+            ..at("9")
+        };
+        assert!(!restored.is_older_than(&at("10")) && at("10").is_older_than(&restored));
     }
 
     #[test]
     fn spec_labels_deletion_identity_and_a_lost_finalizer_ask_for_more() {
         let old = work(|_| {});
-        let changes: [fn(&mut Value); 5] = [
+        let changes: [fn(&mut Value); 6] = [
+            |work| work["spec"] = json!({}),
             |work| work["metadata"]["generation"] = 3.into(),
             |work| work["metadata"]["labels"] = json!({"a": "c"}),
             |work| work["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into(),

@@ -37,10 +37,35 @@ impl Collection {
         &self,
         continue_token: Option<String>,
     ) -> Result<ObjectList<K>> {
+        self.page(continue_token, self.config.page_size).await
+    }
+
+    /// Returns whether the server is behind a resource version that it has given out, as it is after
+    /// a restore of etcd. It would accept a watch from there, and skip all changes up to it.
+    pub(super) async fn is_behind<K: Clone + DeserializeOwned>(
+        &self,
+        version: &str,
+    ) -> Result<bool> {
+        let current = self
+            .page::<K>(None, Some(1))
+            .await?
+            .metadata
+            .resource_version;
+        let current = current.and_then(|it| it.parse::<u64>().ok());
+        Ok(current
+            .zip(version.parse().ok())
+            .is_some_and(|(now, seen)| now < seen))
+    }
+
+    async fn page<K: Clone + DeserializeOwned>(
+        &self,
+        continue_token: Option<String>,
+        limit: Option<u32>,
+    ) -> Result<ObjectList<K>> {
         let params = ListParams {
             label_selector: self.config.label_selector.clone(),
             field_selector: self.config.field_selector.clone(),
-            limit: self.config.page_size,
+            limit,
             continue_token,
             ..ListParams::default()
         };

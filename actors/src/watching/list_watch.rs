@@ -34,12 +34,18 @@ where
         collection,
         accepted,
         version: String::new(),
+        was_cut_off: false,
         state: State::Start,
     });
     stream::unfold(watch, |mut watch| async {
         let event = watch.next().await;
         if event.as_ref().is_err_and(needs_relist) {
             watch.enter(State::Start);
+        } else if event
+            .as_ref()
+            .is_err_and(|error| answer_of(error).is_none())
+        {
+            watch.was_cut_off = true;
         }
         Some((event, watch))
     })
@@ -62,6 +68,8 @@ struct ListWatch<K> {
     accepted: Arc<AtomicBool>,
     /// The resource version to resume from.
     version: String,
+    /// Whether the server may have been restored since it gave out that version.
+    was_cut_off: bool,
     state: State<K>,
 }
 
@@ -71,6 +79,7 @@ impl<K: Resource + Clone + DeserializeOwned> ListWatch<K> {
         loop {
             match &mut self.state {
                 State::Start => {
+                    self.was_cut_off = false;
                     self.enter(State::Listing(vec::IntoIter::default(), Some(Page(None))));
                     return Ok(Event::Init);
                 }
@@ -83,6 +92,13 @@ impl<K: Resource + Clone + DeserializeOwned> ListWatch<K> {
                         return Ok(Event::InitDone);
                     };
                     Box::pin(self.list(page)).await?;
+                }
+                State::Resuming if self.was_cut_off => {
+                    let is_behind = Box::pin(self.collection.is_behind::<K>(&self.version)).await;
+                    if is_behind.map_err(Error::WatchStartFailed)? {
+                        self.enter(State::Start);
+                    }
+                    self.was_cut_off = false;
                 }
                 State::Resuming => {
                     let opened = Box::pin(self.collection.watch(&self.version)).await;
@@ -167,7 +183,6 @@ fn needs_relist(error: &Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
     use std::sync::Mutex;
     use std::time::Duration;
 
@@ -226,8 +241,11 @@ mod tests {
                 let Some((code, body)) = response else {
                     return std::future::pending().await;
                 };
+                if code == 0 {
+                    return Err(std::io::Error::other("connection refused"));
+                }
                 let response = http::Response::builder().status(code);
-                Ok::<_, Infallible>(response.body(Body::from(body.into_bytes())).unwrap())
+                Ok(response.body(Body::from(body.into_bytes())).unwrap())
             }
         });
         let config = Config::default().labels("a=b").fields("c=d");
@@ -270,6 +288,19 @@ mod tests {
             metadata(ours, &responses).await,
             metadata(|api, it| watcher(api, it).boxed(), &responses).await
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_an_outage_a_watch_resumes_unless_the_server_went_back() {
+        for (version, resumes) in [("30", true), ("31", true), ("4", false)] {
+            let responses = [page("30", ""), (0, String::new()), page(version, "")];
+            let log = transcript::<ConfigMap>(ours, &responses).await;
+            assert_eq!(
+                log.last().unwrap().contains("watch=true"),
+                resumes,
+                "{log:?}"
+            );
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -44,6 +44,19 @@ impl Message {
         let kind = properties.find(|(name, _)| name.strip_prefix(PREFIX) == Some("type"));
         kind.map(|(_, kind)| kind.as_str())
     }
+
+    /// Returns whether an extension is `true`.
+    pub(crate) fn has_flag(&self, extension: &str) -> bool {
+        let mut properties = self.properties.iter();
+        properties
+            .any(|(name, value)| name.strip_prefix(PREFIX) == Some(extension) && value == "true")
+    }
+
+    /// Sets an extension to `true`.
+    pub(crate) fn set_flag(&mut self, extension: &str) {
+        let name = [PREFIX, extension].concat();
+        self.properties.push((name, "true".to_owned()));
+    }
 }
 
 /// A message is not a valid CloudEvent.

@@ -25,6 +25,15 @@ pub mod extension {
     /// The agent's version that a spec replaces, although it is lower. A source that was restored
     /// from a backup sends it. Only muster has this extension.
     pub const REPLACES_VERSION: &str = "replacesversion";
+    /// A digest of the spec, which an agent repeats in its statuses. It tells apart two specs that
+    /// have one version because of a restore. Only muster has this extension.
+    pub const SPEC_DIGEST: &str = "specdigest";
+    /// Set by an agent that evicts by itself what its source does not have. Only muster has this
+    /// extension.
+    pub const EVICTS: &str = "evicts";
+    /// Set on the deletion of an orphan for such an agent: the source does not have the resource,
+    /// but nobody has deleted it. Only muster has this extension.
+    pub const ABSENT: &str = "absent";
     /// The time at which deletion was requested. Marks a deletion regardless of the action.
     pub const DELETION_TIMESTAMP: &str = "deletiontimestamp";
     /// The ID that orders status updates.

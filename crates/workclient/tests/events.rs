@@ -27,7 +27,7 @@ use muster_cloudevents::work::{Form, WorkCodec, is_single_manifest};
 use muster_cloudevents::{Action, Dialect, Outgoing, Source, Topics};
 use muster_testing::Wait;
 use muster_workclient::events::{
-    AgentEvents, AgentWorks, EventLink, HubWorks, SourceEvents, SourceSession,
+    AgentEvents, AgentWorks, EventLink, HubWorks, SourceEvents, SourceSession, Trust,
 };
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -39,9 +39,13 @@ use tokio::task::JoinHandle;
 #[path = "../../cloudevents/tests/support/flaky.rs"]
 mod flaky;
 
+#[path = "events/restores.rs"]
+mod restores;
+
 use flaky::Flaky;
 
 const DEADLINE: Duration = Duration::from_secs(600);
+const ORPHAN_GRACE: Duration = Duration::from_secs(300);
 const CLUSTERS: [&str; 2] = ["edge-a", "edge-b"];
 
 fn dialect() -> Dialect {
@@ -90,6 +94,10 @@ struct Hub {
 
 impl Hub {
     async fn start(bus: &dyn Bus, client: Client) -> Self {
+        Self::start_with(bus, client, watch::Sender::new(Trust::Trusted)).await
+    }
+
+    async fn start_with(bus: &dyn Bus, client: Client, trust: watch::Sender<Trust>) -> Self {
         let source = SourceEvents {
             source: "hub".into(),
             dialect: dialect(),
@@ -97,11 +105,20 @@ impl Hub {
             others: BTreeSet::new(),
             options: options(),
         };
-        Self::start_as(source, bus, client).await
+        let session = SourceSession::guarded(source, client.clone(), ORPHAN_GRACE, trust);
+        Self::run(session.unwrap(), bus, client).await
     }
 
     async fn start_as(source: SourceEvents, bus: &dyn Bus, client: Client) -> Self {
-        let mut session = SourceSession::new(source, client.clone()).unwrap();
+        Self::run(
+            SourceSession::new(source, client.clone()).unwrap(),
+            bus,
+            client,
+        )
+        .await
+    }
+
+    async fn run(mut session: SourceSession, bus: &dyn Bus, client: Client) -> Self {
         let api: Api<RawManifestWork> = Api::all(client);
         let mut events = watcher(api, watcher::Config::default())
             .default_backoff()

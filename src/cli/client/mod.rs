@@ -116,6 +116,7 @@ impl ClientCommand {
     pub(super) const fn required_feature(&self) -> (&'static str, Feature) {
         match self {
             Self::Restore(_) => ("muster restore", Feature::Hub),
+            Self::Store(StoreCommand::Confirm(_)) => ("muster store confirm", Feature::Hub),
             Self::Store(StoreCommand::Import(_)) => ("muster store import", Feature::Hub),
             _ => ("this command", Feature::Client),
         }
@@ -134,11 +135,13 @@ impl ClientCommand {
             Self::Ca(command) => command.run(),
             Self::Backup(args) | Self::Store(StoreCommand::Export(args)) => args.run(),
             #[cfg(not(feature = "hub"))]
-            Self::Restore(_) | Self::Store(StoreCommand::Import(_)) => {
+            Self::Restore(_) | Self::Store(StoreCommand::Import(_) | StoreCommand::Confirm(_)) => {
                 unreachable!("this build lacks the required feature")
             }
             #[cfg(feature = "hub")]
             Self::Restore(args) | Self::Store(StoreCommand::Import(args)) => args.run(),
+            #[cfg(feature = "hub")]
+            Self::Store(StoreCommand::Confirm(args)) => args.run(),
             Self::Crds { set } => crds::print(set),
             Self::Kubeconfig { works, config } => kubeconfig::print(&config.sources(), works),
             Self::Apply(args) => args.run(),

@@ -3,11 +3,14 @@
 
 use kube::Client;
 use kube::config::{KubeConfigOptions, Kubeconfig};
+use muster_workclient::events::Trust;
 use muster_workclient::{Driver, WorkClient};
+use tokio::sync::watch;
 use tracing::info;
 
 use super::own_server::OwnServer;
 use super::storage::storage;
+use super::store_guard::StoreGuard;
 use crate::runtime::context::Context;
 use crate::runtime::revocation::Revocations;
 use crate::runtime::{HubError, StartError, kube_client};
@@ -19,6 +22,8 @@ pub(super) struct Api {
     pub(super) client: Client,
     /// `None` if all objects are in Kubernetes.
     pub(super) own: Option<OwnServer>,
+    /// Whether its works can be those that agents have.
+    pub(super) trust: watch::Sender<Trust>,
 }
 
 /// Omits the client, which does not implement `Debug`.
@@ -58,20 +63,26 @@ impl Api {
         revocations: Revocations,
         context: &Context,
     ) -> Result<Self, StartError> {
+        let mut trust = watch::Sender::new(Trust::Trusted);
         let Some(storage) = storage(settings)? else {
-            let client = kubernetes(settings).await?;
-            return Ok(Self { client, own: None });
+            let (client, own) = (kubernetes(settings).await?, None);
+            return Ok(Self { client, own, trust });
         };
+        let guard = StoreGuard::new(&storage, settings)?;
+        if let Some(guard) = &guard {
+            trust = guard.trust.clone();
+        }
         if settings.hub.api == HubApi::Embedded {
-            let own = Box::pin(OwnServer::hub(storage, settings, revocations, context)).await?;
+            let own = OwnServer::hub(storage, guard, settings, revocations, context);
+            let own = Box::pin(own).await?;
             let (client, own) = (own.api.client(), Some(own));
-            return Ok(Self { client, own });
+            return Ok(Self { client, own, trust });
         }
         let cluster = kubernetes(settings).await?;
-        let own = Box::pin(OwnServer::works(storage, settings, context)).await?;
+        let own = Box::pin(OwnServer::works(storage, guard, settings, context)).await?;
         let works = WorkClient::builder(Driver::Loopback(own.api.client())).other_kinds(cluster);
         let (client, own) = (Box::pin(works.build()).await?.client(), Some(own));
-        Ok(Self { client, own })
+        Ok(Self { client, own, trust })
     }
 
     pub(super) async fn stop(self) {

@@ -19,6 +19,7 @@ mod registration;
 mod set_admission;
 mod source_link;
 mod storage;
+mod store_guard;
 mod work_reader;
 
 use std::time::Duration;
@@ -35,6 +36,7 @@ pub(super) use grpc::check_files as check_grpc_files;
 pub use kubeconfig_writer::temporary_kubeconfig;
 pub use memory::METRICS as MEMORY_METRICS;
 pub use storage::{create_data_dir, storage};
+pub use store_guard::{confirm_store, last_sets};
 
 use self::api::Api;
 use self::controllers::{Controllers, Plan};
@@ -107,7 +109,7 @@ impl Hub {
     ) -> Result<(), StartError> {
         let notifications = self.notifications.clone();
         let agents = self.grpc.as_ref().and_then(|grpc| grpc.bus());
-        let source = source_link::connect(links, agents, self.client())?;
+        let source = source_link::connect(links, agents, self.client(), self.api.trust.clone())?;
         let plan = Plan::new(
             self.client(),
             &self.settings,

@@ -19,6 +19,7 @@ use super::cluster_admission::ClusterAdmission;
 use super::kubeconfig_writer::{RuntimeKubeconfig, write_kubeconfig};
 use super::peers::{self, PeerError};
 use super::storage::create_data_dir;
+use super::store_guard::StoreGuard;
 use super::{auth, ca_bundle, memory, work_reader};
 use crate::runtime::context::Context;
 use crate::runtime::limits::connection_limits;
@@ -45,6 +46,7 @@ impl OwnServer {
     /// Starts the API of an embedded hub.
     pub(super) async fn hub(
         storage: Storage,
+        guard: Option<StoreGuard>,
         settings: &Settings,
         revocations: Revocations,
         context: &Context,
@@ -80,7 +82,7 @@ impl OwnServer {
             }))),
             ..auth
         };
-        let mut server = Self::serve(api, options, settings, context).await?;
+        let mut server = Self::serve(api, guard, options, settings, context).await?;
         server.namespaces = Some(namespaces);
         server.prepare_alone(settings).await;
         info!(address = %server.serving.addr(), "serving the embedded hub API");
@@ -90,6 +92,7 @@ impl OwnServer {
     /// Starts the store for the works of a hub on Kubernetes.
     pub(super) async fn works(
         storage: Storage,
+        guard: Option<StoreGuard>,
         settings: &Settings,
         context: &Context,
     ) -> Result<Self, HubError> {
@@ -98,7 +101,7 @@ impl OwnServer {
         let dir = settings.hub.data_dir.clone().unwrap_or_default();
         let (token, reader) = work_reader::login(&dir)?;
         options.tokens.insert(token.clone(), reader);
-        let server = Self::serve(api, options, settings, context).await?;
+        let server = Self::serve(api, guard, options, settings, context).await?;
         let kubeconfig = work_reader::kubeconfig(server.serving.kubeconfig(), &token);
         write_kubeconfig(&works_kubeconfig_file(&dir), &kubeconfig)
             .map_err(|source| HubError::WriteKubeconfig { path: dir, source })?;
@@ -109,10 +112,14 @@ impl OwnServer {
 
     async fn serve(
         api: ApiServer,
+        guard: Option<StoreGuard>,
         options: ServeOptions,
         settings: &Settings,
         context: &Context,
     ) -> Result<Self, HubError> {
+        if let Some(guard) = guard {
+            guard.start(&api, context)?;
+        }
         let data_dir = settings.hub.data_dir.clone();
         let options = ServeOptions {
             listen: settings.hub.listen,

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use kube::Client;
 use muster_cloudevents::access::Principal;
 use muster_workclient::Bus;
-use muster_workclient::events::{SourceEvents, SourceSession};
+use muster_workclient::events::{SourceEvents, SourceSession, Trust};
+use tokio::sync::watch;
 use tracing::warn;
 
 use crate::runtime::events::{LinkError, Links, source_id};
@@ -19,6 +20,7 @@ pub(super) fn connect(
     links: Option<&Links>,
     agents: Option<Arc<dyn Bus>>,
     hub: Client,
+    trust: watch::Sender<Trust>,
 ) -> Result<Option<Source>, LinkError> {
     let Some(links) = links.filter(|it| it.config.settings.transport.driver.uses_events()) else {
         return Ok(None);
@@ -28,7 +30,9 @@ pub(super) fn connect(
         None => mqtt_bus(links)?,
     };
     let events = source_events(links, links.config.source());
-    Ok(Some((SourceSession::new(events, hub)?, bus)))
+    let grace = links.config.settings.agent.eviction_grace;
+    let session = SourceSession::guarded(events, hub, grace, trust)?;
+    Ok(Some((session, bus)))
 }
 
 fn mqtt_bus(links: &Links) -> Result<Arc<dyn Bus>, LinkError> {

@@ -40,6 +40,7 @@ fn database(url: &str, settings: &Settings) -> Result<Storage, Cause> {
     (database.timeout, database.history) = (options.timeout, options.history);
     if let Some(dir) = &settings.hub.data_dir {
         database.page_dir.clone_from(dir);
+        database.identity_file = Some(dir.join(super::store_guard::IDENTITY_FILE));
     }
     database.check()?;
     Ok(Storage::Postgres(database))

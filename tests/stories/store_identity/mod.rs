@@ -1,7 +1,371 @@
-//! Lost, replaced and restored stores delete nothing.
+//! Stores that are lost, empty or restored take nothing off a cluster with real controllers.
 
-use crate::support::Story;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::{Client, Config};
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use crate::support::bed::{Bed, EDGE, Setup};
+
+use crate::support::live::{LIMIT, Live, state};
+use crate::support::muster::{Muster, run_to_end};
+use crate::support::parts::Part;
+use crate::support::postgres::Postgres;
+use crate::support::{Driver, Rest, Servers, Story, eventually};
 
 pub(crate) fn stories() -> Vec<Story> {
-    Vec::new()
+    let mut stories = on_each_driver![a_restore_deletes_nothing_before_the_grace_period];
+    stories.extend(once![
+        a_dropped_database_is_left_alone_until_it_is_restored_or_confirmed,
+        a_hub_without_its_volume_answers_503_until_it_is_back_or_confirmed,
+        an_agent_on_an_old_disk_changes_nothing,
+    ]);
+    stories
+}
+
+const SETS: &str =
+    "/apis/work.open-cluster-management.io/v1alpha1/namespaces/default/manifestworkreplicasets";
+
+/// A bed whose sets deliver ConfigMaps to one namespace.
+struct Site {
+    bed: Bed,
+    namespace: String,
+}
+
+impl Site {
+    async fn start(servers: &Servers, setup: Setup<'_>) -> Result<Self> {
+        let bed = Bed::start(servers, setup).await?;
+        let placement = json!({"apiVersion": "cluster.open-cluster-management.io/v1beta1",
+            "kind": "Placement", "metadata": {"name": "all"}, "spec": {}});
+        let placements =
+            "/apis/cluster.open-cluster-management.io/v1beta1/namespaces/default/placements";
+        let hub = bed.hub_rest().await?;
+        hub.post(placements, &placement).await?.created()?;
+        let namespace = bed.cluster().namespace().await?;
+        Ok(Self { bed, namespace })
+    }
+
+    /// Stories share the cluster and its records, so the names of sets are unique.
+    async fn set(&self, name: &str) -> Result<Live> {
+        let name = format!("{name}-{}", self.namespace);
+        Ok(Live::new(self.bed.hub_rest().await?, SETS, &name))
+    }
+
+    /// Writes a set with these ConfigMaps. The first gives it its name.
+    async fn write(&self, maps: &[&str], text: &str) -> Result<()> {
+        let map = |name| {
+            json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"text": text},
+                "metadata": {"namespace": self.namespace, "name": name}})
+        };
+        let set = json!({"apiVersion": "work.open-cluster-management.io/v1alpha1",
+            "kind": "ManifestWorkReplicaSet",
+            "metadata": {"name": format!("{}-{}", maps[0], self.namespace)},
+            "spec": {"placementRefs": [{"name": "all"}], "manifestWorkTemplate":
+                {"workload": {"manifests": maps.iter().map(map).collect::<Value>()}}}});
+        let live = self.set(maps[0]).await?;
+        match live.find().await? {
+            Some(_) => live.merge(set).await.map(drop),
+            None => live.create(&set).await.map(drop),
+        }
+    }
+
+    /// Waits until a set is ready with this text on the cluster.
+    async fn is_ready(&self, name: &str, text: &str) -> Result<()> {
+        self.map(name).has_data(json!({"text": text})).await?;
+        let is_ready = |set: &Value| {
+            set["status"]["phase"] == "Ready"
+                && set["status"]["observedGeneration"] == set["metadata"]["generation"]
+        };
+        self.set(name)
+            .await?
+            .is("be ready", is_ready)
+            .await
+            .map(drop)
+    }
+
+    async fn roll_out(&self, maps: &[&str], text: &str) -> Result<()> {
+        self.write(maps, text).await?;
+        self.is_ready(maps[0], text).await
+    }
+
+    fn map(&self, name: &str) -> Live {
+        let maps = format!("/api/v1/namespaces/{}/configmaps", self.namespace);
+        self.bed.live(&maps, name)
+    }
+
+    /// Returns the UID and version of a ConfigMap.
+    async fn state(&self, name: &str) -> Result<(Value, Value)> {
+        Ok(state(&self.map(name).get().await?))
+    }
+
+    /// Runs a command with the hub's settings, and returns its exit code and output.
+    async fn muster(&self, args: &[&str]) -> Result<(Option<i32>, String)> {
+        let file = self.bed.dir().join("hub/muster.toml");
+        let ended = run_to_end(&[args, &["--config", &file.to_string_lossy()]].concat()).await?;
+        Ok((ended.code, ended.stdout + &ended.stderr))
+    }
+
+    async fn succeeds(&self, args: &[&str]) -> Result<String> {
+        let (code, output) = self.muster(args).await?;
+        ensure!(code == Some(0), "muster {args:?}: {output}");
+        Ok(output)
+    }
+
+    /// Waits until a file of the bed has a line with all these texts.
+    async fn has_line(&self, file: &str, texts: &[&str]) -> Result<()> {
+        eventually(LIMIT, &format!("{file} to say {texts:?}"), || async {
+            let all = std::fs::read_to_string(self.bed.dir().join(file))?;
+            let matches = |line: &str| texts.iter().all(|text| line.contains(text));
+            ensure!(all.lines().any(matches), "{all}");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Waits until the agent has announced that it will delete a ConfigMap.
+    async fn announces(&self, map: &str) -> Result<()> {
+        let object = format!("configmaps {}/{map}", self.namespace);
+        let log = format!("{EDGE}/muster.log");
+        self.has_line(&log, &["after the grace period", &object])
+            .await
+    }
+
+    /// Waits until a hub is not ready and refuses a list, both with this advice.
+    async fn refuses(&self, hub: &Muster, advice: &str) -> Result<()> {
+        eventually(LIMIT, "the hub to answer 503", || async {
+            let (code, reason) = hub.get("/readyz").await?;
+            ensure!(code == 503 && reason.contains(advice), "{reason}");
+            let file = Kubeconfig::read_from(self.bed.hub_file())?;
+            let options = KubeConfigOptions::default();
+            let mut config = Config::from_custom_kubeconfig(file, &options).await?;
+            config.default_retry = false;
+            let answer = Rest::new(Client::try_from(config)?).get(SETS).await?;
+            let says = answer.body.to_string().contains(advice);
+            ensure!(answer.code == 503 && says, "{answer:?}");
+            Ok(())
+        })
+        .await
+    }
+}
+
+async fn is_ready(hub: &Muster) -> Result<()> {
+    eventually(LIMIT, "the hub to be ready", || async {
+        let (code, reason) = hub.get("/readyz").await?;
+        ensure!(code == 200, "{reason}");
+        Ok(())
+    })
+    .await
+}
+
+/// Starts a site whose agent keeps its works in the folder `works` of `dir`.
+async fn with_agent_disk(servers: &Servers, driver: Driver, dir: &Path) -> Result<Site> {
+    let agent_settings = &match driver {
+        Driver::Kube => String::new(),
+        _ => format!("mqtt.data_dir = '{}/works'\n", dir.display()),
+    };
+    Site::start(
+        servers,
+        Setup {
+            agent_settings,
+            ..driver.into()
+        },
+    )
+    .await
+}
+
+async fn a_restore_deletes_nothing_before_the_grace_period(
+    servers: Arc<Servers>,
+    driver: Driver,
+) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mut site = with_agent_disk(&servers, driver, dir.path()).await?;
+    let backup = dir.path().join("backup").display().to_string();
+    site.roll_out(&["old"], "one").await?;
+    site.succeeds(&["backup", &backup]).await?;
+    site.roll_out(&["old", "added"], "two").await?;
+    site.roll_out(&["new"], "two").await?;
+    site.has_line("data/store-sets", &["default/new-"]).await?;
+    let before = [site.state("added").await?, site.state("new").await?];
+    site.bed.stop_agent(EDGE).await?;
+    site.bed.stop_hub().await?;
+
+    std::fs::remove_file(site.bed.dir().join("data/hub.redb"))?;
+    let (code, output) = site.muster(&["hub"]).await?;
+    ensure!(
+        code == Some(1) && output.contains("muster restore"),
+        "{output}"
+    );
+    let output = site.succeeds(&["restore", &backup]).await?;
+    ensure!(
+        output.contains("default/new-") && !output.contains("default/old-"),
+        "{output}"
+    );
+    site.bed.start_hub().await?;
+    // The work gets the generation that the agent has for another spec.
+    site.write(&["old"], "three").await?;
+    let works = format!("/apis/work.open-cluster-management.io/v1/namespaces/{EDGE}");
+    let works = Live::new(site.bed.hub_rest().await?, &works, "manifestworks");
+    works
+        .is("change", |it| it["items"][0]["metadata"]["generation"] == 2)
+        .await?;
+    site.bed.start_agent(EDGE).await?;
+    site.is_ready("old", "three").await?;
+    site.announces("added").await?;
+    site.announces("new").await?;
+    ensure!(before == [site.state("added").await?, site.state("new").await?]);
+
+    site.bed.stop_agent(EDGE).await?;
+    site.bed.agent_settings += "agent.eviction_grace = '1s'";
+    site.bed.start_agent(EDGE).await?;
+    site.map("added").disappears().await?;
+    site.map("new").disappears().await
+}
+
+async fn an_agent_on_an_old_disk_changes_nothing(servers: Arc<Servers>) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (works, copy) = (dir.path().join("works"), dir.path().join("copy"));
+    let mut site = with_agent_disk(&servers, Driver::Mqtt, dir.path()).await?;
+    site.roll_out(&["web"], "one").await?;
+    site.roll_out(&["gone"], "one").await?;
+    site.bed.stop_agent(EDGE).await?;
+    ensure!(
+        Command::new("cp")
+            .arg("-r")
+            .args([&works, &copy])
+            .status()
+            .await?
+            .success()
+    );
+    site.bed.start_agent(EDGE).await?;
+    site.roll_out(&["web", "added"], "two").await?;
+    let gone = site.set("gone").await?;
+    gone.delete().await?;
+    gone.disappears().await?;
+    site.bed.stop_agent(EDGE).await?;
+
+    std::fs::remove_dir_all(&works)?;
+    std::fs::rename(copy, &works)?;
+    let writes = |bed: &Bed| -> Result<Vec<String>> {
+        let all = bed.writes()?.into_iter();
+        Ok(all.filter(|it| it.contains("/configmaps")).collect())
+    };
+    let before = writes(&site.bed)?;
+    // With the hub away, nothing corrects the disk before the agent could act on it.
+    site.bed.stop_hub().await?;
+    let settings = std::fs::read_to_string(site.bed.dir().join(EDGE).join("muster.toml"))?;
+    let settings = settings.lines().filter(|it| !it.starts_with("telemetry"));
+    let settings = settings
+        .take_while(|it| !it.starts_with('['))
+        .collect::<Vec<_>>();
+    let agent =
+        Muster::start_unready(&site.bed.dir().join("old"), "agent", &settings.join("\n")).await?;
+    for work in ["web-", "gone-"] {
+        site.has_line("old/muster.log", &["stored work differs", work])
+            .await?;
+    }
+    site.bed.start_hub().await?;
+    agent.metric_is("muster_agent_works", EDGE, 1.0).await?;
+    ensure!(writes(&site.bed)? == before);
+    site.roll_out(&["web"], "three").await
+}
+
+async fn a_hub_without_its_volume_answers_503_until_it_is_back_or_confirmed(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let mut site = Site::start(&servers, Driver::Mqtt.into()).await?;
+    site.roll_out(&["web"], "one").await?;
+    let (before, dir) = (site.state("web").await?, site.bed.dir().to_owned());
+    site.bed.stop_hub().await?;
+    std::fs::rename(dir.join("data"), dir.join("volume"))?;
+    let settings = site.bed.hub_settings.clone();
+    let start = async || Muster::start_unready(&dir.join("hub"), "hub", &settings).await;
+    for _ in 0..2 {
+        let hub = start().await?;
+        site.refuses(&hub, "check that hub.data_dir is mounted")
+            .await?;
+        hub.kill().await?;
+    }
+
+    std::fs::rename(dir.join("data"), dir.join("empty"))?;
+    std::fs::rename(dir.join("volume"), dir.join("data"))?;
+    site.bed.start_hub().await?;
+    ensure!(site.state("web").await? == before);
+    site.roll_out(&["web"], "two").await?;
+
+    site.bed.stop_hub().await?;
+    std::fs::remove_dir_all(dir.join("data"))?;
+    std::fs::rename(dir.join("empty"), dir.join("data"))?;
+    let hub = start().await?;
+    site.refuses(&hub, "muster store confirm").await?;
+    site.succeeds(&["store", "confirm"]).await?;
+    is_ready(&hub).await?;
+    site.bed.hub_rest().await?.get(SETS).await?.ok()?;
+    site.announces("web").await?;
+    ensure!(site.state("web").await?.0 == before.0);
+    Ok(())
+}
+
+async fn recreate(database: &Postgres) -> Result<()> {
+    let admin = database.connect("postgres").await?;
+    admin
+        .batch_execute("DROP DATABASE muster WITH (FORCE)")
+        .await?;
+    Ok(admin
+        .batch_execute("CREATE DATABASE muster OWNER muster")
+        .await?)
+}
+
+async fn a_dropped_database_is_left_alone_until_it_is_restored_or_confirmed(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let (database, programs) = (servers.postgres().await?, servers.part(Part::Postgres)?);
+    let hub_settings = &format!(
+        "hub.store = 'postgres://muster@{}/muster'\npostgres.password_file = '{}'\n\
+         hub.lease_duration = '6s'\nhub.lease_renew_deadline = '4s'\nhub.lease_retry_period = '500ms'",
+        database.address(),
+        database.password_file().display()
+    );
+    let setup = Setup {
+        hub_settings,
+        ..Driver::Kube.into()
+    };
+    let mut site = Site::start(&servers, setup).await?;
+    site.roll_out(&["web"], "one").await?;
+    site.has_line("data/store-id", &["-"]).await?;
+    let before = site.state("web").await?;
+    let dump = site.bed.dir().join("dump").display().to_string();
+    let url = format!("--dbname=postgres://admin@{}/muster", database.address());
+    let run = async |program: &str, args: &[&str]| {
+        let output = Command::new(programs.join(program))
+            .arg(&url)
+            .args(args)
+            .output()
+            .await?;
+        ensure!(output.status.success(), "{program}: {output:?}");
+        Ok(())
+    };
+    run("pg_dump", &["--format=custom", "--file", &dump]).await?;
+
+    recreate(&database).await?;
+    site.refuses(site.bed.hub()?, "it holds no store").await?;
+    site.bed.stop_hub().await?;
+    let hub = site.bed.dir().join("hub");
+    let hub = Muster::start_unready(&hub, "hub", &site.bed.hub_settings).await?;
+    site.refuses(&hub, "muster store confirm").await?;
+    run("pg_restore", &["--exit-on-error", &dump]).await?;
+    is_ready(&hub).await?;
+    ensure!(site.state("web").await? == before);
+    site.roll_out(&["web"], "two").await?;
+
+    recreate(&database).await?;
+    site.refuses(&hub, "it holds no store").await?;
+    site.succeeds(&["store", "confirm"]).await?;
+    is_ready(&hub).await?;
+    site.announces("web").await?;
+    ensure!(site.state("web").await?.0 == before.0);
+    Ok(())
 }

@@ -3,13 +3,14 @@
 use std::borrow::Cow;
 
 use jiff::Timestamp;
-use kube::api::{GetParams, Patch, PatchParams};
+use kube::api::{DeleteParams, GetParams, Patch, PatchParams, Preconditions};
 use kube::core::Request;
 use muster_api::Condition;
 use muster_api::constants::{DEFAULT_FIELD_MANAGER, MANIFEST_WORK_FINALIZER};
 use muster_api::work::{ManifestCondition, ManifestWorkStatus, RawManifestWork};
 use muster_core::feedback::{RefusedValues, StatusBudget};
 use serde::Serialize;
+use serde::de::IgnoredAny;
 use serde_json::json;
 
 use crate::client::calls::{ApiError, Calls, if_found};
@@ -48,10 +49,10 @@ impl Hub {
         ))
     }
 
-    async fn get(&self, name: &str) -> Result<Option<Work>, ApiError> {
-        let request = self.requests().get(name, &GetParams::default());
+    async fn get(&self, work: &Work) -> Result<Option<Work>, ApiError> {
+        let request = self.requests().get(&work.name, &GetParams::default());
         let raw: Option<RawManifestWork> = if_found(self.calls.send(request).await)?;
-        Ok(raw.map(Work::from))
+        Ok(raw.map(|raw| successor(work, raw)))
     }
 
     /// Adds the agent's finalizer.
@@ -72,7 +73,7 @@ impl Hub {
             finalizers.retain(|name| name != MANIFEST_WORK_FINALIZER);
             match if_found(self.set_finalizers(&work, &finalizers).await) {
                 Err(error) if error.is_conflict() && attempt < TRIES => {
-                    match self.get(&work.name).await? {
+                    match self.get(&work).await? {
                         Some(fresh) if fresh.uid == work.uid => work = fresh,
                         _ => break,
                     }
@@ -83,6 +84,30 @@ impl Hub {
         Ok(())
     }
 
+    /// Removes a work from the agent's own store without deleting its objects, unless it has changed.
+    /// It gets the `label` first, so that the state in between is recognized.
+    pub(crate) async fn discard(&self, work: &Work, label: (&str, &str)) -> Result<(), ApiError> {
+        let mut patch = json!({"metadata": Precondition::new(work)});
+        patch["metadata"]["finalizers"] = json!(null);
+        patch["metadata"]["labels"] = json!({label.0: label.1});
+        let removed = async {
+            let request = self
+                .requests()
+                .patch(&work.name, &patched(), &Patch::Merge(&patch));
+            let marked: RawManifestWork = self.calls.send(request).await?;
+            let params = DeleteParams::default().preconditions(Preconditions {
+                resource_version: marked.metadata.resource_version,
+                uid: None,
+            });
+            let request = self.requests().delete(&work.name, &params);
+            self.calls.send::<IgnoredAny>(request).await
+        };
+        match removed.await {
+            Err(error) if !error.is_conflict() && !error.is_not_found() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     async fn set_finalizers(&self, work: &Work, finalizers: &[String]) -> Result<Work, ApiError> {
         let mut patch = json!({"metadata": Precondition::new(work)});
         patch["metadata"]["finalizers"] = json!(finalizers);
@@ -91,7 +116,7 @@ impl Hub {
             .requests()
             .patch(&work.name, &params, &Patch::Merge(&patch));
         let raw: RawManifestWork = self.calls.send(request).await?;
-        Ok(raw.into())
+        Ok(successor(work, raw))
     }
 
     /// Patches the status with the result of `compose`, if that differs. Returns the updated work,
@@ -140,11 +165,13 @@ impl Hub {
             match if_found(self.calls.send::<RawManifestWork>(request).await) {
                 Ok(written) => {
                     metrics::status_patched(PatchResult::Written);
-                    return Ok(written.map(Work::from));
+                    return Ok(written.map(|raw| successor(&work, raw)));
                 }
                 Err(error) if error.is_conflict() && attempt < TRIES => {
                     metrics::status_patched(PatchResult::Conflict);
-                    match self.get(&work.name).await? {
+                    match self.get(&work).await? {
+                        // The hub has lost this spec. The watch is about to bring the one it has.
+                        Some(fresh) if work.is_undone_by(&fresh) => return Ok(Some(work)),
                         Some(fresh) if fresh.uid == work.uid => {
                             present = Cow::Owned(fresh.status());
                             work = fresh;
@@ -170,6 +197,13 @@ impl Hub {
         }
         Ok(None)
     }
+}
+
+/// Reads the answer to a request about `work`.
+fn successor(work: &Work, raw: RawManifestWork) -> Work {
+    let mut next = Work::from(raw);
+    next.epoch = work.epoch;
+    next
 }
 
 fn patched() -> PatchParams {

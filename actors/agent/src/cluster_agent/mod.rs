@@ -7,6 +7,7 @@
 mod record_book;
 mod records;
 mod state;
+mod stored_works;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -33,9 +34,12 @@ use serde::Serialize;
 use tokio_stream::wrappers::WatchStream;
 use tracing::{info, warn};
 
+use self::records::RecordsListed;
 pub use self::state::ClusterAgent;
 use self::state::{Child, STOP_LIMIT};
+use self::stored_works::StoredWorks;
 use crate::access_watch::{AccessChanged, AccessWatch};
+use crate::client::applied_work::name_of;
 use crate::env::HubLiveness;
 use crate::manifest_work::{ExecutorUsed, Observers};
 use crate::work::Work;
@@ -60,10 +64,24 @@ pub struct ClusterAgentState {
 }
 
 impl ClusterAgent {
-    fn work_seen(&mut self, work: Work, ctx: &mut Context<Self>) {
+    fn work_seen(&mut self, mut work: Work, ctx: &mut Context<Self>) {
         let name = work.name.clone();
+        work.epoch = self.epoch;
         if let Some(listed) = &mut self.listing {
             listed.insert(name.clone());
+            if let Some(stored) = &mut self.stored
+                && !self.children.contains_key(&name)
+            {
+                stored.insert(name, work);
+                return;
+            }
+        }
+        if stored_works::is_being_dropped(&work) {
+            return;
+        }
+        // Its source has sent this state.
+        if let Some(stored) = &mut self.stored {
+            stored.remove(&name);
         }
         match self.children.get_mut(&name) {
             Some(Child::Running(addr)) => {
@@ -73,6 +91,26 @@ impl ClusterAgent {
             Some(Child::Stopping { next, .. }) => *next = Some(Box::new(work)),
             None => self.start_child(work, ctx),
         }
+    }
+
+    /// Starts the works from the agent's disk that are current, once both lists are complete.
+    fn check_stored_works(&mut self, ctx: &mut Context<Self>) {
+        if self.stopping || self.listing.is_some() || !self.synced || !self.book.synced {
+            return;
+        }
+        for (name, work) in self.stored.clone().unwrap_or_default() {
+            let record = name_of(&self.env.identity, &name);
+            let on_record = self.book.received.get(&*record).map(String::as_str);
+            if stored_works::is_current(&work, on_record) {
+                self.start_child(work, ctx);
+            } else {
+                let dropped = stored_works::drop_outdated(self.env.hub.clone(), work);
+                ctx.spawn(wrap_future::<_, Self>(self.deps.io.run(dropped)).map(|_, _, _| ()));
+            }
+        }
+        // Evictions have waited for the claims of these works.
+        self.stored = None;
+        self.sync_evictions(ctx);
     }
 
     fn start_child(&mut self, work: Work, ctx: &mut Context<Self>) {
@@ -90,6 +128,9 @@ impl ClusterAgent {
     }
 
     fn stop_child(&mut self, name: WorkName, ctx: &mut Context<Self>) {
+        if let Some(stored) = &mut self.stored {
+            stored.remove(&name);
+        }
         self.outbox.forget(&name);
         self.record_outbox.forget(&name);
         if let Some(Child::Stopping { next, .. }) = self.children.get_mut(&name) {
@@ -153,7 +194,7 @@ impl ClusterAgent {
             );
         }
         self.synced = true;
-        self.sync_evictions(ctx);
+        self.check_stored_works(ctx);
     }
 }
 
@@ -256,6 +297,7 @@ impl Supervised for ClusterAgent {
         self.link.clear();
         self.listing = None;
         self.synced = false;
+        self.stored = self.deps.hub_link.as_ref().map(|_| StoredWorks::new());
         self.stopping = false;
         self.book.restarting();
     }
@@ -267,7 +309,11 @@ impl StreamHandler<WatchEvent<Work>> for ClusterAgent {
             return;
         }
         match seen {
-            WatchEvent::Listing => self.listing = Some(HashSet::new()),
+            WatchEvent::Listing => {
+                self.listing = Some(HashSet::new());
+                self.stored = self.stored.take().map(|_| StoredWorks::new());
+                self.epoch += 1;
+            }
             WatchEvent::Item(work) | WatchEvent::Changed(work) => self.work_seen(work, ctx),
             WatchEvent::Listed => self.listed(ctx),
             WatchEvent::Gone(work) => self.stop_child(work.name, ctx),
@@ -276,6 +322,14 @@ impl StreamHandler<WatchEvent<Work>> for ClusterAgent {
 
     /// The stream ends only with the runtime; the default would stop this actor.
     fn finished(&mut self, _: &mut Self::Context) {}
+}
+
+impl Handler<RecordsListed> for ClusterAgent {
+    type Result = ();
+
+    fn handle(&mut self, _: RecordsListed, ctx: &mut Self::Context) {
+        self.check_stored_works(ctx);
+    }
 }
 
 /// When a source first sent something on this connection.

@@ -28,6 +28,10 @@ impl EvictionChild {
 pub(super) struct RecordBook {
     /// The work of each record.
     pub(super) works: HashMap<Arc<str>, WorkName>,
+    /// Which received state of its work each record is for, if the agent keeps works on disk.
+    pub(super) received: HashMap<Arc<str>, String>,
+    /// Whether the records have been listed.
+    pub(super) synced: bool,
     pub(super) evictions: HashMap<Arc<str>, EvictionChild>,
     /// The records seen in the running list.
     pub(super) listing: Option<HashSet<Arc<str>>>,
@@ -38,6 +42,7 @@ impl RecordBook {
     /// Resets the watch state. Evictions keep running.
     pub(super) fn restarting(&mut self) {
         self.listing = None;
+        self.synced = false;
         self.stream = None;
     }
 

@@ -7,13 +7,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use actix::fut::wrap_future;
-use actix::{ActorFutureExt, Addr, AsyncContext, Context, StreamHandler};
+use actix::{ActorFutureExt, Addr, AsyncContext, Context, Message, StreamHandler};
 use kube::Api;
 use kube::runtime::watcher;
 use muster_api::WorkName;
 use muster_api::work::AppliedManifestWork;
 use muster_runtime::supervision::{stop, tell};
 use muster_runtime::watching::{WatchEvent, watch};
+use muster_workclient::events::RECEIVED_LABEL;
 use tracing::warn;
 
 use super::record_book::EvictionChild;
@@ -32,6 +33,7 @@ struct Record {
     /// Whether this agent made it.
     own: bool,
     version: u64,
+    received: Option<String>,
 }
 
 impl ClusterAgent {
@@ -55,6 +57,7 @@ impl ClusterAgent {
         let agent_id = self.env.identity.agent_id.clone();
         let reduce = move |record: AppliedManifestWork| Record {
             version: records::version_of(&record),
+            received: (record.metadata.labels).and_then(|mut it| it.remove(RECEIVED_LABEL)),
             own: record.spec.agent_id == agent_id,
             work: record.spec.manifest_work_name.into(),
             name: record.metadata.name.unwrap_or_default().into(),
@@ -70,6 +73,7 @@ impl ClusterAgent {
             work,
             own,
             version,
+            received,
         } = record;
         if let Some(listed) = &mut self.book.listing {
             listed.insert(name.clone());
@@ -80,6 +84,9 @@ impl ClusterAgent {
             return;
         }
         self.env.records.seen(&name, version);
+        self.book
+            .received
+            .extend(received.map(|it| (name.clone(), it)));
         self.book.works.insert(name.clone(), work.clone());
         if self.is_wanted(&name, &work) {
             self.notify_work(work, Some(version), ctx);
@@ -92,6 +99,7 @@ impl ClusterAgent {
 
     fn record_gone(&mut self, name: &Arc<str>, ctx: &mut Context<Self>) {
         self.env.records.gone(name);
+        self.book.received.remove(name);
         if let Some(work) = self.book.works.remove(name)
             && self.is_wanted(name, &work)
         {
@@ -115,7 +123,7 @@ impl ClusterAgent {
 
     /// Starts or stops the eviction of a record.
     fn sync_eviction(&mut self, record: &Arc<str>, ctx: &mut Context<Self>) {
-        if self.stopping || !self.synced {
+        if self.stopping || !self.synced || self.stored.is_some() {
             return;
         }
         let Some(work) = self.book.works.get(record) else {
@@ -192,8 +200,14 @@ impl ClusterAgent {
         for name in gone {
             self.record_gone(&name, ctx);
         }
+        self.book.synced = true;
     }
 }
+
+/// The records on the spoke have been listed.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub(super) struct RecordsListed;
 
 impl StreamHandler<WatchEvent<Record>> for ClusterAgent {
     fn handle(&mut self, seen: WatchEvent<Record>, ctx: &mut Self::Context) {
@@ -207,7 +221,10 @@ impl StreamHandler<WatchEvent<Record>> for ClusterAgent {
                 self.book.listing = Some(HashSet::new());
             }
             WatchEvent::Item(record) | WatchEvent::Changed(record) => self.record_seen(record, ctx),
-            WatchEvent::Listed => self.records_listed(ctx),
+            WatchEvent::Listed => {
+                self.records_listed(ctx);
+                ctx.notify(RecordsListed);
+            }
             WatchEvent::Gone(record) => self.record_gone(&record.name, ctx),
         }
     }

@@ -11,6 +11,7 @@ use muster_rules::RuleActors;
 use muster_runtime::supervision::{Outbox, StreamHealth};
 
 use super::record_book::RecordBook;
+use super::stored_works::StoredWorks;
 use crate::access_watch::AccessWatch;
 use crate::env::Env;
 use crate::manifest_work::{Observers, RecordSeen};
@@ -59,6 +60,10 @@ pub struct ClusterAgent {
     pub(super) rules: Option<RuleActors>,
     /// The works seen in the running list.
     pub(super) listing: Option<HashSet<WorkName>>,
+    /// Counts the lists of the hub's works.
+    pub(super) epoch: u64,
+    /// The works from the agent's disk, until they have been checked.
+    pub(super) stored: Option<StoredWorks>,
     /// Whether the works on the hub have been listed.
     pub(super) synced: bool,
     /// Set while stopping, because a cancelled stream may still deliver buffered events.
@@ -69,6 +74,7 @@ impl ClusterAgent {
     pub(crate) fn new(deps: AgentDeps) -> Self {
         let env = Arc::new(Env::new(&deps));
         Self {
+            stored: deps.hub_link.as_ref().map(|_| StoredWorks::new()),
             deps,
             env,
             book: RecordBook::default(),
@@ -84,6 +90,7 @@ impl ClusterAgent {
             access: None,
             rules: None,
             listing: None,
+            epoch: 0,
             synced: false,
             stopping: false,
         }

@@ -20,6 +20,7 @@ use crate::work::Work;
 pub(crate) struct Memory {
     pub(crate) uid: Arc<str>,
     pub(crate) generation: i64,
+    pub(crate) spec_digest: u64,
     /// By object.
     pub(crate) applied: HashMap<Box<str>, Last>,
     /// The record after the last pass.
@@ -99,10 +100,14 @@ impl Repairs {
 impl Memory {
     /// Drops the parts that are stale for this state of the work.
     pub(crate) fn for_work(mut self, work: &Work) -> Self {
-        if self.uid != work.uid {
+        let spec_digest = work.spec_digest();
+        let has_diverged = self.spec_digest != spec_digest && work.generation <= self.generation;
+        self.spec_digest = spec_digest;
+        if self.uid != work.uid || has_diverged {
             return Self {
                 uid: Arc::clone(&work.uid),
                 generation: work.generation,
+                spec_digest,
                 ..Self::default()
             };
         }

@@ -160,6 +160,13 @@ impl ApiService {
     /// Lets a remote client see what it has written through another server. As in kube-apiserver,
     /// one that asks for resource version 0 accepts stale objects.
     async fn catch_up(&self, method: &Method, target: &Target, query: &Query) -> ApiResult<()> {
+        if self.remote.is_some()
+            && (matches!(target, Target::Resource(_))
+                || matches!(target, Target::Plain(path) if path.trim_end_matches('/') == BACKUP_PATH))
+            && let Some(why) = self.server.withheld.borrow().clone()
+        {
+            return Err(ApiError::unavailable(WriteError::Unavailable(why)));
+        }
         let reads_objects = match target {
             Target::Resource(_) => {
                 method != Method::GET || query.get("resourceVersion") != Some("0")

@@ -338,6 +338,17 @@ impl ApiServer {
         self.inner.reloads.subscribe()
     }
 
+    /// Returns what identifies the store across restarts, backups and moves: the UID of its namespace
+    /// `kube-system`. It is `None` until a shared storage has been loaded.
+    pub fn identity(&self) -> Option<String> {
+        self.inner.store.identity()
+    }
+
+    /// Answers other processes' requests for objects with 503 and this reason, until it is `None`.
+    pub fn withhold(&self, reason: Option<String>) {
+        self.inner.withheld.send_replace(reason);
+    }
+
     /// Ends every watch, refuses further requests and waits until all writes are on disk.
     pub async fn shutdown(self) {
         self.inner.stopping.cancel();

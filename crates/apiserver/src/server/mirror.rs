@@ -125,6 +125,14 @@ impl Mirror {
             .collect()
     }
 
+    /// Returns `namespace/name` for all objects, in order. It decodes none.
+    pub fn names(&self) -> Vec<String> {
+        let (objects, _) = self.server.store.list(&self.resource, &Scope::All);
+        let keys = objects.iter().map(|stored| &stored.key);
+        keys.map(|key| format!("{}/{}", key.namespace, key.name))
+            .collect()
+    }
+
     /// Starts a watch on a namespace. Returns `None` if the server has stopped.
     pub fn watch(&self, namespace: &str) -> Option<MirrorWatch> {
         let (scope, server) = (Scope::Namespace(namespace.into()), &self.server);

@@ -420,6 +420,13 @@ pub(super) struct Cache {
 }
 
 impl Cache {
+    /// Returns the UID of the namespace `kube-system`, which identifies the store.
+    pub(super) fn identity(&self) -> Option<String> {
+        let scope = Scope::Object(ObjectKey::new("", "kube-system"));
+        let found = self.lock().select(NAMESPACES, &scope);
+        found.first().map(|namespace| namespace.uid().to_owned())
+    }
+
     pub(super) fn new(limits: Limits, revision: u64) -> Arc<Self> {
         let state = State {
             limits,

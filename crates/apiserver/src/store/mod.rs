@@ -168,6 +168,11 @@ impl Store {
         resources.map(|resource| state.collections.get(resource).map_or(0, |c| c.changes))
     }
 
+    /// See [`ApiServer::identity`](crate::ApiServer::identity).
+    pub(crate) fn identity(&self) -> Option<String> {
+        self.cache.identity()
+    }
+
     /// Returns the objects in scope, ordered by namespace and name, and the current revision.
     pub(crate) fn list(&self, resource: &str, scope: &Scope) -> (Vec<Arc<Stored>>, u64) {
         let state = self.cache.lock();

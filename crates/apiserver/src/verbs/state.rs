@@ -52,6 +52,8 @@ pub(crate) struct ServerState {
     is_ready: AtomicBool,
     /// Changes when a shared storage has been loaded again.
     pub(crate) reloads: watch::Sender<()>,
+    /// Why other processes get no objects, if they do not.
+    pub(crate) withheld: watch::Sender<Option<String>>,
 }
 
 impl Drop for ServerState {
@@ -87,6 +89,7 @@ impl ServerState {
             requires_namespaces: true,
             is_ready: AtomicBool::new(false),
             reloads: watch::Sender::default(),
+            withheld: watch::Sender::default(),
         }
     }
 

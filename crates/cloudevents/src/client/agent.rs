@@ -19,6 +19,7 @@ use super::side::{Encoded, Handled, Recipients, Requests, Side};
 use super::window::Window;
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
+use crate::event::extension::{ABSENT, EVICTS};
 use crate::presence::SourcePresence;
 use crate::protocol::{Codec, accepts_spec};
 use crate::resync::{Resource, ResourceVersion, ResourceVersions, answer_statuses};
@@ -121,6 +122,20 @@ pub trait AgentStore: Send + Sync + 'static {
         &self,
         resource: Self::Resource,
     ) -> impl Future<Output = Result<SpecOutcome, WriteError>> + Send;
+    /// Returns whether the store implements [`Self::discard`]. muster's sources then do not delete
+    /// a resource only because they do not have it.
+    fn evicts(&self) -> bool {
+        false
+    }
+    /// Drops a resource that its source does not have, without deleting what it stands for. The
+    /// source may have lost its store, so evict that only after a grace period.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the resource cannot be dropped. The client then requests a resync.
+    fn discard(&self, _uid: &str) -> impl Future<Output = Result<(), WriteError>> + Send {
+        async { Ok(()) }
+    }
     /// Runs after the broker has accepted the resource's status.
     fn sent(&self, _resource: &Self::Resource) -> impl Future<Output = ()> + Send {
         async {}
@@ -223,6 +238,11 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
         self.core.outbox.add(uid, entry);
     }
 
+    /// Queues a request for the specs that the store lacks.
+    pub fn request_resync(&self) {
+        self.core.outbox.request_resync("");
+    }
+
     /// Returns the number of statuses that the broker has not accepted yet.
     pub fn waiting(&self) -> usize {
         self.core.outbox.len()
@@ -278,7 +298,29 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
             version: stored.version,
         });
         let versions = versions.collect();
-        self.agent.resync_requests(&ResourceVersions { versions })
+        let requests = self.agent.resync_requests(&ResourceVersions { versions })?;
+        Ok(requests.into_iter().map(|it| self.marked(it)).collect())
+    }
+
+    /// Lets the source know whether this agent evicts.
+    fn marked(&self, mut outgoing: Outgoing) -> Outgoing {
+        if self.store.evicts() {
+            outgoing.message.set_flag(EVICTS);
+        }
+        outgoing
+    }
+
+    /// Handles a source's answer that it does not have a resource.
+    async fn handle_absence(&self, resource: &C::Resource) -> Result<Handled, WriteError> {
+        let source = self.agent.codec().source_of(resource);
+        Ok(Handled::Done(match self.store.find(resource.uid()) {
+            Some(stored) if Some(&*stored.source) != source => "imposter",
+            Some(stored) if stored.deleting => "deleting",
+            _ => {
+                self.store.discard(resource.uid()).await?;
+                "taken"
+            }
+        }))
     }
 
     /// Records whether a source is online.
@@ -373,7 +415,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         outbox: &Outbox,
     ) -> Result<Handled, WriteError> {
         let message = delivery.take();
-        let fingerprint = Fingerprint::of(&message);
+        let (fingerprint, is_absent) = (Fingerprint::of(&message), message.has_flag(ABSENT));
         let received = self.agent.receive(&delivery.topic, message);
         if let Ok(received) = &received {
             let gone = matches!(
@@ -387,6 +429,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
             Ok(ToAgent::Spec(_) | ToAgent::Rewind { .. }) if !self.repeats.insert(fingerprint) => {
                 Ok(Handled::Done("repeated"))
             }
+            Ok(ToAgent::Spec(resource)) if is_absent => self.handle_absence(&resource).await,
             Ok(ToAgent::Spec(resource)) => self.handle_spec(*resource, None, outbox).await,
             Ok(ToAgent::Rewind { resource, from }) => {
                 self.handle_spec(*resource, Some(from), outbox).await
@@ -466,7 +509,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
             .agent
             .send_hashed(action.clone(), &sequence_id, &resource, hash)
         {
-            Ok(outgoing) => Encoded::Message(outgoing, event, Some(resource)),
+            Ok(outgoing) => Encoded::Message(self.marked(outgoing), event, Some(resource)),
             Err(error) => Encoded::Unsendable(error.to_string()),
         }
     }

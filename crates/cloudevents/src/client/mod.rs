@@ -18,6 +18,7 @@ mod drop_log;
 mod error;
 mod metrics;
 mod options;
+mod orphans;
 mod outbox;
 mod repeats;
 mod retries;

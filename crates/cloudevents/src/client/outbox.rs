@@ -31,6 +31,8 @@ pub(super) enum OutboxEntry {
         cluster: ClusterName,
         /// The version that the agent has.
         version: i64,
+        /// Whether it only tells the agent that the source does not have the resource.
+        is_absent: bool,
     },
 }
 
@@ -338,6 +340,7 @@ mod tests {
     fn changes_are_sent_before_resync_responses() {
         let outbox = Outbox::default();
         let forget = OutboxEntry::Forget {
+            is_absent: false,
             cluster: "c".into(),
             version: 7,
         };
@@ -437,7 +440,14 @@ mod tests {
         sent(&outbox);
         for (uid, cluster) in [("held", "a"), ("back", "a"), ("other", "b")] {
             let (cluster, version) = (cluster.into(), 1);
-            outbox.add(uid, OutboxEntry::Forget { cluster, version });
+            outbox.add(
+                uid,
+                OutboxEntry::Forget {
+                    cluster,
+                    version,
+                    is_absent: false,
+                },
+            );
         }
         assert_eq!(sent(&outbox), ["other"]);
         outbox.add("back", CREATE);
@@ -454,7 +464,11 @@ mod tests {
             let (cluster, version) = ("a".into(), 1);
             outbox.add(
                 &format!("orphan-{number}"),
-                OutboxEntry::Forget { cluster, version },
+                OutboxEntry::Forget {
+                    cluster,
+                    version,
+                    is_absent: false,
+                },
             );
         }
         assert_eq!(sent(&outbox).len(), WINDOW);

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use muster_api::{ClusterName, ResourceId};
 use tokio::sync::watch;
@@ -12,16 +13,18 @@ use tracing::{debug, warn};
 use super::connection::{Core, Subscription};
 use super::drop_log::DropLog;
 use super::metrics::Meter;
+use super::orphans::Orphans;
 use super::outbox::{Outbox, OutboxEntry};
 use super::repeats::{Fingerprint, Repeats};
 use super::side::{Encoded, Handled, Recipients, Requests, Side};
 use super::window::Window;
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
+use crate::event::extension::{ABSENT, EVICTS};
 use crate::presence::Presence;
 use crate::protocol::{Codec, StatusMeta, accepts_status};
 use crate::resync::{
-    Resource, ResourceVersion, ResourceVersions, SpecAnswer, StatusHashes, answer_specs,
+    Resource, ResourceVersion, ResourceVersions, SpecAnswer, StatusHash, StatusHashes, answer_specs,
 };
 use crate::sequence::is_newer;
 use crate::{Action, Outgoing, Source, ToSource, TopicError};
@@ -74,6 +77,14 @@ pub trait SourceStore: Send + Sync + 'static {
     fn is_complete(&self) -> bool {
         true
     }
+    /// Returns how long an agent keeps a resource that the store does not have, in case the store
+    /// has lost it. Unless this is zero, an agent that [evicts](super::AgentStore::evicts) learns
+    /// of the absence at once, and keeps a grace period of its own.
+    fn orphan_grace(&self) -> Duration {
+        Duration::ZERO
+    }
+    /// Reports that a cluster has got a resource from this source that the store does not have.
+    fn orphan_reported(&self, _cluster: &str) {}
     /// Lists the resources of a cluster. Their sequence IDs are not used, and may be left out.
     fn cluster_entries(&self, cluster: &str) -> Vec<SourceEntry>;
     /// Returns the summary of a resource.
@@ -194,6 +205,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceClient<C, S> {
             store,
             online: Mutex::default(),
             out_of_order: Mutex::default(),
+            orphans: Orphans::default(),
             drop_log: DropLog::default(),
             repeats: Repeats::default(),
         };
@@ -242,8 +254,17 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceClient<C, S> {
             OutboxEntry::Forget {
                 cluster: cluster.into(),
                 version,
+                is_absent: false,
             },
         );
+    }
+
+    /// Records that a resource has vanished from the store without a deletion. It is an orphan once
+    /// its agent confirms that it has it.
+    pub fn vanished(&self, cluster: &str, uid: &str) {
+        let side = &self.core.side;
+        side.orphans.report(cluster, uid, side.store.orphan_grace());
+        self.core.outbox.request_resync(cluster);
     }
 
     fn enqueue(&self, uid: &str, entry: OutboxEntry) {
@@ -293,6 +314,7 @@ pub(super) struct SourceSide<C, S> {
     online: Mutex<BTreeSet<ClusterName>>,
     /// The latest out-of-order sequence ID, by resource UID.
     out_of_order: Mutex<HashMap<ResourceId, String>>,
+    orphans: Orphans,
     drop_log: DropLog,
     /// The latest statuses that have no sequence ID.
     repeats: Repeats,
@@ -339,11 +361,35 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
         false
     }
 
+    /// Answers an agent that has a resource that the store does not.
+    fn answer_orphan(
+        &self,
+        cluster: &str,
+        orphan: &ResourceVersion,
+        evicts: bool,
+        outbox: &Outbox,
+    ) {
+        let grace = self.store.orphan_grace();
+        let is_absent = evicts && !grace.is_zero();
+        if is_absent {
+            self.orphans.remove(cluster, &orphan.id);
+        } else if !grace.is_zero() && !self.orphans.report(cluster, &orphan.id, grace) {
+            return;
+        }
+        let entry = OutboxEntry::Forget {
+            cluster: cluster.into(),
+            version: orphan.version,
+            is_absent,
+        };
+        outbox.add(&orphan.id, entry);
+    }
+
     /// Handles a received status and returns the `result` metric label.
     async fn handle_status(
         &self,
         resource: C::Resource,
         mark: StatusMeta,
+        evicts: bool,
         outbox: &Outbox,
     ) -> Result<&'static str, WriteError> {
         let uid = resource.uid().to_owned();
@@ -355,17 +401,18 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
             version != 0 && version == known.version && !known.deleting && !gone
         });
         outbox.answered(&cluster, &uid, is_current);
+        if gone || known.is_some() {
+            self.orphans.remove(&cluster, &uid);
+        }
         let Some(mut known) = known else {
             self.out_of_order().remove(uid.as_str());
             // The agent either has an orphan or is confirming that it deleted one.
-            if !gone && self.store.is_complete() && !cluster.is_empty() {
-                outbox.add(
-                    &uid,
-                    OutboxEntry::Forget {
-                        cluster: cluster.into(),
-                        version,
-                    },
-                );
+            if !gone && !cluster.is_empty() {
+                self.store.orphan_reported(&cluster);
+                if self.store.is_complete() {
+                    let id = uid.into();
+                    self.answer_orphan(&cluster, &ResourceVersion { id, version }, evicts, outbox);
+                }
             }
             return Ok("unknown");
         };
@@ -429,7 +476,13 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
 
     /// Returns the requests for the statuses of one cluster.
     fn requests_to(&self, cluster: ClusterName) -> impl Iterator<Item = Outgoing> {
-        let known = self.store.status_hashes(&cluster);
+        let mut known = self.store.status_hashes(&cluster);
+        // An orphan is deleted in answer to its status, so a quiet agent has to be asked for that.
+        let orphans = self.orphans.of(&cluster).into_iter();
+        known.hashes.extend(orphans.map(|id| StatusHash {
+            id,
+            hash: String::new(),
+        }));
         let parts = self.source.resync_parts(cluster.clone(), known);
         parts.map_while(move |part| {
             if let Err(error) = &part {
@@ -444,6 +497,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
         &self,
         cluster: &ClusterName,
         reported: &ResourceVersions,
+        evicts: bool,
         outbox: &Outbox,
     ) {
         let amended = self.store.amended(cluster).await;
@@ -455,13 +509,15 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
             _ => None,
         });
         outbox.add_missing(cluster, missing.collect(), amended);
+        let orphans = answers.iter().filter_map(|answer| match answer {
+            SpecAnswer::Forget(orphan) => Some(&orphan.id),
+            _ => None,
+        });
+        self.orphans.retain(cluster, &orphans.collect());
         for answer in answers {
             match answer {
                 SpecAnswer::Send(_) => {}
-                SpecAnswer::Forget(orphan) => {
-                    let (cluster, version) = (cluster.clone(), orphan.version);
-                    outbox.add(&orphan.id, OutboxEntry::Forget { cluster, version });
-                }
+                SpecAnswer::Forget(orphan) => self.answer_orphan(cluster, orphan, evicts, outbox),
                 SpecAnswer::Rewind(ahead) => {
                     outbox.add(
                         &ahead.id,
@@ -539,6 +595,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
                 let to_all = self.source.resync_requests("", StatusHashes::default());
                 broadcast = to_all.unwrap_or_default();
             }
+            clusters.extend(self.orphans.clusters());
         }
         clusters.extend(recipients.new_peers.iter().map(ClusterName::from));
         // One request per cluster, because a broadcast would expose every cluster's list to all
@@ -553,7 +610,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         outbox: &Outbox,
     ) -> Result<Handled, WriteError> {
         let message = delivery.take();
-        let fingerprint = Fingerprint::of(&message);
+        let (fingerprint, evicts) = (Fingerprint::of(&message), message.has_flag(EVICTS));
         let result = match self.source.receive(&delivery.topic, message) {
             Ok(ToSource::Status { mark, .. })
                 if mark.sequence_id.is_none() && !self.repeats.insert(fingerprint) =>
@@ -561,10 +618,11 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
                 Ok("repeated")
             }
             Ok(ToSource::Status { resource, mark }) => {
-                self.handle_status(*resource, mark, outbox).await
+                self.handle_status(*resource, mark, evicts, outbox).await
             }
             Ok(ToSource::ResyncRequest { cluster, reported }) => {
-                self.answer_resync(&cluster, &reported, outbox).await;
+                self.answer_resync(&cluster, &reported, evicts, outbox)
+                    .await;
                 Ok("asked")
             }
             Ok(ToSource::Part) => Ok("part"),
@@ -602,7 +660,11 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
             return Encoded::Nothing;
         }
         match entry {
-            OutboxEntry::Forget { cluster, version } => {
+            OutboxEntry::Forget {
+                cluster,
+                version,
+                is_absent,
+            } => {
                 // Do not delete a resource that has since been added.
                 if self.store.find(uid).is_some() {
                     return Encoded::Nothing;
@@ -615,7 +677,12 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
                         version,
                     },
                 ) {
-                    Ok(outgoing) => Encoded::Message(outgoing, "spec.delete_request", None),
+                    Ok(mut outgoing) => {
+                        if *is_absent {
+                            outgoing.message.set_flag(ABSENT);
+                        }
+                        Encoded::Message(outgoing, "spec.delete_request", None)
+                    }
                     Err(error) => Encoded::Unsendable(error.to_string()),
                 }
             }

@@ -29,15 +29,19 @@ pub use validation::{MAX_MANIFEST_BYTES, ManifestsError, check_manifests, check_
 
 use crate::event::extension::{
     CLUSTER_NAME, DELETION_TIMESTAMP, LOG_TRACING, METADATA, ORIGINAL_SOURCE, RESOURCE_ID,
-    RESOURCE_VERSION, SEQUENCE_ID, STATUS_HASH, TRACE_PARENT, TRACE_STATE,
+    RESOURCE_VERSION, SEQUENCE_ID, SPEC_DIGEST, STATUS_HASH, TRACE_PARENT, TRACE_STATE,
 };
 use crate::event_type::TypeParts;
 use crate::protocol::Codec;
 use crate::resync::{Resource, ResourceVersion};
 use crate::{Action, DataType, Event, EventType, ExtensionError, Stamp, SubResource};
 
-/// Trace context annotations, and the extensions that carry them in spec and status events.
-const TRACE: [(&str, &str); 2] = [
+/// Annotation with the [digest](SPEC_DIGEST) that a source has sent with a spec.
+pub const DIGEST_ANNOTATION: &str = "muster.dev/spec-digest";
+
+/// The annotations that spec and status events of every form carry, and their extensions.
+const CARRIED: [(&str, &str); 3] = [
+    (DIGEST_ANNOTATION, SPEC_DIGEST),
     ("muster.dev/traceparent", TRACE_PARENT),
     ("muster.dev/tracestate", TRACE_STATE),
 ];
@@ -216,7 +220,7 @@ impl Codec for WorkCodec {
         }
         let mut meta = work.metadata.clone();
         if let Some(annotations) = &mut meta.annotations {
-            annotations.retain(|name, _| name == DATA_TYPE_ANNOTATION);
+            annotations.retain(|name, _| name == DATA_TYPE_ANNOTATION || name == DIGEST_ANNOTATION);
         }
         Some(ManifestWork {
             metadata: meta,
@@ -354,7 +358,7 @@ pub fn decode_spec(event: &Event) -> Result<ManifestWork, CodecError> {
     let annotations = meta.annotations.get_or_insert_default();
     annotations.insert(DATA_TYPE_ANNOTATION.to_owned(), data_type.to_owned());
     annotations.extend(tracing_of(event)?);
-    for (annotation, extension) in TRACE {
+    for (annotation, extension) in CARRIED {
         if let Some(value) = event.get(extension) {
             annotations.insert(annotation.to_owned(), value.to_owned());
         }
@@ -458,6 +462,10 @@ pub fn decode_status(event: &Event) -> Result<ManifestWork, CodecError> {
         let annotations = meta.annotations.get_or_insert_default();
         annotations.insert(SEQUENCE_ANNOTATION.to_owned(), sequence_id);
     }
+    if let Some(digest) = event.get(SPEC_DIGEST) {
+        let annotations = meta.annotations.get_or_insert_default();
+        annotations.insert(DIGEST_ANNOTATION.to_owned(), digest.to_owned());
+    }
     let (spec, status): (_, ManifestWorkStatus) = payload::decode_status(form, &event.data)?;
     Ok(ManifestWork {
         metadata: meta,
@@ -482,10 +490,10 @@ fn form_of(event: &Event, expected: SubResource) -> Result<(Form, &str), CodecEr
     }
 }
 
-/// Adds the work's trace context to an event.
+/// Adds the work's trace context and digest to an event.
 fn traced(event: Event, work: &ManifestWork) -> Event {
     let annotations = work.metadata.annotations.as_ref();
-    TRACE
+    CARRIED
         .into_iter()
         .fold(event, |event, (annotation, extension)| {
             match annotations.and_then(|annotations| annotations.get(annotation)) {

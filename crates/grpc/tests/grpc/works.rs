@@ -1,5 +1,7 @@
 //! Works of a hub's API, through its source.
 
+use std::time::Duration;
+
 use futures::StreamExt;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::runtime::watcher;
@@ -11,17 +13,25 @@ use muster_cloudevents::extension::{
 use muster_cloudevents::sequence::Sequence;
 use muster_cloudevents::{Dialect, Event, Topics};
 use muster_testing::eventually;
-use muster_workclient::events::{SourceEvents, SourceSession};
+use muster_workclient::events::{SourceEvents, SourceSession, Trust};
 use serde_json::{Value, json};
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::site::{BUNDLES, Site, create, event, typed};
 
 /// Starts the source of the site's hub, and waits until it has nothing to send.
 pub(crate) async fn start_source(site: &Site) -> AbortOnDropHandle<()> {
+    start_source_with(site, Duration::ZERO).await
+}
+
+async fn start_source_with(site: &Site, orphan_grace: Duration) -> AbortOnDropHandle<()> {
     let dialect = Dialect::SdkGo(Topics::standard(Some("kube")));
-    let mut session =
-        SourceSession::new(SourceEvents::new("kube".into(), dialect), site.hub()).unwrap();
+    let (events, trust) = (
+        SourceEvents::new("kube".into(), dialect),
+        watch::Sender::new(Trust::Trusted),
+    );
+    let mut session = SourceSession::guarded(events, site.hub(), orphan_grace, trust).unwrap();
     let events = watcher(Api::all(site.hub()), watcher::Config::default());
     let mut events = events.filter_map(async |event| event.ok()).boxed();
     session.load(&mut events).await;
@@ -119,6 +129,22 @@ async fn a_resync_gets_what_the_agent_lacks() {
     let mut all = [(old, 2, false), (current, 2, false)];
     all.sort();
     assert_eq!(answers(&[]).await, all);
+}
+
+#[tokio::test]
+async fn an_orphan_of_another_agent_is_not_deleted_before_the_grace_period() {
+    let site = Site::start().await;
+    let works = Api::namespaced(site.hub(), "edge-a");
+    let uid = changed_work(&works, "web").await;
+    let _source = start_source_with(&site, Duration::from_secs(3600)).await;
+    let peer = site.peer("edge-a").await;
+    let mut events = peer.subscribe(BUNDLES, "edge-a").await.unwrap();
+    for _ in 0..3 {
+        peer.resync(BUNDLES, "edge-a", &[("orphan", 7)])
+            .await
+            .unwrap();
+        assert_eq!(events.next().await.require(RESOURCE_ID).unwrap(), uid);
+    }
 }
 
 /// Rows 20, 25 and 26.

@@ -24,7 +24,9 @@ mod source;
 
 pub use muster_cloudevents::client::ConnectionState;
 
-pub use agent::{AgentEvents, AgentMessage, AgentSession, AgentWorks};
+pub use agent::{AgentEvents, AgentMessage, AgentSession, AgentWorks, RECEIVED_LABEL};
 pub use error::EventsError;
 pub use link::{EventLink, HubLink};
-pub use source::{AgentPresence, HubWorks, METRICS, SourceEvents, SourceMessage, SourceSession};
+pub use source::{
+    AgentPresence, HubWorks, METRICS, SourceEvents, SourceMessage, SourceSession, Trust,
+};

@@ -1,5 +1,6 @@
 //! Loads a backup into the stores that a hub's settings name.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::File;
 use std::io::BufReader;
@@ -14,6 +15,7 @@ use crate::runtime::{self, crds};
 use crate::settings::{HubApi, Settings};
 
 const WORKS: &str = "manifestworks.work.open-cluster-management.io";
+const SETS: &str = "manifestworkreplicasets.work.open-cluster-management.io";
 
 /// Returns a report of what went where.
 pub(super) async fn import(
@@ -50,11 +52,46 @@ pub(super) async fn import(
         let backup = open()?;
         runtime::create_data_dir(dir)?;
         let keep = |entry: &BackupEntry| is_embedded || entry.resource == WORKS;
+        // A hub that is running notes the restored sets next.
+        let last_sets = runtime::last_sets(dir);
         let count = storage.restore(backup, keep).await?;
+        runtime::confirm_store(dir)?;
         match storage {
             Storage::Redb(_) => writeln!(report, "restored {count} objects to {}", dir.display())?,
             _ => writeln!(report, "restored {count} objects to the database")?,
         }
+        if is_embedded {
+            report += &missing_sets(last_sets, open()?)?;
+        }
     }
     Ok(report)
+}
+
+/// Says which of the sets that the hub last had are not in a backup.
+fn missing_sets(
+    last: Option<Vec<String>>,
+    backup: impl Iterator<Item = Result<BackupEntry, RestoreError>>,
+) -> Result<String, RestoreError> {
+    const EVICTED: &str =
+        "agents evict their objects after agent.eviction_grace, unless you apply them again";
+    let Some(last) = last else {
+        return Ok(format!(
+            "sets that are newer than the backup will be missing; {EVICTED}\n"
+        ));
+    };
+    let mut missing = BTreeSet::from_iter(last);
+    for entry in backup {
+        let BackupEntry { resource, object } = entry?;
+        if resource == SETS {
+            let field = |name: &str| object["metadata"][name].as_str().unwrap_or_default();
+            missing.remove(&format!("{}/{}", field("namespace"), field("name")));
+        }
+    }
+    if missing.is_empty() {
+        return Ok("the backup has all sets that the hub last had\n".to_owned());
+    }
+    let names = Vec::from_iter(missing).join("\n  ");
+    Ok(format!(
+        "these sets will be missing; {EVICTED}:\n  {names}\n"
+    ))
 }

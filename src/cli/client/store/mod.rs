@@ -23,6 +23,8 @@ pub(in crate::cli) enum StoreCommand {
     Export(ExportArgs),
     /// Load such a file into the store that the settings name. The hub must be stopped.
     Import(ImportArgs),
+    /// Let the hub go on with an empty or another store. Agents then evict the works that it lacks.
+    Confirm(ConfirmArgs),
 }
 
 #[derive(Debug, Args)]
@@ -68,6 +70,40 @@ impl ImportArgs {
                 file: self.file,
                 source,
             })),
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ConfirmArgs {
+    #[command(flatten)]
+    config: ConfigArgs,
+}
+
+#[cfg(feature = "hub")]
+impl ConfirmArgs {
+    pub(super) fn run(self) -> ExitCode {
+        use crate::exit::{USAGE_ERROR, fail};
+
+        let dir = match crate::settings::Settings::load(&self.config.sources()) {
+            Ok(settings) => settings.hub.data_dir,
+            Err(error) => return fail(USAGE_ERROR, &error),
+        };
+        let Some(dir) = dir else {
+            return fail(USAGE_ERROR, &"hub.data_dir is not set");
+        };
+        match runtime::confirm_store(&dir) {
+            Ok(()) => crate::cli::output::show(
+                "the hub will use the store that it finds; agents evict the works that it lacks \
+                 after agent.eviction_grace\n",
+            ),
+            Err(error) => {
+                let dir = dir.display();
+                fail(
+                    USAGE_ERROR,
+                    &format_args!("hub.data_dir: failed to write to {dir}: {error}"),
+                )
+            }
         }
     }
 }

@@ -56,6 +56,18 @@ pub enum PostgresError {
         /// The cause.
         why: String,
     },
+    /// The database is empty, or holds another store than before.
+    #[error(
+        "it holds {}, and this hub has used the store {expected}; restore that one, or run \
+         `muster store confirm` to go on with this database",
+        found.as_ref().map_or_else(|| "no store".to_owned(), |id| format!("the store {id}"))
+    )]
+    OtherStore {
+        /// The identity of the store that was used.
+        expected: String,
+        /// The identity of the store in the database.
+        found: Option<String>,
+    },
     /// A backup is only restored into an empty database.
     #[error("the database already has objects")]
     NotEmpty,

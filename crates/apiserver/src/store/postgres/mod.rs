@@ -5,6 +5,7 @@
 //! them to read it. See `docs/adr/0029-shared-store.md`.
 
 mod error;
+mod identity;
 mod options;
 mod replica;
 mod schema;
@@ -99,7 +100,7 @@ pub(crate) async fn create<E: From<PostgresError>>(
     database: &Postgres,
     objects: impl Iterator<Item = Result<(Arc<str>, Stored), E>>,
 ) -> Result<(), E> {
-    let session = Session::connect(database).await?;
+    let session = Session::connect(database, None).await?;
     session.begin_if_empty().await?;
     let (mut objects, mut batch, mut bytes) = (objects.peekable(), Vec::new(), 0);
     while let Some((resource, draft)) = objects.next().transpose()? {

@@ -36,6 +36,10 @@ pub struct Postgres {
     /// Where a server with many objects keeps their bodies, in a file without a name. The default is
     /// the system's directory for temporary files.
     pub page_dir: PathBuf,
+    /// The file with the [identity](crate::ApiServer::identity) of the store that the database must
+    /// hold. It is read for every connection, and if it is empty, any store will do. Without the
+    /// file, the database must hold the store that the server has loaded, if it has.
+    pub identity_file: Option<PathBuf>,
 }
 
 impl Postgres {
@@ -74,6 +78,7 @@ impl Postgres {
             timeout: Duration::from_secs(10),
             history: Duration::from_secs(300),
             page_dir: std::env::temp_dir(),
+            identity_file: None,
         })
     }
 

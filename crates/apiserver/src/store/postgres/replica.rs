@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::error::PostgresError;
+use super::identity;
 use super::options::Postgres;
 use super::session::{LOG_ROWS, Session};
 use crate::resources::builtin::NAMESPACES;
@@ -92,8 +93,13 @@ impl Replica {
     /// Runs until the store is closed.
     pub(super) async fn run(mut self) {
         let (mut backoff, database) = (Backoff::new(RETRY), self.database.clone());
+        let cache = Arc::clone(&self.cache);
+        let connect = || async {
+            let expected = identity::expected(&database, &cache)?;
+            Session::connect(&database, expected.as_deref()).await
+        };
         // Requests wait for the first attempt only.
-        let mut connected = Some(Session::connect(&database).await);
+        let mut connected = Some(connect().await);
         while let Some(session) = connected {
             let error = match session {
                 Ok(session) => match self.serve(session, &mut backoff).await {
@@ -106,7 +112,7 @@ impl Replica {
             let delay = backoff.failed();
             let reconnect = async {
                 sleep(delay).await;
-                Session::connect(&database).await
+                connect().await
             };
             connected = self.reject_during(Box::pin(reconnect)).await;
         }
@@ -271,6 +277,8 @@ impl Replica {
     }
 
     async fn reload(&self, session: &Session, known: u64) -> Result<(), PostgresError> {
+        let expected = identity::expected(&self.database, &self.cache)?;
+        session.identify(expected.as_deref()).await?;
         let packer = self.cache.lock().packer.fork();
         let (revision, objects) = session.load(packer).await?;
         if known > 0 {

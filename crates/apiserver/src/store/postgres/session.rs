@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::error::PostgresError;
 use super::options::Postgres;
-use super::schema;
+use super::{identity, schema};
 use crate::store::cache::Objects;
 use crate::store::change::{Expect, ObjectId, Write};
 use crate::store::packer::Packer;
@@ -107,7 +107,11 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) async fn connect(database: &Postgres) -> Result<Self, PostgresError> {
+    /// Connects, and creates nothing in a database that lacks the `expected` store.
+    pub(super) async fn connect(
+        database: &Postgres,
+        expected: Option<&str>,
+    ) -> Result<Self, PostgresError> {
         let ((config, tls), timeout) = (database.login()?, database.timeout);
         let (mut client, mut connection) = within(timeout, config.connect(tls)).await?;
         let (announce, announced) = watch::channel(0);
@@ -125,6 +129,7 @@ impl Session {
             "SET lock_timeout = {millis}; SET idle_in_transaction_session_timeout = {millis}; {SETTINGS}"
         );
         within(timeout, client.batch_execute(&settings)).await?;
+        within(timeout, identity::check(&client, expected)).await?;
         within(timeout, schema::migrate(&mut client)).await?;
         Ok(Self {
             commit: within(timeout, client.prepare(COMMIT)).await?,
@@ -134,6 +139,11 @@ impl Session {
             announced,
             _connection: connection,
         })
+    }
+
+    /// Fails unless the database still holds the expected store.
+    pub(super) async fn identify(&self, expected: Option<&str>) -> Result<(), PostgresError> {
+        within(self.timeout, identity::check(&self.client, expected)).await
     }
 
     /// Commits writes to different objects, at revisions above `highest`.

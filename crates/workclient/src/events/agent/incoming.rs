@@ -1,14 +1,15 @@
 //! Merges a received work into the stored one.
 
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWork, ManifestWorkSpec};
 use muster_apiserver::{Mirror, MirrorError, RawObject};
 use muster_cloudevents::resync::Resource;
+use muster_cloudevents::work::DIGEST_ANNOTATION;
 use serde_json::value::to_raw_value;
 
-use super::naming::NAME_ANNOTATION;
+use super::naming::{NAME_ANNOTATION, RECEIVED_LABEL};
 
 /// A received work, prepared for storage.
 pub(super) struct Incoming(ManifestWork);
@@ -29,13 +30,20 @@ impl Incoming {
     }
 
     /// Stores the work. Its manifests stay the bytes that the source has sent.
-    pub(super) async fn store(self, mirror: &Mirror, cluster: &str) -> Result<(), MirrorError> {
+    pub(super) async fn store(
+        self,
+        mirror: &Mirror,
+        cluster: &str,
+        is_on_disk: bool,
+    ) -> Result<(), MirrorError> {
         let name = self.0.metadata.name.as_deref().unwrap_or_default();
-        mirror.put_raw(cluster, name, |old| self.merge(old)).await
+        mirror
+            .put_raw(cluster, name, |old| self.merge(old, is_on_disk))
+            .await
     }
 
     /// Merges the work into the stored one, keeping the agent's status and finalizers.
-    fn merge(&self, old: Option<RawObject>) -> RawObject {
+    fn merge(&self, old: Option<RawObject>, is_on_disk: bool) -> RawObject {
         let mut new = RawObject {
             metadata: self.0.metadata.clone(),
             spec: to_raw_value(&self.0.spec).ok(),
@@ -48,6 +56,11 @@ impl Incoming {
             new.metadata.generation = Some(before.unwrap_or_default() + i64::from(has_changed));
         }
         let metadata = &mut new.metadata;
+        if is_on_disk {
+            let state = received_label(metadata);
+            let labels = metadata.labels.get_or_insert_default();
+            labels.insert(RECEIVED_LABEL.to_owned(), state);
+        }
         match old {
             // The agent would add it first, which takes another commit.
             None => metadata.finalizers = Some(vec![MANIFEST_WORK_FINALIZER.to_owned()]),
@@ -56,13 +69,17 @@ impl Incoming {
                 if is_same && self.0.is_deleting() {
                     return self.mark_for_deletion(old);
                 }
+                // A restored source has given the version to another spec.
+                let has_diverged = old.metadata.generation == metadata.generation
+                    && digest_of(&old.metadata) != digest_of(metadata)
+                    && !self.has_spec_of(&old);
                 if !self.0.is_deleting() {
                     metadata.finalizers = old.metadata.finalizers;
                 }
                 if is_same {
                     let created = metadata.creation_timestamp.take();
                     metadata.creation_timestamp = created.or(old.metadata.creation_timestamp);
-                    new.status = old.status;
+                    new.status = old.status.filter(|_| !has_diverged);
                 }
             }
         }
@@ -96,4 +113,24 @@ impl Incoming {
         }
         stored
     }
+}
+
+fn digest_of(work: &ObjectMeta) -> Option<&str> {
+    Some(work.annotations.as_ref()?.get(DIGEST_ANNOTATION)?)
+}
+
+fn received_label(work: &ObjectMeta) -> String {
+    let letters = |text: Option<&str>, most| -> String {
+        let letters = text.unwrap_or_default().chars();
+        letters
+            .filter(char::is_ascii_alphanumeric)
+            .take(most)
+            .collect()
+    };
+    let (uid, digest) = (
+        letters(work.uid.as_deref(), 32),
+        letters(digest_of(work), 8),
+    );
+    let generation = work.generation.unwrap_or_default().unsigned_abs();
+    format!("u{uid}-{digest}-{generation}")
 }

@@ -89,11 +89,12 @@ impl AgentWorks {
             Storage::Redb(file) => sequence_file::keep(agent, file),
             _ => agent,
         };
+        let is_on_disk = events.storage != Storage::Memory;
         let server = agent_store(events.storage)
             .watch_history(WATCH_HISTORY)
             .build()
             .await?;
-        let session = AgentSession::connect(agent, events.options, &server, bus)?;
+        let session = AgentSession::connect(agent, events.options, &server, is_on_disk, bus)?;
         let works = Self {
             server,
             store: session.store(),

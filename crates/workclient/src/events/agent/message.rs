@@ -49,7 +49,8 @@ pub enum AgentMessage {
         /// Its last metadata, unless the watch missed the deletion.
         metadata: Option<Box<ObjectMeta>>,
     },
-    /// The broker acknowledged the `Deleted` status of the work with this UID.
+    /// The source is done with the work with this UID: the broker acknowledged its `Deleted` status,
+    /// or the source does not have it.
     DeletionSent(ResourceId),
     /// Answered once all earlier messages have been handled.
     Barrier(oneshot::Sender<()>),

@@ -14,4 +14,5 @@ mod tests;
 
 pub use local_api::{AgentEvents, AgentWorks};
 pub use message::AgentMessage;
+pub use naming::RECEIVED_LABEL;
 pub use session::AgentSession;

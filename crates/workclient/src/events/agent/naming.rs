@@ -7,11 +7,19 @@ use crate::events::digest::digest;
 
 /// Annotation with a work's original name, if its local name differs.
 pub(super) const NAME_ANNOTATION: &str = "muster.dev/name-at-source";
+/// Label on a work that an agent keeps on disk: which state of it that is. The agent copies labels to
+/// the work's record, so a difference between the two shows that the disk is out of date.
+///
+/// The part before the first `-` stands for the work's UID.
+pub const RECEIVED_LABEL: &str = "muster.dev/received";
 /// Number of UID characters in the suffix that disambiguates a name.
 const UID_SUFFIX_LEN: usize = 8;
 
 pub(super) fn restore_source_identity(work: &mut ManifestWork, version: i64) {
     work.metadata.generation = Some(version);
+    if let Some(labels) = &mut work.metadata.labels {
+        labels.remove(RECEIVED_LABEL);
+    }
     let annotations = work.metadata.annotations.as_mut();
     if let Some(name) = annotations.and_then(|annotations| annotations.remove(NAME_ANNOTATION)) {
         work.metadata.name = Some(name);

@@ -50,6 +50,7 @@ impl AgentSession {
         agent: Agent<WorkCodec>,
         options: ClientOptions,
         server: &ApiServer,
+        is_on_disk: bool,
         bus: &dyn Bus,
     ) -> Result<Self, MirrorError> {
         let cluster = agent.cluster().to_owned();
@@ -65,6 +66,7 @@ impl AgentSession {
             cluster: cluster.into(),
             codec: *agent.codec(),
             index: index.subscribe(),
+            is_on_disk,
             session,
             uids: Claims::default(),
             names: Claims::default(),
@@ -152,6 +154,9 @@ impl AgentSession {
                 index.record_hash(&uid, digest, &hash);
             }
             AgentMessage::WorkRemoved { uid, metadata } => {
+                if index.get(&uid).is_some_and(|entry| !entry.deleting) {
+                    self.client.request_resync();
+                }
                 if let Some(uid) = index.mark_removed(&uid, metadata.as_deref()) {
                     self.client.changed(&uid);
                 }

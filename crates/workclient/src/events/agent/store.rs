@@ -82,6 +82,7 @@ pub(super) struct LocalWorks {
     pub(super) mirror: Mirror,
     pub(super) cluster: ClusterName,
     pub(super) codec: WorkCodec,
+    pub(super) is_on_disk: bool,
     pub(super) index: watch::Receiver<AgentIndex>,
     pub(super) session: Mailbox<AgentMessage>,
     /// The UIDs and the local names of the works that are being written.
@@ -140,6 +141,16 @@ impl LocalWorks {
     }
 
     async fn report_removal(&self, uid: ResourceId, metadata: Option<Box<ObjectMeta>>) {
+        // A work that was removed without its source may be back already.
+        let is_wanted = self.find(&uid).is_some_and(|entry| !entry.deleting);
+        let _claim = if is_wanted {
+            Some(self.uids.take(&uid).await)
+        } else {
+            None
+        };
+        if is_wanted && self.work(&uid).is_some() {
+            return;
+        }
         self.session
             .send(AgentMessage::WorkRemoved { uid, metadata })
             .await;
@@ -191,8 +202,10 @@ impl LocalWorks {
     ) -> impl Future<Output = Result<(), MirrorError>> + use<> {
         let (mirror, cluster) = (self.mirror.clone(), self.cluster.clone());
         let (session, uid) = (self.session.clone(), work.uid().into());
+        let is_on_disk = self.is_on_disk;
         async move {
-            let result = Incoming::new(work, &name).store(&mirror, &cluster).await;
+            let incoming = Incoming::new(work, &name);
+            let result = incoming.store(&mirror, &cluster, is_on_disk).await;
             if result.is_err() {
                 let failed = AgentMessage::StoreFailed { uid, previous };
                 session.send(failed).await;
@@ -271,6 +284,28 @@ impl AgentStore for LocalWorks {
 
     async fn store_spec(&self, work: ManifestWork) -> Result<SpecOutcome, WriteError> {
         self.receive(Arc::new(work)).await.map_err(WriteError::new)
+    }
+
+    fn evicts(&self) -> bool {
+        true
+    }
+
+    /// The work then vanishes as it would from a restored hub, and its record is evicted.
+    async fn discard(&self, uid: &str) -> Result<(), WriteError> {
+        let _uid = self.uids.take(uid).await;
+        let name = || Some(self.index.borrow().get(uid)?.name.clone());
+        let Some(claimed) = name() else { return Ok(()) };
+        let _name = self.names.take(&claimed).await;
+        // Another work may have replaced it meanwhile.
+        if name().is_some() {
+            let removed = self.mirror.update(&self.cluster, &claimed, |_| None);
+            removed.await.map_err(WriteError::new)?;
+            self.session
+                .send(AgentMessage::DeletionSent(uid.into()))
+                .await;
+            self.barrier().await;
+        }
+        Ok(())
     }
 
     async fn sent(&self, work: &ManifestWork) {

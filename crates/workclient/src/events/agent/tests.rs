@@ -211,7 +211,8 @@ async fn a_watch_that_falls_behind_finds_the_deletion_that_it_missed() {
     let server = agent_store(Storage::Memory).watch_queue(1).build();
     let (server, bus) = (server.await.unwrap(), Loopback::new());
     let agent = Agent::new("agent", "edge", dialect(), CODEC).unwrap();
-    let session = AgentSession::connect(agent, ClientOptions::default(), &server, &bus).unwrap();
+    let session =
+        AgentSession::connect(agent, ClientOptions::default(), &server, false, &bus).unwrap();
     let store = session.store();
     tokio::spawn(session.run());
     idle().await;

@@ -1,6 +1,7 @@
 //! The index of the works that a source publishes. It does no I/O.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
@@ -51,6 +52,8 @@ struct Entry {
     delivery: Delivery,
     /// Digest of the labels and annotations.
     metadata_digest: u64,
+    /// Digest of the spec. After a restore, a version can stand for another spec than before.
+    spec_digest: Option<NonZeroU64>,
     /// Digest of the status in the hub's API.
     stored: u64,
     /// Hash of the status, as the agent will compare it.
@@ -200,13 +203,20 @@ impl SourceIndex {
             .is_none_or(|entry| entry.needs_status(work))
     }
 
+    /// Returns the digest of a work's spec, if the index has it for this version.
+    pub(super) fn spec_digest(&self, uid: &str, version: i64) -> Option<NonZeroU64> {
+        let entry = self.works.get(uid)?;
+        entry.spec_digest.filter(|_| entry.version == version)
+    }
+
     /// Starts a list.
     pub(super) fn start_list(&mut self) {
         self.listing = Some(HashSet::new());
     }
 
-    /// Finishes a list. Returns the works that disappeared without their agent's confirmation.
-    pub(super) fn finish_list(&mut self) -> Vec<ResourceId> {
+    /// Finishes a list. Returns the works that it lacks. Nobody has asked for their deletion unless
+    /// they were terminating: the hub may have been restored from a backup.
+    pub(super) fn finish_list(&mut self) -> Vec<SourceEntry> {
         self.complete = true;
         let Some(named) = self.listing.take() else {
             return Vec::new();
@@ -214,9 +224,15 @@ impl SourceIndex {
         let works = self.works.iter();
         let mut gone: Vec<_> = works
             .filter(|(uid, entry)| entry.lost.is_none() && !named.contains(*uid))
-            .map(|(uid, _)| uid.clone())
+            .map(|(uid, entry)| entry.known(uid))
             .collect();
-        gone.retain(|uid| self.mark_removed(uid) == Change::Changed);
+        gone.retain(|work| {
+            if work.deleting {
+                return self.mark_removed(&work.uid) == Change::Changed;
+            }
+            self.remove(&work.uid);
+            true
+        });
         gone
     }
 
@@ -240,9 +256,13 @@ impl SourceIndex {
                 entry.has_status = status.reported;
                 entry.hash = status.hash.as_str().into();
             }
-            let same = (entry.version, entry.deleting, entry.metadata_digest)
-                == (version, deleting, metadata_digest);
-            if (entry.version, entry.deleting) != (version, deleting) {
+            let known = entry.spec_digest.filter(|_| entry.version == version);
+            let spec_digest = work.spec_digest.or(known);
+            let has_same_spec = (entry.version, entry.deleting, entry.spec_digest)
+                == (version, deleting, spec_digest);
+            let same = has_same_spec && entry.metadata_digest == metadata_digest;
+            entry.spec_digest = spec_digest;
+            if !has_same_spec {
                 entry.delivery = Delivery::Unconfirmed;
             } else if !same {
                 entry.delivery = Delivery::Amended { requests: 0 };
@@ -271,6 +291,7 @@ impl SourceIndex {
                 Delivery::Unconfirmed
             },
             metadata_digest,
+            spec_digest: work.spec_digest,
             stored: work.status_digest,
             hash: status.hash.as_str().into(),
             last_sequence_id: None,
@@ -470,7 +491,7 @@ mod tests {
                 "lastTransitionTime": "2026-01-01T00:00:00Z",
             }]},
         });
-        WorkSummary::new(serde_json::from_str(&work.to_string()).unwrap())
+        WorkSummary::new(serde_json::from_str(&work.to_string()).unwrap(), true)
     }
 
     #[test]

@@ -9,9 +9,11 @@ mod session;
 mod status_patch;
 mod store;
 mod summary;
+mod trust;
 mod turns;
 mod write_queue;
 
 pub use message::SourceMessage;
 pub use session::{AgentPresence, SourceEvents, SourceSession};
 pub use store::{HubWorks, METRICS};
+pub use trust::Trust;

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use jiff::Timestamp;
@@ -24,10 +25,14 @@ use super::in_transit::InTransit;
 use super::index::{Change, SourceIndex};
 use super::message::SourceMessage;
 use super::store::HubWorks;
+use super::trust::Trust;
 use super::turns::Turns;
 use super::write_queue::WriteQueue;
 use crate::events::mailbox::Mailbox;
 use crate::events::{EventLink, EventsError};
+
+/// The default of an agent's eviction grace.
+const ORPHAN_GRACE: Duration = Duration::from_secs(3600);
 
 /// The configuration of the source side.
 #[derive(Debug, Clone)]
@@ -93,12 +98,32 @@ impl fmt::Debug for SourceSession {
 }
 
 impl SourceSession {
-    /// Creates a source for the works behind `hub`, on the current runtime.
+    /// Creates a source for the works behind `hub`, on the current runtime. A work that an agent has
+    /// and the hub does not is deleted after an hour, unless that agent evicts it by itself.
     ///
     /// # Errors
     ///
     /// Fails if the source id does not fit the topics.
     pub fn new(events: SourceEvents, hub: kube::Client) -> Result<Self, EventsError> {
+        Self::guarded(
+            events,
+            hub,
+            ORPHAN_GRACE,
+            watch::Sender::new(Trust::Trusted),
+        )
+    }
+
+    /// Like [`Self::new`], with another grace period, and for a store that may be the wrong one.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the source id does not fit the topics.
+    pub fn guarded(
+        events: SourceEvents,
+        hub: kube::Client,
+        orphan_grace: Duration,
+        trust: watch::Sender<Trust>,
+    ) -> Result<Self, EventsError> {
         let codec = WorkCodec(events.form);
         let source = Source::new(events.source, events.dialect, codec)?;
         let index = watch::Sender::default();
@@ -109,6 +134,9 @@ impl SourceSession {
             codec,
             others: events.others,
             index: index.subscribe(),
+            orphan_grace,
+            trust,
+            diverged: Mutex::default(),
             in_transit: InTransit::default(),
             turns: Turns::new(&workers),
             session,
@@ -207,11 +235,18 @@ impl SourceSession {
         match message {
             SourceMessage::ListStarted => index.start_list(),
             SourceMessage::ListFinished => {
-                for uid in index.finish_list() {
-                    self.client.changed(&uid);
+                for work in index.finish_list() {
+                    if work.deleting {
+                        self.client.changed(&work.uid);
+                    } else {
+                        self.client.vanished(&work.cluster, &work.uid);
+                    }
                 }
             }
-            SourceMessage::WorkObserved(work) => self.publish(&work.uid, index.observe(&work)),
+            SourceMessage::WorkObserved(work) => {
+                self.store.judge_new_store(|| Trust::Trusted);
+                self.publish(&work.uid, index.observe(&work));
+            }
             SourceMessage::WorkRemoved(uid) => self.publish(&uid, index.mark_removed(&uid)),
             SourceMessage::SpecSent {
                 uid,

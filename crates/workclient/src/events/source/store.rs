@@ -1,10 +1,11 @@
 //! The part of a source that runs on worker tasks: API requests, decoding and hashing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::runtime::watcher::Event;
 use kube::{Api, Client};
 use muster_api::work::{ManifestWork, ManifestWorkSpec, RawManifestWork};
@@ -13,7 +14,7 @@ use muster_cloudevents::client::{ReadError, SourceEntry, SourceStore, StatusOutc
 use muster_cloudevents::presence::Presence;
 use muster_cloudevents::protocol::{Codec, StatusMeta};
 use muster_cloudevents::resync::{Resource, StatusHashes};
-use muster_cloudevents::work::{SEQUENCE_ANNOTATION, WorkCodec, status_hash};
+use muster_cloudevents::work::{DIGEST_ANNOTATION, SEQUENCE_ANNOTATION, WorkCodec, status_hash};
 use muster_metrics::Metric;
 use muster_workqueue::BackoffPolicy;
 use tokio::sync::watch;
@@ -25,6 +26,7 @@ use super::index::SourceIndex;
 use super::message::SourceMessage;
 use super::status_patch::StatusPatch;
 use super::summary::WorkSummary;
+use super::trust::Trust;
 use super::turns::Turns;
 use crate::events::mailbox::Mailbox;
 
@@ -48,6 +50,10 @@ pub struct HubWorks {
     /// Clusters that use another transport.
     pub(super) others: BTreeSet<String>,
     pub(super) index: watch::Receiver<SourceIndex>,
+    pub(super) orphan_grace: Duration,
+    pub(super) trust: watch::Sender<Trust>,
+    /// The works whose agent has another spec under the current version, until they are resent.
+    pub(super) diverged: Mutex<HashSet<ResourceId>>,
     pub(super) in_transit: InTransit,
     pub(super) turns: Turns,
     pub(super) session: Mailbox<SourceMessage>,
@@ -79,7 +85,8 @@ impl HubWorks {
                 .uid
                 .map(|uid| SourceMessage::WorkRemoved(uid.into())),
             Event::InitApply(work) | Event::Apply(work) => {
-                let mut work = WorkSummary::new(work);
+                let needs_digest = is_listed || self.spec_digest(&work.metadata).is_none();
+                let mut work = WorkSummary::new(work, needs_digest);
                 if work.uid.is_empty() || self.others.contains(work.cluster.as_str()) {
                     return None;
                 }
@@ -119,6 +126,41 @@ impl HubWorks {
         self.session.send(message).await;
     }
 
+    /// Settles the trust in a store that is still new.
+    pub(super) fn judge_new_store(&self, verdict: impl FnOnce() -> Trust) {
+        self.trust.send_if_modified(|trust| {
+            let is_new = *trust == Trust::New;
+            if is_new {
+                *trust = verdict();
+            }
+            is_new
+        });
+    }
+
+    /// Returns the digest of the spec that the hub has under a work's version.
+    fn spec_digest(&self, work: &ObjectMeta) -> Option<u64> {
+        let index = self.index.borrow();
+        Some(
+            index
+                .spec_digest(work.uid.as_deref()?, work.generation?)?
+                .get(),
+        )
+    }
+
+    /// Returns whether a status is about a spec that the hub has lost.
+    fn has_diverged(&self, work: &ObjectMeta) -> bool {
+        let reported = work
+            .annotations
+            .as_ref()
+            .and_then(|it| it.get(DIGEST_ANNOTATION));
+        let reported = reported.and_then(|it| u64::from_str_radix(it, 16).ok());
+        reported.is_some_and(|it| self.spec_digest(work).is_some_and(|own| own != it))
+    }
+
+    fn diverged(&self) -> MutexGuard<'_, HashSet<ResourceId>> {
+        self.diverged.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn api(&self, cluster: &str) -> Api<RawManifestWork> {
         Api::namespaced(self.client.clone(), cluster)
     }
@@ -144,6 +186,14 @@ impl HubWorks {
             let annotations = work.metadata.annotations.get_or_insert_default();
             annotations.insert(SEQUENCE_ANNOTATION.to_owned(), last);
         }
+        // A copy of a received work may have one of its own.
+        if let Some(annotations) = &mut work.metadata.annotations {
+            annotations.remove(DIGEST_ANNOTATION);
+        }
+        if let Some(digest) = self.spec_digest(&work.metadata) {
+            let annotations = work.metadata.annotations.get_or_insert_default();
+            annotations.insert(DIGEST_ANNOTATION.to_owned(), format!("{digest:016x}"));
+        }
         Ok(Arc::new(work))
     }
 }
@@ -152,7 +202,16 @@ impl SourceStore for HubWorks {
     type Resource = ManifestWork;
 
     fn is_complete(&self) -> bool {
-        self.index.borrow().is_complete()
+        let is_listed = self.index.borrow().is_complete();
+        is_listed && *self.trust.borrow() == Trust::Trusted
+    }
+
+    fn orphan_grace(&self) -> Duration {
+        self.orphan_grace
+    }
+
+    fn orphan_reported(&self, cluster: &str) {
+        self.judge_new_store(|| Trust::Disputed(cluster.into()));
     }
 
     fn cluster_entries(&self, cluster: &str) -> Vec<SourceEntry> {
@@ -217,6 +276,10 @@ impl SourceStore for HubWorks {
             let message = |reply| SourceMessage::DeletionReceived { uid, reply };
             return self.session.request(message).await.map_err(WriteError::new);
         }
+        if self.has_diverged(&work.metadata) {
+            self.diverged().insert(uid);
+            return Ok(StatusOutcome::ResendSpec);
+        }
         let version = work.version();
         let status = work.status.unwrap_or_default();
         let hash = mark.hash.unwrap_or_else(|| status_hash(&status));
@@ -242,7 +305,9 @@ impl SourceStore for HubWorks {
             deleting: work.is_deleting(),
             reply,
         };
-        self.session.request(message).await.unwrap_or(true)
+        // The status that was dropped may be the one that the agent has for this spec, too.
+        let had_diverged = self.diverged().remove(work.uid());
+        self.session.request(message).await.unwrap_or(true) || had_diverged
     }
 
     fn is_delivered(&self, uid: &str) -> bool {

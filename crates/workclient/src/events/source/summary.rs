@@ -2,6 +2,7 @@
 
 use std::cell::OnceCell;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::num::NonZeroU64;
 
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_api::{ClusterName, ResourceId, WorkName};
@@ -9,7 +10,7 @@ use muster_cloudevents::work::status_hash;
 use serde_json::value::RawValue;
 
 use super::status_patch::NOT_SENDABLE;
-use crate::events::digest::status_digest;
+use crate::events::digest::{digest, status_digest};
 
 /// A work without its spec.
 #[derive(Debug)]
@@ -21,6 +22,8 @@ pub struct WorkSummary {
     pub(super) deleting: bool,
     /// Digest of the labels and annotations, which change without a new version.
     pub(super) metadata_digest: u64,
+    /// Digest of the spec, unless the index has it already.
+    pub(super) spec_digest: Option<NonZeroU64>,
     pub(super) status_digest: u64,
     /// Whether the index will need the decoded status, and it was left to another task.
     pub(super) is_deferred: bool,
@@ -35,7 +38,7 @@ pub(super) struct StatusSummary {
 }
 
 impl WorkSummary {
-    pub(super) fn new(work: RawManifestWork) -> Self {
+    pub(super) fn new(work: RawManifestWork, needs_digest: bool) -> Self {
         let meta = work.metadata;
         let mut hasher = DefaultHasher::new();
         (meta.labels, meta.annotations).hash(&mut hasher);
@@ -46,6 +49,8 @@ impl WorkSummary {
             version: meta.generation.unwrap_or_default(),
             deleting: meta.deletion_timestamp.is_some(),
             metadata_digest: hasher.finish(),
+            spec_digest: (work.spec.filter(|_| needs_digest))
+                .and_then(|spec| NonZeroU64::new(digest(spec.get()))),
             status_digest: status_digest(work.status.as_deref()),
             is_deferred: false,
             raw_status: work.status,
