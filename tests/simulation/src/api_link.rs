@@ -29,12 +29,18 @@ const OWN_RESOURCES: [&str; 4] = [
 #[derive(Default)]
 pub(crate) struct Usage {
     pub(crate) writes: AtomicU64,
+    /// The writes that the server has answered, by whether it found their object invalid.
+    pub(crate) answered_writes: [AtomicU64; 2],
     /// Each open watch holds a clone.
     watches: Arc<()>,
     pub(crate) most_watches: AtomicU64,
 }
 
 impl Usage {
+    pub(crate) fn open_watches(&self) -> usize {
+        Arc::strong_count(&self.watches) - 1
+    }
+
     /// Counts a request. A watch is open until the result is dropped.
     fn count(&self, request: &Request<Body>) -> Option<Arc<()>> {
         let uri = request.uri();
@@ -57,11 +63,16 @@ pub(crate) fn client(link: &Link, server: &Endpoint, usage: &Arc<Usage>) -> Clie
     let (link, server, usage) = (link.clone(), server.clone(), usage.clone());
     let service = tower::service_fn(move |request: Request<Body>| {
         let (socket, server, watch) = (link.connect(), server.clone(), usage.count(&request));
+        let writer = (request.method() != Method::GET).then(|| usage.clone());
         async move {
             let socket = socket?;
             let servers = socket.link.servers.clone();
             let response = servers.spawn(exchange(socket, server, request));
             let response = AbortOnDropHandle::new(response).await??;
+            if let Some(usage) = writer {
+                let is_invalid = matches!(response.status().as_u16(), 400 | 422);
+                usage.answered_writes[usize::from(is_invalid)].fetch_add(1, Relaxed);
+            }
             anyhow::Ok(response.map(|chunks| {
                 StreamBody::new(chunks.map(move |chunk| {
                     // The watch counts as open for as long as its body exists.

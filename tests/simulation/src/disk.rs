@@ -23,6 +23,7 @@ pub(crate) struct Disk {
     /// When the current fault ends, or the power is lost at the latest.
     due: Duration,
     length: Duration,
+    copy: Option<SimulatedDisk>,
 }
 
 impl Disk {
@@ -36,6 +37,17 @@ impl Disk {
 
     pub(crate) fn is_healthy(&self) -> bool {
         self.device.fault().is_none()
+    }
+
+    pub(crate) fn take_copy(&mut self) {
+        self.copy = Some(self.device.snapshot());
+    }
+
+    /// Replaces the disk of a stopped process with the last copy.
+    pub(crate) fn return_to_copy(&mut self) {
+        if let Some(copy) = &self.copy {
+            self.device = copy.snapshot();
+        }
     }
 
     /// Keeps a killed process from closing its files in good order.

@@ -13,13 +13,18 @@ use tokio::time::Instant;
 use crate::broker::Broker;
 use crate::disk::POWER_LOSS_DELAY;
 use crate::host::Host;
-use crate::invariants::{self, History, State};
+use crate::invariants::{self, History, State, Writes};
+use crate::ledger::{Intent, Ledger};
 use crate::link::{Link, Outage};
 use crate::lock::Lock;
-use crate::plan::{Action, Event, Fault, Plan, Role, Settings, Side, Step};
+use crate::objects::cluster_name;
+use crate::observer::Change;
+use crate::plan::{
+    Action, CLUSTERS, Event, Fault, Mishap, Plan, Reference, Role, Settings, Side, Step,
+};
 use crate::process::{EVICTION_GRACE, POLL_INTERVAL, Process};
 use crate::servers::Servers;
-use crate::user::{Ledger, User};
+use crate::user::User;
 
 /// The wall clock at the start: 2030-01-01.
 const EPOCH: Duration = Duration::from_secs(1_893_456_000);
@@ -52,6 +57,8 @@ pub(crate) struct Fleet {
     traffic: Arc<AtomicU64>,
     trace: DefaultHasher,
     summary: Summary,
+    /// The last backup of the hub.
+    backup: Option<(String, Intent)>,
 }
 
 impl Fleet {
@@ -75,6 +82,7 @@ impl Fleet {
             traffic,
             trace: DefaultHasher::new(),
             summary: Summary::default(),
+            backup: None,
         })
     }
 
@@ -87,6 +95,7 @@ impl Fleet {
             match event {
                 Event::Action(action) => self.act(action, *at)?,
                 Event::Fault(fault) => calm = calm.max(self.inject(fault)),
+                Event::Mishap(mishap) => self.suffer(*mishap)?,
             }
             self.tick = SHORTEST_TICK;
         }
@@ -95,6 +104,10 @@ impl Fleet {
             self.run_until(self.now + LONGEST_TICK)?;
         }
         self.act(&Action::Pause(false), 0)?;
+        self.act(&Action::Placements(true), 0)?;
+        if let Reference::Mistyped = self.state.ledger.intent.reference {
+            self.act(&Action::Refer(Reference::Original), 0)?;
+        }
         for process in &mut self.state.processes {
             process.kill_after = None;
             calm = calm.max(process.stopped_until);
@@ -104,9 +117,13 @@ impl Fleet {
         // A state can be right by accident while older events are still on their way.
         let (mut settled_at, mut writes) = (self.now, self.write_requests());
         while self.now < settled_at + POLL_INTERVAL * 3 {
+            // The user notices the announcement long before the removal stops waiting.
+            if self.state.history.is_removal_pending() {
+                (0..CLUSTERS).try_for_each(|it| self.act(&Action::Select(it, true), 0))?;
+            }
             self.run_until(self.now + Duration::from_secs(5))?;
             let before = std::mem::replace(&mut writes, self.write_requests());
-            match invariants::check_settled(&self.state, writes - before) {
+            match invariants::check_settled(&self.state, &before, &writes) {
                 Ok(()) => {}
                 Err(violation) if self.now > calm + RECOVERY => return Err(violation.into()),
                 Err(_) => settled_at = self.now,
@@ -120,13 +137,16 @@ impl Fleet {
         })
     }
 
-    fn write_requests(&self) -> u64 {
-        let usage = self
-            .state
-            .processes
-            .iter()
-            .flat_map(|it| [&it.local_usage, &it.remote_usage]);
-        usage.map(|it| it.writes.load(Relaxed)).sum()
+    fn write_requests(&self) -> Vec<Writes> {
+        let of_process = |process: &Process| {
+            let all = [&process.local_usage, &process.remote_usage];
+            [0, 1].map(|it| {
+                all.iter()
+                    .map(|usage| usage.answered_writes[it].load(Relaxed))
+                    .sum()
+            })
+        };
+        self.state.processes.iter().map(of_process).collect()
     }
 
     fn act(&mut self, action: &Action, version: u64) -> Result<()> {
@@ -138,10 +158,70 @@ impl Fleet {
         let mut user = User {
             client: &server.endpoint.connect()?,
             settings: self.state.settings,
+            is_braked: self.state.history.is_set_everywhere(),
             ledger: &mut self.state.ledger,
         };
         let done = self.host.run(EPOCH + self.now, user.act(action, version));
         done.with_context(|| format!("failed to do {action:?}"))
+    }
+
+    fn suffer(&mut self, mishap: Mishap) -> Result<()> {
+        self.summary.faults += 1;
+        let (now, hub) = (self.now, self.servers.local_to(Role::Hub));
+        let save = || -> Result<_> {
+            let backup = self.host.run(EPOCH + now, hub.back_up())?;
+            Ok((backup, self.state.ledger.intent.clone()))
+        };
+        match mishap {
+            Mishap::CopyAgentDisk(cluster) => self.process(Role::Agent(cluster)).disk.take_copy(),
+            Mishap::OldAgentDisk(cluster) => {
+                let agent = self.process(Role::Agent(cluster));
+                agent.kill(now);
+                agent.disk.return_to_copy();
+                self.state
+                    .history
+                    .old_disks
+                    .insert(cluster_name(cluster), now);
+            }
+            _ if !hub.is_writable() => {}
+            Mishap::BackUpHub => self.backup = Some(save()?),
+            Mishap::RestoreHub(millis) => {
+                if let Some((backup, intent)) = self.backup.clone() {
+                    self.replace_store(&backup, true, now + Duration::from_millis(millis))?;
+                    self.state.ledger.intent.restore(intent);
+                    self.state.history.record_restore(now);
+                }
+            }
+            Mishap::EmptyHub(millis) => {
+                self.process(Role::Hub).kill(now);
+                let hub = self.servers.local_to(Role::Hub);
+                let backup = self.host.run(EPOCH + now, hub.back_up())?;
+                self.replace_store(&backup, false, now)?;
+                self.run_until(now + Duration::from_millis(millis))?;
+                self.replace_store(&backup, true, self.now)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the hub another store, and keeps it stopped until `until`.
+    fn replace_store(&mut self, backup: &str, has_objects: bool, until: Duration) -> Result<()> {
+        self.process(Role::Hub).kill(until);
+        let (clock, hub) = (EPOCH + self.now, Role::Hub.index());
+        self.host.run(clock, self.servers.all[hub].stop());
+        self.check()?;
+        self.state.history.forget_hub();
+        let restored = self.servers.all[hub].restore(backup, has_objects);
+        self.host.run(clock, restored)?;
+        // These are no writes of the hub.
+        for change in self.changes() {
+            if change.place == Role::Hub {
+                self.state.history.record(change);
+            } else {
+                self.check_change(change)?;
+            }
+        }
+        Ok(())
     }
 
     fn process(&mut self, role: Role) -> &mut Process {
@@ -243,20 +323,27 @@ impl Fleet {
         Ok(())
     }
 
+    fn changes(&self) -> Vec<Change> {
+        let servers = self.host.handle();
+        let _context = servers.enter();
+        self.servers.changes.take(Instant::now())
+    }
+
     fn check(&mut self) -> Result<()> {
-        let now = {
-            let servers = self.host.handle();
-            let _context = servers.enter();
-            Instant::now()
-        };
-        for change in self.servers.changes.take(now) {
-            let line = change.to_string();
-            tracing::debug!("{line}");
-            (self.now, line).hash(&mut self.trace);
-            self.summary.writes += 1;
-            invariants::check_change(&self.state, &change)?;
-            self.state.history.record(change);
+        for change in self.changes() {
+            self.check_change(change)?;
         }
         Ok(invariants::check_processes(&self.state)?)
+    }
+
+    fn check_change(&mut self, change: Change) -> Result<()> {
+        let line = change.to_string();
+        tracing::debug!("{line}");
+        (self.now, line).hash(&mut self.trace);
+        self.summary.writes += 1;
+        invariants::check_change(&self.state, &change)?;
+        invariants::check_cause(&mut self.state, &change, self.now)?;
+        self.state.history.record(change);
+        Ok(())
     }
 }

@@ -14,6 +14,7 @@ mod disk;
 mod fleet;
 mod host;
 mod invariants;
+mod ledger;
 mod link;
 mod lock;
 mod objects;

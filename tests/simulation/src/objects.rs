@@ -3,7 +3,7 @@
 use muster_api::constants::PAUSED_ANNOTATION;
 use serde_json::{Value, json};
 
-use crate::plan::{Contents, Extra};
+use crate::plan::{Contents, Extra, Reference};
 
 /// The data of every Secret, which is `canary-canary` in Base64.
 pub(crate) const CANARY: &str = "Y2FuYXJ5LWNhbmFyeQ";
@@ -11,6 +11,8 @@ pub(crate) const SHARED: &str = "shared";
 pub(crate) const INVALID: &str = "invalid";
 /// The name of the set, and of its Deployment.
 pub(crate) const SET: &str = "web";
+
+pub(crate) const PLACEMENT_NAMES: [&str; 2] = [SET, "renamed"];
 
 /// A resource, as the path of its group version and its plural name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -134,13 +136,27 @@ pub(crate) fn work(name: &str, version: u64, Contents(extras): &Contents) -> Val
     ]}})
 }
 
-pub(crate) fn placement() -> Value {
+/// Returns a placement of the clusters whose label `selected` has this value.
+pub(crate) fn placement(name: &str, selected: &str) -> Value {
     json!({"apiVersion": "cluster.open-cluster-management.io/v1beta1", "kind": "Placement",
-        "metadata": {"name": SET}, "spec": {"predicates": [{"requiredClusterSelector":
-            {"labelSelector": {"matchLabels": {"selected": "true"}}}}]}})
+        "metadata": {"name": name}, "spec": {"predicates": [{"requiredClusterSelector":
+            {"labelSelector": {"matchLabels": {"selected": selected}}}}]}})
 }
 
-pub(crate) fn set(version: u64, healthy: bool, max_concurrency: Option<usize>) -> Value {
+pub(crate) fn placement_refs(reference: Reference, max_concurrency: Option<usize>) -> Value {
+    let strategy = match max_concurrency {
+        Some(limit) => json!({"type": "Progressive", "progressive": {"maxConcurrency": limit}}),
+        None => json!({"type": "All"}),
+    };
+    let name = match reference {
+        Reference::Original => PLACEMENT_NAMES[0],
+        Reference::Renamed => PLACEMENT_NAMES[1],
+        Reference::Mistyped => "wbe",
+    };
+    json!([{"name": name, "rolloutStrategy": strategy}])
+}
+
+pub(crate) fn set(version: u64, healthy: bool, placement_refs: &Value) -> Value {
     let mut template = json!({"metadata": {"labels": {"app": SET}},
         "spec": {"containers": [{"name": SET, "image": format!("web:{version}")}]}});
     if !healthy {
@@ -149,15 +165,11 @@ pub(crate) fn set(version: u64, healthy: bool, max_concurrency: Option<usize>) -
     }
     let spec =
         json!({"replicas": 1, "selector": {"matchLabels": {"app": SET}}, "template": template});
-    let strategy = match max_concurrency {
-        Some(limit) => json!({"type": "Progressive", "progressive": {"maxConcurrency": limit}}),
-        None => json!({"type": "All"}),
-    };
     json!({"apiVersion": "work.open-cluster-management.io/v1alpha1",
         "kind": "ManifestWorkReplicaSet", "metadata": {"name": SET},
         "spec": {
             "healthCheck": "WellKnown",
-            "placementRefs": [{"name": SET, "rolloutStrategy": strategy}],
+            "placementRefs": placement_refs,
             "manifestWorkTemplate": {
                 "workload": {"manifests": [with(manifest("apps/v1", "Deployment", SET, version), "spec", spec)]},
                 "manifestConfigs": [{

@@ -67,6 +67,11 @@ impl Observer {
         })
     }
 
+    /// Forgets the objects of a store that was replaced. Nobody has deleted them.
+    pub(crate) fn reset(&self) {
+        self.known.locked().clear();
+    }
+
     pub(crate) async fn run(self: Arc<Self>, client: Client) {
         // Only the watch of widgets ever ends, with their CRD.
         loop {

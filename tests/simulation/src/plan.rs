@@ -52,6 +52,7 @@ pub(crate) struct Step {
 pub(crate) enum Event {
     Action(Action),
     Fault(Fault),
+    Mishap(Mishap),
 }
 
 /// What a user does. Numbers are indexes of clusters and works.
@@ -74,8 +75,40 @@ pub(crate) enum Action {
     DeleteSet,
     /// Moves a cluster into the placement, or out of it.
     Select(usize, bool),
+    /// Removes the label that the placements select from all clusters.
+    UnlabelAll,
+    /// Deletes the placements, or applies them again.
+    Placements(bool),
+    /// Gives the placements a selector that matches nothing.
+    MistypeSelector,
+    /// Points the set at a placement.
+    Refer(Reference),
     Rule(usize, bool),
     Crd(usize, bool),
+}
+
+/// The placement that a set names.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) enum Reference {
+    #[default]
+    Original,
+    /// Another one with the same clusters.
+    Renamed,
+    /// One that does not exist.
+    Mistyped,
+}
+
+/// What happens to the stores. Durations are in milliseconds.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum Mishap {
+    BackUpHub,
+    /// Stops the hub, and restores the last backup.
+    RestoreHub(u64),
+    /// Runs the hub on an empty store for a while.
+    EmptyHub(u64),
+    CopyAgentDisk(usize),
+    /// Restarts an agent on the last copy of its disk.
+    OldAgentDisk(usize),
 }
 
 impl Action {
@@ -190,11 +223,20 @@ impl Plan {
         let (clusters, set_share) = (dice.pick(&[1, 1, CLUSTERS]), dice.pick(&[0.0, 0.2, 0.7]));
         let (fault_share, mut at) = (dice.pick(&[0.1, 0.3, 0.5]), 0);
         let works = dice.pick(&[1, 1, WORKS]);
+        let (makes_mistakes, has_mishaps) = (dice.0.random(), seed % 4 == 1);
         let steps = (0..STEPS).map(|_| {
             at += 1 + dice.duration(&[50, 150, 150, 500, 3_000, 10_000]);
             let cluster = dice.0.random_range(0..clusters);
-            let event = if dice.0.random_bool(fault_share) {
-                Event::Fault(dice.fault(cluster, settings.has_disks))
+            let event = if has_mishaps && dice.0.random_bool(0.15) {
+                Event::Mishap(dice.mishap(cluster))
+            } else if dice.0.random_bool(fault_share) {
+                match dice.fault(cluster, settings.has_disks) {
+                    // A clock that jumps ahead ends a grace period early.
+                    Fault::Skew(role, _) if has_mishaps => Event::Fault(Fault::Skew(role, 0)),
+                    fault => Event::Fault(fault),
+                }
+            } else if makes_mistakes && dice.0.random_bool(set_share / 3.0) {
+                Event::Action(dice.mistake())
             } else if dice.0.random_bool(set_share) {
                 Event::Action(dice.set_action())
             } else {
@@ -267,6 +309,28 @@ impl Dice {
             6..8 => Action::Pause(self.0.random()),
             8 => Action::DeleteSet,
             _ => Action::Select(self.0.random_range(0..CLUSTERS), self.0.random_bool(0.6)),
+        }
+    }
+
+    fn mistake(&mut self) -> Action {
+        use Reference::{Mistyped, Original, Renamed};
+
+        match self.0.random_range(0..12) {
+            0..5 => Action::Placements(self.0.random()),
+            5..10 => Action::Refer(self.pick(&[Original, Renamed, Renamed, Mistyped])),
+            10 => Action::MistypeSelector,
+            _ => Action::UnlabelAll,
+        }
+    }
+
+    fn mishap(&mut self, cluster: usize) -> Mishap {
+        let length = self.duration(&[500, 2_000, 10_000]);
+        match self.0.random_range(0..9) {
+            0..2 => Mishap::BackUpHub,
+            2..4 => Mishap::RestoreHub(length),
+            4 => Mishap::EmptyHub(length),
+            5..7 => Mishap::CopyAgentDisk(cluster),
+            _ => Mishap::OldAgentDisk(cluster),
         }
     }
 

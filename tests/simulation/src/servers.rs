@@ -6,7 +6,9 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use kube::Client;
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_FINALIZER;
-use muster_apiserver::{ApiServer, ApiServerBuilder, GarbageCollection};
+use muster_apiserver::{
+    ApiServer, ApiServerBuilder, BACKUP_PATH, Backup, BackupEntry, GarbageCollection,
+};
 use muster_simulator::{SimulatorOptions, WorkloadSimulator};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -100,16 +102,36 @@ impl Server {
         Ok(())
     }
 
+    pub(crate) async fn back_up(&self) -> Result<String> {
+        let request = http::Request::get(BACKUP_PATH).body(Vec::new())?;
+        Ok(self.endpoint.connect()?.request_text(request).await?)
+    }
+
+    pub(crate) async fn stop(&mut self) {
+        *self.endpoint.0.locked() = None;
+        // The observers have to see all that a client may have seen.
+        settle().await;
+        if let Some((server, _)) = self.running.take() {
+            tokio::spawn(server.shutdown());
+        }
+    }
+
+    /// Starts the stopped server on a new disk, with all of a backup or only its types.
+    pub(crate) async fn restore(&mut self, backup: &str, has_objects: bool) -> Result<()> {
+        self.disk = Disk::default();
+        let (storage, backup) = (self.disk.storage(true), Backup::open(backup.as_bytes())?);
+        let is_kept =
+            |it: &BackupEntry| has_objects || it.object["kind"] == "CustomResourceDefinition";
+        storage.restore(backup, is_kept).await?;
+        self.observers.iter().for_each(|observer| observer.reset());
+        Box::pin(self.start(ApiServer::builder())).await
+    }
+
     /// Stops the server if it has lost power, and starts it once that is back.
     async fn step(&mut self, now: Duration) -> Result<()> {
         if let Some(until) = self.disk.step(now) {
             self.off_until = until;
-            *self.endpoint.0.locked() = None;
-            // The observers have to see all that a client may have seen.
-            settle().await;
-            if let Some((server, _)) = self.running.take() {
-                tokio::spawn(server.shutdown());
-            }
+            self.stop().await;
         } else if self.running.is_none() && now >= self.off_until && self.disk.is_healthy() {
             Box::pin(self.start(ApiServer::builder())).await?;
         }

@@ -1,31 +1,21 @@
 //! A user, who talks to the servers without a network in between.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use anyhow::Result;
 use http::{Method, Request};
 use kube::Client;
 use serde_json::{Value, json};
 
-use crate::objects::{self, Fields, Resource, SET, cluster_name, work_name};
-use crate::plan::{Action, Settings};
-
-/// What the servers have acknowledged.
-#[derive(Default)]
-pub(crate) struct Ledger {
-    /// The version of each work, by cluster and name.
-    pub(crate) works: BTreeMap<(String, String), u64>,
-    /// The UIDs of the objects that the user has deleted from clusters.
-    pub(crate) deleted_objects: BTreeSet<String>,
-    /// The set's templates, oldest first, and whether they become healthy.
-    templates: Vec<(u64, bool)>,
-}
+use crate::ledger::Ledger;
+use crate::objects::{self, Fields, PLACEMENT_NAMES, Resource, SET, cluster_name, work_name};
+use crate::plan::{Action, CLUSTERS, Settings};
 
 pub(crate) struct User<'a> {
     /// A client of the server at [`Action::place`].
     pub(crate) client: &'a Client,
     pub(crate) settings: Settings,
     pub(crate) ledger: &'a mut Ledger,
+    /// Whether the hub would hold back a removal of the set from all clusters.
+    pub(crate) is_braked: bool,
 }
 
 impl User<'_> {
@@ -37,21 +27,21 @@ impl User<'_> {
         let sets = Collection::new(client, objects::SETS, "default");
         match *action {
             Action::PutWork(cluster, work, ref contents) => {
-                let name = work_name(work);
-                if works(cluster)
-                    .put(&objects::work(&name, version, contents))
-                    .await?
-                {
+                let (name, place) = (work_name(work), cluster_name(cluster));
+                let work = objects::work(&name, version, contents);
+                if works(cluster).put(&work).await? {
+                    let key =
+                        |it: &Value| (place.clone(), it.text("/kind").into(), it.name().into());
+                    let keys = work.manifests().iter().map(key).collect();
                     self.ledger
-                        .works
-                        .insert((cluster_name(cluster), name), version);
+                        .intent
+                        .set_work((place, name), Some((version, keys)));
                 }
             }
             Action::DeleteWork(cluster, work) => {
                 works(cluster).delete(&work_name(work)).await?;
-                self.ledger
-                    .works
-                    .remove(&(cluster_name(cluster), work_name(work)));
+                let work = (cluster_name(cluster), work_name(work));
+                self.ledger.intent.set_work(work, None);
             }
             Action::Touch(_, work) => {
                 let patch = json!({"metadata": {"labels": {"touched": version.to_string()}}});
@@ -74,17 +64,54 @@ impl User<'_> {
                 }
             }
             Action::Pause(paused) => sets.patch(SET, &objects::pause(paused)).await?,
-            Action::DeleteSet => sets.delete(SET).await?,
+            Action::DeleteSet => {
+                if sets.get(SET).await?.is_some() {
+                    sets.delete(SET).await?;
+                    self.ledger.intent.withdraw_set_everywhere();
+                }
+            }
             Action::Select(cluster, selected) => {
-                let patch = json!({"metadata": {"labels": {"selected": selected.to_string()}}});
-                let clusters = Collection::new(client, objects::MANAGED_CLUSTERS, "");
-                clusters.patch(&cluster_name(cluster), &patch).await?;
+                if self.label(cluster, selected).await? && !selected {
+                    self.ledger.intent.withdraw_set(cluster);
+                }
+            }
+            Action::UnlabelAll => {
+                for cluster in 0..CLUSTERS {
+                    // The hub may see each of them alone.
+                    if self.label(cluster, false).await? {
+                        self.ledger.intent.withdraw_set(cluster);
+                    }
+                }
+            }
+            Action::Placements(true) => self.put_placements("true").await?,
+            Action::Placements(false) => {
+                for name in PLACEMENT_NAMES {
+                    Collection::new(client, objects::PLACEMENTS, "default")
+                        .delete(name)
+                        .await?;
+                }
+            }
+            Action::MistypeSelector => {
+                self.put_placements("treu").await?;
+                // The user notices it before a brake lets go.
+                if !self.is_braked {
+                    self.ledger.intent.withdraw_set_everywhere();
+                }
+            }
+            Action::Refer(reference) => {
+                let refs = objects::placement_refs(reference, self.settings.max_concurrency);
+                sets.patch(SET, &json!({"spec": {"placementRefs": refs}}))
+                    .await?;
+                self.ledger.intent.reference = reference;
             }
             Action::Rule(_, exists) => {
                 let rules = Collection::new(client, objects::RULES, "default");
                 rules.put_or_delete(&objects::rule(), exists).await?;
             }
-            Action::Crd(_, exists) => {
+            Action::Crd(cluster, exists) => {
+                if !exists {
+                    self.ledger.deleted_crds.insert(cluster_name(cluster));
+                }
                 let crds = Collection::new(client, objects::CRDS, "");
                 crds.put_or_delete(&objects::widget_crd(), exists).await?;
             }
@@ -92,12 +119,33 @@ impl User<'_> {
         Ok(())
     }
 
+    /// Returns whether that has changed the cluster's label.
+    async fn label(&mut self, cluster: usize, selected: bool) -> Result<bool> {
+        let patch = json!({"metadata": {"labels": {"selected": selected.to_string()}}});
+        let clusters = Collection::new(self.client, objects::MANAGED_CLUSTERS, "");
+        clusters.patch(&cluster_name(cluster), &patch).await?;
+        let unlabelled = &mut self.ledger.intent.unlabelled;
+        Ok(if selected {
+            unlabelled.remove(&cluster)
+        } else {
+            unlabelled.insert(cluster)
+        })
+    }
+
+    async fn put_placements(&self, selected: &str) -> Result<()> {
+        let placements = Collection::new(self.client, objects::PLACEMENTS, "default");
+        for name in PLACEMENT_NAMES {
+            placements.put(&objects::placement(name, selected)).await?;
+        }
+        Ok(())
+    }
+
     async fn put_set(&mut self, version: u64, healthy: bool) -> Result<()> {
         let collection = |resource| Collection::new(self.client, resource, "default");
-        collection(objects::PLACEMENTS)
-            .put(&objects::placement())
-            .await?;
-        let set = objects::set(version, healthy, self.settings.max_concurrency);
+        self.put_placements("true").await?;
+        let refs =
+            objects::placement_refs(self.ledger.intent.reference, self.settings.max_concurrency);
+        let set = objects::set(version, healthy, &refs);
         collection(objects::SETS).put(&set).await?;
         self.ledger.templates.push((version, healthy));
         Ok(())

@@ -90,7 +90,9 @@ impl Storage {
         match self {
             Self::Memory => return Err(RestoreError::Memory),
             #[cfg(any(test, feature = "simulated-disk"))]
-            Self::Simulated(_) => return Err(RestoreError::Memory),
+            Self::Simulated(disk) => {
+                durable::create_simulated(disk, revision, objects.collect::<Result<_, _>>()?)?;
+            }
             Self::Redb(path) => durable::create(path, revision, objects)?,
             #[cfg(feature = "postgres")]
             Self::Postgres(database) => postgres::create(database, objects).await?,

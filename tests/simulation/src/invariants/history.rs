@@ -1,16 +1,15 @@
 //! What the servers contain, and what the invariants need to know of their past.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use muster_api::constants::PAUSED_ANNOTATION;
 use serde_json::Value;
 
+use crate::ledger::Key;
 use crate::objects::{self, Fields, Resource, SET, cluster_name};
 use crate::observer::Change;
-use crate::plan::Role;
-
-/// The cluster, kind and name of a workload object.
-pub(super) type Key = (String, String, String);
+use crate::plan::{CLUSTERS, Role};
 
 #[derive(Default)]
 pub(crate) struct History {
@@ -25,6 +24,12 @@ pub(crate) struct History {
     contents: BTreeMap<String, BTreeSet<(Key, u64)>>,
     /// The contents of the works that were deleted before their first status.
     pub(super) unreported: BTreeSet<(Key, u64)>,
+    /// The names and UIDs of those works.
+    pub(super) unreported_works: BTreeSet<String>,
+    /// When the agent of each cluster last started on an old disk, whose statuses it sends first.
+    pub(crate) old_disks: BTreeMap<String, Duration>,
+    /// When the hub was restored from a backup.
+    pub(super) restores: Vec<Duration>,
     /// The UIDs of the objects that have been in an AppliedManifestWork.
     pub(super) recorded: BTreeSet<String>,
     /// The latest value of each feedback, by UID of the work and name.
@@ -35,8 +40,10 @@ pub(crate) struct History {
     pub(super) in_progress: BTreeMap<String, u64>,
     /// The clusters that have ever left the placement. The hub may learn of that at any later time.
     pub(super) deselected: BTreeSet<String>,
-    /// The clusters whose rule has been deleted. Their sinks may have missed deletions.
-    pub(super) rule_gaps: BTreeSet<Role>,
+    /// The clusters whose rule has been deleted, and has not been ready since.
+    rule_gaps: BTreeSet<Role>,
+    /// The deleted ConfigMaps, and whether that was before the end of such a gap.
+    deleted_maps: BTreeMap<(Role, String), bool>,
 }
 
 pub(super) fn key(cluster: &str, object: &Value) -> Key {
@@ -82,6 +89,45 @@ impl History {
             .unwrap_or(&Value::Null)
     }
 
+    /// Returns whether a sink cannot know of the deletion of a ConfigMap, for lack of a rule.
+    pub(super) fn was_deleted_unwatched(&self, place: Role, name: &str) -> bool {
+        self.deleted_maps.get(&(place, name.to_owned())) == Some(&true)
+    }
+
+    /// Returns whether the set has a work in each cluster, and none has ever been about to lose it.
+    pub(crate) fn is_set_everywhere(&self) -> bool {
+        let works = self.all(Role::Hub, objects::WORKS);
+        let works = works.filter(|it| is_of_set(it) && !it.is_deleting());
+        works.count() == CLUSTERS && self.deselected.is_empty() && self.restores.is_empty()
+    }
+
+    pub(crate) fn is_removal_pending(&self) -> bool {
+        let mut sets = self.all(Role::Hub, objects::SETS);
+        sets.any(|set| set.condition("RemovalPending")["status"] == "True")
+    }
+
+    /// Returns whether a restore may have taken the hub back to before this version.
+    pub(super) fn is_before_restore(&self, version: u64) -> bool {
+        let last = self.restores.last();
+        last.is_some_and(|at| Duration::from_millis(version) <= *at)
+    }
+
+    /// Returns whether the agent of a work may have found a status about this version on its disk.
+    pub(super) fn is_on_old_disk(&self, work: &Value, version: u64) -> bool {
+        let last = self.old_disks.get(cluster_of(work));
+        last.is_some_and(|at| Duration::from_millis(version) <= *at)
+    }
+
+    /// Forgets the objects of a store that is being replaced.
+    pub(crate) fn forget_hub(&mut self) {
+        self.objects.retain(|(place, _), _| *place != Role::Hub);
+        self.in_progress.clear();
+    }
+
+    pub(crate) fn record_restore(&mut self, now: Duration) {
+        self.restores.push(now);
+    }
+
     pub(crate) fn record(&mut self, change: Change) {
         let object = &change.object;
         match (change.place, change.resource) {
@@ -99,6 +145,11 @@ impl History {
             }
             (place, objects::RULES) if change.is_deleted => {
                 self.rule_gaps.insert(place);
+                let of_cluster = self.deleted_maps.iter_mut().filter(|it| it.0.0 == place);
+                of_cluster.for_each(|(_, is_in_gap)| *is_in_gap = true);
+            }
+            (place, objects::RULES) if object.reports("Ready", "True") => {
+                self.rule_gaps.remove(&place);
             }
             (_, objects::RECORDS) => {
                 let all = object.list("/status/appliedResources").iter();
@@ -110,6 +161,12 @@ impl History {
                 versions.or_default().insert(object.version());
             }
             _ => {}
+        }
+        if change.is_deleted && change.resource == objects::CONFIG_MAPS {
+            let is_in_gap = self.rule_gaps.contains(&change.place);
+            // If the sink missed an earlier deletion, it may never see this object either.
+            let name = (change.place, object.name().to_owned());
+            *self.deleted_maps.entry(name).or_default() |= is_in_gap;
         }
         let all = self
             .objects
@@ -147,6 +204,8 @@ impl History {
         );
         if change.is_deleted && work.list("/status/conditions").is_empty() {
             self.unreported.append(contents);
+            self.unreported_works
+                .extend([work.name(), work.uid()].map(str::to_owned));
         }
         for name in ["version", "touched"] {
             let latest = self

@@ -12,8 +12,11 @@ use crate::objects::{self, Fields, INVALID, SHARED, cluster_name};
 use crate::plan::Role;
 use crate::process::Process;
 
-/// `writes` is the number of write requests since the last check.
-pub(crate) fn check_settled(state: &State, writes: u64) -> Checked {
+/// The write requests of a process: those with a valid object, and the others.
+pub(crate) type Writes = [u64; 2];
+
+/// `before` and `now` have the writes of each process at the last check and at this one.
+pub(crate) fn check_settled(state: &State, before: &[Writes], now: &[Writes]) -> Checked {
     let history = &state.history;
     let works = || history.all(Role::Hub, objects::WORKS);
     for object in works().chain(history.all(Role::Hub, objects::SETS)) {
@@ -24,7 +27,9 @@ pub(crate) fn check_settled(state: &State, writes: u64) -> Checked {
     let stored: BTreeMap<_, _> = stored.map(|it| (id(it), it.spec_version())).collect();
     require!(
         NothingIsLost,
-        stored == state.ledger.works,
+        stored
+            .iter()
+            .eq(state.ledger.intent.works.iter().map(|(id, it)| (id, &it.0))),
         "the hub has {stored:?}"
     );
     for process in &state.processes {
@@ -44,13 +49,18 @@ pub(crate) fn check_settled(state: &State, writes: u64) -> Checked {
         );
     }
     set(state)?;
-    // An agent keeps trying what has failed.
-    let retries = works().any(|it| it.reports("Applied", "False"));
-    require!(
-        SettledMeansQuiet,
-        writes == 0 || retries,
-        "{writes} requests"
-    );
+    for (process, (before, now)) in state.processes.iter().zip(before.iter().zip(now)) {
+        // An agent keeps trying an object that its cluster refuses.
+        let retries = matches!(process.role, Role::Agent(index) if works().any(|it| {
+            cluster_of(it) == cluster_name(index) && it.manifests().iter().any(|it| it.name() == INVALID)
+        }));
+        require!(
+            SettledMeansQuiet,
+            now[0] == before[0] && (retries || now[1] == before[1]),
+            "{:?} went from {before:?} to {now:?} requests",
+            process.role
+        );
+    }
     Ok(())
 }
 
@@ -153,7 +163,8 @@ fn sink(state: &State, process: &Process) -> Checked {
         return Ok(());
     };
     let is_waiting = rule.condition("Ready")["reason"] == "WaitingForWatch";
-    if is_waiting && state.settings.max_watches < 50 {
+    // The rule needs one watch, and the agent keeps another free to replace a watch.
+    if is_waiting && process.local_usage.open_watches() + 2 > state.settings.max_watches {
         return Ok(());
     }
     require!(WaitsEndOrSayWhy, rule.reports("Ready", "True"), "{rule}");
@@ -170,10 +181,10 @@ fn sink(state: &State, process: &Process) -> Checked {
             "{place:?} has sent {copy} for {object}"
         );
     }
-    let is_complete = mirrored.is_empty() || history.rule_gaps.contains(&place);
+    mirrored.retain(|name, _| !history.was_deleted_unwatched(place, name));
     require!(
         SinksFollow,
-        is_complete,
+        mirrored.is_empty(),
         "{place:?} has not sent the deletion of {mirrored:?}"
     );
     Ok(())

@@ -5,9 +5,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use serde_json::Value;
 
-use super::history::{Key, cluster_of, has_succeeded, is_of_set, key};
+use super::history::{cluster_of, has_succeeded, is_of_set, key};
 use super::state::State;
 use super::violation::{Checked, require};
+use crate::ledger::Key;
 use crate::lock::Lock;
 use crate::objects::{self, CANARY, Fields, SHARED, cluster_name};
 use crate::observer::Change;
@@ -31,7 +32,8 @@ pub(crate) fn check_change(state: &State, change: &Change) -> Checked {
     require!(NothingIsLost, before <= now, "after {before}, {change}");
     match (change.place, change.resource) {
         (_, objects::WORKS) => {
-            conditions(old, new)?;
+            let may_go_back = state.history.is_on_old_disk(new, new.feedback("version"));
+            conditions(if may_go_back { new } else { old }, new)?;
             work_status(state, new)?;
             deletion(state, change)?;
             rollout(state, old, new)
@@ -116,11 +118,14 @@ fn workload(state: &State, cluster: &str, change: &Change) -> Checked {
     let (key, version) = (key(cluster, object), Some(object.version()));
     if change.is_deleted {
         let is_asked = state.ledger.deleted_objects.contains(object.uid())
-            || history.withdrawn.get(&key).copied() >= version;
+            || history.withdrawn.get(&key).copied() >= version
+            || history.is_before_restore(object.version());
         require!(NothingIsDeletedUnasked, is_asked, "{change}");
         return Ok(());
     }
-    if is_unreported(state, |it| it.0 == key && it.1 == object.version()) {
+    if history.is_before_restore(object.version())
+        || is_unreported(state, |it| it.0 == key && it.1 == object.version())
+    {
         return Ok(());
     }
     let is_created = history.before(change).is_null();
@@ -135,12 +140,21 @@ fn workload(state: &State, cluster: &str, change: &Change) -> Checked {
         latest <= version,
         "after {latest:?}, {change}"
     );
-    let owners = object.list("/metadata/ownerReferences");
-    // The record of such a work stays until it is evicted.
-    let is_abandoned = is_unreported(state, |it| it.0 == key);
+    // The record of such a work, or of one that a restore has lost, stays until it is evicted.
+    let is_abandoned = |owner: &&Value| {
+        let work = owner.text("/name").split_once('-').unwrap_or_default().1;
+        let mut works = history.all(Role::Hub, objects::WORKS);
+        let is_lost = !works.any(|it| [it.name(), it.uid()].contains(&work));
+        state.settings.transport != Transport::Kube && history.unreported_works.contains(work)
+            || is_lost && !history.restores.is_empty()
+    };
+    let owners = object.list("/metadata/ownerReferences").iter();
     require!(
         ObjectsHaveOneOwner,
-        owners.iter().filter(|it| it["kind"] != "Namespace").count() <= 1 || is_abandoned,
+        owners
+            .filter(|it| it["kind"] != "Namespace" && !is_abandoned(it))
+            .count()
+            <= 1,
         "{change}"
     );
     Ok(())
@@ -175,7 +189,11 @@ fn work_status(state: &State, work: &Value) -> Checked {
         let latest = state.history.feedback.get(&(work.uid().to_owned(), name));
         require!(
             StatusesMoveForward,
-            value == 0 || latest <= Some(&value) || is_unreported(state, |it| it.1 == value),
+            value == 0
+                || latest <= Some(&value)
+                || state.history.is_before_restore(value)
+                || state.history.is_on_old_disk(work, value)
+                || is_unreported(state, |it| it.1 == value),
             "{name} was {latest:?}: {work}"
         );
     }

@@ -1,9 +1,9 @@
 //! Everything that the invariants look at.
 
 use super::history::History;
+use crate::ledger::Ledger;
 use crate::plan::Settings;
 use crate::process::Process;
-use crate::user::Ledger;
 
 pub(crate) struct State {
     pub(crate) settings: Settings,

@@ -38,6 +38,8 @@ pub(crate) enum Invariant {
     SettledMeansQuiet = 16,
     /// Nothing panics, even if a supervisor would restart it.
     NothingPanics = 17,
+    /// An object on a cluster loses its UID only for a cause that the user's actions justify.
+    DeletionsHaveACause = 18,
 }
 
 #[derive(Debug)]

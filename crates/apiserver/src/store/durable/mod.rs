@@ -32,6 +32,8 @@ use stall::StallMonitor;
 
 pub(crate) use file::create;
 #[cfg(any(test, feature = "simulated-disk"))]
+pub(crate) use simulated::create as create_simulated;
+#[cfg(any(test, feature = "simulated-disk"))]
 pub use simulated_disk::{DiskFault, SimulatedDisk};
 
 /// The maximum number of writes waiting for a commit. At 130 rows per 0.4 ms commit the queue

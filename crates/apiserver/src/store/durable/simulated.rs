@@ -21,6 +21,7 @@ use crate::store::cache::{Cache, State};
 use crate::store::change::{Write, WriteError};
 use crate::store::driver::{Commit, Driver};
 use crate::store::packer::Packer;
+use crate::store::stored::Stored;
 
 /// The name of the database in errors.
 const NAME: &str = "simulated.redb";
@@ -41,6 +42,17 @@ pub(in crate::store) fn open(device: &SimulatedDisk) -> Result<Opened, OpenError
     load(database, path, &mut Packer::default(), || {
         Ok(Journal::new(journal))
     })
+}
+
+/// Fills a new disk with these objects.
+pub(crate) fn create(
+    device: &SimulatedDisk,
+    revision: u64,
+    objects: Vec<(Arc<str>, Stored)>,
+) -> Result<(), OpenError> {
+    let [file, _] = device.files();
+    let filled = || initialise(&open_database(&file)?, revision, objects.into_iter());
+    filled().map_err(|error| OpenError::io(Path::new(NAME), error))
 }
 
 fn open_database(file: &File) -> Result<Database, redb::DatabaseError> {

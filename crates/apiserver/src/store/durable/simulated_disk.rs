@@ -88,6 +88,18 @@ impl SimulatedDisk {
         }
     }
 
+    /// Returns another disk with what a read would see on this one now.
+    #[must_use]
+    pub fn snapshot(&self) -> Self {
+        let copy = Self::default();
+        copy.content().files = self.content().files.each_ref().map(|file| FileContent {
+            cached: file.cached.clone(),
+            synced: file.cached.clone(),
+            dirty: Vec::new(),
+        });
+        copy
+    }
+
     /// Waits for the end of a stall.
     pub(super) async fn responds(&self) {
         let is_over = |fault: &_| *fault != Some(DiskFault::Stalled);
