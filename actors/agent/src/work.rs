@@ -172,6 +172,11 @@ impl Work {
                 || later.generation == self.generation && later.spec != self.spec)
     }
 
+    /// Identifies this spec of this work: its generation, its digest and the UID.
+    pub(crate) fn state(&self) -> String {
+        format!("{} {:x} {}", self.generation, self.spec_digest(), self.uid)
+    }
+
     /// Returns a digest of the spec. After a restore, a generation can stand for another spec.
     pub(crate) fn spec_digest(&self) -> u64 {
         let mut hasher = DefaultHasher::new();

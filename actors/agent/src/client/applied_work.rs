@@ -25,6 +25,9 @@ use crate::client::served::Served;
 use crate::client::spoke::{Spoke, Target};
 use crate::work::Work;
 
+/// Annotation on a record: the [state](Work::state) of the work that last added objects to it.
+pub(crate) const WORK_STATE_ANNOTATION: &str = "muster.dev/work-state";
+
 /// Identifies the records of an agent.
 #[derive(Debug, Clone)]
 pub(crate) struct Identity {
@@ -77,7 +80,13 @@ pub(crate) async fn ensure(
     }
     let mut record = AppliedManifestWork::new(&name, spec.clone());
     record.metadata.labels = Some((*work.labels).clone());
-    record.metadata.annotations = Some([(INVENTORY_ANNOTATION.into(), inventory.into())].into());
+    record.metadata.annotations = Some(
+        [
+            (INVENTORY_ANNOTATION.into(), inventory.into()),
+            (WORK_STATE_ANNOTATION.into(), work.state()),
+        ]
+        .into(),
+    );
     record.metadata.finalizers = Some(vec![APPLIED_MANIFEST_WORK_FINALIZER.to_owned()]);
     let existing = match spoke.create(target(&name), &record).await {
         Err(error) if error.is_already_exists() => get(spoke, &name).await?.ok_or(error)?,

@@ -17,6 +17,7 @@ use crate::client::calls::{ApiError, if_found};
 use crate::client::{applied_work, inventory};
 use crate::env::{Env, HubLiveness};
 use crate::metrics::ReconcileResult;
+use crate::pass::lineage;
 use crate::pass::memory::Memory;
 use crate::pass::outcome::Outcome;
 use crate::pass::removal::{Removed, SIBLING_TIMEOUT, Sweep};
@@ -127,6 +128,8 @@ pub(crate) async fn run(env: &Env, work: Work, mut memory: Memory) -> Outcome {
     let name = applied_work::name_of(&env.identity, &work.name);
     let progress = match applied_work::get(&env.spoke, &name).await {
         Ok(None) => Ok(Progress::Gone),
+        // A restored hub may repeat the deletion of an earlier work. Eviction decides instead.
+        Ok(Some(record)) if lineage::is_of_another(&record, &work) => Ok(Progress::Gone),
         Ok(Some(record)) => {
             // The option may have changed just before the deletion, without a pass in between.
             let option = work.spec().unwrap_or_default().delete_option;

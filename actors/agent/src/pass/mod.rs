@@ -5,6 +5,7 @@ mod apply_error;
 pub(crate) mod deletion;
 pub(crate) mod evaluation;
 pub(crate) mod health;
+mod lineage;
 pub(crate) mod manifest;
 pub(crate) mod memory;
 mod occupants;

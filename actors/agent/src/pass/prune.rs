@@ -15,6 +15,7 @@ use crate::client::applied_work;
 use crate::client::calls::ApiError;
 use crate::client::spoke::Target;
 use crate::object_key::key_of_id;
+use crate::pass::lineage;
 use crate::pass::memory::Pruning;
 use crate::pass::record::Record;
 use crate::pass::removal::{SIBLING_TIMEOUT, Sweep};
@@ -74,7 +75,7 @@ impl Pass<'_> {
         let has_saved = self.save_ledger(&record.owner()).await?;
         self.memory.pruning.deferred.clear();
         let spoke = &self.env.spoke;
-        let record = match record {
+        let mut record = match record {
             Record::Known(known) if !has_saved && known.lists(&resources) => {
                 return Ok(Some(known));
             }
@@ -92,7 +93,12 @@ impl Pass<'_> {
         // A work without Applied is new. After the hub was restored or replaced, its spec may still
         // be catching up with the record.
         let first_time = read::find(&self.before.conditions, WORK_APPLIED).is_none();
-        if unresolved || first_time {
+        let held = lineage::hold(self.env, self.work, &mut record, &resources, &left);
+        if let Some(held) = Box::pin(held).await? {
+            self.requeue.pending = true;
+            self.memory.pruning.deferred = shorten(&held);
+            resources.append(&mut left);
+        } else if unresolved || first_time {
             self.requeue.pending |= first_time && !unresolved && !left.is_empty();
             resources.append(&mut left);
         } else if reports.iter().any(ManifestReport::is_waiting)

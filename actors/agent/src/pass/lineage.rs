@@ -1,0 +1,93 @@
+//! Recognizes a work from a hub that has lost what the cluster has.
+//!
+//! A record names the state of the work that last added objects to it. A later state with another
+//! UID or a lower generation is from another store, or from a backup. That it lacks an object is no
+//! order to delete that, so the object gets the grace period of an eviction.
+
+use jiff::{SignedDuration, Timestamp};
+use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
+use muster_core::ownership::untracked;
+use serde_json::{Map, Value};
+use tracing::warn;
+
+use crate::client::applied_work::{self, WORK_STATE_ANNOTATION};
+use crate::client::calls::ApiError;
+use crate::client::spoke::Target;
+use crate::env::Env;
+use crate::work::Work;
+
+/// Annotation on a record: since when it has had objects that the hub has lost.
+const LOST_ANNOTATION: &str = "muster.dev/lost-since";
+
+/// Returns whether a record has the objects of another work with this name.
+pub(super) fn is_of_another(record: &AppliedManifestWork, work: &Work) -> bool {
+    let state = applied_work::annotation(record, WORK_STATE_ANNOTATION);
+    state.is_some_and(|state| state.splitn(3, ' ').nth(2) != Some(&work.uid))
+}
+
+/// Returns whether the hub no longer has the state of the work that a record names.
+fn is_lost(record: &AppliedManifestWork, work: &Work, has_left: bool) -> bool {
+    let Some(state) = applied_work::annotation(record, WORK_STATE_ANNOTATION) else {
+        return false;
+    };
+    let generation = state
+        .split(' ')
+        .next()
+        .and_then(|it| it.parse::<i64>().ok());
+    is_of_another(record, work)
+        || generation > Some(work.generation)
+        // Only the encoding of the spec may differ, which is not worth a write.
+        || has_left && generation == Some(work.generation) && state != work.state()
+}
+
+/// Updates a record for a work that has these `objects`, and no longer has those that have `left`.
+/// Returns a description of the latter if they have to stay for now.
+pub(super) async fn hold(
+    env: &Env,
+    work: &Work,
+    record: &mut AppliedManifestWork,
+    objects: &[AppliedManifestResourceMeta],
+    left: &[AppliedManifestResourceMeta],
+) -> Result<Option<String>, ApiError> {
+    let (now, has_left) = (Timestamp::now(), !left.is_empty());
+    let is_lost = is_lost(record, work, has_left);
+    let noted = applied_work::annotation(record, LOST_ANNOTATION).and_then(|it| it.parse().ok());
+    // A time in the future is from a clock that was ahead.
+    let since = if is_lost { Some(now) } else { noted };
+    let since = since
+        .filter(|_| has_left)
+        .map(|since: Timestamp| since.min(now));
+    let mut changes = Map::new();
+    if since != noted {
+        changes.insert(
+            LOST_ANNOTATION.into(),
+            since.map(|it| it.to_string()).into(),
+        );
+    }
+    if is_lost || !untracked(objects, applied_work::recorded(record)).is_empty() {
+        let state = work.state();
+        if applied_work::annotation(record, WORK_STATE_ANNOTATION) != Some(&state) {
+            changes.insert(WORK_STATE_ANNOTATION.into(), state.into());
+        }
+    }
+    if !changes.is_empty() {
+        let owner = applied_work::owner(record);
+        *record = applied_work::annotate(&env.spoke, &owner, Value::Object(changes)).await?;
+    }
+    let grace = env.settings().eviction_grace;
+    let longest = SignedDuration::try_from(grace).unwrap_or(SignedDuration::MAX);
+    let Some(since) = since.filter(|since| now.duration_since(*since) < longest) else {
+        return Ok(None);
+    };
+    let names: Vec<_> = left.iter().map(|it| Target::from(it).to_string()).collect();
+    let objects = names.join(", ");
+    if is_lost {
+        warn!(
+            cluster = env.cluster.as_str(), work = %work.name, objects, ?grace,
+            "hub has an earlier state of a work, evicting what it lacks after the grace period"
+        );
+    }
+    Ok(Some(format!(
+        "missing from the hub since {since:.0}, and evicted after the grace period: {objects}"
+    )))
+}
