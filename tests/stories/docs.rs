@@ -78,6 +78,11 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
     ),
     (
         "docs/stores.md",
+        "When the store is lost",
+        By("store_identity"),
+    ),
+    (
+        "docs/stores.md",
         "Moving between stores",
         By("stores::moves"),
     ),
