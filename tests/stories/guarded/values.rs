@@ -39,9 +39,9 @@ async fn each_cluster_gets_its_values_and_undo_restores_them(world: World) -> Re
     eventually(LIMIT, "the unknown value to be named", || async {
         fleet
             .prints(
-                0,
+                3,
                 "rollout status web --watch=false",
-                "cluster.labels['region']",
+                "Deployment default/web: metadata.annotations.at: ${cluster.labels['region']}",
             )
             .await
     })
