@@ -173,18 +173,21 @@ async fn a_cluster_whose_agent_is_away_is_unknown(world: World) -> Result<()> {
             .patch_status(&["managedcluster", "west"], &available)
             .await
     };
-    agent_is("Unknown").await?;
-    fleet
-        .line(
-            "web AsExpected True AsExpected True Progressing ManifestWorks available in 1/2 \
-             clusters, unknown in 1: the agent of west has been offline since 2026-01-02T00:00:00Z",
-        )
-        .await?;
-    let status = fleet.run(&["status"]).await?;
-    ensure!(
-        status.stdout.contains("west") && status.stdout.contains("unknown"),
-        "{status:?}"
-    );
+    let away = "web AsExpected True AsExpected True Progressing ManifestWorks available in 1/2 \
+                clusters, unknown in 1: the agent of west has been offline since 2026-01-02T00:00:00Z";
+    // The agent is running, and its next heartbeat corrects the condition.
+    eventually(LIMIT, "the agent to be shown as away", || async {
+        agent_is("Unknown").await?;
+        let line = fleet.table(&["--no-headers"]).await?.join("\n");
+        ensure!(line.starts_with(away), "{line}");
+        let status = fleet.run(&["status"]).await?;
+        ensure!(
+            status.stdout.contains("west") && status.stdout.contains("unknown"),
+            "{status:?}"
+        );
+        Ok(())
+    })
+    .await?;
     agent_is("True").await?;
     fleet.line(ready).await?;
     Ok(())
