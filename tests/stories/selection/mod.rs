@@ -17,6 +17,7 @@ pub(crate) fn stories() -> Vec<Story> {
     stories.extend(once![
         mistakes_on_a_kubernetes_hub_leave_a_claim_alone,
         explain_names_the_set_that_a_cluster_waits_for,
+        parts_are_restarted_undone_and_exported,
     ]);
     stories
 }
@@ -241,5 +242,51 @@ async fn explain_names_the_set_that_a_cluster_waits_for(servers: Arc<Servers>) -
     bed.start_agent(EDGE).await?;
     bed.exits(0, "rollout status web --timeout 120s", "")
         .await?;
+    Ok(())
+}
+
+async fn parts_are_restarted_undone_and_exported(servers: Arc<Servers>) -> Result<()> {
+    let setup = Setup {
+        hub: HubKind::Kubernetes,
+        ..Setup::default()
+    };
+    let bed = Bed::start(&servers, setup).await?;
+    let namespace = bed.cluster().namespace().await?;
+    let labels = json!({"app": "web"});
+    let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment",
+        "metadata": {"namespace": namespace, "name": "web"},
+        "spec": {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels},
+            "spec": {"containers": [{"name": "web", "image": "image-in-a-part"}]}}}});
+    let part = json!({"apiVersion": "apps/v1", "kind": "ControllerRevision", "revision": 0,
+        "metadata": {"name": "web-part-1", "labels": {"muster.dev/part-of": "default.web"}},
+        "data": {"manifests": [deployment]}});
+    let web = set(
+        "web",
+        "all",
+        &[config_map(&namespace, "a")],
+        json!({"parts": ["web-part-1"]}),
+    );
+    for object in [everywhere("all"), part.to_string(), web] {
+        bed.kubectl("apply -f -", &object).await?;
+    }
+    let live = bed.live(
+        &format!("/apis/apps/v1/namespaces/{namespace}/deployments"),
+        "web",
+    );
+    let is_stamped = |it: &Value| it["spec"]["template"].to_string().contains("restartedAt");
+    bed.exits(0, "rollout status web --timeout 120s", "")
+        .await?;
+    bed.exits(0, "rollout restart web", "").await?;
+    live.is("be restarted", is_stamped).await?;
+    bed.exits(0, "rollout status web --timeout 120s", "")
+        .await?;
+    bed.exits(0, "rollout undo web", "").await?;
+    live.is("be back", |it| !is_stamped(it)).await?;
+
+    let file = bed.dir().join("export.yaml");
+    bed.exits(0, &format!("store export {}", file.display()), "")
+        .await?;
+    let exported = std::fs::read_to_string(file)?;
+    ensure!(exported.contains("muster.dev/part-of"), "{exported}");
     Ok(())
 }

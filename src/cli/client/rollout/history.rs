@@ -165,7 +165,7 @@ fn replace(set: &ManifestWorkReplicaSet, to: &Revision, template: &Value) -> Vec
 
 /// Returns the operations that restore the options that belong to a revision. Each goes where
 /// the set has it now. One that it lacks goes into an annotation, which no CRD prunes.
-fn restore(set: &ManifestWorkReplicaSet, variations: &Value) -> Vec<Value> {
+pub(super) fn restore(set: &ManifestWorkReplicaSet, variations: &Value) -> Vec<Value> {
     let (spec, annotations) = (json!(set.spec.options), set.metadata.annotations.as_ref());
     let mut operations = Vec::new();
     for field in ["substitute", "overrides", "updateStrategy", "parts"] {

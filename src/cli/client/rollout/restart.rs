@@ -1,10 +1,13 @@
 //! `muster rollout restart`: a new template that differs only in an annotation of its pods.
 
 use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::ControllerRevision;
+use kube::api::{Api, ObjectMeta, PostParams};
 use muster_api::replicaset::ManifestWorkReplicaSet;
-use muster_core::replicaset::is_paused;
+use muster_core::replicaset::{SetConfig, is_paused, revision_name};
 use serde_json::{Value, json};
 
+use super::history::restore;
 use super::update::{Change, Write, update_set};
 use crate::cli::client::set::{SetArgs, Target};
 use crate::cli::error::CommandError;
@@ -20,7 +23,16 @@ pub(super) async fn run(args: &SetArgs) -> Result<(), CommandError> {
             return Err(target.refused("cannot restart a paused set; resume it first"));
         }
         let template = json!(set.spec.manifest_work_template);
-        let operations = operations(&template, Timestamp::now());
+        let now = Timestamp::now();
+        let mut operations = operations(&template, now);
+        let config = SetConfig::of(set).map_err(|error| target.refused(error))?;
+        let mut variations = config.blueprint.variations().clone();
+        for name in &mut variations.parts {
+            *name = restarted_part(&target, name, now).await?;
+        }
+        if variations != *config.blueprint.variations() {
+            operations.extend(restore(set, &json!(variations)));
+        }
         if operations.is_empty() {
             return Err(target.refused("the template has no Deployment, StatefulSet or DaemonSet"));
         }
@@ -32,6 +44,41 @@ pub(super) async fn run(args: &SetArgs) -> Result<(), CommandError> {
     })
     .await?;
     print_line(message)
+}
+
+/// Creates a copy of a part with its workloads stamped, if it has any. Returns the name to use.
+async fn restarted_part(
+    target: &Target,
+    name: &str,
+    now: Timestamp,
+) -> Result<String, CommandError> {
+    let api: Api<ControllerRevision> =
+        Api::namespaced(target.access.client.clone(), &target.access.namespace);
+    let part = api.get(name).await;
+    let mut part = part.map_err(|source| target.failed("read a part of", source))?;
+    let template = json!({"workload": part.data.0});
+    let operations = operations(&template, now);
+    if operations.is_empty() {
+        return Ok(name.to_owned());
+    }
+    let mut set = json!({"spec": {"manifestWorkTemplate": template}});
+    muster_apiserver::patch_object(&mut set, &operations.into())
+        .map_err(|error| target.refused(error))?;
+    part.data.0 = set["spec"]["manifestWorkTemplate"]["workload"].take();
+    // The old name and the time determine the content.
+    let copy = revision_name(
+        &format!("{}-part", target.name),
+        &format!("{name} {now}"),
+        &[0; 32],
+    );
+    part.metadata = ObjectMeta {
+        name: Some(copy.clone()),
+        labels: part.metadata.labels,
+        ..ObjectMeta::default()
+    };
+    let created = api.create(&PostParams::default(), &part).await;
+    created.map_err(|source| target.failed("create a part of", source))?;
+    Ok(copy)
 }
 
 fn operations(template: &Value, now: Timestamp) -> Vec<Value> {
