@@ -5,13 +5,12 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 use futures::AsyncBufReadExt;
-use kube::api::{ApiResource, DynamicObject, ListParams};
+use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
-use muster_api::constants::REPLICA_SET_REVISION_LABEL;
 use muster_apiserver::{BACKUP_PATH, BackupEntry, BackupWriter};
 use serde_json::json;
 
-use super::kinds::{kinds, resource};
+use super::kinds::{is_foreign, kinds, resource};
 use crate::cli::client::pagination::list_each;
 use crate::cli::error::{CommandError, failed_to};
 use crate::print;
@@ -66,6 +65,9 @@ async fn collect(
     let (mut namespaces, mut written) = (BTreeSet::new(), Ok(()));
     for kind in kinds() {
         let add = |object: DynamicObject| {
+            if is_foreign(&kind, &object) {
+                return;
+            }
             let meta = &object.metadata;
             let is_cluster = kind.plural == "managedclusters";
             namespaces.extend(
@@ -82,7 +84,13 @@ async fn collect(
                 written = backup.add(BackupEntry { resource, object });
             }
         };
-        match list_each(&Api::all_with(hub.clone(), &kind), &selection(&kind), add).await {
+        match list_each(
+            &Api::all_with(hub.clone(), &kind),
+            &ListParams::default(),
+            add,
+        )
+        .await
+        {
             // Without its works, a restored hub would remove them from all clusters.
             Err(kube::Error::Api(status))
                 if status.code == 404 && kind.plural != "manifestworks" =>
@@ -111,11 +119,4 @@ async fn collect(
             .map_err(&failed)?;
     }
     backup.finish().map(drop).map_err(failed)
-}
-
-fn selection(kind: &ApiResource) -> ListParams {
-    match &*kind.plural {
-        "controllerrevisions" => ListParams::default().labels(REPLICA_SET_REVISION_LABEL),
-        _ => ListParams::default(),
-    }
 }

@@ -7,7 +7,6 @@ use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{ApiResource, DynamicObject, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
-use muster_api::constants::REPLICA_SET_REVISION_LABEL;
 use muster_apiserver::{BackupEntry, RestoreError};
 use muster_membership::create_if_absent;
 use muster_workclient::api_text;
@@ -74,9 +73,7 @@ impl Recreation {
         let mut batch = Vec::new();
         for entry in entries {
             let object: DynamicObject = serde_json::from_value(entry?.object)?;
-            let is_foreign = kind.plural == "controllerrevisions"
-                && !object.labels().contains_key(REPLICA_SET_REVISION_LABEL);
-            if is_foreign || object.metadata.deletion_timestamp.is_some() {
+            if is_foreign(kind, &object) || object.metadata.deletion_timestamp.is_some() {
                 continue;
             }
             let cluster = (kind.plural == "managedclusters").then(|| object.name_any());
