@@ -71,7 +71,7 @@ const WORK_DELETIONS: Metric = Metric::counter(
         ),
         (
             names::REASON_CLUSTER_DESELECTED,
-            "no placement selects the cluster any more",
+            "no placement selects the cluster anymore",
         ),
         (
             names::REASON_WORK_REPLACED,

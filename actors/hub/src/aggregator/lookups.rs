@@ -42,8 +42,8 @@ impl ReplicaSetAggregator {
                 if actor.parts.source != source {
                     return; // the template has changed meanwhile
                 }
-                let result = result.map_err(|error| error.text());
                 if let Err(error) = &result {
+                    let error = error.text();
                     warn!(replica_set = %actor.id, error, "failed to read the parts, retrying");
                     ctx.run_later(actor.parts.backoff.failed(), move |actor, ctx| {
                         actor.parts.is_busy &= actor.parts.source != source;

@@ -19,7 +19,7 @@ pub(super) struct LoadedParts {
     /// The hash of the revision that the rest is about, and whether it checks health.
     pub(super) source: Option<([u8; 32], bool)>,
     /// `None` until the first attempt to read them has ended.
-    pub(super) result: Option<Result<Arc<Blueprint>, String>>,
+    pub(super) result: Option<Result<Arc<Blueprint>, WriteError>>,
     /// Set while a request or its backoff is under way.
     pub(super) is_busy: bool,
     pub(super) backoff: Backoff,
@@ -41,7 +41,7 @@ impl LoadedParts {
         self.result.as_ref()?.as_ref().ok()
     }
 
-    pub(super) fn error(&self) -> Option<&String> {
+    pub(super) fn error(&self) -> Option<&WriteError> {
         self.result.as_ref()?.as_ref().err()
     }
 }

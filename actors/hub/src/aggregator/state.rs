@@ -28,6 +28,7 @@ use super::revisions::Revisions;
 use crate::HubDeps;
 use crate::set_messages::{Compiled, FromSet, ValuesByCluster};
 use crate::views::{ObjectName, SetView};
+use crate::write_error::WriteError;
 
 /// The state of the finalizer patch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -278,7 +279,7 @@ impl ReplicaSetAggregator {
         let cycle = self.set.dependencies().cycle.as_ref();
         let cycle = cycle.map(|sets| format!("dependsOn: a cycle: {}", sets.join(" → ")));
         let unread = self.parts.error().filter(|_| !blueprint.is_loaded());
-        let error = cycle.or_else(|| unread.cloned());
+        let error = cycle.or_else(|| unread.map(WriteError::text));
         let course = error.map_or_else(|| self.guard.course(&compiled), Course::Invalid);
         self.set.set_course(course);
         let rules = config.removal_rules(self.deps.settings.removal);

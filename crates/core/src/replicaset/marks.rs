@@ -91,8 +91,8 @@ pub fn retried(annotations: Annotations<'_>) -> Option<Timestamp> {
     annotations?.get(RETRIED_ANNOTATION)?.parse().ok()
 }
 
-/// Returns the time up to which announced mass removals are approved. It stands in the place of
-/// the template.
+/// Returns the time up to which announced mass removals are approved. The approval has it instead
+/// of a template.
 pub fn approved_removal(annotations: Annotations<'_>) -> Option<Timestamp> {
     let approval = Approval::parse(annotations?.get(REMOVAL_APPROVAL_ANNOTATION)?);
     approval.template.parse().ok()

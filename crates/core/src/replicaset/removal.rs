@@ -34,7 +34,7 @@ pub enum RemovalCause {
     SetDeleted,
     /// Someone deleted the set's namespace.
     NamespaceDeleted,
-    /// No placement of the set selects the cluster any more.
+    /// No placement of the set selects the cluster anymore.
     ClusterDeselected,
     /// Another work of the set has taken over its objects.
     WorkReplaced,
