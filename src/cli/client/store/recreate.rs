@@ -12,6 +12,8 @@ use muster_membership::create_if_absent;
 use muster_workclient::api_text;
 use serde_json::{Value, json};
 
+use super::kinds::is_foreign;
+
 /// The objects that are written at a time.
 const CONCURRENCY: usize = 16;
 
