@@ -48,7 +48,13 @@ impl Pass<'_> {
             self.memory.ledger.runs.remove(&id);
             self.memory.is_waiting |= live.is_some();
         }
-        if let Some(live) = &mut live {
+        // The Job may be another work's later run, which needs its finalizer until that has its result.
+        let is_later_run = |live: &Value| {
+            ended.is_some()
+                && wanted.is_some()
+                && !matches!(run.next(None, Some(live), generation), Next::Done(_))
+        };
+        if let Some(live) = live.as_mut().filter(|it| !is_later_run(it)) {
             if ended.is_some() || wanted.is_none() {
                 self.keep_owner(subject, live).await;
             }
