@@ -6,6 +6,8 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use crate::support::bed::{Bed, EDGE};
+use crate::support::eventually;
+use crate::support::live::LIMIT;
 
 /// Renders `shop.yaml`. From 260,000 bytes of padding on, each CRD needs a work of its own.
 pub(super) fn shop(unique: &str, version: &str, image: &str, padding: usize) -> String {
@@ -59,8 +61,18 @@ pub(super) async fn existing(bed: &Bed, paths: &[String]) -> Result<Vec<String>>
     Ok(found)
 }
 
-/// Returns what the agent writes to its cluster within `time`.
+/// Returns what the agent writes to its cluster within `time`, once it has recorded the last pass.
 pub(super) async fn idle_writes(bed: &Bed, time: Duration) -> Result<Vec<String>> {
+    eventually(LIMIT, "the agent to stop writing", || async {
+        let writes = writes_within(bed, Duration::from_secs(2)).await?;
+        ensure!(writes.is_empty(), "{writes:#?}");
+        Ok(())
+    })
+    .await?;
+    writes_within(bed, time).await
+}
+
+async fn writes_within(bed: &Bed, time: Duration) -> Result<Vec<String>> {
     let before = bed.writes()?.len();
     tokio::time::sleep(time).await;
     Ok(bed.writes()?.split_off(before))
