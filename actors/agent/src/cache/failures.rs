@@ -73,3 +73,30 @@ impl Failures {
         self.lock().remove(uid);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_unhealthy_object_too_many_forgets_the_others() {
+        let failures = Failures::default();
+        let record = |uid: usize| {
+            failures.record(
+                &uid.to_string(),
+                1,
+                Inherited::default(),
+                Verdict::default(),
+            );
+        };
+        let is_remembered =
+            |uid: usize| matches!(failures.past(&uid.to_string(), 2), Past::Unhealthy(_));
+        (0..MAX_OBJECTS).for_each(record);
+        record(0);
+        assert!(is_remembered(1));
+
+        record(MAX_OBJECTS);
+        assert!(!is_remembered(1));
+        assert!(is_remembered(MAX_OBJECTS));
+    }
+}

@@ -137,3 +137,45 @@ pub(crate) fn awaits_pods(meta: &ManifestResourceMeta, conditions: &[Condition])
     };
     Health::from_conditions(conditions).is_some_and(|health| health.needs_polling(gvk))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use http::{Request, Response};
+    use kube::client::Body;
+    use muster_runtime::supervision;
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn every_list_of_pods_has_a_limit() {
+        let (queries, seen) = mpsc::channel();
+        let service = tower::service_fn(move |request: Request<Body>| {
+            let query = request.uri().query().unwrap_or_default();
+            let limit = query.split('&').find_map(|it| it.strip_prefix("limit="));
+            if request.uri().path().ends_with("/pods") {
+                queries.send(limit.unwrap_or_default().to_owned()).unwrap();
+            }
+            let answer = json!({"volumeBindingMode": "WaitForFirstConsumer", "items": []});
+            let body = Body::from(answer.to_string().into_bytes());
+            async { Ok::<_, tower::BoxError>(Response::new(body)) }
+        });
+        let client = kube::Client::new(service, "default");
+        let spoke = Spoke::new("test", client, supervision::Health::new());
+
+        let workload = json!({"apiVersion": "apps/v1", "kind": "StatefulSet",
+            "metadata": {"namespace": "shop", "name": "db", "uid": "1", "generation": 1},
+            "spec": {"replicas": 1, "selector": {"matchLabels": {"app": "db"}}},
+            "status": {"observedGeneration": 1, "updateRevision": "db-1"}});
+        judge(&spoke, &workload, 1).await;
+        assert_eq!(seen.try_iter().collect::<Vec<_>>(), ["50", "500"]);
+
+        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+            "metadata": {"namespace": "shop", "name": "data", "uid": "2"},
+            "spec": {"storageClassName": "local"}, "status": {"phase": "Pending"}});
+        judge(&spoke, &claim, 1).await;
+        assert_eq!(seen.try_iter().collect::<Vec<_>>(), ["500"]);
+    }
+}

@@ -82,7 +82,7 @@ pub(super) async fn preview(
     let clusters: Vec<_> = clusters.collect();
     if !timeout.is_zero() && !clusters.is_empty() {
         let asked = interruptible(async {
-            runs.create(&clusters).await;
+            runs.create(&clusters, MAX_QUESTION_BYTES).await;
             let _ = tokio::time::timeout(timeout, runs.wait()).await;
             Ok(())
         });
@@ -134,7 +134,7 @@ impl<'a> DryRuns<'a> {
         questions
     }
 
-    async fn create(&mut self, clusters: &[(&'a str, &Sides)]) {
+    async fn create(&mut self, clusters: &[(&'a str, &Sides)], max_bytes: usize) {
         let mut bytes = 0;
         let clusters: Vec<_> = clusters.iter().filter(|it| it.1.error.is_none()).collect();
         for batch in clusters.chunks(CONCURRENT_WRITES) {
@@ -142,7 +142,7 @@ impl<'a> DryRuns<'a> {
             for &&(cluster, sides) in batch {
                 if sides.is_offline {
                     self.failures.insert(cluster, NoAnswer::Offline);
-                } else if bytes > MAX_QUESTION_BYTES {
+                } else if bytes > max_bytes {
                     self.failures.insert(cluster, NoAnswer::TooLarge);
                 } else {
                     bytes += sides.new.iter().map(|it| it.get().len()).sum::<usize>();
@@ -260,5 +260,51 @@ impl<'a> DryRuns<'a> {
         }
         all.assume_types_of(&contents.new);
         Ok(all)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::{Request, Response};
+    use kube::client::Body;
+    use serde_json::json;
+
+    use super::*;
+    use crate::cli::access::Access;
+
+    #[tokio::test]
+    async fn clusters_beyond_the_size_of_all_dry_runs_get_an_estimate() {
+        let echo = tower::service_fn(|request: Request<Body>| async {
+            Ok::<_, tower::BoxError>(Response::new(request.into_body()))
+        });
+        let target = Target {
+            access: Access {
+                client: kube::Client::new(echo, "default"),
+                namespace: "default".to_owned(),
+            },
+            name: "web".to_owned(),
+        };
+        let manifest = json!({"apiVersion": "v1", "kind": "K", "metadata": {"name": "a"}});
+        let spec = json!({"workload": {"manifests": [manifest]}});
+        let sides = Sides {
+            new: vec![serde_json::value::to_raw_value(&spec).unwrap().into()],
+            ..Sides::default()
+        };
+        let mut runs = DryRuns {
+            target: &target,
+            plan: &Plan::default(),
+            scope: Scope::All,
+            id: "1".to_owned(),
+            asked: BTreeMap::new(),
+            failures: BTreeMap::new(),
+        };
+
+        let clusters = ["a", "b", "c"].map(|name| (name, &sides));
+        runs.create(&clusters, spec.to_string().len()).await;
+
+        assert_eq!(runs.asked.keys().copied().collect::<Vec<_>>(), ["a", "b"]);
+        let why = NoAnswer::TooLarge.to_string();
+        let estimate = sides.estimate(sides.contents(), &why);
+        assert_eq!(runs.compare("c", &sides), estimate);
     }
 }
