@@ -1,8 +1,8 @@
 //! Definitions of widely used software, as works deliver them: large and deep.
 //!
 //! Each bundle is delivered in as many works as needed, survives an agent restart without a write,
-//! is deleted with its works, and is adopted if it already exists. The agent must stay ready
-//! throughout.
+//! is deleted with its works unless it asks to stay, and is adopted if it already exists. The agent
+//! must stay ready throughout.
 
 use std::time::Duration;
 
@@ -90,6 +90,10 @@ fn name(definition: &Value) -> Result<&str> {
     name.with_context(|| format!("no name in {definition}"))
 }
 
+fn asks_to_stay(definition: &Value) -> bool {
+    definition["metadata"]["annotations"]["helm.sh/resource-policy"] == "keep"
+}
+
 struct Delivery {
     agent: Agent,
     definitions: Vec<Value>,
@@ -151,7 +155,17 @@ impl Delivery {
             .await?;
         }
         for definition in &self.definitions {
-            self.live(definition)?.is_absent().await?;
+            let live = self.live(definition)?;
+            if asks_to_stay(definition) {
+                let metadata = &live.get().await?["metadata"];
+                let is_released = metadata["ownerReferences"][0].is_null();
+                ensure!(
+                    is_released && metadata["deletionTimestamp"].is_null(),
+                    "{metadata}"
+                );
+            } else {
+                live.is_absent().await?;
+            }
         }
         Ok(())
     }
@@ -179,7 +193,7 @@ async fn deliver(world: World, bundle: &str, count: usize) -> Result<()> {
     }
     delivery.delete().await?;
 
-    for definition in &delivery.definitions {
+    for definition in delivery.definitions.iter().filter(|it| !asks_to_stay(it)) {
         delivery.live(definition)?.create(definition).await?;
     }
     delivery.apply().await?;
