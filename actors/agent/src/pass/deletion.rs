@@ -60,7 +60,10 @@ pub(crate) async fn remove(
     orphans: &Orphans<'_>,
 ) -> Result<Progress, ApiError> {
     let since = record.metadata.deletion_timestamp.as_ref();
-    if since.is_none() {
+    // After a crash, a terminating record without a cause would pass for one that a user has
+    // deleted. An eviction has its start time to show, and may still be called off.
+    let is_cause_first = cause == Some(Cause::WorkDeleted);
+    if since.is_none() && !is_cause_first {
         applied_work::delete(&env.spoke, record).await?;
     }
     let may_wait = since.is_none_or(|since| {
@@ -72,6 +75,9 @@ pub(crate) async fn remove(
         cause.filter(|_| *orphans == Orphans::new(None)),
     )
     .await?;
+    if since.is_none() && is_cause_first {
+        applied_work::delete(&env.spoke, record).await?;
+    }
     let resources = applied_work::recorded(record).to_vec();
     let sweep = Sweep::new(env, record, cause, orphans, may_wait);
     let Removed {
@@ -96,7 +102,7 @@ pub(crate) async fn remove(
     })
 }
 
-/// Makes a terminating record list all its objects, and name the cause. With that, an agent can go
+/// Makes a record that is to go list all its objects, and name the cause. With that, an agent can go
 /// on that no longer has the work. It gets none if only the work knows which objects to orphan.
 async fn prepare(
     env: &Env,

@@ -7,6 +7,7 @@
 use jiff::{SignedDuration, Timestamp};
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_core::ownership::untracked;
+use muster_core::removal::CAUSE_ANNOTATION;
 use serde_json::{Map, Value};
 use tracing::warn;
 
@@ -69,6 +70,10 @@ pub(super) async fn hold(
         if applied_work::annotation(record, WORK_STATE_ANNOTATION) != Some(&state) {
             changes.insert(WORK_STATE_ANNOTATION.into(), state.into());
         }
+    }
+    // From the interrupted deletion of an earlier work of this name.
+    if applied_work::annotation(record, CAUSE_ANNOTATION).is_some() {
+        changes.insert(CAUSE_ANNOTATION.into(), Value::Null);
     }
     if !changes.is_empty() {
         let owner = applied_work::owner(record);
