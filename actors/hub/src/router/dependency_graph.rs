@@ -42,6 +42,10 @@ impl DependencyGraph {
         }
         (node.generation, node.presence) = (generation, None);
         let before = std::mem::replace(&mut node.needs, needs.to_vec());
+        // Reports lag, and the new generation may delete works that a dependent has just followed.
+        for name in node.dependents.clone() {
+            self.0.entry(sibling(id, &name)).or_default().presence = None;
+        }
         for name in &before {
             let needed = self.0.entry(sibling(id, name)).or_default();
             needed.dependents.remove(&id.name);
