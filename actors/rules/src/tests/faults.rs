@@ -37,7 +37,13 @@ async fn changes_during_a_disconnect_are_delivered_once() {
         }
         let mut events = vec!["CREATE a", "CREATE b", "CREATE c"];
         world.expect_events("one", &events).await;
-        let lists = world.gate.asked(MAPS_OF_A, false).len();
+        // A request for one object only checks that the server has not been restored.
+        let full_lists = || {
+            let is_full = |query: &&String| !query.split('&').any(|it| it == "limit=1");
+            let asked = world.gate.asked(MAPS_OF_A, false);
+            asked.iter().filter(is_full).count()
+        };
+        let lists = full_lists();
         world.gate.refuse(MAPS_OF_A, 503);
         world.gate.break_watches(WatchFault::Cut);
         world.delete("a", "a").await;
@@ -56,8 +62,7 @@ async fn changes_during_a_disconnect_are_delivered_once() {
         world.expect_events("one", &events).await;
         sleep(Duration::from_secs(100)).await;
         world.expect_events("one", &events).await;
-        let lists = world.gate.asked(MAPS_OF_A, false).len() - lists;
-        assert_eq!(lists, usize::from(too_old));
+        assert_eq!(full_lists() - lists, usize::from(too_old));
         world.end().await;
     }
 }
