@@ -16,6 +16,7 @@ use muster_api::constants as names;
 use muster_api::placement::Placement;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
+use muster_core::replicaset::RemovalRules;
 use muster_hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};
 use muster_runtime::supervision::stop;
 use muster_testing::{Fault, Gate, World, eventually};
@@ -71,7 +72,12 @@ impl Hub {
             agents: None,
             notifications: None,
             events: None,
-            settings: HubSettings::default(),
+            settings: HubSettings {
+                // Removals wait by the wall clock, which these tests do not advance. Without the
+                // wait, a hub that took an incomplete list for a deselection would show at once.
+                removal: RemovalRules::IMMEDIATE,
+                ..HubSettings::default()
+            },
         };
         Self {
             world,
