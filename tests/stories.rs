@@ -62,7 +62,7 @@ mod stories {
 
 fn main() -> anyhow::Result<ExitCode> {
     // Only for `tests/run --all`. These build other programs, or run for long.
-    let slow = std::env::var_os("MUSTER_ALL_STORIES").map(|_| {
+    let slow = support::runs_all().then(|| {
         [
             stories::benches::stories(),
             stories::image::stories(),

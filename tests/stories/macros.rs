@@ -10,6 +10,11 @@ macro_rules! on_each_driver {
     ($($story:ident),+ $(,)?) => { register!(on_each_driver, $($story),+) };
 }
 
+/// Names stories after their functions and runs each with every driver and kind of hub.
+macro_rules! on_each_bed {
+    ($($story:ident),+ $(,)?) => { register!(on_each_bed, $($story),+) };
+}
+
 /// Names stories after their functions and runs each once: those about a part itself.
 macro_rules! once {
     ($($story:ident),+ $(,)?) => { register!(once, $($story),+) };

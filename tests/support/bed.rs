@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use muster_testing::free_ports;
 use serde_json::{Value, json};
 
@@ -14,6 +14,7 @@ use super::api_server::RealApiServer;
 use super::cluster::{Cluster, client_of, kubectl_at, unique_name};
 use super::control_plane::ControlPlane;
 use super::driver::Driver;
+use super::etcd::Etcd;
 use super::grpc::{GrpcPki, allow_works};
 use super::live::Live;
 use super::muster::{Ended, Muster, hub_kubeconfig, run_with};
@@ -43,6 +44,8 @@ pub(crate) struct Setup<'a> {
     pub(crate) hub: HubKind,
     /// Whether the cluster is this story's alone. Needed to delete CRDs that others use.
     pub(crate) own_cluster: bool,
+    /// Whether the story writes the decisions of placements, as OCM's scheduler would.
+    pub(crate) own_decisions: bool,
     /// More settings as dotted keys, such as `agent.eviction_grace = '5s'`.
     pub(crate) hub_settings: &'a str,
     pub(crate) agent_settings: &'a str,
@@ -60,7 +63,7 @@ impl From<Driver> for Setup<'_> {
 /// Keeps the API server of a hub running.
 enum HubApi {
     Embedded,
-    Kubernetes(Box<RealApiServer>),
+    Kubernetes(Box<(Etcd, RealApiServer)>),
     Controlled(Arc<ControlPlane>),
 }
 
@@ -99,7 +102,9 @@ impl Bed {
         };
         let hub_api = match setup.hub {
             HubKind::Embedded => HubApi::Embedded,
-            HubKind::Kubernetes => HubApi::Kubernetes(Box::new(servers.own_api_server().await?)),
+            HubKind::Kubernetes => {
+                HubApi::Kubernetes(Box::new(servers.own_etcd_and_api_server().await?))
+            }
             HubKind::Controlled => HubApi::Controlled(servers.own_control_plane().await?),
         };
         let account = unique_name("bed");
@@ -111,7 +116,7 @@ impl Bed {
         let data = dir.join("data");
         let on_kubernetes = |cluster: &Cluster| {
             let settings = format!(
-                "hub.api = 'kubeconfig'\nhub.kubeconfig = '{}'\nhub.resolve_placements = true",
+                "hub.api = 'kubeconfig'\nhub.kubeconfig = '{}'",
                 cluster.kubeconfig().display()
             );
             (cluster.kubeconfig().to_owned(), settings)
@@ -124,7 +129,7 @@ impl Bed {
                     data.display()
                 ),
             ),
-            HubApi::Kubernetes(server) => on_kubernetes(server.cluster()),
+            HubApi::Kubernetes(servers) => on_kubernetes(servers.1.cluster()),
             HubApi::Controlled(plane) => on_kubernetes(plane.cluster()),
         };
         let transport = match setup.driver {
@@ -136,7 +141,8 @@ impl Bed {
         };
         let mut bed = Self {
             hub_settings: format!(
-                "{store}\ntransport.driver = '{}'\n{transport}\n{}\n",
+                "{store}\nhub.resolve_placements = {}\ntransport.driver = '{}'\n{transport}\n{}\n",
+                !setup.own_decisions,
                 setup.driver.name(),
                 setup.hub_settings
             ),
@@ -180,6 +186,27 @@ impl Bed {
     /// Kills the hub, and with it the broker.
     pub(crate) async fn stop_hub(&mut self) -> Result<()> {
         self.hub.take().context("no hub runs")?.kill().await
+    }
+
+    /// Backs up the etcd of a hub on Kubernetes.
+    pub(crate) async fn back_up_etcd(&mut self) -> Result<()> {
+        let (etcd, server) = self.hub_servers()?;
+        etcd.back_up().await?;
+        server.kill_and_start().await
+    }
+
+    /// Restores that backup. The hub keeps running.
+    pub(crate) async fn restore_etcd(&mut self) -> Result<()> {
+        let (etcd, server) = self.hub_servers()?;
+        etcd.restore().await?;
+        server.kill_and_start().await
+    }
+
+    fn hub_servers(&mut self) -> Result<&mut (Etcd, RealApiServer)> {
+        match &mut self.hub_api {
+            HubApi::Kubernetes(servers) => Ok(servers),
+            _ => bail!("the hub has no etcd of its own"),
+        }
     }
 
     /// Starts the agent of a registered cluster. Any but [`EDGE`] is simulated.

@@ -1,10 +1,11 @@
 //! One etcd for all real API servers of a run, each under its own prefix.
 
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use tokio::net::TcpStream;
+use tokio::process::Command;
 
 use super::parts::{Part, Parts};
 use super::ports::on_free_ports;
@@ -15,6 +16,9 @@ use super::process::Process;
 pub(crate) struct Etcd {
     process: Process,
     url: String,
+    program: PathBuf,
+    args: Vec<OsString>,
+    dir: PathBuf,
 }
 
 impl Etcd {
@@ -34,11 +38,13 @@ impl Etcd {
                 format!("--initial-cluster=tests={peer_url}").into(),
                 format!("--unsafe-no-fsync={}", !fsync).into(),
             ];
-            let listens =
-                || async move { Ok(TcpStream::connect(("127.0.0.1", client)).await.map(drop)?) };
-            let log = dir.join("etcd.log");
-            let (process, ()) = Process::start("etcd", program, &args, &log, listens).await?;
-            Ok(Self { process, url })
+            Ok(Self {
+                process: spawn(program, &args, dir, &url).await?,
+                url,
+                program: program.to_owned(),
+                args,
+                dir: dir.to_owned(),
+            })
         })
         .await
     }
@@ -48,8 +54,36 @@ impl Etcd {
         &self.url
     }
 
+    /// Copies its data, for [`Self::restore`].
+    pub(super) async fn back_up(&mut self) -> Result<()> {
+        self.while_stopped("cp -r etcd backup").await
+    }
+
+    /// Goes back to the last backup, revision included.
+    pub(super) async fn restore(&mut self) -> Result<()> {
+        self.while_stopped("rm -r etcd && mv backup etcd").await
+    }
+
+    async fn while_stopped(&mut self, script: &str) -> Result<()> {
+        self.process.end().await?;
+        let mut shell = Command::new("sh");
+        let status = shell.args(["-c", script]).current_dir(&self.dir).status();
+        ensure!(status.await?.success(), "failed to run {script}");
+        self.process = spawn(&self.program, &self.args, &self.dir, &self.url).await?;
+        Ok(())
+    }
+
     /// Stops it.
     pub(crate) async fn stop(self) -> Result<()> {
         self.process.kill().await
     }
+}
+
+async fn spawn(program: &Path, args: &[OsString], dir: &Path, url: &str) -> Result<Process> {
+    let address = url.trim_start_matches("http://");
+    let listens = || async move { Ok(TcpStream::connect(address).await.map(drop)?) };
+    let log = dir.join("etcd.log");
+    Ok(Process::start("etcd", program, args, &log, listens)
+        .await?
+        .0)
 }

@@ -11,6 +11,7 @@ use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::{Instant, timeout};
 
+use super::bed::{HubKind, Setup};
 use super::driver::Driver;
 use super::leaks;
 use super::own_process::Unsupported;
@@ -64,6 +65,33 @@ impl Story {
         Driver::ALL.map(on).into()
     }
 
+    /// Like [`Self::on_each_driver`]. `tests/run --all` repeats each test with a hub on Kubernetes,
+    /// as `NAME::kube_on_kubernetes` and so on.
+    pub(crate) fn on_each_bed<Fut>(
+        name: &str,
+        body: fn(Arc<Servers>, Setup<'static>) -> Fut,
+    ) -> Vec<Self>
+    where
+        Fut: Future<Output = Result<()>> + Send + 'static,
+    {
+        let mut hubs = vec![(HubKind::Embedded, "")];
+        hubs.extend(runs_all().then_some((HubKind::Kubernetes, "_on_kubernetes")));
+        let on = |(hub, suffix): (HubKind, &str), driver: Driver| {
+            let setup = Setup {
+                hub,
+                ..driver.into()
+            };
+            Self {
+                name: format!("{name}::{}{suffix}", driver.name()),
+                limit: STORY_LIMIT,
+                body: Box::new(move |servers| Box::pin(body(servers, setup))),
+            }
+        };
+        let hubs = hubs.into_iter();
+        hubs.flat_map(|hub| Driver::ALL.map(|driver| on(hub, driver)))
+            .collect()
+    }
+
     /// A story about a part itself.
     pub(crate) fn once<Fut>(name: &str, body: fn(Arc<Servers>) -> Fut) -> Vec<Self>
     where
@@ -74,6 +102,12 @@ impl Story {
             limit: STORY_LIMIT,
             body: Box::new(move |servers| Box::pin(body(servers))),
         }]
+    }
+
+    /// Returns whether it is the test of a story for this driver.
+    pub(crate) fn runs_with(&self, driver: Driver) -> bool {
+        let variant = self.name.rsplit("::").next().unwrap_or_default();
+        variant.split('_').next() == Some(driver.name())
     }
 
     /// Sets its timeout.
@@ -105,6 +139,11 @@ impl Story {
             }
         })
     }
+}
+
+/// Returns whether this is a run of `tests/run --all`.
+pub(crate) fn runs_all() -> bool {
+    std::env::var_os("MUSTER_ALL_STORIES").is_some()
 }
 
 /// A missing part skips a story, except in CI, where it is a failure.

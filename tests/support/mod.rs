@@ -50,7 +50,7 @@ pub(crate) use cluster::{Cluster, client_of, kubectl_at, unique_name};
 pub(crate) use definitions::{initialize_storage, install_definitions};
 pub(crate) use driver::Driver;
 pub(crate) use embedded::EmbeddedApiServer;
-pub(crate) use harness::{Story, run};
+pub(crate) use harness::{Story, run, runs_all};
 pub(crate) use mosquitto::{Mosquitto, MosquittoConf};
 pub(crate) use ports::on_free_ports;
 pub(crate) use prometheus::Prometheus;

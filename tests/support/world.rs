@@ -178,6 +178,14 @@ impl Servers {
         self.start_real(&unique_name("own")).await
     }
 
+    /// Like [`Self::own_api_server`], with an etcd of its own.
+    pub(super) async fn own_etcd_and_api_server(&self) -> Result<(Etcd, RealApiServer)> {
+        let dir = &self.new_dir(&unique_name("own"))?;
+        let etcd = Etcd::start(&self.parts, dir, false).await?;
+        let server = RealApiServer::start(&self.parts, dir, &etcd, "api", Flavor::Plain).await?;
+        Ok((etcd, server))
+    }
+
     /// Like [`Self::own_api_server`], with an audit log.
     pub(crate) async fn audited_api_server(&self) -> Result<RealApiServer> {
         self.start_real_with(&unique_name("audited"), Flavor::Audited)

@@ -12,7 +12,7 @@ use crate::support::live::LIMIT;
 use crate::support::{Driver, Servers, Story, eventually, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
-    let mut stories = on_each_driver![an_application_lives_its_whole_life];
+    let mut stories = on_each_bed![an_application_lives_its_whole_life];
     stories.extend(once![
         a_large_application_survives_the_crd_of_ocm,
         printed_objects_can_be_applied_by_another_tool,
@@ -24,11 +24,11 @@ pub(super) fn stories() -> Vec<Story> {
 const APPLY: &str = "apply shop -f - --wait --timeout 4m";
 const LARGE: usize = 300_000;
 
-async fn an_application_lives_its_whole_life(servers: Arc<Servers>, driver: Driver) -> Result<()> {
-    let setup = Setup {
-        agent_settings: "feedback.poll_interval = '1s'",
-        ..driver.into()
-    };
+async fn an_application_lives_its_whole_life(
+    servers: Arc<Servers>,
+    mut setup: Setup<'static>,
+) -> Result<()> {
+    setup.agent_settings = "feedback.poll_interval = '1s'";
     let mut bed = Bed::start(&servers, setup).await?;
     let name = &unique_name("shop");
     let first = format!("{APPLY} -l name={EDGE} --target-namespace {name}");

@@ -10,15 +10,17 @@ use tokio::process::Command;
 
 use super::fixture::{has, shop};
 use crate::stories::rollout::{placement, set};
-use crate::support::bed::{Bed, EDGE};
+use crate::support::bed::{Bed, EDGE, Setup};
 use crate::support::muster::PROGRAM;
 use crate::support::{Driver, Servers, Story, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
-    let mut stories = on_each_driver![orphaned_objects_outlive_their_set];
+    let mut stories = on_each_bed![
+        orphaned_objects_outlive_their_set,
+        a_narrower_placement_shows_its_deletions,
+    ];
     stories.extend(once![
         the_parts_of_a_set_have_one_diff,
-        a_narrower_placement_shows_its_deletions,
         a_terminal_is_asked_before_data_is_deleted,
         bad_input_writes_nothing,
     ]);
@@ -120,8 +122,11 @@ async fn the_parts_of_a_set_have_one_diff(servers: Arc<Servers>) -> Result<()> {
     Ok(())
 }
 
-async fn a_narrower_placement_shows_its_deletions(servers: Arc<Servers>) -> Result<()> {
-    let bed = Bed::start(&servers, Driver::Mqtt).await?;
+async fn a_narrower_placement_shows_its_deletions(
+    servers: Arc<Servers>,
+    setup: Setup<'static>,
+) -> Result<()> {
+    let bed = Bed::start(&servers, setup).await?;
     let name = install(&bed).await?;
     let deletions = [
         "in 1 cluster (edge):",
@@ -205,8 +210,11 @@ async fn a_terminal_is_asked_before_data_is_deleted(servers: Arc<Servers>) -> Re
     bed.live("/api/v1/namespaces", &name).is_absent().await
 }
 
-async fn orphaned_objects_outlive_their_set(servers: Arc<Servers>, driver: Driver) -> Result<()> {
-    let mut bed = Bed::start(&servers, driver).await?;
+async fn orphaned_objects_outlive_their_set(
+    servers: Arc<Servers>,
+    setup: Setup<'static>,
+) -> Result<()> {
+    let mut bed = Bed::start(&servers, setup).await?;
     let name = install(&bed).await?;
     bed.stop_agent(EDGE).await?;
     let printed = bed.exits(3, "delete web --orphan --timeout 1s", "").await?;

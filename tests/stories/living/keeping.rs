@@ -8,15 +8,15 @@ use serde_json::{Value, json};
 use super::fixture::{Site, set_of};
 use crate::support::bed::{EDGE, Setup};
 use crate::support::live::{Live, owners};
-use crate::support::{Driver, Servers, Story};
+use crate::support::{Servers, Story};
 
 pub(super) fn stories() -> Vec<Story> {
-    let mut stories = on_each_driver![objects_outlive_their_record];
-    stories.extend(once![
+    on_each_bed![
+        objects_outlive_their_record,
         objects_outlive_the_crd_of_their_record,
         data_outlives_its_manifest_and_pruning_waits_for_health,
-    ]);
-    stories
+        a_rollback_deletes_no_data,
+    ]
 }
 
 const RECORDS: &str = "/apis/work.open-cluster-management.io/v1/appliedmanifestworks";
@@ -38,8 +38,8 @@ async fn gets_a_new_record(live: &Live, before: &Value) -> Result<()> {
     Ok(())
 }
 
-async fn objects_outlive_their_record(servers: Arc<Servers>, driver: Driver) -> Result<()> {
-    let mut site = Site::start(&servers, driver).await?;
+async fn objects_outlive_their_record(servers: Arc<Servers>, setup: Setup<'static>) -> Result<()> {
+    let mut site = Site::start(&servers, setup).await?;
     let set = set_of("web", "ServerSideApply", &[site.config_map("a", "1")]);
     site.roll_out(&set).await?;
     let map = site.live("api/v1", "configmaps", "a");
@@ -72,11 +72,11 @@ async fn objects_outlive_their_record(servers: Arc<Servers>, driver: Driver) -> 
     map.disappears().await
 }
 
-async fn objects_outlive_the_crd_of_their_record(servers: Arc<Servers>) -> Result<()> {
-    let setup = Setup {
-        own_cluster: true,
-        ..Setup::default()
-    };
+async fn objects_outlive_the_crd_of_their_record(
+    servers: Arc<Servers>,
+    mut setup: Setup<'static>,
+) -> Result<()> {
+    setup.own_cluster = true;
     let site = Site::start(&servers, setup).await?;
     site.roll_out(&set_of("web", "Update", &[site.deployment("web", "web:1")]))
         .await?;
@@ -92,8 +92,9 @@ async fn objects_outlive_the_crd_of_their_record(servers: Arc<Servers>) -> Resul
 
 async fn data_outlives_its_manifest_and_pruning_waits_for_health(
     servers: Arc<Servers>,
+    setup: Setup<'static>,
 ) -> Result<()> {
-    let site = Site::start(&servers, Driver::Kube).await?;
+    let site = Site::start(&servers, setup).await?;
     let [adopted, occupied, empty] =
         ["", "-occupied", "-empty"].map(|it| site.namespace.clone() + it);
     let namespace =
@@ -141,5 +142,42 @@ async fn data_outlives_its_manifest_and_pruning_waits_for_health(
     let agent = site.bed.agent(EDGE)?;
     agent
         .metric_is("muster_agent_deletions_total", "ManifestRemoved", 1.0)
+        .await
+}
+
+async fn a_rollback_deletes_no_data(servers: Arc<Servers>, setup: Setup<'static>) -> Result<()> {
+    let site = Site::start(&servers, setup).await?;
+    let claim = |name| {
+        let mut claim = site.manifest("v1", "PersistentVolumeClaim", name);
+        claim["spec"] = json!({"accessModes": ["ReadWriteOnce"],
+            "resources": {"requests": {"storage": "1Gi"}}});
+        claim
+    };
+    let live_claim = |name| site.live("api/v1", "persistentvolumeclaims", name);
+    let set = |image: &str, more: &[Value]| {
+        let manifests = [&[site.deployment("web", image)], more].concat();
+        let mut set = set_of("web", "ServerSideApply", &manifests);
+        set["spec"]["onFailure"] = "Rollback".into();
+        set
+    };
+    let before = live_claim("adopted").create(&claim("adopted")).await?;
+    site.roll_out(&set("web:1", &[])).await?;
+
+    let added = [claim("adopted"), claim("new"), site.config_map("new", "1")];
+    site.apply(&set("missing:2", &added)).await?;
+    let status = "rollout status web --timeout 120s";
+    let printed = site.bed.exits(3, status, "").await?;
+    ensure!(printed.contains("rolled back"), "{printed}");
+    site.live("api/v1", "configmaps", "new")
+        .disappears()
+        .await?;
+    for name in ["adopted", "new"] {
+        let is_released = |it: &Value| owners(it).is_empty();
+        let live = live_claim(name).is("be released", is_released).await?;
+        ensure!(live["metadata"]["deletionTimestamp"].is_null(), "{live}");
+    }
+    let after = live_claim("adopted").get().await?;
+    ensure!(after["metadata"]["uid"] == before["metadata"]["uid"]);
+    site.has_event("Kept", &format!("{}/new", site.namespace))
         .await
 }

@@ -3,6 +3,7 @@
 mod fixture;
 mod jobs;
 mod keeping;
+mod webhook;
 mod writers;
 
 use crate::support::Story;

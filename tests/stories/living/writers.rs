@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::fixture::{Site, set_of};
+use super::webhook::Webhook;
 use crate::support::{Driver, Servers, Story};
 
 pub(super) fn stories() -> Vec<Story> {
@@ -17,6 +18,7 @@ pub(super) fn stories() -> Vec<Story> {
 
 async fn what_others_add_survives_restarts_and_upgrades(servers: Arc<Servers>) -> Result<()> {
     let mut site = Site::start(&servers, Driver::Kube).await?;
+    let _webhook = Webhook::register(&site).await?;
     let sets = |site: &Site, image| {
         let mut secret = site.manifest("v1", "Secret", "filled");
         secret["stringData"] = json!({"shipped": image});
@@ -46,8 +48,14 @@ async fn what_others_add_survives_restarts_and_upgrades(servers: Arc<Servers>) -
     }
     for name in ["update", "apply"] {
         let live = site.live("apis/apps/v1", "deployments", name).get().await?;
-        let image = &live["spec"]["template"]["spec"]["containers"][0]["image"];
-        ensure!(live["spec"]["replicas"] == 3 && image == "web:2", "{live}");
+        let containers = &live["spec"]["template"]["spec"]["containers"];
+        ensure!(
+            live["spec"]["replicas"] == 3
+                && containers[0]["image"] == "mirror/web:2"
+                && containers[1]["name"] == "sidecar"
+                && containers[2].is_null(),
+            "{live}"
+        );
     }
     let expected = json!({"key": "a2V5", "shipped": "d2ViOjI="});
     secret.has_data(expected).await.map(drop)

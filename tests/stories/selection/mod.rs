@@ -6,12 +6,13 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use crate::support::bed::{Bed, EDGE, HubKind, Setup};
-use crate::support::live::{LIMIT, Live};
+use crate::support::live::{LIMIT, Live, state};
 use crate::support::{Driver, Servers, Story, eventually};
 
 pub(crate) fn stories() -> Vec<Story> {
-    let mut stories = on_each_driver![
+    let mut stories = on_each_bed![
         mistakes_with_placements_leave_a_claim_alone,
+        a_cluster_keeps_its_work_between_two_decisions,
         an_object_keeps_its_uid_when_it_moves_between_parts,
     ];
     stories.extend(once![
@@ -72,9 +73,13 @@ async fn works(bed: &Bed) -> Result<String> {
 
 async fn mistakes_with_placements_leave_a_claim_alone(
     servers: Arc<Servers>,
-    driver: Driver,
+    mut setup: Setup<'static>,
 ) -> Result<()> {
-    Box::pin(make_mistakes(&servers, driver.into())).await
+    // Only a controller empties a deleted namespace.
+    if setup.hub == HubKind::Kubernetes {
+        setup.hub = HubKind::Controlled;
+    }
+    Box::pin(make_mistakes(&servers, setup)).await
 }
 
 async fn mistakes_on_a_kubernetes_hub_leave_a_claim_alone(servers: Arc<Servers>) -> Result<()> {
@@ -168,11 +173,54 @@ async fn make_mistakes(servers: &Servers, mut setup: Setup<'_>) -> Result<()> {
         .await
 }
 
+async fn a_cluster_keeps_its_work_between_two_decisions(
+    servers: Arc<Servers>,
+    mut setup: Setup<'static>,
+) -> Result<()> {
+    (setup.own_decisions, setup.hub_settings) = (true, "hub.deselect_after = '2m'");
+    let bed = Bed::start(&servers, setup).await?;
+    bed.register("east").await?;
+    bed.kubectl("create namespace team", "").await?;
+    let (rest, apply) = (bed.hub_rest().await?, "apply -n team -f -");
+    let live = |resource: &str, name: &str| {
+        let collection = format!("/apis/{CLUSTER_API}/namespaces/team/{resource}");
+        Live::new(rest.clone(), &collection, name)
+    };
+    let decide = async |name: &str, clusters: &[&str]| {
+        let decision = json!({"apiVersion": CLUSTER_API, "kind": "PlacementDecision", "metadata":
+            {"name": name, "labels": {"cluster.open-cluster-management.io/placement": "all"}}});
+        bed.kubectl(apply, &decision.to_string()).await?;
+        let entry = |it| json!({"clusterName": it, "reason": ""});
+        let status = json!({"decisions": clusters.iter().map(entry).collect::<Value>()});
+        live("placementdecisions", name).set_status(status).await
+    };
+    bed.kubectl(apply, &everywhere("all")).await?;
+    decide("all-1", &[EDGE]).await?;
+    decide("all-2", &["east"]).await?;
+    let count = json!({"numberOfSelectedClusters": 2});
+    live("placements", "all").set_status(count).await?;
+    let namespace = bed.cluster().namespace().await?;
+    let web = set("web", "all", &[config_map(&namespace, "a")], json!({}));
+    bed.kubectl(apply, &web).await?;
+    says(&bed, "available in 1/2").await?;
+    let map = bed.live(&format!("/api/v1/namespaces/{namespace}/configmaps"), "a");
+    let before = (works(&bed).await?, state(&map.get().await?));
+
+    // OCM's scheduler writes one decision after the other.
+    decide("all-1", &[]).await?;
+    says(&bed, "available in 0/").await?;
+    decide("all-2", &["east", EDGE]).await?;
+    says(&bed, "available in 1/2").await?;
+    let after = (works(&bed).await?, state(&map.get().await?));
+    ensure!(after == before, "{before:?} {after:?}");
+    Ok(())
+}
+
 async fn an_object_keeps_its_uid_when_it_moves_between_parts(
     servers: Arc<Servers>,
-    driver: Driver,
+    setup: Setup<'static>,
 ) -> Result<()> {
-    let bed = Bed::start(&servers, driver).await?;
+    let bed = Bed::start(&servers, setup).await?;
     let namespace = bed.cluster().namespace().await?;
     let live = |name| bed.live(&format!("/api/v1/namespaces/{namespace}/configmaps"), name);
     bed.kubectl("apply -f -", &everywhere("all")).await?;

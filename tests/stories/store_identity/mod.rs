@@ -9,8 +9,7 @@ use kube::{Client, Config};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::support::bed::{Bed, EDGE, Setup};
-
+use crate::support::bed::{Bed, EDGE, HubKind, Setup};
 use crate::support::live::{LIMIT, Live, state};
 use crate::support::muster::{Muster, run_to_end};
 use crate::support::parts::Part;
@@ -18,12 +17,17 @@ use crate::support::postgres::Postgres;
 use crate::support::{Driver, Rest, Servers, Story, eventually};
 
 pub(crate) fn stories() -> Vec<Story> {
-    let mut stories = on_each_driver![a_restore_deletes_nothing_before_the_grace_period];
-    stories.extend(once![
+    let mut stories = on_each_driver![
+        a_restore_deletes_nothing_before_the_grace_period,
+        a_restored_etcd_deletes_nothing_and_hides_no_edit,
         a_dropped_database_is_left_alone_until_it_is_restored_or_confirmed,
-        a_hub_without_its_volume_answers_503_until_it_is_back_or_confirmed,
-        an_agent_on_an_old_disk_changes_nothing,
-    ]);
+    ];
+    // With the `kube` driver, an agent has no disk, and does not trust a hub that has lost its own.
+    let over_events =
+        on_each_driver![a_hub_without_its_volume_answers_503_until_it_is_back_or_confirmed];
+    let with_disks = on_each_bed![an_agent_on_an_old_disk_changes_nothing];
+    let all = over_events.into_iter().chain(with_disks);
+    stories.extend(all.filter(|it| !it.runs_with(Driver::Kube)));
     stories
 }
 
@@ -161,19 +165,16 @@ async fn is_ready(hub: &Muster) -> Result<()> {
 }
 
 /// Starts a site whose agent keeps its works in the folder `works` of `dir`.
-async fn with_agent_disk(servers: &Servers, driver: Driver, dir: &Path) -> Result<Site> {
-    let agent_settings = &match driver {
+async fn with_agent_disk(servers: &Servers, setup: Setup<'_>, dir: &Path) -> Result<Site> {
+    let agent_settings = &match setup.driver {
         Driver::Kube => String::new(),
         _ => format!("mqtt.data_dir = '{}/works'\n", dir.display()),
     };
-    Site::start(
-        servers,
-        Setup {
-            agent_settings,
-            ..driver.into()
-        },
-    )
-    .await
+    let setup = Setup {
+        agent_settings,
+        ..setup
+    };
+    Site::start(servers, setup).await
 }
 
 async fn a_restore_deletes_nothing_before_the_grace_period(
@@ -181,7 +182,7 @@ async fn a_restore_deletes_nothing_before_the_grace_period(
     driver: Driver,
 ) -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let mut site = with_agent_disk(&servers, driver, dir.path()).await?;
+    let mut site = with_agent_disk(&servers, driver.into(), dir.path()).await?;
     let backup = dir.path().join("backup").display().to_string();
     site.roll_out(&["old"], "one").await?;
     site.succeeds(&["backup", &backup]).await?;
@@ -198,6 +199,10 @@ async fn a_restore_deletes_nothing_before_the_grace_period(
         code == Some(1) && output.contains("muster restore"),
         "{output}"
     );
+    // As Windows PowerShell saves it.
+    let text = format!("\u{feff}{}", std::fs::read_to_string(&backup)?).replace('\n', "\r\n");
+    let saved: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(&backup, saved)?;
     let output = site.succeeds(&["restore", &backup]).await?;
     ensure!(
         output.contains("default/new-") && !output.contains("default/old-"),
@@ -224,10 +229,42 @@ async fn a_restore_deletes_nothing_before_the_grace_period(
     site.map("new").disappears().await
 }
 
-async fn an_agent_on_an_old_disk_changes_nothing(servers: Arc<Servers>) -> Result<()> {
+async fn a_restored_etcd_deletes_nothing_and_hides_no_edit(
+    servers: Arc<Servers>,
+    driver: Driver,
+) -> Result<()> {
+    let setup = Setup {
+        hub: HubKind::Kubernetes,
+        ..driver.into()
+    };
+    let mut site = Site::start(&servers, setup).await?;
+    site.roll_out(&["old"], "one").await?;
+    site.bed.back_up_etcd().await?;
+    // The restored server must not catch up before its clients are back.
+    let namespace = Live::new(site.bed.hub_rest().await?, "/api/v1/namespaces", "default");
+    for write in 0..300 {
+        let patch = json!({"metadata": {"annotations": {"write": write.to_string()}}});
+        namespace.merge(patch).await?;
+    }
+    site.roll_out(&["old", "added"], "two").await?;
+    site.roll_out(&["new"], "two").await?;
+    let before = [site.state("added").await?, site.state("new").await?];
+
+    site.bed.restore_etcd().await?;
+    site.roll_out(&["old"], "three").await?;
+    site.announces("added").await?;
+    site.announces("new").await?;
+    ensure!(before == [site.state("added").await?, site.state("new").await?]);
+    Ok(())
+}
+
+async fn an_agent_on_an_old_disk_changes_nothing(
+    servers: Arc<Servers>,
+    setup: Setup<'static>,
+) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (works, copy) = (dir.path().join("works"), dir.path().join("copy"));
-    let mut site = with_agent_disk(&servers, Driver::Mqtt, dir.path()).await?;
+    let mut site = with_agent_disk(&servers, setup, dir.path()).await?;
     site.roll_out(&["web"], "one").await?;
     site.roll_out(&["gone"], "one").await?;
     site.bed.stop_agent(EDGE).await?;
@@ -274,8 +311,9 @@ async fn an_agent_on_an_old_disk_changes_nothing(servers: Arc<Servers>) -> Resul
 
 async fn a_hub_without_its_volume_answers_503_until_it_is_back_or_confirmed(
     servers: Arc<Servers>,
+    driver: Driver,
 ) -> Result<()> {
-    let mut site = Site::start(&servers, Driver::Mqtt.into()).await?;
+    let mut site = Site::start(&servers, driver.into()).await?;
     site.roll_out(&["web"], "one").await?;
     let (before, dir) = (site.state("web").await?, site.bed.dir().to_owned());
     site.bed.stop_hub().await?;
@@ -320,6 +358,7 @@ async fn recreate(database: &Postgres) -> Result<()> {
 
 async fn a_dropped_database_is_left_alone_until_it_is_restored_or_confirmed(
     servers: Arc<Servers>,
+    driver: Driver,
 ) -> Result<()> {
     let (database, programs) = (servers.postgres().await?, servers.part(Part::Postgres)?);
     let hub_settings = &format!(
@@ -330,7 +369,7 @@ async fn a_dropped_database_is_left_alone_until_it_is_restored_or_confirmed(
     );
     let setup = Setup {
         hub_settings,
-        ..Driver::Kube.into()
+        ..driver.into()
     };
     let mut site = Site::start(&servers, setup).await?;
     site.roll_out(&["web"], "one").await?;

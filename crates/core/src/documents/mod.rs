@@ -11,6 +11,7 @@ mod tests;
 mod text;
 mod tree;
 
+use std::borrow::Cow;
 use std::fmt;
 
 use serde_json::{Map, Value};
@@ -89,17 +90,29 @@ pub fn read(file: &str, bytes: &[u8]) -> Result<Vec<Document>, ReadError> {
     Ok(documents)
 }
 
+/// Returns the contents of a file as text, without a byte order mark.
+///
+/// # Errors
+///
+/// Fails unless they are UTF-8, or UTF-16 with a byte order mark.
+pub fn decode<'a>(file: &str, bytes: &'a [u8]) -> Result<Cow<'a, str>, ReadError> {
+    text::decode(bytes).map_err(|at| located(file, at))
+}
+
+fn located(file: &str, (line, problem): (usize, Problem)) -> ReadError {
+    ReadError {
+        place: format!("{file}:{line}"),
+        problem,
+    }
+}
+
 /// Returns the documents of any shape in the contents of a file, each with its first line.
 ///
 /// # Errors
 ///
 /// Fails on the first document that is malformed or exceeds a limit.
 pub fn values(file: &str, bytes: &[u8]) -> Result<Vec<(usize, Value)>, ReadError> {
-    let values = text::decode(bytes).and_then(|text| tree::parse(&text));
-    values.map_err(|(line, problem)| ReadError {
-        place: format!("{file}:{line}"),
-        problem,
-    })
+    tree::parse(&decode(file, bytes)?).map_err(|at| located(file, at))
 }
 
 fn flatten(mut document: Document, out: &mut Vec<Document>) -> Result<(), ReadError> {

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::File;
-use std::io::BufReader;
+use std::io::{self, BufRead, BufReader, Cursor};
 use std::path::Path;
 
 use kube::Client;
 use muster_apiserver::{Backup, BackupEntry, RestoreError, Storage};
+use muster_core::documents;
 
 use super::kinds::{kinds, resource};
 use super::recreate::Recreation;
@@ -22,7 +23,7 @@ pub(super) async fn import(
     file: &Path,
     settings: &Settings,
 ) -> Result<String, Box<dyn std::error::Error + Send + Sync>> {
-    let open = || Backup::open(BufReader::new(File::open(file)?));
+    let open = || Backup::open(read_text(file)?);
     let is_embedded = settings.hub.api == HubApi::Embedded;
     let (storage, mut report) = (runtime::storage(settings)?, String::new());
     if !is_embedded {
@@ -65,6 +66,17 @@ pub(super) async fn import(
         }
     }
     Ok(report)
+}
+
+/// Streams a file. One with a byte order mark, as Windows saves it, is decoded in memory.
+fn read_text(file: &Path) -> io::Result<Box<dyn BufRead + Send>> {
+    let mut reader = BufReader::new(File::open(file)?);
+    if reader.fill_buf()?.first().is_none_or(u8::is_ascii) {
+        return Ok(Box::new(reader));
+    }
+    let bytes = std::fs::read(file)?;
+    let text = documents::decode(&file.to_string_lossy(), &bytes).map_err(io::Error::other)?;
+    Ok(Box::new(Cursor::new(text.into_owned())))
 }
 
 /// Says which of the sets that the hub last had are not in a backup.
