@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use muster_cloudevents::{Action, Agent, Source};
-use muster_core::feedback::{FeedbackLimits, FeedbackPlan};
-use muster_core::manifest::Gvk;
 use muster_informers::WatchedObject;
+use muster_work::feedback::{FeedbackLimits, FeedbackPlan};
+use muster_work::manifest::Gvk;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};

@@ -1,6 +1,6 @@
 //! P7: what it costs to read the feedback values of an object.
 //!
-//! Subject: `muster_core::feedback` reads the three well-known values of a Deployment and one path
+//! Subject: `muster_work::feedback` reads the three well-known values of a Deployment and one path
 //! with a filter, from the object's bytes and from the decoded object. Floors, in the same rounds:
 //! code that is written for just these values, and a copy of the result. Peer: upstream's
 //! evaluation, as recorded.
@@ -12,8 +12,8 @@ use std::hint::black_box;
 
 use anyhow::{Result, ensure};
 use muster_api::work::FeedbackRule;
-use muster_core::feedback::{FeedbackLimits, FeedbackPlan};
-use muster_core::manifest::Gvk;
+use muster_work::feedback::{FeedbackLimits, FeedbackPlan};
+use muster_work::manifest::Gvk;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};

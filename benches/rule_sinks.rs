@@ -21,12 +21,12 @@ use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use muster_cloudevents::Outgoing;
 use muster_cloudevents::bus::{Bus, BusEvent, Connection, Loopback, Session};
-use muster_core::rule_events::{Event, ObjectKey, Operation, State};
-use muster_core::watch_plan::Resource;
-use muster_core::watch_rules::Ordered;
 use muster_gitfiles::{Branches, Config};
 use muster_rules::SinkFactory;
 use muster_rules::sinks::{GitSinks, LogSinks, LogTarget, MqttSinks, Sink};
+use muster_watchrules::rule_events::{Event, ObjectKey, Operation, State};
+use muster_watchrules::watch_plan::Resource;
+use muster_watchrules::watch_rules::Ordered;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 

@@ -30,8 +30,8 @@ use kube::api::{ListParams, Patch, PatchParams, PostParams, WatchParams};
 use kube::{Api, Client};
 use muster_api::rules::{WatchRule, WatchRuleStatus};
 use muster_apiserver::ApiServer;
-use muster_core::watch_rules::{CompiledRule, RuleKind, RuleName, compile_watch_rule};
 use muster_rules::{ObservedRule, rule_slot};
+use muster_watchrules::watch_rules::{CompiledRule, RuleKind, RuleName, compile_watch_rule};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

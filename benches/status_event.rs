@@ -1,6 +1,6 @@
 //! P4: what one status event costs the hub for a replica set of N clusters.
 //!
-//! A pure library bench. Subject: `muster_core::replicaset` takes the event in, adjusts counters
+//! A pure library bench. Subject: `muster_fleet::replicaset` takes the event in, adjusts counters
 //! and sums, and looks for wanted writes. Control, in the same rounds: the state is computed from
 //! scratch for each event; its cost must grow with N, or the bench cannot see growth. Floor, in the
 //! same rounds: a hash map that keeps the newest facts of each work and nothing else. It grows too,
@@ -11,7 +11,7 @@
 use std::collections::HashMap;
 use std::hint::black_box;
 
-use muster_core::replicaset::{WorkFacts, WorkKey};
+use muster_fleet::replicaset::{WorkFacts, WorkKey};
 use serde_json::json;
 
 use crate::support::figure::{Figure, Report};

@@ -13,12 +13,12 @@ use jiff::Timestamp;
 use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
-use muster_core::availability::{FetchOutcome, manifest_available};
-use muster_core::conditions::{
+use muster_work::availability::{FetchOutcome, manifest_available};
+use muster_work::conditions::{
     self, aggregate, manifest_applied, merge_manifest_conditions, prune_rule_conditions,
     work_applied,
 };
-use muster_core::feedback::{self, Feedback, FeedbackLimits, FeedbackPlan};
+use muster_work::feedback::{self, Feedback, FeedbackLimits, FeedbackPlan};
 use serde_json::json;
 
 use crate::support::figure::{Figure, Report};

@@ -16,8 +16,8 @@ use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
-use muster_core::explain::{FetchedSet, FetchedWork, Lookup};
-use muster_core::replicaset::{Neighbour, PlacementRef, SetConfig, owner_label};
+use muster_fleet::replicaset::{Neighbour, PlacementRef, SetConfig, owner_label};
+use muster_inspect::explain::{FetchedSet, FetchedWork, Lookup};
 use muster_runtime::listing::list_each;
 use serde::de::DeserializeOwned;
 

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use muster_core::documents::{self, Document, MAX_INPUT_BYTES, ReadError};
+use muster_yaml::documents::{self, Document, MAX_INPUT_BYTES, ReadError};
 
 use crate::print;
 

@@ -5,11 +5,11 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use muster_core::replicaset::{
+use muster_fleet::replicaset::{
     Decision, PlacementFacts, PlacementRef, Policy, ReplicaSet, Report, ResourceKey, Template,
     Value, WorkFacts, WorkKey, work_name,
 };
-use muster_core::rollout::{ConditionFacts, Gates, Truth, WorkConditions};
+use muster_fleet::rollout::{ConditionFacts, Gates, Truth, WorkConditions};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};

@@ -14,13 +14,13 @@ use kube::{Api, Client};
 use muster_agent::{AgentDeps, AgentSettings, ClusterAgent};
 use muster_api::rules::WatchRule;
 use muster_apiserver::{ApiServer, Storage};
-use muster_core::rule_events::{Event, QueueCapacity};
-use muster_core::watch_plan::WatchLimits;
-use muster_core::watch_rules::Exclusions;
 use muster_hub::register_cluster;
 use muster_rules::sinks::{Sink, SinkError};
 use muster_rules::{RuleSettings, RulesDeps, SinkFactory};
 use muster_runtime::supervision::{Health, Io, Registry, stop};
+use muster_watchrules::rule_events::{Event, QueueCapacity};
+use muster_watchrules::watch_plan::WatchLimits;
+use muster_watchrules::watch_rules::Exclusions;
 use serde_json::json;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 

@@ -6,9 +6,9 @@ use actix::{Actor, Addr};
 use anyhow::{Result, ensure};
 use muster_agent::WatchedGroup;
 use muster_api::work::ManifestResourceMeta;
-use muster_core::watch_plan::WatchLimits;
 use muster_informers::{ObjectRouter, WatchSupervisor};
 use muster_runtime::supervision::{Health, Io, Registry};
+use muster_watchrules::watch_plan::WatchLimits;
 use tokio::sync::watch;
 
 use super::fixtures;

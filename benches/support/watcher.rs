@@ -16,9 +16,9 @@ use kube::runtime::reflector::{self, Store, reflector};
 use kube::runtime::watcher::{self, watcher};
 use kube::{Api, Client};
 use muster_agent::WatchedGroup;
-use muster_core::watch_plan::WatchLimits;
 use muster_informers::WatchSupervisor;
 use muster_runtime::supervision::{Health, Io, Registry};
+use muster_watchrules::watch_plan::WatchLimits;
 use serde_json::Value;
 use tokio::sync::watch;
 

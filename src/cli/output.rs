@@ -45,7 +45,7 @@ pub(super) fn document(
         }
         Output::Yaml | Output::Wide => {
             let json = serde_json::to_string(value);
-            match json.and_then(|json| muster_core::yaml::from_json(&json)) {
+            match json.and_then(|json| muster_yaml::from_json(&json)) {
                 Ok(yaml) => Ok(yaml.trim_end().to_owned()),
                 Err(source) => Err(CommandError::Yaml { what, source }),
             }

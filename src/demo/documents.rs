@@ -6,7 +6,7 @@ use kube::api::{DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::GroupVersionKind;
 use kube::discovery::{self, Scope};
 use kube::{Api, Client, ResourceExt};
-use muster_core::documents::{self, Document};
+use muster_yaml::documents::{self, Document};
 use serde_json::json;
 
 use crate::input::{self, InputError};

@@ -190,7 +190,7 @@ impl Set {
         .and_then(|condition| condition.observed_generation);
         let namespace = set.namespace().unwrap_or_default();
         Self {
-            label: muster_core::replicaset::owner_label(&namespace, &set.name_any()),
+            label: muster_fleet::replicaset::owner_label(&namespace, &set.name_any()),
             line: format!("{}  {phase}  {}", key(set), status.message),
             feedback: feedback.collect(),
             ready: (!ready.is_empty()).then(|| ready.iter().sum()),

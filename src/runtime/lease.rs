@@ -14,7 +14,7 @@ use actix::Addr;
 use kube::Client;
 use muster_runtime::lease::{Leadership, LeaseDeps, LeaseHolder, LeaseSettings};
 use muster_runtime::supervision::stop;
-use sha2::{Digest, Sha256};
+use ring::digest::{SHA256, digest};
 use tokio::sync::watch;
 use tracing::info;
 
@@ -205,10 +205,10 @@ fn identity(lease: &str) -> String {
     let uuid = location.map_or_else(
         || uuid(4, rand::random()),
         |location| {
-            let hash = Sha256::digest(location);
+            let hash = digest(&SHA256, location.as_ref());
             uuid(
                 8,
-                hash[..16]
+                hash.as_ref()[..16]
                     .iter()
                     .fold(0, |bits, byte| bits << 8 | u128::from(*byte)),
             )
@@ -230,7 +230,10 @@ fn try_claim(location: &str) -> bool {
     use std::os::linux::net::SocketAddrExt as _;
     use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-    let name = format!("muster-lease-{:x}", Sha256::digest(location));
+    let name = format!(
+        "muster-lease-{}",
+        hex::encode(digest(&SHA256, location.as_ref()))
+    );
     let socket =
         SocketAddr::from_abstract_name(name).and_then(|address| UnixDatagram::bind_addr(&address));
     // Leak the socket to hold the claim for the life of the process.

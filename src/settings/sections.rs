@@ -5,7 +5,7 @@ use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use muster_core::replicaset::RemovalRules;
+use muster_fleet::replicaset::RemovalRules;
 use serde::Deserialize;
 
 use super::problem::Conflict;

@@ -4,7 +4,6 @@ use http::Request;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http_body_util::BodyExt;
 use muster_apiserver::ApiServer;
-use muster_core::yaml;
 use muster_fuzz::Corpus;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -170,7 +169,11 @@ fn fuzz_api_writes_and_patches() {
 
 #[test]
 fn fuzz_api_yaml() {
-    let encode = |kind: &Value| yaml::from_json(&kind["object"].to_string()).unwrap().into();
+    let encode = |kind: &Value| {
+        muster_yaml::from_json(&kind["object"].to_string())
+            .unwrap()
+            .into()
+    };
     Api::start().fuzz_encoding("application/yaml", encode);
 }
 

@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use muster_api::work::{FeedbackRule, ServerSideApplyConfig};
 use muster_apimachinery::fieldpath::FieldSet;
-use muster_core::apply::Desired;
-use muster_core::apply::server_side::{IgnoreFields, Intent};
-use muster_core::feedback::{FeedbackLimits, FeedbackPlan};
-use muster_core::health::Health;
-use muster_core::manifest::{Gvk, ParsedManifest};
-use muster_core::yaml;
 use muster_fuzz::Corpus;
+use muster_work::apply::Desired;
+use muster_work::apply::server_side::{IgnoreFields, Intent};
+use muster_work::feedback::{FeedbackLimits, FeedbackPlan};
+use muster_work::health::Health;
+use muster_work::manifest::{Gvk, ParsedManifest};
 use serde_json::{Value, json};
 
 use crate::corpora::{golden_objects, objects};
@@ -87,7 +86,7 @@ fn fuzz_yaml_output() {
     Corpus::json(objects())
         .short_run(1_000)
         .fuzz_json(|object| {
-            let text = yaml::from_json(&object.to_string()).unwrap();
+            let text = muster_yaml::from_json(&object.to_string()).unwrap();
             assert_eq!(
                 serde_saphyr::from_str::<Value>(&text).unwrap(),
                 object,

@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use muster_api::constants::{ABANDONED, PAUSED_ANNOTATION};
 use muster_api::replicaset::ManifestWorkReplicaSet;
-use muster_core::apply::spec_hash;
-use muster_core::replicaset::{revision_name, work_name};
+use muster_fleet::replicaset::{revision_name, work_name};
+use muster_work::apply::spec_hash;
 use serde_json::{Value, json};
 
 use super::deploy::{apply, overlay};
@@ -481,7 +481,7 @@ impl Site {
                 "resources": {"requests": {"storage": "1Gi"}}}});
         let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
             "metadata": {"name": "claim"}, "spec": {"workload": {"manifests": [claim]},
-                "manifestConfigs": [muster_core::health::request()]}});
+                "manifestConfigs": [muster_work::health::request()]}});
         self.create(WORKS, &work).await?;
         let path = format!("{WORKS}/claim");
         eventually(LIMIT, "the claim to be healthy", || async {

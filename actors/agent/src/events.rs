@@ -3,10 +3,10 @@
 use std::sync::OnceLock;
 
 use k8s_openapi::api::core::v1::ObjectReference;
-use muster_core::events::EventDraft;
-use muster_core::ownership::Owner;
 use muster_runtime::events::{Recorder, Reporter};
 use muster_runtime::supervision::Io;
+use muster_work::event_draft::EventDraft;
+use muster_work::ownership::Owner;
 use serde_json::Value;
 
 use crate::client::calls::Calls;

@@ -22,7 +22,7 @@
 //! | `plans`, `requeue` | compiled rules; when to reconcile again |
 //! | `settings`, `metrics`, `events` | configuration, metrics and Events |
 //!
-//! Pure functions in `muster-core` decide what to write and what to report.
+//! Pure functions in `muster-work` decide what to write and what to report.
 
 mod access_watch;
 mod cache;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use metrics::{counter, gauge, histogram};
-use muster_core::removal::Cause;
 use muster_metrics::{Label, Metric};
+use muster_work::removal::Cause;
 
 const WORKS: Metric = Metric::gauge(
     "muster_agent_works",

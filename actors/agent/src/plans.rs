@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use muster_core::condition_rules::RulePlan;
-use muster_core::feedback::FeedbackPlan;
+use muster_work::condition_rules::RulePlan;
+use muster_work::feedback::FeedbackPlan;
 
 /// The compiled feedback and condition rules of a manifest.
 #[derive(Debug, Clone, Default)]

@@ -31,7 +31,7 @@ const PODS: BackoffPolicy = BackoffPolicy {
 };
 
 /// For missing executor permissions. The RBAC watches detect earlier grants.
-const DENIED: Duration = Duration::from_secs(muster_core::executor::RETRY_SECONDS);
+const DENIED: Duration = Duration::from_secs(muster_work::executor::RETRY_SECONDS);
 
 /// Reasons to reconcile again before the next poll.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]

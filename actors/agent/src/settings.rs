@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use muster_core::feedback::FeedbackLimits;
-use muster_core::watch_plan::WatchLimits;
 use muster_informers::DetectorSettings;
+use muster_watchrules::watch_plan::WatchLimits;
+use muster_work::feedback::FeedbackLimits;
 use rand::Rng;
 
 /// Settings of the agent of one cluster.

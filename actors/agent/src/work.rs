@@ -15,7 +15,7 @@ use muster_api::constants::{
 };
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
-use muster_core::manifest::ParsedManifest;
+use muster_work::manifest::ParsedManifest;
 use serde_json::value::RawValue;
 
 /// One state of a work. Cheap to clone.

@@ -3,7 +3,7 @@
 //! ```text
 //!   hub API ──watches──► ReplicaSets ──SetUpdate──► ReplicaSetAggregator ──writes──► hub API
 //!                        (routes by owner label,    (one per set; its logic is in
-//!                         placement and name)        muster_core::replicaset)
+//!                         placement and name)        muster_fleet::replicaset)
 //!   hub API ──watches──► PlacementResolver ──PlacementDecisions──► hub API   (embedded hub only)
 //!   hub API ──standalone works──► FinishedWorks ──deletions──► hub API
 //!   hub API ──ManagedClusters──► Departures ──conditions, finalizer removals──► hub API
@@ -32,7 +32,7 @@ use std::fmt;
 use std::time::Duration;
 
 use muster_api::{ClusterName, constants as names};
-use muster_core::replicaset::RemovalRules;
+use muster_fleet::replicaset::RemovalRules;
 use muster_workclient::events::AgentPresence;
 use tokio::sync::{mpsc, watch};
 

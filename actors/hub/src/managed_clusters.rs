@@ -8,10 +8,10 @@ use kube::{Api, ResourceExt};
 use muster_api::ClusterName;
 use muster_api::cluster::ManagedCluster;
 use muster_api::{conditions, constants as names};
-use muster_core::blueprint::ClusterValues;
-use muster_core::departures::AbandonReason;
-use muster_core::explain::agent_verdict;
-use muster_core::replicaset::is_paused;
+use muster_fleet::blueprint::ClusterValues;
+use muster_fleet::departures::AbandonReason;
+use muster_fleet::replicaset::is_paused;
+use muster_inspect::explain::agent_verdict;
 use muster_runtime::watching::{WATCH_TIMEOUT_SECONDS, WatchEvent, answer_of, watch_some};
 
 use crate::HubDeps;

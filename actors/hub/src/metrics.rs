@@ -2,7 +2,7 @@
 
 use metrics::{counter, gauge};
 use muster_api::constants as names;
-use muster_core::replicaset::{RemovalCause, SetHealth};
+use muster_fleet::replicaset::{RemovalCause, SetHealth};
 use muster_metrics::{Label, Metric};
 
 const RESULT: Label = Label::one_of(

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use muster_api::replicaset::ManifestWorkReplicaSetSummary;
-use muster_core::replicaset::Milestone;
+use muster_fleet::replicaset::Milestone;
 use serde::Serialize;
 
 /// A milestone of one set.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use actix::Message;
 use jiff::Timestamp;
 use muster_api::ClusterName;
-use muster_core::blueprint::ClusterValues;
-use muster_core::replicaset::{
+use muster_fleet::blueprint::ClusterValues;
+use muster_fleet::replicaset::{
     ConfigError, Dependencies, PlacementFacts, Presence, SetConfig, WorkFacts, WorkKey,
 };
 use tokio::sync::watch;

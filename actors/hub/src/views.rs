@@ -19,14 +19,14 @@ use muster_api::set_options::SetOptions;
 use muster_api::work::{
     FieldValue, ManifestResourceMeta, ManifestWork, RawManifestWork, StatusFeedbackResult,
 };
-use muster_core::apply::raw_spec_hash;
-use muster_core::blueprint::Stamp;
-use muster_core::departures::is_unanswered;
-use muster_core::explain::{work_problem, work_wait};
-use muster_core::feedback::is_truncated;
-use muster_core::interner::Interner;
-use muster_core::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
-use muster_core::rollout::WorkConditions;
+use muster_fleet::blueprint::Stamp;
+use muster_fleet::departures::is_unanswered;
+use muster_fleet::interner::Interner;
+use muster_fleet::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
+use muster_fleet::rollout::WorkConditions;
+use muster_inspect::explain::{work_problem, work_wait};
+use muster_work::apply::raw_spec_hash;
+use muster_work::feedback::is_truncated;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use tracing::warn;
@@ -400,8 +400,8 @@ fn report(status: StatusView) -> Report {
 
 #[cfg(test)]
 mod tests {
-    use muster_core::replicaset::{Decision, PlacementFacts, PlacementRef, ReplicaSet, Template};
-    use muster_core::rollout::{Strategy, Truth};
+    use muster_fleet::replicaset::{Decision, PlacementFacts, PlacementRef, ReplicaSet, Template};
+    use muster_fleet::rollout::{Strategy, Truth};
     use serde_json::json;
 
     use super::*;

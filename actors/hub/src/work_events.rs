@@ -6,7 +6,8 @@ use std::hash::{BuildHasher, RandomState};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use kube::core::Resource;
 use muster_api::work::ManifestWork;
-use muster_core::events::{EventDraft, WorkFingerprint, removed_work_event, work_event};
+use muster_inspect::events::{WorkFingerprint, removed_work_event, work_event};
+use muster_work::event_draft::EventDraft;
 
 use muster_runtime::events::{Recorder, reference};
 use muster_runtime::watching::WatchEvent;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use muster_core::blueprint::{BlueprintError, RenderError};
+use muster_fleet::blueprint::{BlueprintError, RenderError};
 use muster_runtime::supervision::IoError;
 use muster_workqueue::Retry;
 

@@ -16,7 +16,7 @@ use muster_api::constants as names;
 use muster_api::placement::Placement;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
-use muster_core::replicaset::RemovalRules;
+use muster_fleet::replicaset::RemovalRules;
 use muster_hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};
 use muster_runtime::supervision::stop;
 use muster_testing::{Fault, Gate, World, eventually};

@@ -3,7 +3,7 @@
 use kube::core::ApiResource;
 use kube::runtime::watcher;
 use kube::{Api, Client};
-use muster_core::watch_plan::{Resource, Scope, WatchKey};
+use muster_watchrules::watch_plan::{Resource, Scope, WatchKey};
 
 use crate::object::WatchedObject;
 

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use actix::{Message, Recipient};
 use futures::future::BoxFuture;
-use muster_core::watch_plan::{Resource, Scope, WatchKey};
-use muster_core::watch_rules::StreamKey;
+use muster_watchrules::watch_plan::{Resource, Scope, WatchKey};
+use muster_watchrules::watch_rules::StreamKey;
 
 use crate::coverage::Coverage;
 use crate::object::WatchedObject;

@@ -19,7 +19,7 @@
 //! | `detector` | follows the metadata of polled objects, on slots that no informer needs |
 //! | `object`, `api` | undecoded objects and the requests that return them |
 //!
-//! [`muster_core::watch_plan`] decides which watches serve the subscriptions best.
+//! [`muster_watchrules::watch_plan`] decides which watches serve the subscriptions best.
 
 mod api;
 mod area;

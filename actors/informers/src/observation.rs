@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::BitOrAssign;
 use std::sync::Arc;
 
-use muster_core::feedback::Feedback;
+use muster_work::feedback::Feedback;
 use tokio::time::Instant;
 
 use crate::object::WatchedObject;

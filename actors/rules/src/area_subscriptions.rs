@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use muster_core::watch_rules::{Routes, RulePlan, StreamKey};
 use muster_informers::{Area, AreaSubscription, Coverage, Unwatched};
+use muster_watchrules::watch_rules::{Routes, RulePlan, StreamKey};
 
 use crate::area_router::{AreaRouter, QueueMailbox, Routers};
 use crate::observation::Route;

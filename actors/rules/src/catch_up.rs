@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use muster_core::rule_events::FIRST_RELIST;
 use muster_informers::{Area, Listed};
+use muster_watchrules::rule_events::FIRST_RELIST;
 use tracing::debug;
 
 use crate::cluster_reader::{Page, Query};

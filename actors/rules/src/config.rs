@@ -8,10 +8,10 @@ use std::time::Duration;
 use actix::Addr;
 use kube::Client;
 use muster_api::ClusterName;
-use muster_core::rule_events::QueueCapacity;
-use muster_core::watch_rules::Exclusions;
 use muster_informers::WatchSupervisor;
 use muster_runtime::supervision::{Health, Io, Registry};
+use muster_watchrules::rule_events::QueueCapacity;
+use muster_watchrules::watch_rules::Exclusions;
 
 use crate::sinks::SinkFactory;
 

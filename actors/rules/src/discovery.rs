@@ -8,7 +8,7 @@ use http::header::ACCEPT;
 use http::{Method, Request};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{APIGroupList, APIResourceList};
 use kube::Client;
-use muster_core::watch_rules::{
+use muster_watchrules::watch_rules::{
     DiscoveredVersion, DiscoveryFailure, FoundResource, GroupVersion, Scan,
 };
 use muster_workclient::api_text::text;

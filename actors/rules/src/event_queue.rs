@@ -18,10 +18,10 @@ use actix::{
 };
 use jiff::Timestamp;
 use muster_api::ClusterName;
-use muster_core::rule_events::QueueCapacity;
 use muster_runtime::supervision::{
     Backoff, BackoffPolicy, Health, Io, Refused, Registry, Snapshot, Stop, StreamHealth, tell,
 };
+use muster_watchrules::rule_events::QueueCapacity;
 use serde::Serialize;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};

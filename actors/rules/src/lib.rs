@@ -19,8 +19,8 @@
 //! | delivers events | `sink_task`, `state_file`, [`sinks`] |
 //! | reports | `rule_status`, `status_writer`, `metrics` |
 //!
-//! The pure logic of matching, planning and sanitizing is in `muster_core::watch_rules` and
-//! `muster_core::rule_events`.
+//! The pure logic of matching, planning and sanitizing is in `muster_watchrules::watch_rules` and
+//! `muster_watchrules::rule_events`.
 
 mod area_router;
 mod area_subscriptions;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use metrics::{Label as Pair, counter, gauge, histogram};
-use muster_core::rule_events::{Operation, Pending};
-use muster_core::watch_rules::{RulePlan, UnresolvedReason};
 use muster_metrics::{Label, Metric};
+use muster_watchrules::rule_events::{Operation, Pending};
+use muster_watchrules::watch_rules::{RulePlan, UnresolvedReason};
 
 const SINK: Label = Label::names("sink", "name of the sink in the settings");
 

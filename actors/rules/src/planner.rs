@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use muster_core::watch_rules::{
+use muster_runtime::supervision::{Backoff, BackoffPolicy};
+use muster_watchrules::watch_rules::{
     Catalog, Exclusions, REMOVAL_GRACE, RulePlan, RuleSnapshot, Scan, plan_rules,
 };
-use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use tokio::time::Instant;
 use tracing::{info, warn};
 

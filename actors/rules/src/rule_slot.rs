@@ -14,7 +14,7 @@ use std::time::Duration;
 use actix::Message;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use muster_api::rules::WatchRuleStatus;
-use muster_core::watch_rules::{RuleName, RuleStoreState};
+use muster_watchrules::watch_rules::{RuleName, RuleStoreState};
 use tokio::time::Instant;
 
 use crate::metrics::{self, PendingSignal};
@@ -140,7 +140,7 @@ impl RuleReceiver {
 mod tests {
     use std::thread;
 
-    use muster_core::watch_rules::{CompiledRule, RuleKind};
+    use muster_watchrules::watch_rules::{CompiledRule, RuleKind};
 
     use super::*;
 

@@ -13,7 +13,7 @@ use futures::StreamExt;
 use kube::runtime::watcher;
 use kube::{Api, ResourceExt};
 use muster_api::rules::{ClusterWatchRule, WatchRule, WatchRuleStatus};
-use muster_core::watch_rules::{
+use muster_watchrules::watch_rules::{
     CompiledRule, RuleError, RuleKind, RuleName, compile_cluster_watch_rule, compile_watch_rule,
 };
 use serde::Serialize;

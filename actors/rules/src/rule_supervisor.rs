@@ -21,12 +21,12 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::Api;
 use kube::core::PartialObjectMeta;
 use kube::runtime::watcher;
-use muster_core::debouncer::{self, Debouncer};
-use muster_core::watch_rules::RuleSnapshot;
 use muster_informers::{AreaCoverageChanged, SetAreas};
 use muster_runtime::events::{Recorder, Reporter};
 use muster_runtime::supervision::{Snapshot, Stop, Timer};
 use muster_runtime::watching::watch;
+use muster_watchrules::debouncer::{self, Debouncer};
+use muster_watchrules::watch_rules::RuleSnapshot;
 use serde::Serialize;
 use tokio::time::Instant;
 use tracing::{debug, info};

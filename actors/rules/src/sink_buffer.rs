@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use muster_core::rule_events::{
+use muster_informers::{Area, Listed};
+use muster_watchrules::rule_events::{
     Event, Mirror, ObjectKey, Operation, Pending, QueueCapacity, Record, RuleNames, State, Verdict,
 };
-use muster_core::watch_plan::Resource;
-use muster_core::watch_rules::Catalog;
-use muster_informers::{Area, Listed};
+use muster_watchrules::watch_plan::Resource;
+use muster_watchrules::watch_rules::Catalog;
 use muster_workqueue::Coalescer;
 
 use crate::metrics::SinkMetrics;

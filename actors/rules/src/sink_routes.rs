@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use actix::Message;
-use muster_core::watch_rules::Catalog;
 use muster_informers::Area;
+use muster_watchrules::watch_rules::Catalog;
 
 use crate::area_router::{Routers, Superseded};
 use crate::observation::Route;

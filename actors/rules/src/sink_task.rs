@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use muster_core::rule_events::{Event, Record};
 use muster_runtime::supervision::{Io, IoError, Running, panic_text};
+use muster_watchrules::rule_events::{Event, Record};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 

@@ -147,7 +147,7 @@ fn watch_rules_have_printer_columns() {
     }
 }
 
-/// A test in `muster-core` evaluates the rule about slashes.
+/// A test in `muster-watchrules` evaluates the rule about slashes.
 #[test]
 fn items_of_watch_rules_are_bounded_and_name_resources() {
     let items = |crd: CustomResourceDefinition| {

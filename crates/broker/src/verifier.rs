@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use argon2::Block;
 use muster_net::network;
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -138,12 +138,14 @@ impl Verifier {
     }
 
     fn fingerprint(&self, user: &str, password: &[u8]) -> Fingerprint {
-        let mut hasher = Sha256::new();
-        hasher.update(self.key);
-        hasher.update(user.len().to_le_bytes());
-        hasher.update(user);
+        let mut hasher = Context::new(&SHA256);
+        hasher.update(&self.key);
+        hasher.update(&user.len().to_le_bytes());
+        hasher.update(user.as_bytes());
         hasher.update(password);
-        hasher.finalize().into()
+        let mut fingerprint = Fingerprint::default();
+        fingerprint.copy_from_slice(hasher.finish().as_ref());
+        fingerprint
     }
 }
 

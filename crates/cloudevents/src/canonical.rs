@@ -39,7 +39,6 @@ pub(crate) fn hash_of_sorted(value: &impl Serialize) -> String {
     hex::encode(hasher.finish())
 }
 
-/// `ring` is twice as fast as `sha2` on processors without SHA instructions.
 struct Hasher(Context);
 
 impl Write for Hasher {

@@ -9,7 +9,7 @@ use muster_api::constants::{
     MANAGED_CLUSTER_TAINT_UNREACHABLE,
 };
 use muster_api::{Condition, Time, conditions as read};
-use muster_core::conditions::{Status, new};
+use muster_work::conditions::{Status, new};
 
 use crate::names::{AUTO_ACCEPTED_ON, annotation};
 

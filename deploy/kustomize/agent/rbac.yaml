@@ -10,7 +10,7 @@ rules:
     resources: [namespaces]
     resourceNames: [kube-system]
     verbs: [get]
-  # Optional. Records Events for drift, deletions and watch rules: actors/src/events/mod.rs.
+  # Optional. Records Events for drift, deletions and watch rules: actors/runtime/src/events/mod.rs.
   - apiGroups: [""]
     resources: [events]
     verbs: [create, patch]
@@ -45,7 +45,7 @@ subjects:
     name: muster-agent
     namespace: muster-agent
 ---
-# Leader election in the agent's namespace: actors/src/lease/record.rs.
+# Leader election in the agent's namespace: actors/runtime/src/lease/record.rs.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

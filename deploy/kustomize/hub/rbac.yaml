@@ -36,7 +36,7 @@ rules:
   - apiGroups: [apps]
     resources: [controllerrevisions]
     verbs: [get, list, create, patch, delete]
-  # Optional. Records Events for replica sets and works: actors/src/events/mod.rs.
+  # Optional. Records Events for replica sets and works: actors/runtime/src/events/mod.rs.
   - apiGroups: [""]
     resources: [events]
     verbs: [create, patch]
@@ -54,7 +54,7 @@ subjects:
     name: muster-hub
     namespace: muster-hub
 ---
-# Leader election in the hub's namespace: actors/src/lease/record.rs.
+# Leader election in the hub's namespace: actors/runtime/src/lease/record.rs.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

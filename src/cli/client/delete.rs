@@ -11,7 +11,7 @@ use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
 use muster_api::constants::PAUSED_ANNOTATION;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
-use muster_core::replicaset::Progress;
+use muster_fleet::replicaset::Progress;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 

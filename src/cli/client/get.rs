@@ -8,7 +8,7 @@ use kube::api::{ApiResource, DynamicObject, ListParams, TypeMeta};
 use kube::{Api, Client, ResourceExt};
 use muster_api::work::RawManifestWork;
 use muster_apiserver::age;
-use muster_core::fleet::WorkLine;
+use muster_inspect::fleet::WorkLine;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 

@@ -8,7 +8,7 @@ use kube::Resource;
 use kube::api::Api;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
-use muster_core::replicaset::revision_hash;
+use muster_fleet::replicaset::revision_hash;
 
 use super::completion;
 use crate::cli::access::{Access, AccessArgs, is_missing};

@@ -10,7 +10,7 @@ use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get};
 use kube::{Api, Client};
 use muster_apimachinery::labels::Selector;
-use muster_core::explain::{Node, explain_set};
+use muster_inspect::explain::{Node, explain_set};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 

@@ -1,8 +1,8 @@
 //! Maps the settings of the process to those of an agent.
 
 use muster_agent::AgentSettings;
-use muster_core::feedback::FeedbackLimits;
-use muster_core::watch_plan::WatchLimits;
+use muster_watchrules::watch_plan::WatchLimits;
+use muster_work::feedback::FeedbackLimits;
 
 use crate::runtime::limits::to_usize;
 use crate::settings::Settings;

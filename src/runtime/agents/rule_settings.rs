@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::rule_events::QueueCapacity;
-use muster_core::watch_rules::Exclusions;
 use muster_rules::sinks::{LogSinks, LogTarget, MqttSinks};
 use muster_rules::{RuleSettings, RulesDeps, SinkFactory};
+use muster_watchrules::rule_events::QueueCapacity;
+use muster_watchrules::watch_rules::Exclusions;
 use muster_workclient::Bus;
 
 use super::git_sink::{self, Branches};

@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use kube::config::Kubeconfig;
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 
 use crate::settings::{HubApi, Settings};
 
@@ -92,14 +92,14 @@ fn path_text(path: Option<PathBuf>) -> String {
 }
 
 fn derive_id(inputs: &[String]) -> String {
-    let mut hasher = Sha256::new();
+    let mut hasher = Context::new(&SHA256);
     for input in inputs {
-        hasher.update(input.len().to_le_bytes());
-        hasher.update(input);
+        hasher.update(&input.len().to_le_bytes());
+        hasher.update(input.as_bytes());
     }
-    let hash = hasher.finalize();
+    let hash = hasher.finish();
     // Ten hexadecimal digits.
-    let bytes = hash.iter().take(5);
+    let bytes = hash.as_ref().iter().take(5);
     let number = bytes.fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
     format!("{NAME}-{number:010x}")
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReviewSpec};
 use k8s_openapi::api::core::v1::Namespace;
 use muster_apiserver::{Admission, AdmissionRequest, Denial, Forbidden, Mirror, Operation};
-use muster_core::cluster_sets::{CLUSTER_SET_LABEL, DEFAULT};
+use muster_fleet::cluster_sets::{CLUSTER_SET_LABEL, DEFAULT};
 use muster_registration::rbac::{CLUSTER_GROUP, REGISTER_GROUP};
 use serde_json::Value;
 

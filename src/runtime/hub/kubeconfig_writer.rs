@@ -57,7 +57,7 @@ impl Drop for RuntimeKubeconfig {
 
 fn write_private(mut file: &std::fs::File, kubeconfig: &Kubeconfig) -> std::io::Result<()> {
     let json = serde_json::to_string(kubeconfig)?;
-    let text = muster_core::yaml::from_json(&json)?;
+    let text = muster_yaml::from_json(&json)?;
     file.write_all(text.as_bytes())
 }
 

@@ -6,7 +6,7 @@ use muster_api::constants::APPROVAL_ANNOTATION_PREFIX;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::set_options::{ANNOTATION_PREFIX, SetOptions};
 use muster_apiserver::AdmissionRequest;
-use muster_core::replicaset::{Approval, ConfigError, SetConfig};
+use muster_fleet::replicaset::{Approval, ConfigError, SetConfig};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -7,15 +7,15 @@ use std::time::Duration;
 use anyhow::Result;
 use muster_agent::{AgentDeps, AgentSettings, WorkReceiver};
 use muster_cloudevents::topics::{Dialect, Topics};
-use muster_core::rule_events::QueueCapacity;
-use muster_core::watch_plan::WatchLimits;
-use muster_core::watch_rules::Exclusions;
 use muster_hub::{
     Departures, FinishedWorks, HubDeps, HubSettings, PlacementResolver, ReplicaSets, WorkSource,
 };
 use muster_rules::{RuleSettings, RulesDeps, SinkFactory};
 use muster_runtime::events::{Recorder, Reporter};
 use muster_runtime::supervision::{Health, Io, Registry};
+use muster_watchrules::rule_events::QueueCapacity;
+use muster_watchrules::watch_plan::WatchLimits;
+use muster_watchrules::watch_rules::Exclusions;
 use muster_workclient::events::{AgentEvents, SourceEvents, SourceSession};
 use muster_workclient::{Driver, WorkClient};
 

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use muster_core::rule_events::Event;
 use muster_rules::SinkFactory;
 use muster_rules::sinks::{Sink, SinkError};
+use muster_watchrules::rule_events::Event;
 use serde_json::Value;
 
 use crate::lock::Lock;

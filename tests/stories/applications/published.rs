@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, stream};
-use muster_core::documents;
+use muster_yaml::documents;
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -100,7 +100,7 @@ fn edit(text: &str, kind: &str, change: impl FnOnce(&mut Value)) -> Result<Strin
     let mut all = documents::read("input", text.as_bytes())?;
     let first = all.iter_mut().find(|it| it.kind() == kind);
     change(&mut first.with_context(|| format!("no {kind}"))?.object);
-    let yaml = |it: &documents::Document| muster_core::yaml::from_json(&it.object.to_string());
+    let yaml = |it: &documents::Document| muster_yaml::from_json(&it.object.to_string());
     Ok(all
         .iter()
         .map(yaml)

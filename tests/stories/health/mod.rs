@@ -40,7 +40,7 @@ impl App {
         }
         let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
             "metadata": {"name": self.name}, "spec": {"workload": {"manifests": manifests},
-                "manifestConfigs": [muster_core::health::request()]}});
+                "manifestConfigs": [muster_work::health::request()]}});
         match self.work.find().await? {
             Some(_) => self.work.merge(work).await?,
             None => self.work.create(&work).await?,

@@ -4,7 +4,6 @@ use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use muster_core::yaml;
 use serde_json::{Deserializer, Value, json};
 
 use crate::support::{Servers, Story, unique_name};
@@ -120,7 +119,7 @@ async fn kubectl_reads_what_is_written(servers: Arc<Servers>) -> Result<()> {
     }
     let documents: serde_json::Result<Vec<String>> = objects
         .iter()
-        .map(|object| yaml::from_json(&object.to_string()))
+        .map(|object| muster_yaml::from_json(&object.to_string()))
         .collect();
     let file = servers.new_dir(&unique_name("yaml"))?.join("all.yaml");
     std::fs::write(&file, documents?.join("---\n"))?;

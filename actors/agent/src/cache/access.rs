@@ -9,8 +9,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use k8s_openapi::api::authorization::v1::SubjectAccessReview;
-use muster_core::executor::{Denial, Executor, RETRY_SECONDS, Verb, could_escalate};
-use muster_core::ownership::ObjectId;
+use muster_work::executor::{Denial, Executor, RETRY_SECONDS, Verb, could_escalate};
+use muster_work::ownership::ObjectId;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use muster_core::health::history::Inherited;
+use muster_work::health::history::Inherited;
 
 /// The objects that are remembered. One that is deleted while unhealthy stays until this is reached.
 const MAX_OBJECTS: usize = 10_000;

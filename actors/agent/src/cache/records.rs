@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
-use muster_core::ownership::Owner;
+use muster_work::ownership::Owner;
 use tokio::time::Instant;
 
 use crate::client::applied_work;

@@ -14,8 +14,8 @@ use muster_api::constants::{
     MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY,
 };
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork, AppliedManifestWorkSpec};
-use muster_core::applied_work::applied_work_name;
-use muster_core::ownership::Owner;
+use muster_work::applied_work::applied_work_name;
+use muster_work::ownership::Owner;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tracing::warn;

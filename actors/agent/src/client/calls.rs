@@ -11,7 +11,7 @@ use kube::Client;
 use kube::client::Body;
 use kube::core::Status;
 use kube::core::response::StatusDetails;
-use muster_core::apply::refusal::{is_immutable, shorten, warning_text};
+use muster_work::apply::refusal::{is_immutable, shorten, warning_text};
 use muster_workqueue::Retry;
 use serde::de::DeserializeOwned;
 

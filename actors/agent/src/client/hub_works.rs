@@ -8,7 +8,7 @@ use kube::core::Request;
 use muster_api::Condition;
 use muster_api::constants::{DEFAULT_FIELD_MANAGER, MANIFEST_WORK_FINALIZER};
 use muster_api::work::{ManifestCondition, ManifestWorkStatus, RawManifestWork};
-use muster_core::feedback::{RefusedValues, StatusBudget};
+use muster_work::feedback::{RefusedValues, StatusBudget};
 use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::json;

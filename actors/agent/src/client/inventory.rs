@@ -7,8 +7,8 @@ use std::collections::HashSet;
 
 use muster_api::constants::INVENTORY_ANNOTATION;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
-use muster_core::inventory::{Inventory, Item};
-use muster_core::ownership::{ObjectId, Owner, untracked};
+use muster_work::inventory::{Inventory, Item};
+use muster_work::ownership::{ObjectId, Owner, untracked};
 use serde_json::{Value, json};
 
 use crate::client::applied_work;

@@ -5,10 +5,10 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use muster_core::feedback::{Feedback, FeedbackLimits};
-use muster_core::manifest::Gvk;
-use muster_core::watch_plan::Resource;
 use muster_informers::{Field, Fingerprint, ObjectFilter, WatchedObject, api_version};
+use muster_watchrules::watch_plan::Resource;
+use muster_work::feedback::{Feedback, FeedbackLimits};
+use muster_work::manifest::Gvk;
 use serde_json::{Map, Value};
 
 use crate::metrics::{self, Event};

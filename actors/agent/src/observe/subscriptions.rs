@@ -7,11 +7,11 @@ use std::time::Duration;
 use actix::MailboxError;
 use hashbrown::HashTable;
 use muster_api::work::ManifestResourceMeta;
-use muster_core::feedback::{Feedback, FeedbackLimits};
 use muster_informers::{
     Coverage, LastSeen, ObjectPath, ObjectState, Observation, SubscriptionClient,
     SubscriptionGuard, SubscriptionId, Unwatched,
 };
+use muster_work::feedback::{Feedback, FeedbackLimits};
 use serde_json::Value;
 use tokio::time::Instant;
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use actix::{Actor, Addr, Context, Handler};
 use muster_api::work::{FeedbackRule, ManifestResourceMeta};
-use muster_core::feedback::{FeedbackLimits, FeedbackPlan};
-use muster_core::watch_plan::WatchLimits;
 use muster_informers::{
     Coverage, CoverageChanged, ObjectRouter, Observed, SubscriptionClient, WatchSupervisor,
     WatchedObject,
 };
 use muster_runtime::supervision::{Health, Io, Registry};
+use muster_watchrules::watch_plan::WatchLimits;
+use muster_work::feedback::{FeedbackLimits, FeedbackPlan};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
@@ -308,8 +308,8 @@ async fn condition_rules_make_every_field_relevant() {
     let rule = json!([{"type": "CEL", "condition": "Ready",
         "celExpressions": ["object.status.heartbeat > 2"]}]);
     let rules: Vec<_> = serde_json::from_str(&rule.to_string()).unwrap();
-    let gvk = muster_core::manifest::Gvk::new("x/v1", "Widget");
-    let rules = muster_core::condition_rules::RulePlan::compile(&rules, gvk);
+    let gvk = muster_work::manifest::Gvk::new("x/v1", "Widget");
+    let rules = muster_work::condition_rules::RulePlan::compile(&rules, gvk);
     let mut rig = Rig::new(Plans {
         rules,
         ..Plans::default()
@@ -447,7 +447,7 @@ async fn a_watched_group_counts_its_reports() {
 fn values_from_the_type_are_reported_even_for_list_items() {
     use muster_informers::ObjectFilter;
 
-    let resource = muster_core::watch_plan::Resource::new("apps", "v1", "deployments");
+    let resource = muster_watchrules::watch_plan::Resource::new("apps", "v1", "deployments");
     let item = json!({"metadata": {"name": "web"}, "status": {"replicas": 2}});
     let item: WatchedObject = serde_json::from_str(&item.to_string()).unwrap();
     for (path, expected) in [(".kind", "Deployment"), (".apiVersion", "apps/v1")] {

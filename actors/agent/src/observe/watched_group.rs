@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use actix::{Actor, Addr, AsyncContext, Context, Handler, MailboxError};
 use muster_api::work::{FeedbackRule, ManifestResourceMeta};
-use muster_core::feedback::{FeedbackLimits, FeedbackPlan};
 use muster_informers::{
     CoverageChanged, Observed, Subscription, SubscriptionClient, WatchSupervisor,
 };
+use muster_work::feedback::{FeedbackLimits, FeedbackPlan};
 
 use super::pending::PendingObservations;
 use super::subscriptions::Subscriptions;

@@ -1,11 +1,11 @@
 //! The reasons for which a manifest is not applied.
 
-use muster_core::apply;
-use muster_core::apply::server_side::{IgnoreFieldsError, IntentError};
-use muster_core::conditions::ApplyFailure;
-use muster_core::executor::ExecutorError;
-use muster_core::manifest::{DuplicateManifest, ManifestError};
-use muster_core::removal::Keep;
+use muster_work::apply;
+use muster_work::apply::server_side::{IgnoreFieldsError, IntentError};
+use muster_work::conditions::ApplyFailure;
+use muster_work::executor::ExecutorError;
+use muster_work::manifest::{DuplicateManifest, ManifestError};
+use muster_work::removal::Keep;
 
 use crate::client::calls::ApiError;
 use crate::client::rest_mapper::MapError;
@@ -53,11 +53,11 @@ pub(crate) enum ApplyError {
     IgnoreFields(#[from] IgnoreFieldsError),
     /// The object belongs to someone else.
     #[error(transparent)]
-    Adoption(#[from] muster_core::adoption::Refusal),
+    Adoption(#[from] muster_work::adoption::Refusal),
     /// The executor is invalid.
     #[error(transparent)]
     Executor(#[from] ExecutorError),
-    /// The executor lacks a permission; see [`muster_core::executor::denial_message`].
+    /// The executor lacks a permission; see [`muster_work::executor::denial_message`].
     #[error("{0}")]
     Denied(String),
     /// The access review failed, so nothing is applied.

@@ -9,8 +9,8 @@
 use jiff::Timestamp;
 use muster_api::constants::INVENTORY_ANNOTATION;
 use muster_api::work::AppliedManifestWork;
-use muster_core::ownership::Orphans;
-use muster_core::removal::{CAUSE_ANNOTATION, Cause};
+use muster_work::ownership::Orphans;
+use muster_work::removal::{CAUSE_ANNOTATION, Cause};
 use serde_json::json;
 
 use crate::client::calls::{ApiError, if_found};

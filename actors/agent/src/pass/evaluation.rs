@@ -3,10 +3,10 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::work::{ConditionRule, IgnoreField, ServerSideApplyConfig};
-use muster_core::apply::server_side::{IgnoreFields, IgnoreFieldsError};
-use muster_core::condition_rules::{EVALUATION_DEADLINE, RulePlan};
-use muster_core::manifest::Gvk;
 use muster_watchdog::cancellable;
+use muster_work::apply::server_side::{IgnoreFields, IgnoreFieldsError};
+use muster_work::condition_rules::{EVALUATION_DEADLINE, RulePlan};
+use muster_work::manifest::Gvk;
 use serde_json::Value;
 
 /// Compiles condition rules on a blocking thread, because parsing is slow.

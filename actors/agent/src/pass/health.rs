@@ -3,11 +3,11 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::work::ManifestResourceMeta;
-use muster_core::condition_rules::RulePlan;
-use muster_core::health::history::{Inherited, own_failure};
-use muster_core::health::pods::{CurrentPods, stuck_pod};
-use muster_core::health::{Health, claims};
-use muster_core::manifest::Gvk;
+use muster_work::condition_rules::RulePlan;
+use muster_work::health::history::{Inherited, own_failure};
+use muster_work::health::pods::{CurrentPods, stuck_pod};
+use muster_work::health::{Health, claims};
+use muster_work::manifest::Gvk;
 use serde_json::Value;
 use tracing::debug;
 

@@ -6,8 +6,8 @@
 
 use jiff::{SignedDuration, Timestamp};
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
-use muster_core::ownership::untracked;
-use muster_core::removal::CAUSE_ANNOTATION;
+use muster_work::ownership::untracked;
+use muster_work::removal::CAUSE_ANNOTATION;
 use serde_json::{Map, Value};
 use tracing::warn;
 

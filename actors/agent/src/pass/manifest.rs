@@ -11,21 +11,21 @@ use muster_api::set_options::AdoptionPolicy;
 use muster_api::work::{
     AppliedManifestResourceMeta, FeedbackScrapeType, ManifestResourceMeta, UpdateStrategyType,
 };
-use muster_core::apply::hooks::Stage;
-use muster_core::apply::runs::{Ended, Run, asks_for_recreation};
-use muster_core::apply::{Desired, Digest, server_side};
-use muster_core::availability::is_identified;
-use muster_core::conditions::{ApplyFailure, describe};
-use muster_core::dry_run::{Effect, reports_drift};
-use muster_core::executor::{self, Denial, Verb, could_escalate, verbs_to_apply};
-use muster_core::feedback::{Feedback, FeedbackPlan};
-use muster_core::health;
-use muster_core::manifest::{DuplicateManifest, Gvk, ManifestError, ParsedManifest};
-use muster_core::manifest_config::EffectiveConfig;
-use muster_core::ownership::{ObjectId, Owner};
-use muster_core::removal::keep_annotation;
 use muster_informers::{Concern, ObjectRead, Stamp};
 use muster_watchdog::working_on;
+use muster_work::apply::hooks::Stage;
+use muster_work::apply::runs::{Ended, Run, asks_for_recreation};
+use muster_work::apply::{Desired, Digest, server_side};
+use muster_work::availability::is_identified;
+use muster_work::conditions::{ApplyFailure, describe};
+use muster_work::dry_run::{Effect, reports_drift};
+use muster_work::executor::{self, Denial, Verb, could_escalate, verbs_to_apply};
+use muster_work::feedback::{Feedback, FeedbackPlan};
+use muster_work::health;
+use muster_work::manifest::{DuplicateManifest, Gvk, ManifestError, ParsedManifest};
+use muster_work::manifest_config::EffectiveConfig;
+use muster_work::ownership::{ObjectId, Owner};
+use muster_work::removal::keep_annotation;
 use serde_json::Value;
 use tracing::warn;
 

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use muster_core::apply::drift::{Drift, FIGHT_TIMEOUT, pause_after};
-use muster_core::apply::ledger::Ledger;
-use muster_core::apply::server_side::IgnoreFields;
+use muster_work::apply::drift::{Drift, FIGHT_TIMEOUT, pause_after};
+use muster_work::apply::ledger::Ledger;
+use muster_work::apply::server_side::IgnoreFields;
 use tokio::time::Instant;
 
 use crate::cache::records::KnownRecord;

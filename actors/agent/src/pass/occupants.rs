@@ -1,9 +1,9 @@
 //! Finds what is inside a Namespace or CRD that is about to be deleted.
 
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
-use muster_core::inventory::Item;
-use muster_core::ownership::ObjectId;
-use muster_core::removal::{Occupant, is_adopted, keep_annotation};
+use muster_work::inventory::Item;
+use muster_work::ownership::ObjectId;
+use muster_work::removal::{Occupant, is_adopted, keep_annotation};
 use serde_json::Value;
 
 use crate::client::applied_work;

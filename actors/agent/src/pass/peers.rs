@@ -1,12 +1,12 @@
 //! Compares a manifest with those of the other works that own its object.
 
 use muster_api::work::{ManifestResourceMeta, UpdateStrategyType};
-use muster_core::applied_work::work_name;
-use muster_core::apply::Desired;
-use muster_core::apply::sharing::{Removes, Rival, Sharing};
-use muster_core::manifest::ParsedManifest;
-use muster_core::manifest_config::ManifestConfigs;
-use muster_core::ownership::{is_record, references_of};
+use muster_work::applied_work::work_name;
+use muster_work::apply::Desired;
+use muster_work::apply::sharing::{Removes, Rival, Sharing};
+use muster_work::manifest::ParsedManifest;
+use muster_work::manifest_config::ManifestConfigs;
+use muster_work::ownership::{is_record, references_of};
 use serde_json::Value;
 
 use crate::client::spoke::Target;

@@ -4,10 +4,10 @@ use jiff::Timestamp;
 use muster_api::conditions as read;
 use muster_api::constants::{MANIFEST_PROGRESSING, WORK_APPLIED};
 use muster_api::work::{AppliedManifestResourceMeta, ManifestWorkStatus};
-use muster_core::apply::refusal::shorten;
-use muster_core::conditions::notes::{KEPT, PRUNING_DEFERRED};
-use muster_core::ownership::{ObjectId, untracked};
-use muster_core::removal::{Cause, holds_data};
+use muster_work::apply::refusal::shorten;
+use muster_work::conditions::notes::{KEPT, PRUNING_DEFERRED};
+use muster_work::ownership::{ObjectId, untracked};
+use muster_work::removal::{Cause, holds_data};
 use tokio::time::Instant;
 
 use crate::cache::records::KnownRecord;

@@ -22,14 +22,14 @@ use muster_api::work::{
     AppliedManifestWork, ManifestResourceMeta, ManifestWorkSpec, ManifestWorkStatus,
 };
 use muster_cloudevents::work::MAX_CONTENT_BYTES;
-use muster_core::apply::hooks::Stage;
-use muster_core::dry_run::DryRun;
-use muster_core::executor::Executor;
-use muster_core::feedback::FeedbackLimits;
-use muster_core::inventory::Inventory;
-use muster_core::manifest::{ManifestError, ManifestObjects, ParsedManifest};
-use muster_core::manifest_config::ManifestConfigs;
-use muster_core::ownership::Orphans;
+use muster_work::apply::hooks::Stage;
+use muster_work::dry_run::DryRun;
+use muster_work::executor::Executor;
+use muster_work::feedback::FeedbackLimits;
+use muster_work::inventory::Inventory;
+use muster_work::manifest::{ManifestError, ManifestObjects, ParsedManifest};
+use muster_work::manifest_config::ManifestConfigs;
+use muster_work::ownership::Orphans;
 use tokio::time::Instant;
 
 use crate::AgentSettings;

@@ -1,9 +1,9 @@
 //! The first step of a pass: the record must name a work's objects before they are created.
 
 use muster_api::work::AppliedManifestWork;
-use muster_core::apply::ledger::{LEDGER_ANNOTATION, Ledger};
-use muster_core::inventory::Inventory;
-use muster_core::ownership::Owner;
+use muster_work::apply::ledger::{LEDGER_ANNOTATION, Ledger};
+use muster_work::inventory::Inventory;
+use muster_work::ownership::Owner;
 
 use crate::cache::records::KnownRecord;
 use crate::client::{applied_work, inventory};

@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
-use muster_core::apply::runs::without_finalizer;
-use muster_core::events::EventDraft;
-use muster_core::ownership::{ObjectId, Orphans, Owner};
-use muster_core::removal::{Cause, Facts, Keep, Removal, decide, holds_data, is_container};
+use muster_work::apply::runs::without_finalizer;
+use muster_work::event_draft::EventDraft;
+use muster_work::ownership::{ObjectId, Orphans, Owner};
+use muster_work::removal::{Cause, Facts, Keep, Removal, decide, holds_data, is_container};
 use serde_json::Value;
 use tracing::info;
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use muster_api::conditions::is_true;
 use muster_api::constants::{MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
-use muster_core::apply::Digest;
-use muster_core::feedback::is_truncated;
 use muster_informers::{ObjectState, Observation, SubscriptionId};
 use muster_watchdog::working_on;
+use muster_work::apply::Digest;
+use muster_work::feedback::is_truncated;
 
 use crate::client::hub_works::Hub;
 use crate::env::Env;

@@ -1,7 +1,7 @@
 //! Runs a Job or a hook Pod once for each version of its manifest.
 
-use muster_core::apply::Digest;
-use muster_core::apply::runs::{Ended, Next, Run, has_finished, without_finalizer};
+use muster_work::apply::Digest;
+use muster_work::apply::runs::{Ended, Next, Run, has_finished, without_finalizer};
 use serde_json::Value;
 
 use crate::client::spoke::{Target, metadata_patch};

@@ -1,10 +1,10 @@
 //! Decides which manifests of a pass have to wait, and which are not applied at all.
 
 use muster_api::work::ManifestResourceMeta;
-use muster_core::apply::apply_order;
-use muster_core::apply::hooks::{Release, Stage};
-use muster_core::conditions::{ApplyFailure, describe};
-use muster_core::manifest::{Gvk, ManifestError, ParsedManifest, defined_types};
+use muster_work::apply::apply_order;
+use muster_work::apply::hooks::{Release, Stage};
+use muster_work::conditions::{ApplyFailure, describe};
+use muster_work::manifest::{Gvk, ManifestError, ParsedManifest, defined_types};
 
 use crate::object_key::gvk_of;
 use crate::pass::state::Pass;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use muster_core::apply::server_side::{
+use muster_work::apply::server_side::{
     IgnoreFieldsError, Intent, IntentPlan, LastIntent, add_owner, conflicts_only_with_own_updates,
     require_uid, take_over_earlier_manager, take_over_updates,
 };
-use muster_core::ownership::{OwnerChange, references_of};
+use muster_work::ownership::{OwnerChange, references_of};
 use serde_json::Value;
 
 use crate::client::spoke::{Spoke, Target, Verb, metadata_patch};

@@ -10,15 +10,15 @@ use muster_api::work::{
     AppliedManifestResourceMeta, ConditionRule, ManifestCondition, ManifestResourceMeta,
     ManifestWorkSpec, ManifestWorkStatus,
 };
-use muster_core::apply::Digest;
-use muster_core::apply::hooks::Stage;
-use muster_core::apply::ledger::LEDGER_ANNOTATION;
-use muster_core::apply::server_side::IgnoreFields;
-use muster_core::executor::{Executor, ExecutorError};
-use muster_core::manifest::ManifestObjects;
-use muster_core::manifest_config::ManifestConfigs;
-use muster_core::ownership::{Orphans, Owner};
-use muster_core::{adoption, dry_run, health};
+use muster_work::apply::Digest;
+use muster_work::apply::hooks::Stage;
+use muster_work::apply::ledger::LEDGER_ANNOTATION;
+use muster_work::apply::server_side::IgnoreFields;
+use muster_work::executor::{Executor, ExecutorError};
+use muster_work::manifest::ManifestObjects;
+use muster_work::manifest_config::ManifestConfigs;
+use muster_work::ownership::{Orphans, Owner};
+use muster_work::{adoption, dry_run, health};
 use serde_json::json;
 
 use crate::AgentSettings;

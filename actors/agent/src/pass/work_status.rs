@@ -9,13 +9,13 @@ use muster_api::constants::{MANIFEST_COMPLETE, STATUS_TRUNCATED, WORK_APPLIED};
 use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
-use muster_core::availability::{FetchOutcome, manifest_available};
-use muster_core::conditions::notes::{CONTESTED, WARNING};
-use muster_core::conditions::{
+use muster_work::availability::{FetchOutcome, manifest_available};
+use muster_work::conditions::notes::{CONTESTED, WARNING};
+use muster_work::conditions::{
     self, ApplyFailure, Status, aggregate, manifest_applied, merge_manifest_conditions,
     prune_rule_conditions, work_applied, work_deleting,
 };
-use muster_core::feedback::{self, Feedback};
+use muster_work::feedback::{self, Feedback};
 
 use crate::plans::Plans;
 

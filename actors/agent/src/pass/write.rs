@@ -3,12 +3,12 @@
 use muster_api::conditions as read;
 use muster_api::constants::MANIFEST_APPLIED;
 use muster_api::work::ManifestResourceMeta;
-use muster_core::apply::Digest;
-use muster_core::apply::drift::Drift;
-use muster_core::conditions::notes::WARNING;
-use muster_core::events::EventDraft;
-use muster_core::ownership::{Owner, OwnerChange};
-use muster_core::removal::holds_data;
+use muster_work::apply::Digest;
+use muster_work::apply::drift::Drift;
+use muster_work::conditions::notes::WARNING;
+use muster_work::event_draft::EventDraft;
+use muster_work::ownership::{Owner, OwnerChange};
+use muster_work::removal::holds_data;
 use serde_json::Value;
 use tracing::info;
 

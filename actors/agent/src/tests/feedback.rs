@@ -1,7 +1,7 @@
 //! Status feedback.
 
 use muster_api::constants::{STATUS_FEEDBACK_SYNCED, WORK_APPLIED, WORK_AVAILABLE};
-use muster_core::feedback::is_truncated;
+use muster_work::feedback::is_truncated;
 use serde_json::{Value, json};
 
 use super::*;

@@ -1,8 +1,8 @@
 //! What stays on the cluster when its manifest, its work or its record goes.
 
 use muster_api::constants::{HANDOVER_LABEL, ROLLBACK_ANNOTATION, WORK_DELETING};
-use muster_core::dry_run::DryRun;
-use muster_core::preview::{Manifests, Preview};
+use muster_work::dry_run::DryRun;
+use muster_work::preview::{Manifests, Preview};
 
 use super::apply::{CRD, crd_and_object};
 use super::*;
@@ -160,7 +160,7 @@ async fn pruning_waits_for_health_and_a_rollback_releases_data_at_once() {
     let world = AgentFixture::with_garbage_collector().await;
     let spec = |manifests: &[Value]| {
         let mut spec = workload(manifests);
-        spec["manifestConfigs"] = json!([muster_core::health::request()]);
+        spec["manifestConfigs"] = json!([muster_work::health::request()]);
         spec
     };
     world
@@ -220,7 +220,7 @@ async fn objects_stay_when_their_record_or_its_crd_is_deleted() {
         let has_new_owner = |live: Option<&Value>| {
             let live = live.expect("it stays");
             assert_eq!(live["metadata"]["uid"], uid);
-            let owners = muster_core::ownership::references_of(live);
+            let owners = muster_work::ownership::references_of(live);
             let mut records = owners.iter().filter(|it| it.kind == "AppliedManifestWork");
             owners.len() == 2 && records.any(|it| Some(&it.uid) != old.uid.as_ref())
         };

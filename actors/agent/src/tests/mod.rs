@@ -4,7 +4,7 @@
 //! update strategies and eviction.
 //!
 //! Two upstream tests compare wall-clock timestamps to the second, which a paused clock does not
-//! advance. `muster-core` tests that logic (`conditions`, `feedback`). `tests/stories` repeats the
+//! advance. `muster-work` tests that logic (`conditions`, `feedback`). `tests/stories` repeats the
 //! upstream scenarios, and adds those that depend on an API server's own rules (executors,
 //! server-side apply).
 
@@ -44,9 +44,9 @@ use muster_api::work::{
     ManifestWorkStatus,
 };
 use muster_apiserver::{ApiServer, ApiServerBuilder, Authorization, GarbageCollection};
-use muster_core::applied_work::{applied_work_name, hub_hash};
 use muster_runtime::supervision::{Health, stop};
 use muster_testing::{Fault, Gate, Wait, World};
+use muster_work::applied_work::{applied_work_name, hub_hash};
 use muster_workclient::events::{ConnectionState, HubLink};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! Watched objects. Polls are an hour apart by default, so updates come from watches.
 
 use muster_api::constants::{STATUS_FEEDBACK_SYNCED, WORK_AVAILABLE};
-use muster_core::watch_plan::WatchLimits;
 use muster_runtime::supervision::Snapshot;
+use muster_watchrules::watch_plan::WatchLimits;
 use serde_json::{Value, json};
 
 use super::actors::{GetWorkActor, Panic};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use muster_api::{ClusterName, WorkName};
-use muster_core::replicaset::WorkKey;
+use muster_fleet::replicaset::WorkKey;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use tokio::time::Instant;
 

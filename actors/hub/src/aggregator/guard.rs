@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use muster_core::blueprint::{Blueprint, template_id};
-use muster_core::replicaset::{Course, Failure, NO_ROLLBACK_TARGET, Outcome};
+use muster_fleet::blueprint::{Blueprint, template_id};
+use muster_fleet::replicaset::{Course, Failure, NO_ROLLBACK_TARGET, Outcome};
 
 use crate::set_messages::Compiled;
 use crate::views::{SetView, parse_version};

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use jiff::{SignedDuration, Timestamp};
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
-use muster_core::blueprint::template_id;
-use muster_core::replicaset::{Milestone, Milestones};
-use muster_core::rollout::Tally;
+use muster_fleet::blueprint::template_id;
+use muster_fleet::replicaset::{Milestone, Milestones};
+use muster_fleet::rollout::Tally;
 use serde::Serialize;
 
 use crate::Notification;

@@ -8,7 +8,7 @@ use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, Client};
-use muster_core::replicaset::RemovalCause;
+use muster_fleet::replicaset::RemovalCause;
 use muster_runtime::supervision::tell;
 use tracing::warn;
 

@@ -1,7 +1,7 @@
 //! The actor of one ManifestWorkReplicaSet. It writes the set's works and aggregates their status.
 //!
 //! ```text
-//! SetUpdate ──► muster_core::replicaset::ReplicaSet ──► works: create, patch, delete (bounded)
+//! SetUpdate ──► muster_fleet::replicaset::ReplicaSet ──► works: create, patch, delete (bounded)
 //!                                                   └─► status: one merge patch, coalesced
 //! ```
 //!

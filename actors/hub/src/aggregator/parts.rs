@@ -6,8 +6,8 @@ use k8s_openapi::api::apps::v1::ControllerRevision;
 use kube::api::{DeleteParams, ListParams};
 use kube::{Api, Client, ResourceExt};
 use muster_api::constants as names;
-use muster_core::blueprint::Blueprint;
-use muster_core::replicaset::owner_label;
+use muster_fleet::blueprint::Blueprint;
+use muster_fleet::replicaset::owner_label;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 
 use crate::views::ObjectName;

@@ -1,7 +1,7 @@
 //! Counts a set in the gauges `muster_mwrs_sets` and `muster_mwrs_pending_removals`.
 
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING;
-use muster_core::replicaset::{SetHealth, StatusDraft, SummaryDraft};
+use muster_fleet::replicaset::{SetHealth, StatusDraft, SummaryDraft};
 use tokio::time::Instant;
 
 use crate::metrics;
@@ -72,7 +72,7 @@ impl Drop for PhaseGauge {
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
     use muster_api::replicaset::ReplicaSetPhase;
-    use muster_core::replicaset::{ReplicaSet, STALLED_AFTER};
+    use muster_fleet::replicaset::{ReplicaSet, STALLED_AFTER};
 
     use super::*;
 

@@ -10,13 +10,14 @@ use kube::api::{Patch, PatchParams};
 use muster_api::constants as names;
 use muster_api::replicaset::CascadeDeletionPolicy;
 use muster_api::set_options::OnFailure;
-use muster_core::blueprint::{Blueprint, template_id};
-use muster_core::events::{EventDraft, reasons};
-use muster_core::replicaset::{
+use muster_fleet::blueprint::{Blueprint, template_id};
+use muster_fleet::replicaset::{
     Course, DEFAULT_HISTORY_LIMIT, DesiredHistory, Failure, Outcome, RemovalCause, RevisionWrite,
     WorkAction, WorkKey, history_limit, last_good, owner_label, plan_revisions, revision_name,
     unused_parts,
 };
+use muster_inspect::events::reasons;
+use muster_work::event_draft::EventDraft;
 use serde_json::json;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};

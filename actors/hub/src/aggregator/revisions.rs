@@ -1,5 +1,5 @@
 //! Stores a set's templates as ControllerRevisions, as planned by
-//! [`muster_core::replicaset::plan_revisions`].
+//! [`muster_fleet::replicaset::plan_revisions`].
 //!
 //! Works do not wait for revisions. A failed write is reported in the status and retried with its
 //! own backoff. Revisions are not watched. They are listed at startup, after a failed write and
@@ -15,8 +15,8 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Precon
 use kube::{Api, Client, Resource};
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
-use muster_core::blueprint::{Blueprint, Variations};
-use muster_core::replicaset::{
+use muster_fleet::blueprint::{Blueprint, Variations};
+use muster_fleet::replicaset::{
     Revision, RevisionWrite, history_limit, is_controlled_by, owner_label, stored_template,
     stored_variations,
 };

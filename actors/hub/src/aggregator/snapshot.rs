@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use actix::{Handler, MessageResult};
 use jiff::Timestamp;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
-use muster_core::replicaset::{ClusterPhase, ClusterStatus};
+use muster_fleet::replicaset::{ClusterPhase, ClusterStatus};
 use muster_runtime::supervision::Snapshot;
 use serde::Serialize;
 

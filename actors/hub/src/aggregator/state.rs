@@ -9,13 +9,13 @@ use kube::api::ObjectMeta;
 use muster_api::ClusterName;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::{conditions, constants as names};
-use muster_core::blueprint::{Blueprint, template_id};
-use muster_core::interner::Interner;
-use muster_core::replicaset::{
+use muster_fleet::blueprint::{Blueprint, template_id};
+use muster_fleet::interner::Interner;
+use muster_fleet::replicaset::{
     Course, Dependencies, HubState, Inputs, Pause, PlacementRef, Policy, ReplicaSet, StatusDraft,
     Template, WorkFacts, WorkKey, approved_groups, approved_removal, pending_removal, retried,
 };
-use muster_core::rollout::Strategy;
+use muster_fleet::rollout::Strategy;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Timer};
 use tokio::time::Instant;
 

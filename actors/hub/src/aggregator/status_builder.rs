@@ -8,8 +8,8 @@ use muster_api::replicaset::{
     AggregatedValue, ManifestWorkReplicaSetStatus, ManifestWorkReplicaSetSummary, PlacementSummary,
     ReplicaSetPhase, ResourceFeedback, RolloutStatus, ValueCount,
 };
-use muster_core::conditions::truncate_message;
-use muster_core::replicaset::{ResourceSum, StatusDraft, SummaryDraft, ValueSum};
+use muster_fleet::replicaset::{ResourceSum, StatusDraft, SummaryDraft, ValueSum};
+use muster_work::conditions::truncate_message;
 use serde::Serialize;
 
 fn summary(draft: SummaryDraft) -> ManifestWorkReplicaSetSummary {
@@ -187,7 +187,7 @@ impl<'a> StatusPatch<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use muster_core::replicaset::ConditionDraft;
+    use muster_fleet::replicaset::ConditionDraft;
 
     fn draft(status: bool, message: &str) -> StatusDraft {
         StatusDraft {

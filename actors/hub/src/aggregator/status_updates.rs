@@ -7,8 +7,9 @@ use jiff::Timestamp;
 use kube::api::{Patch, PatchParams, Request};
 use kube::core::Resource;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
-use muster_core::events::{EventDraft, reasons, set_events};
+use muster_inspect::events::{reasons, set_events};
 use muster_runtime::events::reference;
+use muster_work::event_draft::EventDraft;
 use tokio::time::Instant;
 use tracing::warn;
 

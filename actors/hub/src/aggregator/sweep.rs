@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use kube::Api;
 use kube::api::ListParams;
 use muster_api::constants as names;
-use muster_core::replicaset::{WorkFacts, WorkKey, owner_label};
+use muster_fleet::replicaset::{WorkFacts, WorkKey, owner_label};
 use muster_runtime::listing::list_each;
 use tracing::{debug, warn};
 

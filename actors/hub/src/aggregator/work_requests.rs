@@ -10,7 +10,7 @@ use kube::api::{DeleteParams, PostParams, Request};
 use kube::core::Resource;
 use muster_api::constants as names;
 use muster_api::work::{ManifestWork, RawManifestWork};
-use muster_core::replicaset::{ReplicaSet, WorkAction, WorkFacts, WorkKey};
+use muster_fleet::replicaset::{ReplicaSet, WorkAction, WorkFacts, WorkKey};
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use muster_api::constants as names;
 use muster_api::work::ManifestWorkStatus;
-use muster_core::blueprint::{Blueprint, ClusterValues, Patcher, RenderError};
-use muster_core::replicaset::Departing;
+use muster_fleet::blueprint::{Blueprint, ClusterValues, Patcher, RenderError};
+use muster_fleet::replicaset::Departing;
 use serde_json::value::RawValue;
 
 const PATCHER: Patcher = |object, patch| Ok(muster_apiserver::patch_object(object, patch)?);

@@ -1,5 +1,5 @@
 //! Reports offline agents on ManagedClusters and works, and releases the works of abandoned
-//! clusters. The rules are in [`muster_core::departures`].
+//! clusters. The rules are in [`muster_fleet::departures`].
 //!
 //! ```text
 //! ManagedClusters, presence, PendingDeletions ──► departed clusters ──► their terminating works
@@ -26,7 +26,7 @@ use kube::Api;
 use kube::runtime::watcher;
 use muster_api::ClusterName;
 use muster_api::constants as names;
-use muster_core::departures::{AbandonReason, Departure, availability};
+use muster_fleet::departures::{AbandonReason, Departure, availability};
 use muster_runtime::supervision::{Snapshot, Stop};
 use muster_runtime::watching::{WatchEvent, watch};
 use serde::Serialize;

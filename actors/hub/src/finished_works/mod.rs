@@ -1,5 +1,5 @@
 //! Deletes finished works when their `deleteOption.ttlSecondsAfterFinished` expires. The rule is in
-//! [`muster_core::finished_works`].
+//! [`muster_work::finished_works`].
 //!
 //! ```text
 //! standalone works ──watch──► expiry queue ──► delete ──► the agent cleans up
@@ -24,10 +24,10 @@ use kube::api::{DeleteParams, Preconditions};
 use kube::runtime::watcher;
 use kube::{Api, Client};
 use muster_api::constants as names;
-use muster_core::departures::is_unanswered;
-use muster_core::finished_works::{expires_at, time_until};
+use muster_fleet::departures::is_unanswered;
 use muster_runtime::supervision::{IoError, Snapshot, Stop, Timer};
 use muster_runtime::watching::{WatchEvent, watch_steps};
+use muster_work::finished_works::{expires_at, time_until};
 use muster_workqueue::Retry;
 use serde::Serialize;
 use tracing::{debug, info, warn};

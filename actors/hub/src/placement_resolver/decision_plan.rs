@@ -13,7 +13,7 @@ use muster_api::placement::{
     ClusterDecision, DecisionGroupStatus, Placement, PlacementDecision, PlacementDecisionStatus,
     PlacementStatus,
 };
-use muster_core::placement::{
+use muster_fleet::placement::{
     ClusterFacts, Decided, Group, PlacementError, decision_chunks, decision_groups, select,
 };
 use serde_json::json;

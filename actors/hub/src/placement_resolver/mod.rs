@@ -1,7 +1,7 @@
 //! Resolves placements on a hub that has no scheduler.
 //!
 //! Watches ManagedClusters, Placements and PlacementDecisions. On each change, it evaluates the
-//! affected placements with [`muster_core::placement`] and updates their decisions and status. All
+//! affected placements with [`muster_fleet::placement`] and updates their decisions and status. All
 //! state comes from the API, so a restart loses nothing.
 //!
 //! On an embedded hub, it also maintains the ManagedClusterSets and their bindings.
@@ -25,8 +25,8 @@ use muster_api::cluster::ManagedCluster;
 use muster_api::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
-use muster_core::cluster_sets::Membership;
-use muster_core::placement::{ClusterFacts, balances};
+use muster_fleet::cluster_sets::Membership;
+use muster_fleet::placement::{ClusterFacts, balances};
 use muster_runtime::supervision::{Backoff, BackoffPolicy, IoError, Registry, Snapshot, Stop};
 use muster_runtime::watching::{WatchEvent, watch};
 use muster_workclient::api_text;

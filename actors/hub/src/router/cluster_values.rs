@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use muster_api::ClusterName;
-use muster_core::blueprint::ClusterValues;
+use muster_fleet::blueprint::ClusterValues;
 use tokio::sync::watch;
 
 use crate::set_messages::ValuesByCluster;

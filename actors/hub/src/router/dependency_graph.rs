@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use muster_core::replicaset::{Dependencies, Neighbour, Presence, find_cycle};
+use muster_fleet::replicaset::{Dependencies, Neighbour, Presence, find_cycle};
 
 use crate::views::ObjectName;
 

@@ -24,8 +24,8 @@ use actix::{
 use futures::future::join_all;
 use jiff::Timestamp;
 use muster_api::ClusterName;
-use muster_core::blueprint::ClusterValues;
-use muster_core::replicaset::{Failure, WorkFacts, WorkKey, owner_label};
+use muster_fleet::blueprint::ClusterValues;
+use muster_fleet::replicaset::{Failure, WorkFacts, WorkKey, owner_label};
 use muster_runtime::supervision::{Outbox, Snapshot, Stop, Timer, stop};
 use muster_runtime::watching::WatchEvent;
 use serde::Serialize;

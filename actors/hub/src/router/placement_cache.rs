@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
-use muster_core::replicaset::{Decision, PlacementFacts};
+use muster_fleet::replicaset::{Decision, PlacementFacts};
 use muster_runtime::watching::WatchEvent;
 
 use crate::known_keys::KnownKeys;

@@ -11,7 +11,7 @@ use kube::runtime::watcher;
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::work::RawManifestWork;
-use muster_core::replicaset::WorkKey;
+use muster_fleet::replicaset::WorkKey;
 use muster_runtime::watching::{WatchEvent, watch, watch_steps};
 use tokio::sync::watch;
 

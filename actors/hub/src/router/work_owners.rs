@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use muster_core::replicaset::WorkKey;
+use muster_fleet::replicaset::WorkKey;
 
 /// The owner label of each known work.
 #[derive(Debug, Default)]

@@ -867,7 +867,7 @@ async fn an_unowned_work_with_the_same_name_is_left_alone() {
     let hub = Hub::start(1).await;
     hub.create_placement("all", json!({})).await;
     // A user's work with the name that the set will choose.
-    let name = muster_core::replicaset::work_name("default", "web", "all");
+    let name = muster_fleet::replicaset::work_name("default", "web", "all");
     let foreign = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
         "metadata": {"namespace": "c1", "name": name}, "spec": template("theirs")});
     let foreign: ManifestWork = serde_json::from_value(foreign).unwrap();

@@ -1,7 +1,7 @@
 //! Mistakes with placements and namespaces, and the brake for mass removal.
 
 use k8s_openapi::api::core::v1::Namespace;
-use muster_core::replicaset::{RemovalRules, pending_removal};
+use muster_fleet::replicaset::{RemovalRules, pending_removal};
 
 use super::*;
 

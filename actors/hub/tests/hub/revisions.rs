@@ -360,9 +360,9 @@ async fn an_unowned_revision_with_the_same_name_is_kept_and_reported() {
     let gate = forbidding_gate("POST");
     let hub = Hub::with_set_and_gate(1, gate, HubSettings::default()).await;
     let set = hub.sets().get("web").await.unwrap();
-    let hash = muster_core::apply::spec_hash(&set.spec.manifest_work_template).unwrap();
+    let hash = muster_work::apply::spec_hash(&set.spec.manifest_work_template).unwrap();
     let uid = set.metadata.uid.unwrap();
-    let name = muster_core::replicaset::revision_name("web", &uid, &hash);
+    let name = muster_fleet::replicaset::revision_name("web", &uid, &hash);
     let foreign = json!({"apiVersion": "apps/v1", "kind": "ControllerRevision",
         "metadata": {"namespace": "default", "name": name}, "data": {}, "revision": 7});
     let foreign = serde_json::from_value(foreign).unwrap();

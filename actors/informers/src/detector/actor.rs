@@ -14,8 +14,8 @@ use actix::{
     MessageResult, Recipient, SpawnHandle, StreamHandler, Supervised, fut::wrap_future,
 };
 use kube::Client;
-use muster_core::watch_plan::{Resource, Scope, WatchKey, WatchLimits, plan};
 use muster_runtime::supervision::{Io, Refused, Snapshot, Stop, tell};
+use muster_watchrules::watch_plan::{Resource, Scope, WatchKey, WatchLimits, plan};
 use serde::Serialize;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;

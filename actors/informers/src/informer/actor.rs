@@ -16,9 +16,9 @@ use actix::{
 use kube::Client;
 use kube::api::WatchParams;
 use muster_api::ClusterName;
-use muster_core::watch_plan::WatchKey;
 use muster_runtime::supervision::{Health, Io, Refused, Running, Snapshot, Stop, tell};
 use muster_runtime::watching::WATCH_TIMEOUT_SECONDS;
+use muster_watchrules::watch_plan::WatchKey;
 use serde::Serialize;
 use tokio::sync::{Notify, mpsc};
 

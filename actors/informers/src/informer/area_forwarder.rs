@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use muster_core::watch_plan::WatchKey;
+use muster_watchrules::watch_plan::WatchKey;
 
 use crate::area::{Area, AreaEvent, AreaSubscription, Listed};
 use crate::object::WatchedObject;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use futures::{FutureExt, StreamExt};
 use kube::Api;
 use kube::runtime::watcher::{self, Event};
-use muster_core::watch_plan::WatchKey;
 use muster_runtime::supervision::StreamHealth;
 use muster_runtime::watching::{PANIC_DELAY, answer_of, report_panic, watch_inline};
+use muster_watchrules::watch_plan::WatchKey;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -1,6 +1,6 @@
 //! `WatchSupervisor`: owns the subscriptions of a cluster and runs the informers that serve them.
 //!
-//! It computes a watch plan ([`muster_core::watch_plan`]) and opens, replaces and closes informers
+//! It computes a watch plan ([`muster_watchrules::watch_plan`]) and opens, replaces and closes informers
 //! to match. At most `watch.max_watches` watches are ever open, because a slot is only reused
 //! after its request has been dropped.
 //!
@@ -23,8 +23,8 @@ use actix::{
 use futures::future::join_all;
 use kube::Client;
 use muster_api::ClusterName;
-use muster_core::watch_plan::{WatchKey, WatchLimits, WatchPlan, plan};
 use muster_runtime::supervision::{Health, Io, Registry, Snapshot, Stop, Timer, stop};
+use muster_watchrules::watch_plan::{WatchKey, WatchLimits, WatchPlan, plan};
 use serde::Serialize;
 use tokio::time::Instant;
 use tracing::{info, warn};

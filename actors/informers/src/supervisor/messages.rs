@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use actix::Message;
-use muster_core::watch_plan::WatchLimits;
+use muster_watchrules::watch_plan::WatchLimits;
 
 use super::loans::Loan;
 use crate::coverage::Coverage;

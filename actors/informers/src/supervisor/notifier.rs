@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use actix::Recipient;
-use muster_core::watch_plan::{Resource, Scope, WatchKey};
 use muster_runtime::supervision::{Refused, tell};
+use muster_watchrules::watch_plan::{Resource, Scope, WatchKey};
 
 use super::registry::SubscriptionRegistry;
 use crate::area::{Area, AreaCoverageChanged};

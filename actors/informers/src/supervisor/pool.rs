@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
-use muster_core::watch_plan::WatchKey;
+use muster_watchrules::watch_plan::WatchKey;
 use tokio::sync::mpsc;
 use tracing::warn;
 

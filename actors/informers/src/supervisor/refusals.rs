@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::watch_plan::{Resource, Scope, WatchKey};
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
+use muster_watchrules::watch_plan::{Resource, Scope, WatchKey};
 use tokio::time::Instant;
 
 use crate::coverage::Denial;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use muster_core::watch_plan::{Demand, Resource, Scope, WatchKey};
+use muster_watchrules::watch_plan::{Demand, Resource, Scope, WatchKey};
 
 use crate::area::{Area, AreaSubscription};
 use crate::by_name::ByName;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Addr, Handler, Message};
-use muster_core::watch_plan::{Demand, Resource, Scope, WatchKey};
+use muster_watchrules::watch_plan::{Demand, Resource, Scope, WatchKey};
 
 use super::notifier::{CoverageNotifier, WatchCoverage};
 use super::registry::SubscriptionRegistry;

@@ -14,8 +14,8 @@ use actix::Addr;
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, DeleteParams, Patch, PatchParams};
-use muster_core::watch_plan::{Resource, WatchLimits};
 use muster_testing::{Wait, WatchFault, World};
+use muster_watchrules::watch_plan::{Resource, WatchLimits};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

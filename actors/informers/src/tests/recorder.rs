@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::{Actor, Addr, AsyncContext, Context, Handler, Message, fut::wrap_future};
-use muster_core::feedback::Feedback;
+use muster_work::feedback::Feedback;
 use serde_json::Value;
 
 use crate::*;

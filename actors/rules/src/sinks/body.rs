@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use muster_core::rule_events::Event;
+use muster_watchrules::rule_events::Event;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -52,8 +52,8 @@ impl<'a> Body<'a> {
 #[cfg(test)]
 pub(super) mod tests {
     use jiff::Timestamp;
-    use muster_core::rule_events::{ObjectKey, Operation};
-    use muster_core::watch_plan::Resource;
+    use muster_watchrules::rule_events::{ObjectKey, Operation};
+    use muster_watchrules::watch_plan::Resource;
 
     use super::Event;
 

@@ -14,12 +14,11 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use muster_core::rule_events::{Event, Operation};
-use muster_core::yaml;
 use muster_gitfiles::{
     Branch, Branches, Change, Config, FilePath, GitError, GitErrorKind, ObjectName, message,
 };
 use muster_metrics::{Label, Metric};
+use muster_watchrules::rule_events::{Event, Operation};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::runtime::Handle;
@@ -216,7 +215,7 @@ fn report_skipped(event: &Event, reason: &'static str, why: &str) {
 
 /// Transcodes an event's JSON in one pass. Its fields are already in order.
 fn to_yaml(object: &str) -> Result<String, SinkError> {
-    yaml::from_json(object)
+    muster_yaml::from_json(object)
         .map_err(|error| SinkError::new(format!("failed to write object as YAML: {error}")))
 }
 
@@ -268,8 +267,8 @@ fn encrypted(command: &[String], yaml: &[u8], limit: Duration) -> Result<Vec<u8>
 mod tests {
     use std::path::Path;
 
-    use muster_core::rule_events::ObjectKey;
-    use muster_core::watch_plan::Resource;
+    use muster_watchrules::rule_events::ObjectKey;
+    use muster_watchrules::watch_plan::Resource;
 
     use super::super::body;
     use super::*;

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use muster_api::ClusterName;
-use muster_core::rule_events::Event;
 use muster_runtime::supervision::{IoError, panic_text};
+use muster_watchrules::rule_events::Event;
 use serde::Serialize;
 use tokio::sync::{mpsc, oneshot};
 use tracing::error;
@@ -274,7 +274,7 @@ fn rotate(path: &Path, keep: u32) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use muster_core::rule_events::Operation;
+    use muster_watchrules::rule_events::Operation;
     use serde_json::{Value, json};
 
     use super::super::body;

@@ -19,7 +19,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use muster_api::ClusterName;
 use muster_cloudevents::bus::{Bus, Connection, Publisher, Session};
 use muster_cloudevents::{Extensions, Message, Outgoing};
-use muster_core::rule_events::{Event, Operation};
+use muster_watchrules::rule_events::{Event, Operation};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::body::Body;

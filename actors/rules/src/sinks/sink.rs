@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use muster_core::rule_events::Event;
 use muster_runtime::supervision::IoError;
+use muster_watchrules::rule_events::Event;
 
 /// Creates one configured sink for each cluster.
 pub trait SinkFactory: Send + Sync + std::fmt::Debug {

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use muster_core::rule_events::{ObjectKey, State};
-use muster_core::watch_plan::Resource;
+use muster_watchrules::rule_events::{ObjectKey, State};
+use muster_watchrules::watch_plan::Resource;
 use redb::backends::FileBackend;
 pub(super) use redb::{Database, Error};
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};

@@ -11,8 +11,8 @@ use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
-use muster_core::rule_events::{ObjectKey, Record, State};
 use muster_runtime::supervision::{IoError, panic_text};
+use muster_watchrules::rule_events::{ObjectKey, Record, State};
 use muster_workqueue::Coalescer;
 
 use database::{Database, open, read, write};
@@ -95,7 +95,7 @@ impl StateFile {
 mod tests {
     use std::sync::Arc;
 
-    use muster_core::watch_plan::Resource;
+    use muster_watchrules::watch_plan::Resource;
 
     use super::*;
 

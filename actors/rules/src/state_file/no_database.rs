@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use muster_core::rule_events::{ObjectKey, State};
+use muster_watchrules::rule_events::{ObjectKey, State};
 
 use super::error::StateFileError;
 

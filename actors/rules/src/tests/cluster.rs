@@ -10,9 +10,9 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
 use muster_api::rules::{ClusterWatchRule, WatchRule, WatchRuleStatus};
 use muster_apiserver::ApiServer;
-use muster_core::rule_events::QueueCapacity;
-use muster_core::watch_plan::WatchLimits;
-use muster_core::watch_rules::Exclusions;
+use muster_watchrules::rule_events::QueueCapacity;
+use muster_watchrules::watch_plan::WatchLimits;
+use muster_watchrules::watch_rules::Exclusions;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 

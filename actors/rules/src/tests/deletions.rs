@@ -5,8 +5,8 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
-use muster_core::rule_events::{ObjectKey, QueueCapacity, State};
-use muster_core::watch_plan::Resource;
+use muster_watchrules::rule_events::{ObjectKey, QueueCapacity, State};
+use muster_watchrules::watch_plan::Resource;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 

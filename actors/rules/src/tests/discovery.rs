@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::{Request, Response, StatusCode};
 use kube::Client;
 use kube::client::Body;
-use muster_core::watch_rules::{GroupVersion, Scan};
+use muster_watchrules::watch_rules::{GroupVersion, Scan};
 use serde_json::{Value, json};
 
 use crate::discovery::scan;

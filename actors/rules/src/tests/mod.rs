@@ -19,13 +19,13 @@ use std::time::Duration;
 use actix::{Actor, Addr, Context, Handler};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use muster_core::rule_events::{Event, ObjectKey, QueueCapacity, State};
-use muster_core::watch_plan::Resource;
-use muster_core::watch_rules::{
+use muster_testing::Wait;
+use muster_watchrules::rule_events::{Event, ObjectKey, QueueCapacity, State};
+use muster_watchrules::watch_plan::Resource;
+use muster_watchrules::watch_rules::{
     Catalog, DiscoveredVersion, Exclusions, FoundResource, GroupVersion, Interest, Operation,
     Operations, RuleSnapshot, Scan, compile_watch_rule, plan_rules,
 };
-use muster_testing::Wait;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use muster_core::rule_events::QueueCapacity;
+use muster_watchrules::rule_events::QueueCapacity;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 

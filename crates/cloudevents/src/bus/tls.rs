@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_net::pem;
+use ring::digest::{Context, SHA256};
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
-use sha2::{Digest, Sha256};
 use tracing::warn;
 
 /// TLS settings. The system's root certificates are always trusted.
@@ -115,7 +115,7 @@ pub struct TlsSource {
 }
 
 /// A hash of the certificates and the key.
-type Fingerprint = [u8; 32];
+type Fingerprint = Vec<u8>;
 
 impl TlsSource {
     /// Creates a source that has not read its files yet.
@@ -158,7 +158,7 @@ impl TlsSource {
     }
 
     fn read(&self) -> Result<(Fingerprint, Arc<ClientConfig>), TlsError> {
-        let mut digest = Sha256::new();
+        let mut digest = Context::new(&SHA256);
         let mut roots = pem::system_roots();
         if let Some(ca) = &self.tls.ca {
             let authorities = certificates("the CA", ca)?;
@@ -180,7 +180,7 @@ impl TlsSource {
             .with_root_certificates(roots);
         let Some((certificate, key)) = &self.tls.identity else {
             let config = config.with_no_client_auth();
-            return Ok((digest.finalize().into(), Arc::new(config)));
+            return Ok((digest.finish().as_ref().to_vec(), Arc::new(config)));
         };
         let chain = certificates("the client certificate", certificate)?;
         for certificate in &chain {
@@ -196,7 +196,7 @@ impl TlsSource {
                 path: path(certificate),
                 error: error.to_string(),
             })?;
-        Ok((digest.finalize().into(), Arc::new(config)))
+        Ok((digest.finish().as_ref().to_vec(), Arc::new(config)))
     }
 }
 

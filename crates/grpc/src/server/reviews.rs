@@ -11,7 +11,7 @@ use k8s_openapi::api::authorization::v1::{
 };
 use kube::api::PostParams;
 use kube::{Api, Client};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout};
 use tonic::Status;
@@ -38,7 +38,7 @@ pub(super) struct User {
 
 impl User {
     pub(super) fn new(info: UserInfo) -> Arc<Self> {
-        let key = Sha256::digest(format!("{info:?}")).into();
+        let key = sha256(&[format!("{info:?}").as_bytes()]);
         Arc::new(Self { info, key })
     }
 
@@ -89,13 +89,8 @@ impl Right {
             } => (verb, *resource, cluster),
             Self::Source { verb, id } => (verb, "", id),
         };
-        let parts = [verb, " ", resource, " ", name];
-        let digest = Sha256::new_with_prefix(user.key);
-        parts
-            .iter()
-            .fold(digest, Digest::chain_update)
-            .finalize()
-            .into()
+        let question = format!("{verb} {resource} {name}");
+        sha256(&[&user.key, question.as_bytes()])
     }
 
     fn review(&self, User { info, .. }: &User) -> SubjectAccessReview {
@@ -237,7 +232,7 @@ impl Reviews {
             let status = status.filter(|status| status.authenticated == Some(true));
             Ok(status.and_then(|status| status.user).map(User::new))
         };
-        self.tokens.get(Sha256::digest(token).into(), review).await
+        self.tokens.get(sha256(&[token.as_ref()]), review).await
     }
 
     pub(super) async fn allows(&self, user: &User, right: &Right) -> Result<bool, Status> {
@@ -251,6 +246,15 @@ impl Reviews {
         };
         Ok(self.rights.get(right.key(user), review).await?.is_some())
     }
+}
+
+fn sha256(parts: &[&[u8]]) -> [u8; 32] {
+    let (mut digest, mut hash) = (Context::new(&SHA256), [0; 32]);
+    for part in parts {
+        digest.update(part);
+    }
+    hash.copy_from_slice(digest.finish().as_ref());
+    hash
 }
 
 #[cfg(test)]
@@ -301,7 +305,7 @@ mod tests {
     async fn expired_answers_are_forgotten() {
         let cache = Cache::<()>::new(TTL);
         for number in 0..10_000_u32 {
-            let key = Sha256::digest(number.to_le_bytes()).into();
+            let key = sha256(&[&number.to_le_bytes()]);
             cache.get(key, async || Ok(None)).await.unwrap();
             tokio::time::advance(DENIAL_TTL / 10).await;
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use muster_api::set_options::SetOptions;
-use muster_core::documents::Document;
+use muster_yaml::documents::Document;
 use serde_json::json;
 
 use super::diff::{self, Plan};

@@ -7,7 +7,7 @@ use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Resource, ResourceExt};
 use muster_api::placement::{Placement, PlacementStatus};
 use muster_api::replicaset::ManifestWorkReplicaSet;
-use muster_core::application::CANARY;
+use muster_fleet::application::CANARY;
 use serde_json::{Value, json};
 
 use crate::cli::access::is_missing;

@@ -14,9 +14,9 @@ use kube::runtime::{WatchStreamExt, watcher};
 use muster_api::conditions;
 use muster_api::constants::WORK_APPLIED;
 use muster_api::work::{ManifestWork, ManifestWorkStatus, RawManifestWork};
-use muster_core::dry_run::DryRun;
-use muster_core::preview::{Manifests, Preview};
-use muster_core::replicaset::owner_label;
+use muster_fleet::replicaset::owner_label;
+use muster_work::dry_run::DryRun;
+use muster_work::preview::{Manifests, Preview};
 use serde_json::Value;
 
 use super::plan::Plan;

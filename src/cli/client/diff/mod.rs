@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use muster_core::application::Objects;
+use muster_fleet::application::Objects;
 
 use self::dry_runs::Scope;
 pub(super) use self::plan::Plan;

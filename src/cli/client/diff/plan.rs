@@ -10,9 +10,9 @@ use muster_api::cluster::ManagedCluster;
 use muster_api::conditions;
 use muster_api::constants as names;
 use muster_api::work::RawManifestWork;
-use muster_core::application::Objects;
-use muster_core::blueprint::{ClusterValues, Patcher};
-use muster_core::replicaset::SetConfig;
+use muster_fleet::application::Objects;
+use muster_fleet::blueprint::{ClusterValues, Patcher};
+use muster_fleet::replicaset::SetConfig;
 use serde_json::Value;
 use serde_json::value::RawValue;
 

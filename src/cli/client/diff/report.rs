@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use muster_core::preview::Preview;
+use muster_work::preview::Preview;
 
 /// The most cluster names in a heading.
 const MAX_NAMES: usize = 5;

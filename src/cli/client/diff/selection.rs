@@ -7,9 +7,9 @@ use kube::api::{Api, ListParams};
 use muster_api::cluster::ManagedCluster;
 use muster_api::cluster_set::ManagedClusterSet;
 use muster_api::placement::Placement;
-use muster_core::application::Objects;
-use muster_core::cluster_sets::Membership;
-use muster_core::placement::{ClusterFacts, Decided, select};
+use muster_fleet::application::Objects;
+use muster_fleet::cluster_sets::Membership;
+use muster_fleet::placement::{ClusterFacts, Decided, select};
 
 use crate::cli::client::pagination::list_each;
 use crate::cli::client::set::Target;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use muster_core::blueprint::RenderError;
-use muster_core::preview::{Manifests, Preview};
+use muster_fleet::blueprint::RenderError;
+use muster_work::preview::{Manifests, Preview};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};

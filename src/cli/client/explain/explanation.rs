@@ -1,6 +1,6 @@
 //! The result of `muster explain`, before it is rendered.
 
-use muster_core::explain::Node;
+use muster_inspect::explain::Node;
 
 use crate::cli::client::pagination::Notes;
 

@@ -8,10 +8,10 @@ use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::rules::{ClusterWatchRule, WatchRule};
 use muster_api::work::RawManifestWork;
-use muster_core::explain::{
+use muster_fleet::replicaset::owner_label;
+use muster_inspect::explain::{
     FetchedRule, FetchedWork, explain_owner, explain_rule, explain_set, explain_work_on_cluster,
 };
-use muster_core::replicaset::owner_label;
 use serde::de::DeserializeOwned;
 
 use super::explanation::Explanation;

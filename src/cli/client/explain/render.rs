@@ -1,7 +1,7 @@
 //! Prints an explanation in the requested format.
 
 use jiff::Timestamp;
-use muster_core::explain::{Node, first_cause};
+use muster_inspect::explain::{Node, first_cause};
 use serde::Serialize;
 
 use super::explanation::Explanation;
@@ -35,7 +35,7 @@ struct CauseDocument<'a> {
     name: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster: Option<&'a str>,
-    state: muster_core::explain::State,
+    state: muster_inspect::explain::State,
     reason: &'a str,
     message: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use jiff::Timestamp;
 use muster_apiserver::age;
-use muster_core::explain::{Node, State, first_cause};
+use muster_inspect::explain::{Node, State, first_cause};
 
 use super::explanation::Explanation;
 use crate::cli::table::one_line;
@@ -236,10 +236,10 @@ impl Omitted<'_> {
 
 #[cfg(test)]
 mod tests {
-    use muster_core::explain::{
+    use muster_fleet::replicaset::owner_label;
+    use muster_inspect::explain::{
         FetchedSet, FetchedWork, Lookup, explain_set, explain_work_on_cluster,
     };
-    use muster_core::replicaset::owner_label;
     use serde_json::{Value, json};
 
     use super::*;

@@ -9,7 +9,7 @@ use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants::{ABANDONED, PAUSED_ANNOTATION};
 use muster_api::work::ManifestWork;
-use muster_core::explain::agent_verdict;
+use muster_inspect::explain::agent_verdict;
 use muster_registration::cluster::was_accepted;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};

@@ -137,5 +137,5 @@ fn mqtt_patches(role: &str, broker: &str) -> Value {
 /// JSON is valid YAML, too.
 fn yaml(value: &Value) -> String {
     let json = value.to_string();
-    muster_core::yaml::from_json(&json).unwrap_or(json)
+    muster_yaml::from_json(&json).unwrap_or(json)
 }

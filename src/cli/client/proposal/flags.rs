@@ -9,8 +9,8 @@ use muster_api::rollout::RolloutType;
 use muster_api::set_options::{Gate, OnFailure};
 use muster_apimachinery::labels::{ParseError, Selector};
 use muster_apimachinery::validation::{is_dns_label, is_dns_subdomain};
-use muster_core::application::{Changes, Clusters, Edit};
-use muster_core::documents::{self, ReadError};
+use muster_fleet::application::{Changes, Clusters, Edit};
+use muster_yaml::documents::{self, ReadError};
 use serde_json::{Value, json};
 
 use crate::cli::client::completion;

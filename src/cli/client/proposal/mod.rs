@@ -6,8 +6,8 @@ use kube::api::Api;
 use kube::{Resource, ResourceExt};
 use muster_api::placement::Placement;
 use muster_api::replicaset::ManifestWorkReplicaSet;
-use muster_core::application::{Bundle, Objects, target_namespace};
-use muster_core::documents::Document;
+use muster_fleet::application::{Bundle, Objects, target_namespace};
+use muster_yaml::documents::Document;
 use serde::de::DeserializeOwned;
 
 pub(super) use self::flags::{FileArgs, SetFlags};

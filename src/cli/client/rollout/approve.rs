@@ -6,8 +6,8 @@ use kube::api::{Api, PostParams};
 use muster_api::constants::APPROVAL_ANNOTATION_PREFIX;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::set_options::GateType;
-use muster_core::blueprint::template_id;
-use muster_core::replicaset::{Approval, SetConfig, approved_groups};
+use muster_fleet::blueprint::template_id;
+use muster_fleet::replicaset::{Approval, SetConfig, approved_groups};
 
 use super::args::ApproveArgs;
 use super::update::{Change, annotate, update_set};

@@ -7,9 +7,9 @@ use kube::api::{Api, Patch, PatchParams};
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
-use muster_core::blueprint::template_id;
-use muster_core::explain::{FetchedWork, work_verdict};
-use muster_core::replicaset::{Failure, Progress};
+use muster_fleet::blueprint::template_id;
+use muster_fleet::replicaset::{Failure, Progress};
+use muster_inspect::explain::{FetchedWork, work_verdict};
 use serde_json::json;
 
 use super::approve::user;

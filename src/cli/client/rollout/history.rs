@@ -8,7 +8,7 @@ use muster_api::conditions;
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::set_options::ANNOTATION_PREFIX;
-use muster_core::replicaset::{
+use muster_fleet::replicaset::{
     Outcome, Revision, Undo, is_controlled_by, is_paused, last_good, owner_label, stored_template,
     stored_variations, undo,
 };
@@ -57,7 +57,7 @@ pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
             )));
         };
         let template = stored_template(object).unwrap_or(&Value::Null);
-        let yaml = muster_core::yaml::from_json(&template.to_string());
+        let yaml = muster_yaml::from_json(&template.to_string());
         let yaml = yaml.map_err(|source| CommandError::Yaml {
             what: format!("revision {number} of {target}"),
             source,

@@ -7,7 +7,7 @@ use muster_api::ClusterName;
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
-use muster_core::replicaset::Pause;
+use muster_fleet::replicaset::Pause;
 use serde_json::json;
 
 use super::args::PauseArgs;

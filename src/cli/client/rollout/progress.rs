@@ -8,7 +8,7 @@ use kube::runtime::{WatchStreamExt, watcher};
 use muster_api::replicaset::{
     ManifestWorkReplicaSet, ManifestWorkReplicaSetSummary, PlacementSummary, RolloutStatus,
 };
-use muster_core::replicaset::{Progress, progress_line};
+use muster_fleet::replicaset::{Progress, progress_line};
 use serde::Serialize;
 
 use super::args::StatusArgs;

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
-use muster_core::replicaset::{Approval, pending_removal};
+use muster_fleet::replicaset::{Approval, pending_removal};
 use serde_json::json;
 
 use super::approve::user;

@@ -5,8 +5,8 @@ use kube::{Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
-use muster_core::explain::agent_verdict;
-use muster_core::fleet::{Fleet, Id, SetLine, WorkLine};
+use muster_inspect::explain::agent_verdict;
+use muster_inspect::fleet::{Fleet, Id, SetLine, WorkLine};
 
 use crate::cli::client::pagination::{Notes, list_each, optional};
 use crate::cli::error::CommandError;

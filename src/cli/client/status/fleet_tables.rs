@@ -4,8 +4,8 @@ use std::io::IsTerminal as _;
 
 use jiff::Timestamp;
 use muster_apiserver::age;
-use muster_core::explain::State;
-use muster_core::fleet::{ClusterRow, FleetReport, SetRow, WorkRow};
+use muster_inspect::explain::State;
+use muster_inspect::fleet::{ClusterRow, FleetReport, SetRow, WorkRow};
 
 use crate::cli::error::CommandError;
 use crate::cli::output::{Output, document, print_line};

@@ -8,8 +8,8 @@ use futures::{Stream, StreamExt, stream};
 use kube::runtime::watcher::{self, Event};
 use kube::runtime::{WatchStreamExt, watcher as watch};
 use kube::{Client, ResourceExt};
-use muster_core::explain::{Verdict, agent_verdict};
-use muster_core::fleet::{Fleet, Id, SetLine, WorkLine};
+use muster_inspect::explain::{Verdict, agent_verdict};
+use muster_inspect::fleet::{Fleet, Id, SetLine, WorkLine};
 
 use super::fleet_apis::{Apis, set_line, work_line};
 use super::fleet_tables::Printer;

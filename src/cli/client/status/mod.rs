@@ -7,8 +7,8 @@ mod follow;
 use std::process::ExitCode;
 
 use clap::Args;
-use muster_core::explain::State;
-use muster_core::fleet::FleetReport;
+use muster_inspect::explain::State;
+use muster_inspect::fleet::FleetReport;
 
 use crate::cli::access::{HubArgs, missing_namespace_error};
 use crate::cli::error::{CommandError, finish};

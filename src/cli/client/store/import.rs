@@ -8,7 +8,7 @@ use std::path::Path;
 
 use kube::Client;
 use muster_apiserver::{Backup, BackupEntry, RestoreError, Storage};
-use muster_core::documents;
+use muster_yaml::documents;
 
 use super::kinds::{kinds, resource};
 use super::recreate::Recreation;

@@ -1,0 +1,342 @@
+//! The objects on the hub that stand for an application.
+
+use k8s_openapi::api::apps::v1::ControllerRevision;
+use kube::ResourceExt;
+use muster_api::constants::{
+    MANAGED_CLUSTER_TAINT_UNAVAILABLE, MANAGED_CLUSTER_TAINT_UNREACHABLE, PART_OF_LABEL,
+};
+use muster_api::placement::Placement;
+use muster_api::replicaset::{
+    CascadeDeletionPolicy, LocalPlacementReference, ManifestWorkReplicaSet,
+};
+use muster_api::rollout::{RolloutStrategy, RolloutType};
+use muster_api::set_options::{ANNOTATION_PREFIX, OnFailure, SetOptions};
+use muster_api::work::{Manifest, ManifestConfigOption, ManifestWorkSpec};
+use ring::digest::SHA256;
+use serde_json::{Value, from_value, json};
+
+use super::bundle::Bundle;
+use super::changes::{CANARY, Changes, Clusters, Edit};
+use super::error::ApplicationError;
+use super::split::split;
+use crate::replicaset::{owner_label, placement_label};
+use crate::rollout::{Gates, Strategy};
+
+/// Label on the Placement that a set owns: the set, in the format of the owner label of works.
+pub const PLACEMENT_OF_LABEL: &str = "muster.dev/placement-of";
+/// Annotation on a set: the namespace of its manifests that had none. Only `muster apply` writes it.
+const TARGET_NAMESPACE_ANNOTATION: &str = "muster.dev/target-namespace";
+/// The group of an entry in `manifestConfigs` that matches no object. See [`Objects::annotate`].
+const MARK_GROUP: &str = "parts.muster.dev";
+const ARGO_OPTIONS: &str = "argocd.argoproj.io/sync-options";
+
+/// Returns the target namespace of the last `muster apply`.
+pub fn target_namespace(set: &ManifestWorkReplicaSet) -> Option<&str> {
+    let namespace = set.annotations().get(TARGET_NAMESPACE_ANNOTATION);
+    namespace.map(String::as_str)
+}
+
+/// A set, and what has to exist before it.
+#[derive(Debug, Clone)]
+pub struct Objects {
+    /// The placements to write.
+    pub placements: Vec<Placement>,
+    /// The manifests that are not in the template.
+    pub parts: Vec<ControllerRevision>,
+    /// The set.
+    pub set: ManifestWorkReplicaSet,
+}
+
+impl Objects {
+    /// Returns the name of the placement that `-l` writes for a set.
+    pub fn placement_name(set: &str) -> String {
+        placement_label(set)
+    }
+
+    /// Gives `set` the manifests and the changes. A new set has only its name and namespace.
+    /// `placement` is the existing one with [that name](Self::placement_name).
+    ///
+    /// # Errors
+    ///
+    /// Fails if the manifests exceed a limit, or the changes are incomplete or invalid.
+    pub fn new(
+        mut set: ManifestWorkReplicaSet,
+        placement: Option<Placement>,
+        bundle: &Bundle,
+        changes: &Changes,
+    ) -> Result<Self, ApplicationError> {
+        let earlier_namespace = target_namespace(&set).map(str::to_owned);
+        let mut options = std::mem::take(&mut set.spec.options)
+            .with_annotations(set.metadata.annotations.as_ref())?;
+        for field in fields(&options).keys() {
+            set.annotations_mut()
+                .remove(&format!("{ANNOTATION_PREFIX}{field}"));
+        }
+        if earlier_namespace.is_none() {
+            options = with_safe_defaults(&options)?;
+            set.spec.cascade_deletion_policy = CascadeDeletionPolicy::Foreground;
+        }
+        changes.on_failure.apply(&mut options.on_failure);
+        changes.gates.apply(&mut options.gates);
+        changes.depends_on.apply(&mut options.depends_on);
+        if options
+            .depends_on
+            .iter()
+            .flatten()
+            .any(|it| *it == set.name_any())
+        {
+            return Err(ApplicationError::Flags("a set cannot depend on itself"));
+        }
+
+        let placement = own_placement(&set, placement, changes)?;
+        set.spec.placement_refs = references(&set, placement.as_ref(), changes)?;
+        check_gates(&options, &set.spec.placement_refs)?;
+
+        let owner = owner(&set);
+        let (name, namespace) = (set.name_any(), set.namespace());
+        let template = &mut set.spec.manifest_work_template;
+        template.workload.manifests.clear();
+        configure(template, bundle, earlier_namespace.as_deref())?;
+        let mut works = split(bundle, serde_json::to_vec(template)?.len())?.into_iter();
+        template.workload.manifests = works.next().unwrap_or_default();
+        let parts = works.map(|manifests| part(&name, namespace.as_deref(), &owner, &manifests));
+        let parts: Vec<_> = parts.collect::<Result<_, _>>()?;
+        options.parts =
+            (!parts.is_empty()).then(|| parts.iter().map(ResourceExt::name_any).collect());
+        set.spec.options = options;
+        set.annotations_mut().insert(
+            TARGET_NAMESPACE_ANNOTATION.to_owned(),
+            bundle.namespace.clone(),
+        );
+        Ok(Self {
+            placements: Vec::from_iter(placement),
+            parts,
+            set,
+        })
+    }
+
+    /// Turns the options that `kept` lacks into annotations, for a CRD that prunes them.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the options cannot be encoded.
+    pub fn annotate(&mut self, kept: &SetOptions) -> Result<(), ApplicationError> {
+        let (mut all, kept) = (fields(&self.set.spec.options), fields(kept));
+        for (field, value) in all.iter().filter(|(field, _)| !kept.contains_key(*field)) {
+            let text = value
+                .as_str()
+                .map_or_else(|| value.to_string(), str::to_owned);
+            if field == "parts" {
+                // An annotation does not count as a new generation, so the status of the previous
+                // parts would pass for that of these.
+                let mark = json!({"resourceIdentifier":
+                    {"group": MARK_GROUP, "resource": "digests", "name": digest(&text)}});
+                let template = &mut self.set.spec.manifest_work_template;
+                template.manifest_configs.push(from_value(mark)?);
+            }
+            self.set
+                .annotations_mut()
+                .insert(format!("{ANNOTATION_PREFIX}{field}"), text);
+        }
+        all.retain(|field, _| kept.contains_key(field));
+        self.set.spec.options = from_value(all.into())?;
+        Ok(())
+    }
+
+    /// Prepares the objects for Flux and Argo CD. A rollback needs the parts of earlier versions, so
+    /// only the hub may remove them. Client-side apply cannot record objects of this size.
+    pub fn mark_for_git_ops(&mut self) {
+        let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
+        for part in &mut self.parts {
+            let marks = [
+                ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
+                ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
+                (ARGO_OPTIONS, "Prune=false,ServerSideApply=true"),
+            ];
+            part.annotations_mut().extend(marks.map(owned));
+        }
+        let mark = owned((ARGO_OPTIONS, "ServerSideApply=true"));
+        self.set.annotations_mut().extend([mark]);
+    }
+}
+
+fn owner(set: &ManifestWorkReplicaSet) -> String {
+    owner_label(&set.namespace().unwrap_or_default(), &set.name_any())
+}
+
+fn fields(options: &SetOptions) -> serde_json::Map<String, Value> {
+    from_value(json!(options)).unwrap_or_default()
+}
+
+fn digest(text: &str) -> String {
+    hex::encode(&ring::digest::digest(&SHA256, text.as_ref()).as_ref()[..8])
+}
+
+fn with_safe_defaults(options: &SetOptions) -> serde_json::Result<SetOptions> {
+    let mut all: serde_json::Map<_, _> = from_value(json!({
+        "healthCheck": "WellKnown",
+        "hooks": "Helm",
+        "massRemoval": {"requireApproval": true},
+        "onFailure": OnFailure::Rollback,
+        "updateStrategy": {"type": "ServerSideApply", "serverSideApply": {"force": true}},
+    }))?;
+    all.extend(fields(options));
+    from_value(all.into())
+}
+
+/// Replaces our entries of `manifestConfigs`. The user's come first, and so take precedence.
+fn configure(
+    template: &mut ManifestWorkSpec,
+    bundle: &Bundle,
+    earlier_namespace: Option<&str>,
+) -> serde_json::Result<()> {
+    // Applying the bare namespace would remove the labels that another set has given it.
+    let create_only = |name: &str| {
+        from_value::<ManifestConfigOption>(json!({"updateStrategy": {"type": "CreateOnly"},
+            "resourceIdentifier": {"resource": "namespaces", "name": name}}))
+    };
+    let watched = ["deployments", "statefulsets", "daemonsets"].map(|resource| {
+        from_value(json!({"feedbackRules": [{"type": "WellKnownStatus"}],
+            "feedbackScrapeType": "Watch", "resourceIdentifier":
+                {"group": "apps", "resource": resource, "namespace": "*", "name": "*"}}))
+    });
+    let added = bundle
+        .adds_namespace
+        .then(|| create_only(&bundle.namespace));
+    let ours: Vec<_> = watched.into_iter().chain(added).collect::<Result<_, _>>()?;
+    let earlier = earlier_namespace.map(create_only).transpose()?;
+    template.manifest_configs.retain(|it| {
+        !ours.contains(it)
+            && earlier.as_ref() != Some(it)
+            && it.resource_identifier.group != MARK_GROUP
+    });
+    template.manifest_configs.extend(ours);
+    Ok(())
+}
+
+fn part(
+    set: &str,
+    namespace: Option<&str>,
+    owner: &str,
+    manifests: &[Manifest],
+) -> serde_json::Result<ControllerRevision> {
+    let content = serde_json::to_string(manifests)?;
+    let stem = set.get(..200).unwrap_or(set).trim_end_matches(['.', '-']);
+    let name = format!("{stem}-part-{}", digest(&format!("{set}\0{content}")));
+    from_value(json!({
+        "metadata": {"namespace": namespace, "name": name, "labels": {PART_OF_LABEL: owner}},
+        "revision": 0,
+        "data": {"manifests": serde_json::from_str::<Value>(&content)?},
+    }))
+}
+
+/// Returns the set's own placement with the changes, if the set uses it.
+fn own_placement(
+    set: &ManifestWorkReplicaSet,
+    existing: Option<Placement>,
+    changes: &Changes,
+) -> Result<Option<Placement>, ApplicationError> {
+    let (name, owner) = (Objects::placement_name(&set.name_any()), owner(set));
+    let is_own = |it: &Placement| it.labels().get(PLACEMENT_OF_LABEL) == Some(&owner);
+    let is_used = set.spec.placement_refs.iter().any(|it| it.name == name);
+    let mut placement = match (&changes.clusters, existing) {
+        (Some(Clusters::Selector(_)), Some(other)) if !is_own(&other) => {
+            return Err(ApplicationError::ForeignPlacement(name));
+        }
+        (Some(Clusters::Selector(_)), Some(own)) => json!(own),
+        (None, Some(own)) if is_used && is_own(&own) => json!(own),
+        // Without the tolerations, OCM's scheduler deselects a cluster that is offline.
+        (Some(Clusters::Selector(_)), None) => json!({
+            "metadata": {"namespace": set.namespace(), "name": name,
+                "labels": {PLACEMENT_OF_LABEL: owner}},
+            "spec": {"tolerations": [
+                {"key": MANAGED_CLUSTER_TAINT_UNAVAILABLE, "operator": "Exists"},
+                {"key": MANAGED_CLUSTER_TAINT_UNREACHABLE, "operator": "Exists"}]}}),
+        _ if changes.canary == Edit::Keep => return Ok(None),
+        _ => {
+            return Err(ApplicationError::Flags(
+                "--canary needs -l or --all-clusters; another placement has its own groups",
+            ));
+        }
+    };
+    let spec = &mut placement["spec"];
+    if let Some(Clusters::Selector(selector)) = &changes.clusters {
+        spec["predicates"] = json!([{"requiredClusterSelector": {"labelSelector": selector}}]);
+    }
+    if changes.canary != Edit::Keep {
+        let groups = &mut spec["decisionStrategy"]["groupStrategy"]["decisionGroups"];
+        let mut all = groups.as_array().cloned().unwrap_or_default();
+        all.retain(|it| it["groupName"] != CANARY);
+        if let Edit::Set(selector) = &changes.canary {
+            let selector = json!({"labelSelector": selector});
+            all.insert(
+                0,
+                json!({"groupName": CANARY, "groupClusterSelector": selector}),
+            );
+        }
+        *groups = all.into();
+    }
+    Ok(Some(from_value(placement)?))
+}
+
+fn references(
+    set: &ManifestWorkReplicaSet,
+    own: Option<&Placement>,
+    changes: &Changes,
+) -> Result<Vec<LocalPlacementReference>, ApplicationError> {
+    let old = &set.spec.placement_refs;
+    let names = match &changes.clusters {
+        Some(Clusters::Placements(names)) => names.clone(),
+        Some(Clusters::Selector(_)) => vec![Objects::placement_name(&set.name_any())],
+        None if old.is_empty() => {
+            return Err(ApplicationError::Flags(
+                "a new set needs --placement, -l or --all-clusters",
+            ));
+        }
+        None => old.iter().map(|it| it.name.clone()).collect(),
+    };
+    let reference = |name: String| {
+        // Moving to another placement must not turn a careful rollout into one at once.
+        let before = old.iter().find(|it| it.name == name).or(old.first());
+        let before = before.map(|it| it.rollout_strategy.clone());
+        let has_canary = own.filter(|it| it.name_any() == name).map(|it| {
+            let groups = it
+                .spec
+                .decision_strategy
+                .iter()
+                .flat_map(|it| &it.group_strategy);
+            let mut groups = groups.flat_map(|it| &it.decision_groups);
+            groups.any(|it| it.group_name == CANARY)
+        });
+        let rollout_strategy = changes.strategy(before.unwrap_or_default(), has_canary)?;
+        Strategy::read(&rollout_strategy).map_err(Box::new)?;
+        Ok(LocalPlacementReference {
+            name,
+            rollout_strategy,
+        })
+    };
+    names.into_iter().map(reference).collect()
+}
+
+/// A gate after a group holds nothing back in a rollout that has one wave.
+fn check_gates(
+    options: &SetOptions,
+    references: &[LocalPlacementReference],
+) -> Result<(), ApplicationError> {
+    let gates = options.gates.as_deref().unwrap_or_default();
+    let names: Vec<_> = references.iter().map(|it| &*it.name).collect();
+    Gates::read(gates, &names)?;
+    let has_waves = |strategy: &RolloutStrategy| {
+        let mut progressive = strategy.progressive.iter();
+        strategy.type_ == RolloutType::ProgressivePerGroup
+            || progressive.any(|it| !it.mandatory_decision_groups.is_empty())
+    };
+    if gates.iter().any(|it| it.after.is_some())
+        && !references.iter().any(|it| has_waves(&it.rollout_strategy))
+    {
+        return Err(ApplicationError::Flags(
+            "a gate after a group needs --canary or --strategy per-group; --gate= removes the gates",
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,315 @@
+use kube::ResourceExt;
+use muster_api::LabelSelector;
+use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::rollout::RolloutType;
+use muster_api::set_options::SetOptions;
+use muster_work::manifest::DEFAULT_MANIFEST_LIMIT_BYTES;
+use muster_yaml::documents::Document;
+use proptest::prelude::*;
+use serde_json::{Value, from_value, json};
+
+use super::*;
+
+fn object(api_version: &str, kind: &str, name: &str) -> Value {
+    json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}})
+}
+
+fn config_map(name: &str, bytes: usize) -> Value {
+    let mut map = object("v1", "ConfigMap", name);
+    map["data"]["a"] = "x".repeat(bytes).into();
+    map
+}
+
+fn crd(kind: &str, scope: &str) -> Value {
+    let mut crd = object("apiextensions.k8s.io/v1", "CustomResourceDefinition", kind);
+    crd["spec"] = json!({"group": "example.com", "names": {"kind": kind}, "scope": scope});
+    crd
+}
+
+fn hook(name: &str, events: &str, weight: &str) -> Value {
+    let mut job = object("batch/v1", "Job", name);
+    job["metadata"]["annotations"] = json!({"helm.sh/hook": events, "helm.sh/hook-weight": weight});
+    job
+}
+
+fn bundle(objects: &[Value], namespace: &str) -> Result<Bundle, ApplicationError> {
+    let documents = objects.iter().zip(1..).map(|(object, line)| Document {
+        origin: format!("f:{line}"),
+        object: object.clone(),
+    });
+    Bundle::new(documents.collect(), namespace)
+}
+
+fn selector(key: &str) -> LabelSelector {
+    from_value(json!({"matchLabels": {key: "true"}})).unwrap()
+}
+
+fn everywhere() -> Changes {
+    Changes {
+        clusters: Some(Clusters::Placements(vec!["all".to_owned()])),
+        ..Changes::default()
+    }
+}
+
+fn first(objects: &[Value], changes: &Changes) -> Result<Objects, ApplicationError> {
+    let set = from_value(json!({"metadata": {"namespace": "apps", "name": "web"}}))?;
+    Objects::new(set, None, &bundle(objects, "shop")?, changes)
+}
+
+fn again(before: &Objects, changes: &Changes) -> Result<Objects, ApplicationError> {
+    let bundle = bundle(&[config_map("a", 1)], "shop")?;
+    let placement = before.placements.first().cloned();
+    Objects::new(before.set.clone(), placement, &bundle, changes)
+}
+
+/// The manifests of each work.
+fn works(objects: &Objects) -> Vec<Vec<Value>> {
+    let template = json!(objects.set.spec.manifest_work_template.workload);
+    let parts = objects.parts.iter().map(|it| json!(it.data));
+    let all = [template].into_iter().chain(parts);
+    all.map(|it| it["manifests"].as_array().unwrap().clone())
+        .collect()
+}
+
+fn names(manifests: &[Value]) -> String {
+    let name = |it: &Value| {
+        let text = |field| it["metadata"][field].as_str().unwrap_or_default();
+        format!("{}/{}", text("namespace"), text("name"))
+    };
+    manifests.iter().map(name).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn objects_get_their_namespace_and_their_order() {
+    let mut elsewhere = config_map("elsewhere", 1);
+    elsewhere["metadata"]["namespace"] = "other".into();
+    let mut role = object("rbac.authorization.k8s.io/v1", "ClusterRole", "role");
+    role["metadata"]["namespace"] = "other".into();
+    let input = [
+        hook("post", "post-upgrade", ""),
+        object("example.com/v1", "Global", "global"),
+        object("example.com/v1", "Unknown", "unknown"),
+        object("apps/v1", "Deployment", "web"),
+        hook("second", "post-install, pre-install", "5"),
+        hook("first", "pre-upgrade,pre-delete", "-5"),
+        hook("test", "test", ""),
+        hook("undo", "pre-rollback,post-delete", ""),
+        crd("Global", "Cluster"),
+        role,
+        elsewhere,
+    ];
+    let all = works(&first(&input, &everywhere()).unwrap()).concat();
+    assert_eq!(
+        names(&all),
+        "/shop /Global shop/first shop/second other/elsewhere /role shop/web /global shop/unknown \
+         shop/post"
+    );
+    assert_eq!(
+        all[2]["metadata"]["annotations"]["muster.dev/recreate"],
+        "true"
+    );
+    assert_eq!(
+        bundle(&input, "shop").unwrap().left_out,
+        ["Job test (test)", "Job undo (pre-rollback,post-delete)"]
+    );
+}
+
+#[test]
+fn the_target_namespace_is_added_only_if_it_could_be_missing() {
+    let with_own = [config_map("a", 1), object("v1", "Namespace", "shop")];
+    assert_eq!(bundle(&with_own, "shop").unwrap().objects(), 2);
+    assert_eq!(bundle(&with_own, "kube-system").unwrap().objects(), 2);
+    let before = first(&with_own[..1], &everywhere()).unwrap();
+    let create_only = |it: &Objects| json!(it.set).to_string().contains("CreateOnly");
+    assert!(create_only(&before));
+    let bundle = bundle(&with_own, "shop").unwrap();
+    let after = Objects::new(before.set, None, &bundle, &Changes::default()).unwrap();
+    assert!(!create_only(&after));
+}
+
+#[test]
+fn unusable_manifests_are_named() {
+    let refusal = |objects: &[Value]| first(objects, &everywhere()).unwrap_err().to_string();
+    let mut same = config_map("a", 2);
+    same["metadata"]["namespace"] = "shop".into();
+    assert_eq!(
+        refusal(&[config_map("a", 1), same]),
+        "f:2: ConfigMap a: the same object is at f:1"
+    );
+    assert!(refusal(&[hook("t", "test", "")]).contains("only Helm hooks"));
+    assert!(refusal(&[config_map("a", 480_000)]).starts_with("f:1: ConfigMap a: has 480"));
+    let many = |count, bytes| {
+        let all = (0..count).map(|n| config_map(&format!("c{n}"), bytes));
+        all.collect::<Vec<_>>()
+    };
+    assert!(refusal(&many(72, 470_000)).ends_with("a set can have 33554432"));
+    assert!(refusal(&many(22_000, 1)).ends_with("a set can have 160"));
+    // The least favourable size: two of them never share a work.
+    let largest = first(&many(141, 237_000), &everywhere()).unwrap();
+    assert_eq!(largest.parts.len(), 140);
+}
+
+#[test]
+fn a_new_set_is_safe_and_a_later_apply_keeps_what_it_does_not_mention() {
+    let changes = Changes {
+        clusters: Some(Clusters::Selector(selector("prod"))),
+        canary: Edit::Set(selector("early")),
+        progress_deadline: Some("5m".to_owned()),
+        gates: Edit::Set(from_value(json!([{"type": "Manual", "after": "*"}])).unwrap()),
+        on_failure: Edit::Clear,
+        ..Changes::default()
+    };
+    let before = first(&[config_map("a", 1)], &changes).unwrap();
+    let spec = json!(before.set.spec);
+    assert_eq!(spec["updateStrategy"]["serverSideApply"]["force"], true);
+    assert_eq!(
+        [&spec["healthCheck"], &spec["hooks"]],
+        ["WellKnown", "Helm"]
+    );
+    assert_eq!(spec["massRemoval"]["requireApproval"], true);
+    assert_eq!(target_namespace(&before.set), Some("shop"));
+    let same = again(&before, &Changes::default()).unwrap();
+    assert_eq!(
+        (&same.set, &same.placements),
+        (&before.set, &before.placements)
+    );
+
+    let slower = Changes {
+        max_concurrency: from_value(json!(2)).unwrap(),
+        ..Changes::default()
+    };
+    let after = again(&before, &slower).unwrap();
+    assert_eq!(
+        json!(after.set.spec.placement_refs),
+        json!([{"name": "web", "rolloutStrategy": {"type": "Progressive", "progressive": {
+            "maxConcurrency": 2, "maxFailures": 0, "minSuccessTime": "0", "progressDeadline": "5m",
+            "mandatoryDecisionGroups": [{"groupName": "canary"}]}}}])
+    );
+    let moved = again(&after, &everywhere()).unwrap();
+    assert_eq!(
+        moved.set.spec.placement_refs[0].rollout_strategy,
+        after.set.spec.placement_refs[0].rollout_strategy
+    );
+    assert_eq!(moved.placements, []);
+}
+
+#[test]
+fn flags_that_would_have_no_effect_are_refused() {
+    type Change<'a> = &'a dyn Fn(&mut Changes);
+    let gate = from_value(json!([{"type": "Manual", "after": "*"}])).unwrap();
+    let edits: [(&str, Change<'_>); 6] = [
+        ("a new set needs", &|it| it.clusters = None),
+        ("--canary needs", &|it| it.canary = Edit::Set(selector("a"))),
+        ("a gate after", &|it| {
+            it.gates = Edit::Set(Vec::clone(&gate));
+        }),
+        ("on itself", &|it| {
+            it.depends_on = Edit::Set(vec!["web".to_owned()]);
+        }),
+        ("--min-success-time", &|it| {
+            it.min_success_time = Some("1m".to_owned());
+        }),
+        ("--max-concurrency", &|it| {
+            it.strategy = Some(RolloutType::All);
+            it.max_concurrency = from_value(json!(1)).unwrap();
+        }),
+    ];
+    for (expected, edit) in edits {
+        let mut changes = everywhere();
+        edit(&mut changes);
+        let error = first(&[config_map("a", 1)], &changes).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_selector_does_not_overwrite_another_placement() {
+    let changes = Changes {
+        clusters: Some(Clusters::Selector(selector("prod"))),
+        ..Changes::default()
+    };
+    let mut before = first(&[config_map("a", 1)], &changes).unwrap();
+    before.placements[0].labels_mut().clear();
+    let error = again(&before, &changes).unwrap_err();
+    assert!(matches!(error, ApplicationError::ForeignPlacement(_)));
+}
+
+#[test]
+fn options_survive_as_annotations_and_new_parts_are_a_new_generation() {
+    let annotated = |last: usize| {
+        let input = [config_map("a", 300_000), config_map("b", last)];
+        let mut objects = first(&input, &everywhere()).unwrap();
+        let options = objects.set.spec.options.clone();
+        objects.annotate(&SetOptions::default()).unwrap();
+        let ManifestWorkReplicaSet { metadata, spec, .. } = objects.set.clone();
+        assert_eq!(spec.options, SetOptions::default());
+        let read = spec.options.with_annotations(metadata.annotations.as_ref());
+        assert_eq!(read.unwrap(), options);
+        objects
+    };
+    assert_ne!(annotated(300_000).set.spec, annotated(300_001).set.spec);
+    let small = again(&annotated(300_000), &Changes::default()).unwrap();
+    assert_eq!(
+        small.set,
+        first(&[config_map("a", 1)], &everywhere()).unwrap().set
+    );
+}
+
+#[test]
+fn a_crd_that_grows_moves_no_other_object() {
+    let parts = |bytes: usize| {
+        let mut crd = crd("Widget", "Namespaced");
+        crd["spec"]["text"] = "x".repeat(bytes).into();
+        let maps = (0..20).map(|n| config_map(&format!("c{n}"), 50_000));
+        first(&maps.chain([crd]).collect::<Vec<_>>(), &everywhere())
+            .unwrap()
+            .parts
+    };
+    assert_eq!(parts(10), parts(454_000));
+}
+
+/// The size of a work while the hub keeps every object of `old` in it as a stub.
+fn bytes_with_stubs(set: &ManifestWorkReplicaSet, new: &[Value], old: &[Value]) -> usize {
+    let mut spec = json!(set.spec.manifest_work_template);
+    let mut manifests = new.to_vec();
+    for left in old {
+        let metadata = &left["metadata"];
+        manifests.push(
+            json!({"apiVersion": left["apiVersion"], "kind": left["kind"],
+            "metadata": metadata}),
+        );
+        let entry = json!({"updateStrategy": {"type": "ReadOnly"}, "feedbackScrapeType": "Poll",
+            "resourceIdentifier": {"group": "", "resource": "configmaps",
+                "namespace": metadata["namespace"], "name": metadata["name"]}});
+        spec["manifestConfigs"].as_array_mut().unwrap().push(entry);
+    }
+    spec["workload"]["manifests"] = manifests.into();
+    spec.to_string().len()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 12,
+        rng_seed: prop::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn any_version_fits_after_any_other(
+        sizes in prop::array::uniform2(prop::collection::vec(
+            prop_oneof![60 => 0..50_usize, 1 => 0..470_000_usize], 1..400)),
+    ) {
+        let [old, new] = sizes.map(|sizes| {
+            let maps = sizes.iter().zip(0..).map(|(bytes, n)| config_map(&format!("c{n}"), *bytes));
+            let objects = first(&maps.collect::<Vec<_>>(), &everywhere()).unwrap();
+            let expected: Vec<_> = (0..sizes.len()).map(|n| format!("shop/c{n}")).collect();
+            assert_eq!(names(&works(&objects).concat()[1..]), expected.join(" "));
+            objects
+        });
+        let most = works(&old).into_iter().max_by_key(Vec::len).unwrap();
+        for manifests in works(&new) {
+            let bytes = bytes_with_stubs(&new.set, &manifests, &most);
+            prop_assert!(bytes + 2_000 < DEFAULT_MANIFEST_LIMIT_BYTES, "{bytes}");
+        }
+    }
+}

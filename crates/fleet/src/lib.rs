@@ -1,0 +1,12 @@
+//! What a hub decides about a fleet: which clusters get which works, and when.
+//!
+//! Nothing here awaits, logs or reads a clock. Actors carry out the decisions.
+
+pub mod application;
+pub mod blueprint;
+pub mod cluster_sets;
+pub mod departures;
+pub mod interner;
+pub mod placement;
+pub mod replicaset;
+pub mod rollout;

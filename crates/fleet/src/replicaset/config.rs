@@ -1,0 +1,220 @@
+//! The options of a set, checked and compiled.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_api::constants::{ADOPTION_POLICY_LABEL, HOOKS_LABEL};
+use muster_api::replicaset::{LocalPlacementReference, ManifestWorkReplicaSet};
+use muster_api::set_options::{
+    AdoptionPolicy, AnnotationError, HealthCheck, Hooks, MassRemoval, OnFailure, RollbackOrder,
+    SetOptions,
+};
+use muster_api::work::UpdateStrategyType;
+use muster_apimachinery::go_duration;
+use muster_work::apply::spec_hash;
+use serde_json::value::RawValue;
+
+use super::dependencies::MAX_DEPENDENCIES;
+use super::removal::RemovalRules;
+use crate::blueprint::{Blueprint, BlueprintError, Variations};
+use crate::rollout::{GateError, Gates};
+
+/// An invalid option. The message starts with its field or annotation.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    /// An annotation has the wrong type.
+    #[error(transparent)]
+    Annotation(#[from] AnnotationError),
+    /// A field has a value that is not in its list.
+    #[error("{0}: expected one of {list}, found {2:?}", list = .1.join(", "))]
+    Value(&'static str, &'static [&'static str], String),
+    /// The delay of a mass removal is not a duration.
+    #[error("massRemoval.delay: {0}")]
+    Delay(#[from] go_duration::ParseError),
+    /// There are too many dependencies.
+    #[error("dependsOn: more than {MAX_DEPENDENCIES} sets")]
+    Dependencies,
+    /// A gate is invalid.
+    #[error(transparent)]
+    Gate(#[from] GateError),
+    /// A variable or override is invalid.
+    #[error(transparent)]
+    Blueprint(#[from] BlueprintError),
+}
+
+/// What the spec and the annotations of a set ask for, apart from its placements.
+#[derive(Debug)]
+pub struct SetConfig {
+    /// Makes the specs of its works.
+    pub blueprint: Arc<Blueprint>,
+    /// Whether its works report their health.
+    pub checks_health: bool,
+    /// Its gates.
+    pub gates: Gates,
+    /// `None` waits for failed clusters, as OCM does.
+    pub on_failure: Option<OnFailure>,
+    /// The order of a rollback.
+    pub rollback_order: RollbackOrder,
+    /// The labels that its works get in addition to its own.
+    pub labels: BTreeMap<String, String>,
+    /// The names of the sets that it depends on.
+    pub depends_on: Vec<String>,
+    mass_removal: MassRemoval,
+    removal_delay: Option<Duration>,
+}
+
+impl SetConfig {
+    /// Returns the configuration of a set without options.
+    pub fn plain(template: Arc<RawValue>) -> Self {
+        Self {
+            blueprint: Arc::new(Blueprint::plain(template)),
+            checks_health: false,
+            gates: Gates::default(),
+            on_failure: None,
+            rollback_order: RollbackOrder::default(),
+            labels: BTreeMap::new(),
+            depends_on: Vec::new(),
+            mass_removal: MassRemoval::default(),
+            removal_delay: None,
+        }
+    }
+
+    /// Compiles the options of a set, which already include its annotations. `checks_health` is the
+    /// hub's default. Parsing CEL takes milliseconds.
+    ///
+    /// # Errors
+    ///
+    /// Fails on the first invalid option.
+    pub fn new(
+        template: Arc<RawValue>,
+        options: SetOptions,
+        placements: &[LocalPlacementReference],
+        checks_health: bool,
+    ) -> Result<Self, ConfigError> {
+        for (field, known, value) in [
+            (
+                "healthCheck",
+                HealthCheck::KNOWN,
+                options.health_check.as_ref().map(HealthCheck::as_str),
+            ),
+            (
+                "onFailure",
+                OnFailure::KNOWN,
+                options.on_failure.as_ref().map(OnFailure::as_str),
+            ),
+            (
+                "rollbackOrder",
+                RollbackOrder::KNOWN,
+                options.rollback_order.as_ref().map(RollbackOrder::as_str),
+            ),
+            (
+                "adoptionPolicy",
+                AdoptionPolicy::KNOWN,
+                options.adoption_policy.as_ref().map(AdoptionPolicy::as_str),
+            ),
+            (
+                "hooks",
+                Hooks::KNOWN,
+                options.hooks.as_ref().map(Hooks::as_str),
+            ),
+            (
+                "updateStrategy.type",
+                UpdateStrategyType::KNOWN,
+                options.update_strategy.as_ref().map(|it| it.type_.as_str()),
+            ),
+        ] {
+            if let Some(value) = value.filter(|value| !known.contains(value)) {
+                return Err(ConfigError::Value(field, known, value.to_owned()));
+            }
+        }
+        let checks_health = options
+            .health_check
+            .as_ref()
+            .map_or(checks_health, |it| *it == HealthCheck::WellKnown);
+        let placements: Vec<_> = placements.iter().map(|it| &*it.name).collect();
+        let labels = [
+            (
+                ADOPTION_POLICY_LABEL,
+                options.adoption_policy.as_ref().map(AdoptionPolicy::as_str),
+            ),
+            (HOOKS_LABEL, options.hooks.as_ref().map(Hooks::as_str)),
+        ];
+        let depends_on = options.depends_on.clone().unwrap_or_default();
+        if depends_on.len() > MAX_DEPENDENCIES {
+            return Err(ConfigError::Dependencies);
+        }
+        let mass_removal = options.mass_removal.clone().unwrap_or_default();
+        Ok(Self {
+            blueprint: Arc::new(Blueprint::new(
+                template,
+                variations(&options),
+                checks_health,
+            )?),
+            checks_health,
+            gates: Gates::read(options.gates.as_deref().unwrap_or_default(), &placements)?,
+            labels: labels
+                .into_iter()
+                .filter_map(|(key, value)| Some((key.to_owned(), value?.to_owned())))
+                .collect(),
+            depends_on,
+            removal_delay: mass_removal
+                .delay
+                .as_deref()
+                .map(go_duration::parse)
+                .transpose()?,
+            mass_removal,
+            on_failure: options.on_failure,
+            rollback_order: options.rollback_order.unwrap_or_default(),
+        })
+    }
+
+    /// Returns the hub's rules for removals with the set's own on top.
+    pub fn removal_rules(&self, hub: RemovalRules) -> RemovalRules {
+        let own = &self.mass_removal;
+        RemovalRules {
+            settle: hub.settle,
+            min_clusters: own.min_clusters.unwrap_or(hub.min_clusters),
+            percent: own.percent.unwrap_or(hub.percent),
+            delay: self.removal_delay.unwrap_or(hub.delay),
+            needs_approval: own.require_approval.unwrap_or(hub.needs_approval),
+        }
+    }
+
+    /// Like [`Self::new`], for a client that has the whole set and does not know the hub's default.
+    ///
+    /// # Errors
+    ///
+    /// Fails on the first invalid option.
+    pub fn of(set: &ManifestWorkReplicaSet) -> Result<Self, ConfigError> {
+        let template = serde_json::value::to_raw_value(&set.spec.manifest_work_template);
+        let template = template.map_err(BlueprintError::from)?.into();
+        Self::new(template, options(set)?, &set.spec.placement_refs, false)
+    }
+}
+
+fn options(set: &ManifestWorkReplicaSet) -> Result<SetOptions, AnnotationError> {
+    set.spec
+        .options
+        .clone()
+        .with_annotations(set.metadata.annotations.as_ref())
+}
+
+fn variations(options: &SetOptions) -> Variations {
+    Variations {
+        substitute: options.substitute.unwrap_or_default(),
+        overrides: options.overrides.clone().unwrap_or_default(),
+        update_strategy: options.update_strategy.clone(),
+        parts: options.parts.clone().unwrap_or_default(),
+    }
+}
+
+/// Returns the hash of a set's current revision. Invalid annotations count as absent.
+///
+/// # Errors
+///
+/// Fails if a manifest is not valid JSON.
+pub fn revision_hash(set: &ManifestWorkReplicaSet) -> serde_json::Result<[u8; 32]> {
+    let template = spec_hash(&set.spec.manifest_work_template)?;
+    Ok(variations(&options(set).unwrap_or_default()).revision_hash(template))
+}

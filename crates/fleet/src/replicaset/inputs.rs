@@ -1,0 +1,306 @@
+//! The inputs of a replica set: works, placements, template and pause.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use muster_api::ClusterName;
+use muster_api::constants as names;
+use muster_api::placement::PlacementDecision;
+use muster_api::replicaset::LocalPlacementReference;
+use muster_api::rollout::RolloutStrategy;
+
+use super::feedback_report::Report;
+use super::problems::WorkProblem;
+use crate::rollout::{Group, Groups, Strategy, StrategyError, UnknownGroup, WorkConditions};
+
+/// The fields of a work that its replica set uses.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WorkFacts {
+    /// Value of the placement label.
+    pub placement: String,
+    /// `metadata.generation`.
+    pub generation: i64,
+    /// `metadata.resourceVersion` as a number. Higher is newer: Kubernetes guarantees this as of
+    /// 1.35, and it has always been true with etcd.
+    pub version: Option<u64>,
+    /// Canonical hash of the work's spec, or that of the revision that it was rendered from.
+    pub spec_hash: [u8; 32],
+    /// The [inputs](crate::blueprint::Blueprint::inputs) that it was rendered with.
+    pub inputs: u64,
+    /// `metadata.labels`.
+    pub labels: Arc<BTreeMap<String, String>>,
+    /// When the work received its template, by the hub's clock.
+    pub started: Option<Timestamp>,
+    /// The resource version, if the work has no annotations. Used to check that it still has none.
+    pub unannotated: Option<Box<str>>,
+    /// `metadata.deletionTimestamp` is set.
+    pub deleting: bool,
+    /// The reason deletion is blocked, if the agent reported one.
+    pub waits_for: Option<Box<str>>,
+    /// The conditions that drive the rollout.
+    pub conditions: WorkConditions,
+    /// The work's problem, if any. See [`work_problem`](muster_inspect::explain::work_problem).
+    pub problem: Option<Arc<WorkProblem>>,
+    /// Feedback values.
+    pub report: Report,
+}
+
+impl WorkFacts {
+    /// Returns whether this version of the work is older than `other`.
+    pub fn is_before(&self, other: &Self) -> bool {
+        let versions = self.version.zip(other.version);
+        self.generation < other.generation || versions.is_some_and(|(own, other)| own < other)
+    }
+}
+
+/// A PlacementDecision.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Decision {
+    /// The name.
+    pub name: String,
+    /// Raw value of the group index label.
+    pub group_index: Option<String>,
+    /// Name of the group.
+    pub group_name: String,
+    /// Selected clusters.
+    pub clusters: Vec<String>,
+}
+
+impl Decision {
+    /// Extracts the relevant fields of a PlacementDecision.
+    pub fn read(object: &PlacementDecision) -> Self {
+        let labels = object.metadata.labels.as_ref();
+        let label = |name: &str| labels.and_then(|labels| labels.get(name)).cloned();
+        let clusters = object.status.iter().flat_map(|status| &status.decisions);
+        Self {
+            name: object.metadata.name.clone().unwrap_or_default(),
+            group_index: label(names::DECISION_GROUP_INDEX_LABEL),
+            group_name: label(names::DECISION_GROUP_NAME_LABEL).unwrap_or_default(),
+            clusters: clusters.map(|d| d.cluster_name.clone()).collect(),
+        }
+    }
+}
+
+/// The reason a placement's rollout cannot be planned.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PlanError {
+    /// The rollout strategy is invalid.
+    #[error("rolloutStrategy.{0}")]
+    Strategy(StrategyError),
+    /// A gate has no place in the rollout.
+    #[error(transparent)]
+    Gate(UnknownGroup),
+    /// A decision's group index label is missing or not a number.
+    #[error(
+        "PlacementDecision {decision}: label {}: incorrect group index {index:?}",
+        names::DECISION_GROUP_INDEX_LABEL
+    )]
+    GroupIndex {
+        /// Name of the PlacementDecision.
+        decision: String,
+        /// Value of the label.
+        index: String,
+    },
+}
+
+/// The clusters that a placement selects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlacementFacts {
+    /// `status.numberOfSelectedClusters` of the Placement.
+    pub selected: u32,
+    /// Number of entries in `status.decisionGroups`.
+    pub decision_groups: usize,
+    /// Clusters in its PlacementDecisions.
+    pub clusters: BTreeSet<ClusterName>,
+    /// The clusters by group, or an error for the first invalid group index.
+    pub groups: Result<Groups, PlanError>,
+    /// False while its decisions may be incomplete, so that it may select further clusters.
+    pub is_decided: bool,
+}
+
+impl Default for PlacementFacts {
+    fn default() -> Self {
+        Self {
+            selected: 0,
+            decision_groups: 0,
+            clusters: BTreeSet::new(),
+            groups: Ok(Groups::new()),
+            is_decided: true,
+        }
+    }
+}
+
+impl PlacementFacts {
+    /// Combines a Placement's status with its decisions.
+    pub fn from_decisions<'a>(
+        selected: u32,
+        decision_groups: usize,
+        decisions: impl IntoIterator<Item = &'a Decision>,
+    ) -> Self {
+        let (mut all, mut groups) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut invalid = None;
+        for decision in decisions {
+            let start = all.len();
+            all.extend(decision.clusters.iter().map(ClusterName::from));
+            let index = decision.group_index.as_deref().unwrap_or_default();
+            if let Ok(index) = index.parse() {
+                let name = decision.group_name.clone();
+                let group = groups.entry(Group { index, name }).or_default();
+                group.extend_from_slice(&all[start..]);
+            } else {
+                invalid.get_or_insert_with(|| PlanError::GroupIndex {
+                    decision: decision.name.clone(),
+                    index: index.to_owned(),
+                });
+            }
+        }
+        // The lists are nearly sorted, so collecting them is much faster than inserting each name.
+        let groups = groups
+            .into_iter()
+            .map(|(group, clusters)| (group, BTreeSet::from_iter(clusters)));
+        Self {
+            selected,
+            decision_groups,
+            clusters: BTreeSet::from_iter(all),
+            groups: invalid.map_or_else(|| Ok(groups.collect()), Err),
+            is_decided: true,
+        }
+    }
+
+    /// Returns the groups to use with `strategy`.
+    ///
+    /// Differs from upstream: a strategy that does not use groups needs no group labels. Upstream
+    /// rejects the placement under any strategy.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the strategy needs groups and a group index is invalid.
+    pub(super) fn groups_for(&self, strategy: &Strategy) -> Result<Groups, PlanError> {
+        match &self.groups {
+            Ok(groups) => Ok(groups.clone()),
+            Err(_) if !strategy.needs_groups() => {
+                Ok(Groups::from([(Group::default(), self.clusters.clone())]))
+            }
+            Err(error) => Err(error.clone()),
+        }
+    }
+}
+
+/// A placement that a set refers to.
+#[derive(Debug, Clone, PartialEq)]
+pub struct PlacementRef {
+    /// The name.
+    pub name: String,
+    /// The parsed rollout strategy.
+    pub strategy: Result<Strategy, StrategyError>,
+}
+
+impl PlacementRef {
+    /// Parses a set's references in order, keeping only the first for each placement.
+    pub fn read_all(references: &[LocalPlacementReference]) -> Vec<Self> {
+        Self::read_with(references, Strategy::read)
+    }
+
+    /// Like [`Self::read_all`], with another parser for the strategies.
+    pub fn read_with(
+        references: &[LocalPlacementReference],
+        read: fn(&RolloutStrategy) -> Result<Strategy, StrategyError>,
+    ) -> Vec<Self> {
+        let mut placements: Vec<Self> = Vec::new();
+        for reference in references {
+            if placements.iter().all(|known| known.name != reference.name) {
+                placements.push(Self {
+                    name: reference.name.clone(),
+                    strategy: read(&reference.rollout_strategy),
+                });
+            }
+        }
+        placements
+    }
+}
+
+/// The desired state of a set's works.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Template {
+    /// `metadata.generation` of the replica set.
+    pub generation: i64,
+    /// Canonical hash of the template.
+    pub spec_hash: [u8; 32],
+    /// Labels of the replica set, which its works carry too.
+    pub labels: BTreeMap<String, String>,
+    /// The referenced placements, in order and without duplicates.
+    pub placements: Vec<PlacementRef>,
+}
+
+/// The [inputs](crate::blueprint::Blueprint::inputs) that current works have been rendered with.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Inputs {
+    /// Those of the clusters that are not listed.
+    pub default: u64,
+    /// Empty unless the template uses values of clusters.
+    pub by_cluster: HashMap<ClusterName, u64>,
+}
+
+impl Inputs {
+    /// Returns whether a cluster's work is what the template would give it now.
+    pub(super) fn is_current(&self, template: &Template, cluster: &str, work: &WorkFacts) -> bool {
+        work.spec_hash == template.spec_hash
+            && work.inputs == *self.by_cluster.get(cluster).unwrap_or(&self.default)
+    }
+}
+
+/// The scope in which writes are paused. Status is still updated.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Pause {
+    /// The whole set is paused.
+    pub all: bool,
+    /// Individually paused clusters.
+    pub clusters: BTreeSet<ClusterName>,
+}
+
+/// Returns whether the annotations pause a replica set or cluster.
+pub fn is_paused(annotations: Option<&BTreeMap<String, String>>) -> bool {
+    let value = annotations.and_then(|all| all.get(names::PAUSED_ANNOTATION));
+    value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+impl Pause {
+    /// Reads the pause annotations of a replica set.
+    pub fn read(annotations: Option<&BTreeMap<String, String>>) -> Self {
+        let clusters = annotations.and_then(|all| all.get(names::PAUSED_CLUSTERS_ANNOTATION));
+        let clusters = clusters.map(String::as_str).unwrap_or_default();
+        Self {
+            all: is_paused(annotations),
+            clusters: clusters
+                .split(',')
+                .map(str::trim)
+                .filter(|cluster| !cluster.is_empty())
+                .map(Into::into)
+                .collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_is_parsed_from_annotations() {
+        let read = |all: &[(&str, &str)]| {
+            let all = all
+                .iter()
+                .map(|(key, value)| ((*key).into(), (*value).into()));
+            Pause::read(Some(&all.collect()))
+        };
+        assert_eq!(Pause::read(None), Pause::default());
+        assert!(read(&[(names::PAUSED_ANNOTATION, "true")]).all);
+        assert!(read(&[(names::PAUSED_ANNOTATION, "True")]).all);
+        for other in ["", "yes", "false", "1"] {
+            assert!(!read(&[(names::PAUSED_ANNOTATION, other)]).all, "{other}");
+        }
+        let clusters = read(&[(names::PAUSED_CLUSTERS_ANNOTATION, " c2,, c1 ,")]).clusters;
+        assert_eq!(Vec::from_iter(clusters), ["c1", "c2"]);
+    }
+}

@@ -1,0 +1,378 @@
+//! Explains the state of one cluster of a placement.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+use muster_api::ClusterName;
+use muster_api::cluster::ManagedCluster;
+use muster_api::conditions::{self, TRUE};
+use muster_api::constants as names;
+use muster_fleet::replicaset::{Pause, ReplicaSet};
+use muster_fleet::rollout::RolloutPhase;
+
+use super::node::{Node, State, Verdict};
+use super::reasons;
+use super::work::{FetchedWork, explain_work};
+
+/// Maximum number of blocking clusters named in a message.
+const MAX_NAMED: usize = 3;
+
+/// Returns the verdict on a cluster's agent, based on the ManagedCluster's conditions.
+pub fn agent_verdict(cluster: &ManagedCluster) -> Verdict {
+    let status = cluster.status.as_ref();
+    let conditions = status.map_or(&[][..], |status| &status.conditions);
+    let available = conditions::find(conditions, names::MANAGED_CLUSTER_CONDITION_AVAILABLE);
+    match available.filter(|found| found.status != TRUE) {
+        Some(found) => Verdict {
+            reason: reasons::AGENT_AWAY.to_owned(),
+            message: format!("its agent is offline: {}", found.message),
+            ..Verdict::from_condition(State::Unknown, found)
+        },
+        None => Verdict::default(),
+    }
+}
+
+/// The clusters that the rest of the placement is waiting for.
+#[derive(Debug, Default)]
+pub(super) struct Blockers<'a> {
+    active: Vec<&'a str>,
+    soaking: Vec<&'a str>,
+    failed: Vec<&'a str>,
+    /// The reason the rollout is stopped, if it is.
+    stopped: Option<String>,
+}
+
+impl<'a> Blockers<'a> {
+    pub(super) fn new(set: &ReplicaSet, clusters: &'a BTreeSet<ClusterName>) -> Self {
+        let mut blockers = Self {
+            stopped: set.stop_reason(),
+            ..Self::default()
+        };
+        for cluster in clusters {
+            match set.phase_of(cluster) {
+                Some(RolloutPhase::Started | RolloutPhase::Progressing) => {
+                    blockers.active.push(cluster);
+                }
+                Some(RolloutPhase::Soaking) => blockers.soaking.push(cluster),
+                Some(RolloutPhase::Failed | RolloutPhase::TimedOut) => {
+                    blockers.failed.push(cluster);
+                }
+                _ => {}
+            }
+        }
+        blockers
+    }
+}
+
+/// Context shared by all clusters of a placement.
+pub(super) struct PlacementContext<'a> {
+    /// The hub's state for the set, reconstructed.
+    pub(super) set: &'a ReplicaSet,
+    /// Hash of the template.
+    pub(super) template: Option<[u8; 32]>,
+    /// The set is being deleted.
+    pub(super) deleting: bool,
+    /// The further works of a large set, by cluster.
+    pub(super) parts: &'a BTreeMap<&'a str, Vec<&'a FetchedWork>>,
+    /// All pauses that affect the set.
+    pub(super) pause: &'a Pause,
+    /// Pauses from the set's own annotations.
+    pub(super) own_pause: &'a Pause,
+    /// `status.message` of the set.
+    pub(super) message: &'a str,
+    /// The clusters that the placement selects.
+    pub(super) selected: &'a BTreeSet<ClusterName>,
+    /// The selected clusters that block the others.
+    pub(super) blockers: Blockers<'a>,
+    /// Why no further cluster gets the template, if that has another cause.
+    pub(super) held_back: Option<Verdict>,
+}
+
+/// Explains one cluster of a placement.
+pub(super) fn cluster_node(
+    context: &PlacementContext<'_>,
+    cluster: &str,
+    work: Option<&FetchedWork>,
+    managed: Option<&ManagedCluster>,
+) -> Node {
+    let work_node = work.map(explain_work);
+    let pending_write = context.pending_write(cluster, work);
+    let mut waits_for = Vec::new();
+    let verdict = if let Some((verdict, clusters)) = pending_write {
+        waits_for = clusters;
+        verdict
+    } else if let Some(offline) = offline_verdict(cluster, managed, context.message)
+        && offline_takes_precedence(work_node.as_ref())
+    {
+        offline
+    } else if context.set.phase_of(cluster) == Some(RolloutPhase::TimedOut) {
+        let work = work_node.as_ref().filter(|node| !node.message.is_empty());
+        let work = work.map(|node| format!(": {}", node.message));
+        let message = format!(
+            "it did not succeed within progressDeadline{}",
+            work.unwrap_or_default()
+        );
+        Verdict::new(State::Failed, reasons::TIMED_OUT, message)
+            .since(context.set.timed_out_at(cluster))
+    } else {
+        Verdict::default()
+    };
+    let parts = context.parts.get(cluster).filter(|_| work.is_some());
+    let parts = parts.into_iter().flatten().map(|part| explain_work(part));
+    let mut node = Node::new("ManagedCluster", "", cluster)
+        .with_verdict(verdict)
+        .with_children(work_node.into_iter().chain(parts).collect());
+    node.waits_for = waits_for;
+    node
+}
+
+/// Returns whether to report an offline agent as the cause. A failed work takes precedence, because
+/// it failed while the agent was online.
+fn offline_takes_precedence(work: Option<&Node>) -> bool {
+    work.is_some_and(|work| work.state != State::Failed)
+}
+
+impl PlacementContext<'_> {
+    /// Explains why a cluster's work has not been written or deleted yet, and lists the blocking
+    /// clusters. Returns `None` if no write is pending.
+    fn pending_write(
+        &self,
+        cluster: &str,
+        work: Option<&FetchedWork>,
+    ) -> Option<(Verdict, Vec<String>)> {
+        if work.is_some_and(|work| work.metadata.deletion_timestamp.is_some()) {
+            return None; // the work's own node explains the deletion
+        }
+        let unblocked = |verdict| Some((verdict, Vec::new()));
+        let waiting = |reason, message: String| Verdict::new(State::Waiting, reason, message);
+        if !self.selected.contains(cluster) || self.deleting {
+            let message = if self.deleting {
+                "its work will be deleted with the set"
+            } else if self.set.is_selected(cluster) {
+                "another placement selects it, and takes over its objects"
+            } else if self.message.contains(" stay until placement ") {
+                "its work stays until the set's placements have decisions"
+            } else {
+                "it is no longer selected, and its work will be deleted"
+            };
+            work?;
+            return unblocked(self.write_verdict(cluster, reasons::NOT_SELECTED, message));
+        }
+        let current = work.is_some_and(|work| Some(work.spec_hash) == self.template);
+        let goes_back = [names::REASON_ROLLING_BACK, names::REASON_ROLLED_BACK];
+        let goes_back = self
+            .held_back
+            .iter()
+            .any(|it| goes_back.contains(&&*it.reason));
+        // After a rollback, an earlier template is what the cluster should have.
+        if current || goes_back && work.is_some() {
+            return None;
+        }
+        let work_state = match work {
+            None => "it has no work",
+            Some(_) => "its work is out of date",
+        };
+        if self.pause.all {
+            // The set's node reports the pause too. Repeat it as the reason for this cluster.
+            let message = format!("{work_state}, and the set is paused");
+            return unblocked(waiting(reasons::PAUSED, message));
+        }
+        if self.pause.clusters.contains(cluster) {
+            let (annotation, on) = if self.own_pause.clusters.contains(cluster) {
+                (names::PAUSED_CLUSTERS_ANNOTATION, "the set")
+            } else {
+                (names::PAUSED_ANNOTATION, "the ManagedCluster")
+            };
+            let message =
+                format!("{work_state}, and it is paused by annotation {annotation} on {on}");
+            return unblocked(waiting(reasons::PAUSED, message));
+        }
+        if let Some(cause) = &self.held_back {
+            return unblocked(match cause.state {
+                State::Failed => waiting(
+                    reasons::ROLLOUT_STOPPED,
+                    format!("{work_state}, and the rollout has failed"),
+                ),
+                _ => waiting(
+                    reasons::WAITS_FOR_TURN,
+                    format!("{work_state}, and it is behind a gate"),
+                ),
+            });
+        }
+        if let Some(awaited) = self.set.dependencies().awaited(cluster) {
+            let message = format!("{work_state}, and it waits for {awaited}");
+            return unblocked(waiting(reasons::WAITS_FOR_DEPENDENCY, message));
+        }
+        if self.set.phase_of(cluster) == Some(RolloutPhase::Waiting) {
+            return Some(self.waiting_verdict(work_state));
+        }
+        let message = format!("{work_state}, and the hub has not written it yet");
+        unblocked(self.write_verdict(cluster, reasons::NOT_WRITTEN, &message))
+    }
+
+    /// Returns the verdict for a pending or refused write.
+    fn write_verdict(&self, cluster: &str, reason: &str, message: &str) -> Verdict {
+        match refusal(self.message, cluster) {
+            Some(text) => {
+                let message = if self.message.contains("; not rendered in ") {
+                    format!("its work was not written: {text}")
+                } else {
+                    format!("the hub API rejected its work: {text}")
+                };
+                Verdict::new(State::Failed, reasons::WRITE_REFUSED, message)
+            }
+            None => Verdict::new(State::Waiting, reason, message),
+        }
+    }
+
+    /// Explains why the rollout has not reached the cluster.
+    fn waiting_verdict(&self, work_state: &str) -> (Verdict, Vec<String>) {
+        let owned = |clusters: &[&str]| clusters.iter().map(|c| (*c).to_owned()).collect();
+        let waiting = |reason, detail: String| {
+            Verdict::new(
+                State::Waiting,
+                reason,
+                format!("{work_state}, and {detail}"),
+            )
+        };
+        let Blockers {
+            active,
+            soaking,
+            failed,
+            stopped,
+        } = &self.blockers;
+        if let Some(detail) = stopped {
+            let detail = format!("the rollout is stopped: {detail}");
+            return (waiting(reasons::ROLLOUT_STOPPED, detail), owned(failed));
+        }
+        if !active.is_empty() || soaking.is_empty() {
+            let first: Vec<&str> = active.iter().chain(failed).copied().collect();
+            let detail = format!("it is waiting until {} done", list_with_are(&first));
+            return (waiting(reasons::WAITS_FOR_TURN, detail), owned(&first));
+        }
+        let until = self.set.wake_at().map_or_else(String::new, |until| {
+            format!(", until {}", until.strftime("%Y-%m-%dT%H:%M:%SZ"))
+        });
+        let detail = format!(
+            "it is waiting until {} healthy for minSuccessTime{until}",
+            list_with_have_been(soaking)
+        );
+        (waiting(reasons::WAITS_FOR_SOAK, detail), owned(soaking))
+    }
+}
+
+/// Returns a verdict if the ManagedCluster or the set's status message shows the agent as offline.
+fn offline_verdict(
+    cluster: &str,
+    managed: Option<&ManagedCluster>,
+    message: &str,
+) -> Option<Verdict> {
+    if let Some(offline) = managed.map(agent_verdict).filter(|agent| !agent.is_ok()) {
+        return Some(offline);
+    }
+    let since = offline_since(message, cluster)?;
+    let message = "its agent is offline";
+    Some(Verdict::new(State::Unknown, reasons::AGENT_AWAY, message).since(since))
+}
+
+/// Explains a work together with its cluster. `message` is the owning set's status message.
+pub fn explain_work_on_cluster(
+    work: &FetchedWork,
+    managed: Option<&ManagedCluster>,
+    message: &str,
+) -> Node {
+    let cluster = work.cluster();
+    let work = explain_work(work);
+    let offline = offline_verdict(cluster, managed, message)
+        .filter(|_| offline_takes_precedence(Some(&work)));
+    Node::new("ManagedCluster", "", cluster)
+        .with_verdict(offline.unwrap_or_default())
+        .with_children(vec![work])
+}
+
+/// Formats as `c1 is`, `c1, c2 are` or `c1, c2, c3 and 4 more are`.
+fn list_with_are(clusters: &[&str]) -> String {
+    let verb = if clusters.len() == 1 { "is" } else { "are" };
+    format!("{} {verb}", format_list(clusters))
+}
+
+fn list_with_have_been(clusters: &[&str]) -> String {
+    let verb = if clusters.len() == 1 {
+        "has been"
+    } else {
+        "have been"
+    };
+    format!("{} {verb}", format_list(clusters))
+}
+
+fn format_list(clusters: &[&str]) -> String {
+    let named = &clusters[..clusters.len().min(MAX_NAMED)];
+    match clusters.len() - named.len() {
+        0 if named.is_empty() => "others".to_owned(),
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}
+
+/// Extracts a cluster's API error from a set's status message. The format comes from
+/// `replicaset/hub_state.rs`. An end-to-end test keeps the two in sync.
+fn refusal<'a>(message: &'a str, cluster: &str) -> Option<&'a str> {
+    let (_, text) = message.split_once(&format!("; cluster {cluster}: "))?;
+    let text = text.split("; ").next()?;
+    // Drop the count of other rejected works.
+    let counted = text
+        .strip_suffix(" more")
+        .and_then(|rest| rest.rsplit_once(", and "));
+    match counted {
+        Some((error, count)) if count.parse::<usize>().is_ok() => Some(error),
+        _ => Some(text),
+    }
+}
+
+/// Extracts when a cluster's agent went offline, if the set's status message names it.
+fn offline_since(message: &str, cluster: &str) -> Option<Timestamp> {
+    let (_, text) = message.split_once(&format!(": the agent of {cluster} "))?;
+    let (_, since) = text.split_once("offline since ")?;
+    let end = since.find('Z')? + 1;
+    since[..end].parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cluster_details_are_parsed_from_the_set_message() {
+        let message = "ManifestWorks available in 0/3 clusters, unknown in 2: the agent of c3 and \
+                       1 more has been offline since 2026-01-02T03:04:05Z; cluster c1: namespaces \
+                       \"c1\" not found, and 2 more; revisions are not kept: x";
+        assert_eq!(refusal(message, "c1"), Some("namespaces \"c1\" not found"));
+        assert_eq!(refusal(message, "c"), None);
+        assert_eq!(refusal("m; cluster c1: x, y", "c1"), Some("x, y"));
+        assert_eq!(
+            offline_since(message, "c3"),
+            "2026-01-02T03:04:05Z".parse().ok()
+        );
+        assert_eq!(offline_since(message, "c1"), None);
+    }
+
+    #[test]
+    fn an_api_error_is_quoted_in_full() {
+        let error = "needs a, b, and c, and nothing more";
+        for rest in ["", ", and 2 more", "; feedback is too large"] {
+            let message = format!("m; cluster c1: {error}{rest}");
+            assert_eq!(refusal(&message, "c1"), Some(error));
+        }
+    }
+
+    #[test]
+    fn clusters_are_listed_up_to_three() {
+        assert_eq!(list_with_are(&["a"]), "a is");
+        assert_eq!(list_with_are(&["a", "b"]), "a, b are");
+        assert_eq!(
+            list_with_are(&["a", "b", "c", "d"]),
+            "a, b, c and 1 more are"
+        );
+        assert_eq!(list_with_have_been(&["a"]), "a has been");
+    }
+}

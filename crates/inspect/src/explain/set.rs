@@ -1,0 +1,434 @@
+//! Explains a replica set, its placements and their clusters.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use muster_api::ClusterName;
+use muster_api::cluster::ManagedCluster;
+use muster_api::conditions::{self, FALSE, TRUE};
+use muster_api::constants as names;
+use muster_api::placement::{Placement, PlacementDecision};
+use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_fleet::replicaset::{
+    Decision, Dependencies, Neighbour, Pause, PlacementFacts, PlacementRef, Presence, Progress,
+    ReplicaSet, Report, SetConfig, Template, WorkFacts, WorkKey, is_paused, pending_removal,
+    placement_label, progress_line, revision_hash,
+};
+use muster_fleet::rollout::WorkConditions;
+
+use super::cluster::{Blockers, PlacementContext, cluster_node};
+use super::node::{Node, State, Verdict};
+use super::reasons;
+use super::work::{FetchedWork, started};
+
+/// The result of fetching an object.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Lookup<T> {
+    /// The object exists.
+    Found(T),
+    /// The object does not exist.
+    Missing,
+    /// The request failed with this message.
+    Failed(String),
+}
+
+/// A replica set and its related objects.
+#[derive(Debug, Clone, PartialEq)]
+pub struct FetchedSet {
+    /// The set.
+    pub set: ManifestWorkReplicaSet,
+    /// The placements that it refers to, by name.
+    pub placements: BTreeMap<String, Lookup<Placement>>,
+    /// The decisions of these placements; `None` if they could not be read.
+    pub decisions: Option<Vec<PlacementDecision>>,
+    /// The works.
+    pub works: Vec<FetchedWork>,
+    /// The ManagedClusters that could be read, by name.
+    pub clusters: BTreeMap<String, ManagedCluster>,
+    /// The state of the sets that it depends on.
+    pub needs: Vec<(String, Neighbour)>,
+    /// When the objects were fetched.
+    pub now: Timestamp,
+}
+
+impl FetchedSet {
+    /// Returns the works with this placement label, by cluster. Among duplicates, picks the one the
+    /// hub counts: the first by name that is not being deleted.
+    fn works_of(&self, label: &str) -> BTreeMap<&str, &FetchedWork> {
+        let key = names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY;
+        let mut works: Vec<&FetchedWork> = self
+            .works
+            .iter()
+            .filter(|work| work.label(key) == label && work.part() == 0)
+            .collect();
+        works.sort_by_key(|work| {
+            let deleting = work.metadata.deletion_timestamp.is_some();
+            (!deleting, std::cmp::Reverse(work.metadata.name.as_deref()))
+        });
+        // The last entry for each cluster wins.
+        works
+            .into_iter()
+            .map(|work| (work.cluster(), work))
+            .collect()
+    }
+
+    /// Returns the further works of a large set by cluster, in order.
+    fn parts(&self) -> BTreeMap<&str, Vec<&FetchedWork>> {
+        let mut works: Vec<_> = self.works.iter().filter(|it| it.part() > 0).collect();
+        works.sort_by_key(|work| work.part());
+        let mut parts = BTreeMap::<_, Vec<_>>::new();
+        for work in works {
+            parts.entry(work.cluster()).or_default().push(work);
+        }
+        parts
+    }
+
+    /// Returns where the set is, and where it is healthy.
+    pub fn presence(&self) -> Presence {
+        let references = PlacementRef::read_all(&self.set.spec.placement_refs);
+        self.replica_set(&references).presence()
+    }
+
+    /// Returns the works' placement labels that the set no longer references.
+    fn labels_of_former_placements(&self, references: &[PlacementRef]) -> BTreeSet<&str> {
+        let known: BTreeSet<String> = references
+            .iter()
+            .map(|reference| placement_label(&reference.name))
+            .collect();
+        let key = names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY;
+        let labels = self.works.iter().map(|work| work.label(key));
+        labels.filter(|label| !known.contains(*label)).collect()
+    }
+
+    /// Returns a placement's selection, or `None` if the placement does not exist.
+    fn selection(&self, placement: &str) -> Option<PlacementFacts> {
+        if self.placements.get(placement) == Some(&Lookup::Missing) {
+            return None;
+        }
+        let label = |decision: &&PlacementDecision| {
+            let labels = decision.metadata.labels.as_ref();
+            labels.and_then(|labels| labels.get(names::PLACEMENT_LABEL))
+                == Some(&placement.to_owned())
+        };
+        let decisions: Vec<Decision> = match &self.decisions {
+            Some(all) => all.iter().filter(label).map(Decision::read).collect(),
+            // The decisions could not be read, so infer them from the works.
+            None => vec![Decision {
+                clusters: self
+                    .works_of(&placement_label(placement))
+                    .into_keys()
+                    .map(ToOwned::to_owned)
+                    .collect(),
+                group_index: Some("0".to_owned()),
+                ..Decision::default()
+            }],
+        };
+        let clusters = decisions.iter().map(|decision| decision.clusters.len());
+        let selected = u32::try_from(clusters.sum::<usize>()).unwrap_or(u32::MAX);
+        Some(PlacementFacts::from_decisions(selected, 1, &decisions))
+    }
+
+    /// Combines the pause annotations of the set and its clusters.
+    fn pause(&self) -> Pause {
+        let mut pause = Pause::read(self.set.metadata.annotations.as_ref());
+        let paused = self.clusters.iter().filter(|(_, cluster)| {
+            // The annotation is the same on both kinds.
+            is_paused(cluster.metadata.annotations.as_ref())
+        });
+        pause.clusters.extend(paused.map(|(name, _)| name.into()));
+        pause
+    }
+
+    /// Reconstructs the hub's rollout state from the fetched objects.
+    fn replica_set(&self, references: &[PlacementRef]) -> ReplicaSet {
+        let meta = &self.set.metadata;
+        let mut set = ReplicaSet::new(
+            meta.namespace.clone().unwrap_or_default(),
+            meta.name.clone().unwrap_or_default(),
+        );
+        set.tick(self.now);
+        set.set_pause(self.pause());
+        set.set_dependencies(Dependencies {
+            needs: self.needs.clone(),
+            ..Dependencies::default()
+        });
+        let config = SetConfig::of(&self.set).ok();
+        set.set_parts(config.map_or(0, |it| it.blueprint.variations().parts.len()));
+        set.set_template(Template {
+            generation: meta.generation.unwrap_or_default(),
+            spec_hash: revision_hash(&self.set).unwrap_or_default(),
+            labels: BTreeMap::new(),
+            placements: references.to_vec(),
+        });
+        for reference in references {
+            let facts = self.selection(&reference.name).map(Arc::new);
+            set.set_placement(&reference.name, facts);
+        }
+        for work in &self.works {
+            let key = WorkKey {
+                cluster: work.cluster().into(),
+                name: work.metadata.name.clone().unwrap_or_default().into(),
+            };
+            let placement = names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY;
+            let facts = WorkFacts {
+                placement: work.label(placement).to_owned(),
+                generation: work.metadata.generation.unwrap_or_default(),
+                version: None,
+                spec_hash: work.spec_hash,
+                inputs: 0,
+                labels: Arc::new(work.metadata.labels.clone().unwrap_or_default()),
+                started: started(&work.metadata),
+                unannotated: None,
+                deleting: work.metadata.deletion_timestamp.is_some(),
+                waits_for: None,
+                conditions: WorkConditions::read(&work.status.conditions),
+                problem: None,
+                report: Report::default(),
+            };
+            set.set_work(key, facts);
+        }
+        // Plan and advance the rollouts. The actions are not needed.
+        set.take_actions(usize::MAX);
+        set
+    }
+
+    /// Returns the verdict on a placement, ignoring its clusters.
+    fn placement_verdict(&self, reference: &PlacementRef, selected: usize) -> Verdict {
+        let name = &reference.name;
+        let status = self.set.status.as_ref();
+        let verified = conditions::find(
+            status.map_or(&[][..], |status| &status.conditions),
+            names::MANIFEST_WORK_REPLICA_SET_CONDITION_PLACEMENT_VERIFIED,
+        );
+        let since = |reason: &str| {
+            let verified = verified.filter(|found| found.reason == reason);
+            verified.map(|found| found.last_transition_time.0)
+        };
+        let placement = match self.placements.get(name) {
+            Some(Lookup::Found(placement)) => placement,
+            Some(Lookup::Failed(error)) if selected == 0 => {
+                return Verdict::new(State::Unknown, reasons::NOT_READ, error);
+            }
+            Some(Lookup::Failed(_)) => return Verdict::default(),
+            Some(Lookup::Missing) | None => {
+                let reason = names::REASON_PLACEMENT_DECISION_NOT_FOUND;
+                let message = "it does not exist";
+                return Verdict::new(State::Waiting, reason, message).since(since(reason));
+            }
+        };
+        if let Err(error) = &reference.strategy {
+            let message = format!("rolloutStrategy.{error}");
+            return Verdict::new(State::Failed, names::REASON_NOT_AS_EXPECTED, message)
+                .since(since(names::REASON_NOT_AS_EXPECTED));
+        }
+        let problem = verified
+            .filter(|found| found.reason == names::REASON_NOT_AS_EXPECTED)
+            .and_then(|found| found.message.strip_prefix(&format!("placement {name}: ")));
+        if let Some(problem) = problem {
+            return Verdict::new(State::Failed, names::REASON_NOT_AS_EXPECTED, problem)
+                .since(since(names::REASON_NOT_AS_EXPECTED));
+        }
+        let empty = Vec::new();
+        let all = placement
+            .status
+            .as_ref()
+            .map_or(&empty, |status| &status.conditions);
+        let find = |type_: &str| conditions::find(all, type_);
+        if let Some(misconfigured) = find(names::PLACEMENT_CONDITION_MISCONFIGURED)
+            && misconfigured.status == TRUE
+        {
+            return Verdict::from_condition(State::Failed, misconfigured);
+        }
+        if selected > 0 {
+            return Verdict::default();
+        }
+        match find(names::PLACEMENT_CONDITION_SATISFIED) {
+            Some(satisfied) if satisfied.status == FALSE => {
+                let mut verdict = Verdict::from_condition(State::Waiting, satisfied);
+                verdict.message = format!("it selects no cluster: {}", verdict.message);
+                verdict
+            }
+            Some(_) => {
+                let reason = names::REASON_PLACEMENT_DECISION_EMPTY;
+                Verdict::new(State::Waiting, reason, "it selects no cluster").since(since(reason))
+            }
+            None => {
+                let message = "it has no placement decision yet";
+                let created = placement.metadata.creation_timestamp.as_ref();
+                Verdict::new(State::Waiting, reasons::NOT_SEEN, message)
+                    .since(created.map(|time| time.0))
+            }
+        }
+    }
+
+    fn placement_warnings(&self, name: &str) -> Vec<String> {
+        let Some(Lookup::Found(placement)) = self.placements.get(name) else {
+            return Vec::new();
+        };
+        let status = placement.status.iter();
+        let conditions = status.flat_map(|status| &status.conditions);
+        conditions
+            .filter(|found| found.type_ == names::PLACEMENT_CONDITION_SATISFIED)
+            .filter(|found| found.status == FALSE)
+            .map(|found| found.message.clone())
+            .collect()
+    }
+}
+
+/// Returns the progress line without the set's name.
+fn progress_text(set: &ManifestWorkReplicaSet) -> String {
+    let line = progress_line(set);
+    let rest = line.split_once(": ").map(|(_, rest)| rest.to_owned());
+    rest.unwrap_or(line)
+}
+
+/// Returns the verdict on a set, ignoring its placements.
+fn set_verdict(set: &ManifestWorkReplicaSet) -> Verdict {
+    let meta = &set.metadata;
+    let status = set.status.clone().unwrap_or_default();
+    if let Some(removal) = pending_removal(&status) {
+        return Verdict::from_condition(State::Failed, removal);
+    }
+    if let Some(since) = &meta.deletion_timestamp {
+        let waits = status.message.split("; ").find_map(|part| {
+            let waits = part.starts_with("deletion waits for ");
+            waits.then(|| part.to_owned())
+        });
+        let message = waits.unwrap_or_else(|| "it is being deleted".to_owned());
+        return Verdict::new(State::Waiting, reasons::DELETING, message).since(since.0);
+    }
+    let progress = Progress::from_set(set);
+    if progress == Progress::Unseen {
+        let generation = meta.generation.unwrap_or_default();
+        let message = format!("no hub has processed generation {generation}");
+        let created = meta.creation_timestamp.as_ref().map(|time| time.0);
+        return Verdict::new(State::Waiting, reasons::NOT_SEEN, message)
+            .since(created.filter(|_| status.conditions.is_empty()));
+    }
+    if progress != Progress::Ready && is_paused(meta.annotations.as_ref()) {
+        let progressing = conditions::find(
+            &status.conditions,
+            names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING,
+        );
+        let since = progressing.filter(|found| found.reason == names::REASON_PAUSED);
+        let message = format!("paused by annotation {}", names::PAUSED_ANNOTATION);
+        return Verdict::new(State::Waiting, reasons::PAUSED, message)
+            .since(since.map(|found| found.last_transition_time.0));
+    }
+    held_back(set).unwrap_or_else(|| Verdict {
+        message: progress_text(set),
+        ..Verdict::default()
+    })
+}
+
+/// Returns why no further cluster gets the template, if a gate or a failure of the template is the
+/// cause.
+fn held_back(set: &ManifestWorkReplicaSet) -> Option<Verdict> {
+    let status = set.status.as_ref()?;
+    let progressing = conditions::find(
+        &status.conditions,
+        names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING,
+    )?;
+    let failures = [
+        names::REASON_ROLLOUT_FAILED,
+        names::REASON_ROLLING_BACK,
+        names::REASON_ROLLED_BACK,
+        names::REASON_NOT_AS_EXPECTED,
+    ];
+    if failures.contains(&&*progressing.reason) {
+        return Some(Verdict::from_condition(State::Failed, progressing));
+    }
+    let gate = status.rollout.as_ref()?.gate.as_ref()?;
+    let awaited = status
+        .message
+        .split("; ")
+        .find(|part| part.starts_with("waiting for "))?;
+    Some(Verdict::new(State::Waiting, reasons::PAUSED, awaited).since(gate.since.0))
+}
+
+/// Explains the set that owns a work, without children.
+pub fn explain_owner(set: &ManifestWorkReplicaSet, work: &FetchedWork) -> Node {
+    let meta = &set.metadata;
+    let mut node = Node::new(
+        "ManifestWorkReplicaSet",
+        meta.namespace.clone().unwrap_or_default(),
+        meta.name.clone().unwrap_or_default(),
+    );
+    let template = revision_hash(set).ok();
+    if template.is_some_and(|template| template != work.spec_hash) {
+        let warning = "the work does not match the current template";
+        node.warnings.push(warning.to_owned());
+    }
+    node.with_verdict(set_verdict(set))
+}
+
+/// Explains a replica set.
+pub fn explain_set(fetched: &FetchedSet) -> Node {
+    let meta = &fetched.set.metadata;
+    let namespace = meta.namespace.clone().unwrap_or_default();
+    let references = PlacementRef::read_all(&fetched.set.spec.placement_refs);
+    let set = fetched.replica_set(&references);
+    let (pause, own_pause) = (fetched.pause(), Pause::read(meta.annotations.as_ref()));
+    let message = fetched
+        .set
+        .status
+        .as_ref()
+        .map_or("", |status| &*status.message);
+    let verdict = set_verdict(&fetched.set);
+    let parts = fetched.parts();
+    let clusters_of = |works: &BTreeMap<&str, &FetchedWork>, selected: &BTreeSet<ClusterName>| {
+        let context = PlacementContext {
+            set: &set,
+            template: set.template_hash(),
+            deleting: meta.deletion_timestamp.is_some(),
+            parts: &parts,
+            pause: &pause,
+            own_pause: &own_pause,
+            message,
+            selected,
+            blockers: Blockers::new(&set, selected),
+            held_back: held_back(&fetched.set),
+        };
+        let selected = selected.iter().map(|cluster| &**cluster);
+        let clusters: BTreeSet<&str> = selected.chain(works.keys().copied()).collect();
+        let nodes = clusters.into_iter().map(|cluster| {
+            let work = works.get(cluster).copied();
+            cluster_node(&context, cluster, work, fetched.clusters.get(cluster))
+        });
+        nodes.collect::<Vec<Node>>()
+    };
+    let placements = references.iter().map(|reference| {
+        let name = &reference.name;
+        let selected = fetched.selection(name).unwrap_or_default().clusters;
+        let clusters = clusters_of(&fetched.works_of(&placement_label(name)), &selected);
+        let verdict = fetched.placement_verdict(reference, selected.len());
+        let mut node = Node::new("Placement", &*namespace, name);
+        if verdict.is_ok() {
+            node.warnings = fetched.placement_warnings(name);
+        }
+        node.with_verdict(verdict).with_children(clusters)
+    });
+    let mut children: Vec<Node> = placements.collect();
+    for label in fetched.labels_of_former_placements(&references) {
+        let clusters = clusters_of(&fetched.works_of(label), &BTreeSet::new());
+        let node = Node::new("Placement", &*namespace, label).with_children(clusters);
+        children.push(Node {
+            message: "the set no longer refers to it".to_owned(),
+            ..node
+        });
+    }
+    let mut node = Node::new(
+        "ManifestWorkReplicaSet",
+        namespace,
+        meta.name.clone().unwrap_or_default(),
+    );
+    let parts = message.split("; ");
+    let revisions = parts.filter(|part| part.starts_with("revisions are not kept"));
+    node.warnings = revisions.map(ToOwned::to_owned).collect();
+    if verdict.is_ok() && own_pause.all {
+        let warning = format!("paused by annotation {}", names::PAUSED_ANNOTATION);
+        node.warnings.push(warning);
+    }
+    node.with_verdict(verdict).with_children(children)
+}

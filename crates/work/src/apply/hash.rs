@@ -1,0 +1,205 @@
+//! Hashes for comparing specs and manifests semantically.
+
+use std::cell::RefCell;
+
+use muster_api::work::ManifestWorkSpec;
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::recent::Recent;
+
+/// Specs up to this size are remembered by their text, which is much faster to compare than to hash.
+/// That takes at most 512 KiB per thread.
+const MAX_REMEMBERED_BYTES: usize = 16 << 10;
+/// Room for the JSON of a typical manifest.
+const TYPICAL_BYTES: usize = 2 << 10;
+
+/// Returns a hash that is equal only for equal values, ignoring key order.
+pub fn value_hash(value: &impl Serialize) -> [u8; 32] {
+    // serde_json keeps map keys sorted. Hashing its many small writes one by one is slower.
+    let mut json = Vec::with_capacity(TYPICAL_BYTES);
+    serde_json::to_writer(&mut json, value).expect("a JSON value serializes");
+    sha256(&json)
+}
+
+/// A short hash, for annotations. Its 48 bits tell the objects and versions of one work apart.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Digest(String);
+
+impl Digest {
+    /// Hashes a value, ignoring key order.
+    pub fn of(value: &impl Serialize) -> Self {
+        Self(hex::encode(&value_hash(value)[..6]))
+    }
+}
+
+fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let mut hash = [0; 32];
+    hash.copy_from_slice(digest(&SHA256, bytes).as_ref());
+    hash
+}
+
+/// Hashes a work's spec, to check whether the work matches a template.
+///
+/// Equivalent specs have the same hash. Defaults are filled in and key order is ignored. So are
+/// creation timestamps in manifests, since clients write null ones (`ocm`: `pkg/work/helper`, spec
+/// comparison in the work applier).
+///
+/// # Errors
+///
+/// Fails if a manifest is not valid JSON.
+pub fn spec_hash(spec: &ManifestWorkSpec) -> serde_json::Result<[u8; 32]> {
+    let mut spec = serde_json::to_value(spec)?;
+    let manifests = spec
+        .pointer_mut("/workload/manifests")
+        .and_then(Value::as_array_mut);
+    for manifest in manifests.into_iter().flatten() {
+        strip_creation_timestamps(manifest);
+    }
+    Ok(value_hash(&spec))
+}
+
+/// Returns the [`spec_hash`] of raw JSON. An absent or malformed spec matches no template.
+///
+/// All works of a replica set have the same text, so each thread remembers its latest results.
+pub fn raw_spec_hash(spec: Option<&RawValue>) -> [u8; 32] {
+    thread_local! {
+        static RECENT: RefCell<Recent<[u8; 32]>> = const { RefCell::new(Recent::new()) };
+    }
+    let Some(text) = spec.map(RawValue::get) else {
+        return [0; 32];
+    };
+    let digest = (text.len() > MAX_REMEMBERED_BYTES).then(|| sha256(text.as_bytes()));
+    let key = digest.as_ref().map_or(text.as_bytes(), |digest| digest);
+    RECENT.with_borrow_mut(|recent| {
+        if let Some(hash) = recent.get(key) {
+            return *hash;
+        }
+        let hash = serde_json::from_str(text).and_then(|spec| spec_hash(&spec));
+        let hash = hash.unwrap_or_default();
+        recent.insert(key, hash);
+        hash
+    })
+}
+
+/// Returns the [`spec_hash`] of an untyped spec.
+///
+/// # Errors
+///
+/// Fails if the value is not a valid work spec.
+pub fn canonical_spec_hash(spec: &Value) -> serde_json::Result<[u8; 32]> {
+    spec_hash(&serde_json::from_value(spec.clone())?)
+}
+
+/// Removes the creation timestamps of a manifest and its pod template, and null ones at any depth.
+/// The API server would count those as a change (Kubernetes issue 67610).
+pub fn strip_creation_timestamps(manifest: &mut Value) {
+    for metadata in ["/metadata", "/spec/template/metadata"] {
+        if let Some(Value::Object(metadata)) = manifest.pointer_mut(metadata) {
+            metadata.remove("creationTimestamp");
+        }
+    }
+    strip_null_timestamps(manifest);
+}
+
+/// Removes null creation timestamps at any depth.
+pub fn strip_null_timestamps(value: &mut Value) {
+    match value {
+        Value::Object(entries) => {
+            for (key, value) in entries {
+                if key == "metadata"
+                    && let Value::Object(metadata) = value
+                    && metadata
+                        .get("creationTimestamp")
+                        .is_some_and(Value::is_null)
+                {
+                    metadata.remove("creationTimestamp");
+                }
+                strip_null_timestamps(value);
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(strip_null_timestamps),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn hash(spec: &Value) -> [u8; 32] {
+        canonical_spec_hash(spec).unwrap()
+    }
+
+    /// State files and revisions store these hashes.
+    #[test]
+    fn a_value_hash_is_the_sha256_of_sorted_json() {
+        assert_eq!(
+            hex::encode(value_hash(&json!({"b": "<", "a": 1}))),
+            "1916728734c09642dee73328c82747204808c14ecd3aeb977d9f62cf2436fe4c"
+        );
+    }
+
+    #[test]
+    fn equivalent_specs_have_the_same_hash() {
+        let deployment = json!({
+            "apiVersion": "apps/v1", "kind": "Deployment",
+            "metadata": {"name": "a"},
+            "spec": {"template": {"metadata": {"labels": {}}}, "list": [{"metadata": {}}]},
+        });
+        let spec = json!({"workload": {"manifests": [deployment]}});
+        let text = r#"{"manifestConfigs": null, "workload": {"manifests": [{
+            "spec": {
+                "list": [{"metadata": {"creationTimestamp": null}}],
+                "template": {"metadata": {"creationTimestamp": null, "labels": {}}}
+            },
+            "metadata": {"creationTimestamp": "2026-01-01T00:00:00Z", "name": "a"},
+            "kind": "Deployment", "apiVersion": "apps/v1"
+        }]}}"#;
+        let same: Value = serde_json::from_str(text).unwrap();
+        assert_eq!(hash(&spec), hash(&same));
+
+        let mut other = spec.clone();
+        other["workload"]["manifests"][0]["metadata"]["name"] = "b".into();
+        assert_ne!(hash(&spec), hash(&other));
+    }
+
+    #[test]
+    fn defaults_make_no_difference() {
+        let short = json!({"deleteOption": {}, "manifestConfigs": [
+            {"resourceIdentifier": {"resource": "r", "name": "n"}, "updateStrategy": {}},
+        ]});
+        let long = json!({
+            "workload": {},
+            "deleteOption": {"propagationPolicy": "Foreground"},
+            "manifestConfigs": [{
+                "resourceIdentifier": {"group": "", "resource": "r", "namespace": "", "name": "n"},
+                "updateStrategy": {"type": "Update"},
+                "feedbackScrapeType": "Poll",
+            }],
+        });
+        assert_eq!(hash(&short), hash(&long));
+        let orphan = json!({"deleteOption": {"propagationPolicy": "Orphan"}});
+        assert_ne!(hash(&json!({"deleteOption": {}})), hash(&orphan));
+    }
+
+    #[test]
+    fn a_malformed_spec_is_an_error() {
+        assert!(canonical_spec_hash(&json!({"workload": {"manifests": 5}})).is_err());
+    }
+
+    #[test]
+    fn remembered_hashes_equal_computed_ones() {
+        for size in [1, MAX_REMEMBERED_BYTES] {
+            for letter in ["a", "b", "a", "b"] {
+                let spec = json!({"workload": {"manifests": [{"data": letter.repeat(size)}]}});
+                let raw = serde_json::value::to_raw_value(&spec).unwrap();
+                assert_eq!(raw_spec_hash(Some(&raw)), hash(&spec));
+            }
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! What an agent decides about a work: how to apply it, what to report, and what to delete.
+//!
+//! Nothing here awaits, logs or reads a clock. Actors carry out the decisions.
+
+pub mod adoption;
+pub mod applied_work;
+pub mod apply;
+pub mod availability;
+pub mod condition_rules;
+pub mod conditions;
+pub mod diff;
+pub mod dry_run;
+pub mod event_draft;
+pub mod execute_as;
+pub mod executor;
+pub mod feedback;
+pub mod finished_works;
+pub mod health;
+pub mod inventory;
+pub mod manifest;
+pub mod manifest_config;
+pub mod ownership;
+pub mod preview;
+mod recent;
+pub mod removal;
+pub mod secrets;
