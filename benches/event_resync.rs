@@ -20,7 +20,7 @@ use ring::digest::{SHA256, digest};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::event_codec::{parse_spec, parse_status, reported_work};
+use crate::support::bare_codec::{parse_spec, parse_status, reported_work};
 use crate::support::bare_mqtt::Bare;
 use crate::support::event_side::{CLUSTER, EventSide, State, hub_with_works, write_statuses};
 use crate::support::events::{CODEC, SOURCE, Traffic, broker, dialect};

@@ -34,7 +34,7 @@ use serde_json::json;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::event_codec::parse_spec;
+use crate::support::bare_codec::parse_spec;
 use crate::support::bare_mqtt::Bare;
 use crate::support::events::{CODEC, SOURCE, agent_of, broker, bytes_of, dialect, mqtt};
 use crate::support::figure::{Figure, Report};

@@ -4,12 +4,10 @@
 
 mod api_server;
 mod builds;
-mod event_codec;
 mod event_hub;
 mod event_resync;
 mod event_rollout;
 mod event_throughput;
-mod feedback;
 mod feedback_burst;
 mod feedback_latency;
 mod grpc;
@@ -18,7 +16,6 @@ mod idle_agent;
 mod irrelevant_changes;
 mod joining;
 mod large_set;
-mod mailbox;
 mod many_agents;
 mod many_sets;
 mod many_sockets;
@@ -44,7 +41,6 @@ mod support;
 )]
 mod tests_support;
 mod watched_objects;
-mod work_status;
 
 use anyhow::{Result, bail};
 
@@ -58,12 +54,10 @@ fn main() -> Result<()> {
     match bench.as_deref() {
         Some("api_server") => api_server::run(),
         Some("builds") => builds::run(),
-        Some("event_codec") => event_codec::run(),
         Some("event_hub") => event_hub::run(),
         Some("event_resync") => event_resync::run(),
         Some("event_rollout") => event_rollout::run(),
         Some("event_throughput") => event_throughput::run(),
-        Some("feedback") => feedback::run(),
         Some("feedback_burst") => feedback_burst::run(),
         Some("feedback_latency") => feedback_latency::run(),
         Some("grpc") => grpc::run(),
@@ -72,7 +66,6 @@ fn main() -> Result<()> {
         Some("irrelevant_changes") => irrelevant_changes::run(),
         Some("joining") => joining::run(),
         Some("large_set") => large_set::run(),
-        Some("mailbox") => mailbox::run(),
         Some("many_agents") => many_agents::run(),
         Some("many_sockets") => many_sockets::run(),
         Some("real_agent") => real_agent::run(),
@@ -91,7 +84,6 @@ fn main() -> Result<()> {
         Some("status_latency") => status_latency::run(),
         Some("stores") => stores::run(),
         Some("watched_objects") => watched_objects::run(),
-        Some("work_status") => work_status::run(),
         Some("results") => results::run(),
         // The child processes of benches.
         Some(many_sockets::BROKER) => many_sockets::run_broker(),

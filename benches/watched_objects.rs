@@ -11,31 +11,26 @@
 //! status write. `irrelevant_changes` measures a whole agent.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::{DynamicObject, Patch, PatchParams, PostParams, WatchEvent};
+use kube::api::{DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::ApiResource;
 use kube::{Api, Client};
-use muster_informers::WatchedObject;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::feedback::typed_by_hand;
 use crate::support::agent::KUBECONFIGS;
 use crate::support::figure::{Figure, Report};
-use crate::support::machine::{Calibration, cpu_each};
+use crate::support::fixtures;
 use crate::support::process::Usage;
 use crate::support::rounds::{Ratio, exponent, median, slope};
 use crate::support::servers;
 use crate::support::size::{SMOKE_RUN, lasting, sized};
-use crate::support::subscribed::Subscribed;
 use crate::support::watcher::{Kind, Watcher, object_name};
-use crate::support::{fixtures, slow};
 
 /// Namespaces after each step; each has a watch.
 const STEPS: [usize; 6] = if SMOKE_RUN {
@@ -65,9 +60,6 @@ const MAX_CHANGE_MICROS: f64 = 10.0;
 const MAX_CHANGE_EXPONENT: f64 = 0.05;
 
 const FLOOR: &str = "bare watches over HTTPS that skip the objects";
-const STATE_FLOOR: &str = "serde_json decoding a struct of just the reported fields";
-/// A watch event up to its object, in the order of Kubernetes.
-const EVENT_START: &str = r#"{"type":"MODIFIED","object":"#;
 
 pub(crate) fn run() -> Result<()> {
     servers::block_on(async {
@@ -88,7 +80,7 @@ pub(crate) fn run() -> Result<()> {
         let object = deployments.get(&object_name(0)).await?;
         let object = serde_json::to_value(&object)?;
         command(&mut report, &measured, object.to_string().len());
-        one_state(&mut report, object).await
+        Ok(())
     })
 }
 
@@ -375,66 +367,4 @@ fn report_changes(report: &mut Report, costs: [&Cost; 3], baseline: &str, params
             .floor(MAX_CHANGE_EXPONENT, floor, FLOOR)
             .params(params.clone()),
     );
-}
-
-/// Measures one irrelevant event, from its bytes and without a connection.
-async fn one_state(report: &mut Report, mut object: Value) -> Result<()> {
-    let meta = fixtures::deployment_meta(&object_name(0), &name(0));
-    let subscribed = Subscribed::start()?;
-    let mut informer = subscribed.add([meta]).await?;
-    let mut version = 0_u64;
-    let mut state = || {
-        version += 1;
-        object["metadata"]["resourceVersion"] = json!((1_000_000 + version).to_string());
-        object["status"]["collisionCount"] = json!(version);
-        format!("{EVENT_START}{object}}}")
-    };
-    let mut show = |text: &String| {
-        slow::spin(Duration::from_micros(50));
-        let event: Result<WatchEvent<WatchedObject>, _> = serde_json::from_str(text);
-        if let Ok(WatchEvent::Modified(object)) = event {
-            informer.applied(&Arc::new(object));
-        }
-    };
-    let decode = |text: &String| {
-        let event: Result<WatchEvent<Value>, _> = serde_json::from_str(text);
-        drop(std::hint::black_box(event));
-    };
-    show(&state());
-    let fields = |text: &String| typed_by_hand(&text[EVENT_START.len()..text.len() - 1]);
-    ensure!(fields(&state()) > 0, "the floor failed to decode an event");
-    let (mut ours, mut theirs, mut floors) = (Vec::new(), Vec::new(), Vec::new());
-    for _ in 0..ROUNDS {
-        let states: Vec<_> = (0..CHANGES).map(|_| state()).collect();
-        let mut next = states.iter();
-        ours.push(cpu_each(CHANGES, || {
-            next.next().into_iter().for_each(&mut show);
-        }));
-        let mut next = states.iter();
-        theirs.push(cpu_each(CHANGES, || {
-            next.next().into_iter().for_each(decode);
-        }));
-        let mut next = states.iter();
-        floors.push(cpu_each(CHANGES, || {
-            std::hint::black_box(next.next().map(fields));
-        }));
-    }
-    informer.flush();
-    subscribed.expect_one_report().await?;
-    let value = median(&ours);
-    let baseline = "serde_json decoding the event into a Value, alternating";
-    report.add(
-        Figure::new(
-            "P8",
-            "CPU of a state with nothing to report, from its bytes",
-            value,
-            "µs",
-        )
-        .in_rounds(median(&theirs), baseline, Ratio::of(&theirs, &ours))
-        .met(value <= MAX_CHANGE_MICROS)
-        .floor(MAX_CHANGE_MICROS, median(&floors), STATE_FLOOR)
-        .params(Calibration::measure().params())
-        .params(json!({"event_bytes": state().len(), "states_per_round": CHANGES})),
-    );
-    Ok(())
 }

@@ -7,8 +7,8 @@ use muster_cloudevents::Message;
 
 use super::bare::Bare;
 use super::port::Port;
-use crate::event_codec::parse_spec;
 use crate::event_throughput::{AGENTS, Fleet, ROUNDS, WORKS, message};
+use crate::support::bare_codec::parse_spec;
 use crate::support::events::broker;
 use crate::support::figure::{Figure, Report};
 use crate::support::fixtures;

@@ -1,15 +1,12 @@
 //! Shared support: output, rounds, CPU clocks, fixtures, servers and child processes.
 
-#![allow(
-    dead_code,
-    unreachable_pub,
-    reason = "each of the two bench binaries uses only part of this"
-)]
+#![allow(unreachable_pub, reason = "all of it is for the one binary")]
 
 pub mod agent;
 pub mod api_load;
 pub mod api_process;
 pub mod bare_agent;
+pub mod bare_codec;
 pub mod bare_hub;
 pub mod bare_mqtt;
 pub mod bare_ping;
@@ -31,5 +28,4 @@ pub mod ruled;
 pub mod servers;
 pub mod size;
 pub mod slow;
-pub mod subscribed;
 pub mod watcher;

@@ -1,12 +1,10 @@
 //! Logs and metrics of the process.
 
-mod recorder;
-
 use std::ffi::OsStr;
 use std::io;
 use std::time::Duration;
 
-use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder};
+use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_process::Collector;
 use muster_metrics::Metric;
 use thiserror::Error;
@@ -17,7 +15,6 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
-use self::recorder::BufferedRecorder;
 use crate::log_level;
 use crate::settings::{LogFormat, Telemetry as Settings};
 
@@ -80,7 +77,7 @@ pub enum TelemetryError {
 #[derive(Clone)]
 pub struct Telemetry {
     filter: reload::Handle<EnvFilter, Registry>,
-    metrics: BufferedRecorder,
+    metrics: PrometheusHandle,
     process: Collector,
 }
 
@@ -155,8 +152,10 @@ pub fn init(
         .try_init()
         .map_err(TelemetryError::Logger)?;
 
-    let metrics = BufferedRecorder::new(builder()?, catalog.collect());
-    metrics::set_global_recorder(metrics.clone()).map_err(|_| TelemetryError::Recorder)?;
+    let recorder = builder()?.build_recorder();
+    let metrics = recorder.handle();
+    metrics::set_global_recorder(recorder).map_err(|_| TelemetryError::Recorder)?;
+    catalog.for_each(Metric::describe);
     Ok(Telemetry {
         filter: handle,
         metrics,
@@ -186,7 +185,7 @@ impl Telemetry {
         let mut ticks = interval_at(Instant::now() + UPKEEP_INTERVAL, UPKEEP_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while shutdown.run_until_cancelled(ticks.tick()).await.is_some() {
-            self.metrics.upkeep();
+            self.metrics.run_upkeep();
         }
     }
 }
@@ -276,7 +275,7 @@ mod tests {
     fn log_level_changes_while_the_process_runs() {
         let (layer, filter) = reload::Layer::new(log_filter("info").unwrap());
         let subscriber = tracing_subscriber::registry().with(layer);
-        let metrics = BufferedRecorder::new(builder().unwrap(), Vec::new());
+        let metrics = builder().unwrap().build_recorder().handle();
         let process = Collector::default();
         let telemetry = Telemetry {
             filter,
@@ -332,7 +331,7 @@ mod tests {
     #[tokio::test]
     async fn upkeep_ends_with_the_process() {
         let (_layer, filter) = reload::Layer::new(log_filter("info").unwrap());
-        let metrics = BufferedRecorder::new(builder().unwrap(), Vec::new());
+        let metrics = builder().unwrap().build_recorder().handle();
         let shutdown = CancellationToken::new();
         let telemetry = Telemetry {
             filter,

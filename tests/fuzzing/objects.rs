@@ -1,5 +1,6 @@
 //! Manifests, and objects that an agent reads from its cluster.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use muster_api::work::{FeedbackRule, ServerSideApplyConfig};
@@ -14,7 +15,6 @@ use serde_json::{Value, json};
 
 use crate::corpora::{golden_objects, objects};
 
-/// The scanner has its own JSON parser. serde_json is its oracle.
 #[test]
 fn fuzz_feedback() {
     let rules: Vec<FeedbackRule> = serde_json::from_value(json!([{"type": "WellKnownStatus"},
@@ -23,23 +23,14 @@ fn fuzz_feedback() {
             {"name": "available", "path": ".status.conditions[?(@.type==\"Available\")].status"},
             {"name": "paused", "path": ".spec.paused"}]}]))
     .unwrap();
-    let (plan, gvk, mut scanned) = (
-        FeedbackPlan::compile(&rules),
-        Gvk::new("apps/v1", "Deployment"),
-        0,
-    );
+    let plan = FeedbackPlan::compile(&rules);
     let mut deployments = golden_objects("feedback");
     deployments.retain(|object| object["kind"] == "Deployment");
-    Corpus::json(deployments).fuzz_text(|text| {
-        let (found, object) = (plan.scan(text, gvk), serde_json::from_str::<Value>(text));
-        if let (Some(found), Ok(object)) = (found, object)
-            && Gvk::of(&object) == gvk
-        {
-            assert_eq!(found, plan.evaluate(&object, FeedbackLimits::default()));
-            scanned += 1;
-        }
+    Corpus::json(deployments).fuzz_json(|object| {
+        let values = plan.evaluate(&object, FeedbackLimits::default()).values;
+        let names: BTreeSet<_> = values.iter().map(|it| &it.name).collect();
+        assert_eq!(names.len(), values.len());
     });
-    assert!(scanned > 0);
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn lines() -> Result<[String; 4]> {
     let lines: [String; 4] = lines
         .try_into()
         .map_err(|lines| anyhow::anyhow!("other lines than this story knows: {lines:?}"))?;
-    let known = ["", " P4 P7", " --list", " --slow"].map(|args| format!("benches/run{args}"));
+    let known = ["", " P4 P8", " --list", " --slow"].map(|args| format!("benches/run{args}"));
     ensure!(lines == known, "{lines:?}");
     Ok(lines)
 }
@@ -105,7 +105,7 @@ async fn every_bench_has_its_figures(_: Arc<Servers>) -> Result<()> {
     types("benches/run --check").await?;
     let reported = figures(&types(&some).await?)?;
     ensure!(
-        goals(&reported) == BTreeSet::from(["P4", "P7"]),
+        goals(&reported) == BTreeSet::from(["P4", "P8"]),
         "{:?}",
         goals(&reported)
     );
@@ -123,7 +123,7 @@ async fn no_figure_meets_its_goal_when_all_is_slow(_: Arc<Servers>) -> Result<()
     );
     // The command itself has checked that no figure meets its goal.
     reported.retain(|figure| figure["met"] == false);
-    let wanted = BTreeSet::from(["P1", "P3", "P4", "P6", "P7", "P8", "P13", "P14", "RULES"]);
+    let wanted = BTreeSet::from(["P1", "P3", "P4", "P8", "P13", "P14", "RULES"]);
     let missed = goals(&reported);
     ensure!(missed.is_superset(&wanted), "only of {missed:?}");
     Ok(())
@@ -143,7 +143,7 @@ cargo() {
   done
 }
 export -f cargo
-benches/run mailbox
+benches/run status_event
 "#;
 
 async fn a_gate_must_pass_in_one_of_three_attempts(_: Arc<Servers>) -> Result<()> {

@@ -29,7 +29,7 @@ use tracing::info;
 use super::HubDeps;
 use muster_runtime::event_link::{OwnedStream, report_connection};
 use muster_runtime::supervision::{Snapshot, Stop, StreamHealth};
-use muster_runtime::watching::{WATCH_TIMEOUT_SECONDS, prepare_in_parallel, watch_some};
+use muster_runtime::watching::{WATCH_TIMEOUT_SECONDS, watch_some};
 
 /// The snapshot of a [`WorkSource`].
 #[derive(Debug, Serialize)]
@@ -91,13 +91,6 @@ impl WorkSource {
             config,
             self.deps.health.stream("hub/event works"),
             move |event| store.summarize(event.ok()?),
-        );
-        // Hashing a status takes longer than listing its work.
-        let messages = prepare_in_parallel(
-            self.deps.io.clone(),
-            messages,
-            SourceMessage::needs_preparation,
-            SourceMessage::prepare,
         );
         self.streams.push(ctx.add_stream(messages));
     }

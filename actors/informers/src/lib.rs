@@ -31,7 +31,6 @@ mod detector;
 mod informer;
 mod metrics;
 mod object;
-mod object_text;
 mod observation;
 mod subscription;
 mod supervisor;
@@ -50,8 +49,7 @@ pub use detector::{
 };
 pub use informer::{ObjectRouter, WatchedResource, WatchedResourceState};
 pub use metrics::METRICS;
-pub use object::{ObjectPath, WatchedObject};
-pub use object_text::Field;
+pub use object::{Fields, ObjectPath, WatchedObject};
 pub use observation::{Change, Fingerprint, LastSeen, ObjectFilter, ObjectState, Observation};
 pub use subscription::{CoverageChanged, Observed, Subscription, SubscriptionId};
 pub use supervisor::{

@@ -4,6 +4,7 @@
 //! decoded on demand and never cached.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -13,9 +14,11 @@ use kube::core::{ApiResource, DynamicResourceScope};
 use muster_watchrules::watch_plan;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::object_text::{Field, ObjectText};
+/// The fields of a JSON object, each with its value as text.
+pub type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
 /// Identifies an object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -33,7 +36,7 @@ pub struct ObjectPath {
 pub struct WatchedObject {
     /// Only name, namespace, uid and resource version.
     meta: ObjectMeta,
-    text: ObjectText,
+    text: Box<RawValue>,
 }
 
 impl WatchedObject {
@@ -57,17 +60,15 @@ impl WatchedObject {
 
     /// Returns the object as JSON text.
     pub fn json(&self) -> &str {
-        self.text.json()
+        self.text.get()
     }
 
-    /// Returns the top-level fields, in the order of the text.
-    pub fn fields(&self) -> impl Iterator<Item = Field<'_>> {
-        self.text.fields()
-    }
-
-    /// Returns the fields of the metadata, in the order of the text.
-    pub fn metadata_fields(&self) -> impl Iterator<Item = Field<'_>> {
-        self.text.metadata()
+    /// Returns the top-level fields, and those of the metadata.
+    pub fn fields(&self) -> (Fields<'_>, Fields<'_>) {
+        let fields: Fields<'_> = serde_json::from_str(self.json()).unwrap_or_default();
+        let metadata = fields.get("metadata").copied();
+        let metadata = metadata.and_then(|it| serde_json::from_str(it.get()).ok());
+        (fields, metadata.unwrap_or_default())
     }
 
     /// Decodes the object, adding the API version and kind that list items lack.
@@ -86,8 +87,9 @@ impl WatchedObject {
     ///
     /// Fails if the JSON is nested too deeply.
     pub fn decode_content(&self, api_version: &str, kind: &str) -> serde_json::Result<Value> {
-        let mut object = decode_except(self.fields(), &["metadata", "status"])?;
-        let metadata = decode_except(self.metadata_fields(), &["managedFields"])?;
+        let (fields, metadata) = self.fields();
+        let mut object = decode_except(fields, &["metadata", "status"])?;
+        let metadata = decode_except(metadata, &["managedFields"])?;
         object.insert("metadata".to_owned(), metadata.into());
         Ok(typed(object.into(), api_version, kind))
     }
@@ -102,15 +104,13 @@ fn typed(mut object: Value, api_version: &str, kind: &str) -> Value {
     object
 }
 
-fn decode_except<'a>(
-    fields: impl Iterator<Item = Field<'a>>,
-    skipped: &[&str],
-) -> serde_json::Result<Map<String, Value>> {
-    let mut decoded = Map::new();
-    for Field { name, value } in fields.filter(|field| !skipped.contains(&&*field.name)) {
-        decoded.insert(name.into_owned(), serde_json::from_str(value)?);
-    }
-    Ok(decoded)
+fn decode_except(fields: Fields<'_>, skipped: &[&str]) -> serde_json::Result<Map<String, Value>> {
+    let wanted = fields
+        .into_iter()
+        .filter(|(name, _)| !skipped.contains(&&**name));
+    wanted
+        .map(|(name, value)| Ok((name, serde_json::from_str(value.get())?)))
+        .collect()
 }
 
 /// Omits the content, because the object may be a Secret.
@@ -126,18 +126,29 @@ impl fmt::Debug for WatchedObject {
 
 impl<'de> Deserialize<'de> for WatchedObject {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = ObjectText::deserialize(deserializer)?;
-        let mut meta = ObjectMeta::default();
-        for Field { name, value } in text.metadata() {
-            let part = match &*name {
-                "name" => &mut meta.name,
-                "namespace" => &mut meta.namespace,
-                "uid" => &mut meta.uid,
-                "resourceVersion" => &mut meta.resource_version,
-                _ => continue,
-            };
-            *part = serde_json::from_str(value).map_err(D::Error::custom)?;
+        #[derive(Deserialize)]
+        struct Head {
+            #[serde(default)]
+            metadata: Identity,
         }
+        #[derive(Default, Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Identity {
+            name: Option<String>,
+            namespace: Option<String>,
+            uid: Option<String>,
+            resource_version: Option<String>,
+        }
+
+        let text = Box::<RawValue>::deserialize(deserializer)?;
+        let Head { metadata } = serde_json::from_str(text.get()).map_err(D::Error::custom)?;
+        let meta = ObjectMeta {
+            name: metadata.name,
+            namespace: metadata.namespace,
+            uid: metadata.uid,
+            resource_version: metadata.resource_version,
+            ..ObjectMeta::default()
+        };
         Ok(Self { meta, text })
     }
 }

@@ -539,30 +539,20 @@ impl Bus for Distant {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_statuses_in_flight_follow_the_round_trip() {
-    for (millis, expected) in [(1, 8), (100, 64)] {
-        let bus = Distant {
-            round_trip: Duration::from_millis(millis),
-            ..Distant::default()
-        };
-        let api = hub_api().await;
-        let there = on_hub(&api, "edge-a");
-        let _hub = Hub::start(&bus.inner, api.client()).await;
-        let edge = Edge::start(&bus, "edge-a", None).await;
-        for number in 0..80 {
-            create(&there, &format!("w{number}"), "first").await;
-        }
-        let works = until(&there, "applied", |works| works.values().all(is_done)).await;
-        assert_eq!(bus.peak.load(Ordering::SeqCst), 64, "answers to specs");
-        edge.hand.abort();
-        // The first rounds use up the room of any specs that were repeated.
-        for reason in ["First", "Second", "Third"] {
-            bus.peak.store(0, Ordering::SeqCst);
-            report(&edge, works.keys(), reason).await;
-            until_reported(&there, reason).await;
-        }
-        assert_eq!(bus.peak.load(Ordering::SeqCst), expected, "{millis} ms");
+async fn a_distant_broker_gets_a_bounded_number_of_statuses_at_a_time() {
+    let bus = Distant {
+        round_trip: Duration::from_millis(100),
+        ..Distant::default()
+    };
+    let api = hub_api().await;
+    let there = on_hub(&api, "edge-a");
+    let _hub = Hub::start(&bus.inner, api.client()).await;
+    let _edge = Edge::start(&bus, "edge-a", None).await;
+    for number in 0..80 {
+        create(&there, &format!("w{number}"), "first").await;
     }
+    until(&there, "applied", |works| works.values().all(is_done)).await;
+    assert_eq!(bus.peak.load(Ordering::SeqCst), 64);
 }
 
 /// A bus that never connects.

@@ -85,14 +85,14 @@ async fn answer(tls: TlsAcceptor, socket: TcpStream) -> Result<()> {
 }
 
 fn mutations(deployment: &Value) -> Value {
-    let path = "/spec/template/spec/containers";
+    let at = "/spec/template/spec/containers";
     let containers = &deployment["spec"]["template"]["spec"]["containers"];
     let image = containers[0]["image"].as_str().unwrap_or_default();
     let image = format!("mirror/{}", image.trim_start_matches("mirror/"));
-    let mut patch = vec![json!({"op": "add", "path": format!("{path}/0/image"), "value": image})];
+    let mut patch = vec![json!({"op": "add", "path": format!("{at}/0/image"), "value": image})];
     if containers[1].is_null() {
         let sidecar = json!({"name": "sidecar", "image": "proxy:1"});
-        patch.push(json!({"op": "add", "path": format!("{path}/-"), "value": sidecar}));
+        patch.push(json!({"op": "add", "path": format!("{at}/-"), "value": sidecar}));
     }
     patch.into()
 }

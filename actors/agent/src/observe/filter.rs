@@ -5,10 +5,11 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use muster_informers::{Field, Fingerprint, ObjectFilter, WatchedObject, api_version};
+use muster_informers::{Fields, Fingerprint, ObjectFilter, WatchedObject, api_version};
 use muster_watchrules::watch_plan::Resource;
 use muster_work::feedback::{Feedback, FeedbackLimits};
 use muster_work::manifest::Gvk;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::metrics::{self, Event};
@@ -67,16 +68,7 @@ impl ObjectFilter for FeedbackFilter {
             Some(previous) if previous.inputs == parts.inputs => (previous.reported, None),
             _ if plan.is_empty() => (hash_of_values(&Feedback::default()), None),
             _ => {
-                let feedback = match &parts.fields[..] {
-                    // List items lack these, so they must be filled in.
-                    _ if wanted("kind") || wanted("apiVersion") => None,
-                    [Field { name, value }] if name == "status" => {
-                        plan.scan(&[r#"{"status":"#, value, "}"].concat(), gvk)
-                    }
-                    _ => plan.scan(object.json(), gvk),
-                };
-                let decoded = || plan.evaluate(&picked(parts.fields, gvk), self.limits);
-                let feedback = feedback.unwrap_or_else(decoded);
+                let feedback = plan.evaluate(&picked(parts.fields, gvk), self.limits);
                 (hash_of_values(&feedback), Some(feedback))
             }
         };
@@ -93,12 +85,12 @@ impl ObjectFilter for FeedbackFilter {
 }
 
 /// Builds an object from the fields that feedback reads, plus its type.
-fn picked(fields: Vec<Field<'_>>, gvk: Gvk<'_>) -> Value {
+fn picked(fields: Fields<'_>, gvk: Gvk<'_>) -> Value {
     let mut object: Map<String, Value> = fields
         .into_iter()
-        .filter_map(|Field { name, value }| {
+        .filter_map(|(name, value)| {
             // A field that is nested too deeply counts as missing.
-            Some((name.into_owned(), serde_json::from_str(value).ok()?))
+            Some((name, serde_json::from_str(value.get()).ok()?))
         })
         .collect();
     let api_version = match gvk.group {
@@ -134,7 +126,7 @@ struct Parts<'a> {
     status: u64,
     /// Hash of the fields that were picked.
     inputs: u64,
-    fields: Vec<Field<'a>>,
+    fields: Fields<'a>,
 }
 
 /// Metadata that changes with each write, or records the writer.
@@ -144,34 +136,35 @@ impl<'a> Parts<'a> {
     /// Hashes the parts of an object and extracts the requested fields.
     fn of(object: &'a WatchedObject, picks: impl Fn(&str) -> bool) -> Self {
         let mut parts = Self::default();
-        for field in object.metadata_fields() {
-            if !BOOKKEEPING.contains(&&*field.name) {
-                parts.content = parts.content.wrapping_add(hash_of(&field));
+        let (fields, metadata) = object.fields();
+        for (name, value) in metadata {
+            if !BOOKKEEPING.contains(&&*name) {
+                parts.content = parts.content.wrapping_add(hash_of(&name, value));
             }
         }
-        for field in object.fields() {
-            let hash = match &*field.name {
+        for (name, value) in fields {
+            let hash = match &*name {
                 // List items lack these.
                 "apiVersion" | "kind" => continue,
                 "metadata" if !picks("metadata") => continue,
-                _ => hash_of(&field),
+                _ => hash_of(&name, value),
             };
-            match &*field.name {
+            match &*name {
                 "metadata" => {}
                 "status" => parts.status = hash,
                 _ => parts.content = parts.content.wrapping_add(hash),
             }
-            if picks(&field.name) {
+            if picks(&name) {
                 parts.inputs = parts.inputs.wrapping_add(hash);
-                parts.fields.push(field);
+                parts.fields.insert(name, value);
             }
         }
         parts
     }
 }
 
-fn hash_of(field: &Field<'_>) -> u64 {
+fn hash_of(name: &str, value: &RawValue) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (&field.name, field.value).hash(&mut hasher);
+    (name, value.get()).hash(&mut hasher);
     hasher.finish()
 }

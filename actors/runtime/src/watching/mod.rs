@@ -5,9 +5,7 @@
 
 mod collection;
 mod event_reader;
-mod in_parallel;
 mod list_watch;
-mod read_ahead;
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -29,10 +27,8 @@ use tracing::{debug, error, warn};
 
 use self::collection::Collection;
 pub use self::event_reader::EventReader;
-pub use self::in_parallel::prepare_in_parallel;
 pub use self::list_watch::answer_of;
 use self::list_watch::{Events, list_watch};
-use self::read_ahead::read_ahead;
 use crate::supervision::{Io, StreamHealth, metrics, panic_text};
 use muster_workclient::api_text::{text, with_cause};
 
@@ -150,7 +146,7 @@ where
     let task = io.run(async move {
         loop {
             let follow = async {
-                let mut watch = retrying(Arc::clone(&collection), &health, read_ahead, &mut pick);
+                let mut watch = retrying(Arc::clone(&collection), &health, &mut pick);
                 while let Some(picked) = watch.next().await.map(Box::new) {
                     if events.send(picked).await.is_err() {
                         break;
@@ -201,14 +197,13 @@ where
     T: Send + 'a,
 {
     let collection = Arc::new(Collection::new(api.clone(), config.clone()));
-    retrying(collection, health, |events| events, pick)
+    retrying(collection, health, pick)
 }
 
-/// Starts a [`RetryingWatch`] that reads its watcher through `adapt`.
+/// Starts a [`RetryingWatch`].
 fn retrying<'a, K, T>(
     collection: Arc<Collection>,
     health: &'a StreamHealth,
-    adapt: fn(Events<K>) -> Events<K>,
     pick: impl FnMut(Result<watcher::Event<K>, &watcher::Error>) -> Option<T> + Send + 'a,
 ) -> BoxStream<'a, T>
 where
@@ -218,7 +213,7 @@ where
     let accepted = Arc::new(AtomicBool::new(false));
     let events = list_watch(collection, Arc::clone(&accepted));
     let watch = Box::new(RetryingWatch {
-        events: adapt(events),
+        events,
         accepted,
         health,
         backoff: Backoff::new(BackoffPolicy::REQUEST),

@@ -61,30 +61,3 @@ pub(super) enum Operator {
     /// Accepted by the grammar, refused when two values are to be compared.
     Unknown(String),
 }
-
-/// Returns whether a path consists of field names and at most one [`equality`] between them.
-pub(super) fn is_simple(parts: &[Part]) -> bool {
-    let [Part::Action(steps)] = parts else {
-        return false;
-    };
-    let is_field = |step: &Step| matches!(step, Step::Field(_));
-    let mut others = steps.iter().filter(|step| !is_field(step));
-    let has_one_filter_at_most =
-        others.next().is_none_or(|step| equality(step).is_some()) && others.next().is_none();
-    has_one_filter_at_most && steps.last().is_some_and(is_field)
-}
-
-/// Returns the field and the text that a filter compares.
-pub(super) fn equality(step: &Step) -> Option<(&str, &str)> {
-    match step {
-        Step::Filter {
-            left,
-            operator: Operator::Equal,
-            right,
-        } => match (&left[..], &right[..]) {
-            ([Step::Field(field)], [Step::Text(Value::String(text))]) => Some((field, text)),
-            _ => None,
-        },
-        _ => None,
-    }
-}

@@ -40,14 +40,13 @@ pub use eval::{EvalError, MAX_RANGES, MAX_VISITS};
 pub use few::Few;
 pub use found::{Found, Matches};
 pub use parse::{MAX_PATH_BYTES, ParseError};
+#[allow(deprecated, reason = "programs that use them keep working")]
 pub use scan::{Lookup, MAX_SCANNED_PATHS, Scalar, scan};
 
 /// A compiled path.
 #[derive(Debug, Clone)]
 pub struct JsonPath {
     parts: Vec<Part>,
-    /// Whether [`scan()`] and [`Lookup`] can evaluate it.
-    is_simple: bool,
 }
 
 impl JsonPath {
@@ -73,8 +72,7 @@ impl JsonPath {
             return Err(ParseError::TooLong(path.len()));
         }
         let parts = parse::template(&format!("{{{path}}}"))?;
-        let is_simple = ast::is_simple(&parts);
-        Ok(Self { parts, is_simple })
+        Ok(Self { parts })
     }
 
     /// Finds the values of the path in `object`: one list for each action or text of the

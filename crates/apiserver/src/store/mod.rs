@@ -9,7 +9,6 @@
     allow(dead_code, reason = "only drivers commit and page")
 )]
 
-mod abridged;
 mod cache;
 mod change;
 mod compressor;

@@ -10,7 +10,6 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::abridged::Abridged;
 use super::page_file::{Extent, PageFile};
 use super::partial::{Omitted, Partial};
 use crate::model::budget::{Budget, Lease};
@@ -267,13 +266,13 @@ impl Stored {
         fn unquoted(raw: &RawValue) -> &str {
             raw.get().trim_matches('"')
         }
-        let abridged = Abridged::new(&bytes[start..]);
-        let mut parser = serde_json::Deserializer::from_slice(&abridged.json).into_iter();
+        let json = &bytes[start..];
+        let mut parser = serde_json::Deserializer::from_slice(json).into_iter();
         let metadata: Metadata<'_> = parser.next().transpose()?.unwrap_or_default();
         let locate = |part: &[u8]| {
-            let part = abridged.locate(part);
+            let from = part.as_ptr().addr() - bytes.as_ptr().addr();
             let [from, to] =
-                [part.start, part.end].map(|at| u32::try_from(start + at).unwrap_or(u32::MAX));
+                [from, from + part.len()].map(|at| u32::try_from(at).unwrap_or(u32::MAX));
             Span(from, to)
         };
         let span = |part: &str| locate(part.as_bytes());
@@ -291,7 +290,7 @@ impl Stored {
                 .and_then(|raw| unquoted(raw).parse().ok())
                 .unwrap_or_default(),
             deleting: metadata.deletion_timestamp.is_some(),
-            metadata: locate(&abridged.json[..parser.byte_offset()]),
+            metadata: locate(&json[..parser.byte_offset()]),
             superseded: OnceLock::new(),
             body: Body::Resident(Box::new(Content {
                 uid: metadata.uid.map(unquoted).map(span).unwrap_or_default(),

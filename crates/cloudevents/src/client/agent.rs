@@ -16,7 +16,6 @@ use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
 use super::repeats::{Fingerprint, Repeats};
 use super::side::{Encoded, Handled, Recipients, Requests, Side};
-use super::window::Window;
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::event::extension::{ABSENT, EVICTS};
@@ -200,13 +199,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
             drop_log: DropLog::default(),
             repeats: Repeats::default(),
         };
-        // A direct source sets the pace with its acknowledgements.
-        let window = if options.is_direct {
-            Window::fixed(options.max_in_flight)
-        } else {
-            Window::adaptive(options.max_in_flight)
-        };
-        let core = Core::new(side, options, window, meter);
+        let core = Core::new(side, options, meter);
         Self { core }
     }
 

@@ -22,7 +22,6 @@ use super::metrics::{Meter, event_name};
 use super::outbox::{Outbox, OutboxEntry};
 use super::retries::{INITIAL_BACKOFF, MAX_BACKOFF, Parked, RetryQueue, backoff};
 use super::side::{Encoded, Handled, Recipients, Side};
-use super::window::Window;
 use super::{ClientOptions, ConnectionState};
 use crate::bus::{Bus, BusEvent, Connection, Delivery, PublishError, Publisher};
 use crate::{Action, Outgoing};
@@ -47,7 +46,6 @@ pub(super) struct Core<S> {
     pub(super) outbox: Outbox,
     pub(super) meter: Meter,
     options: ClientOptions,
-    window: Window,
     publisher: Mutex<Option<Publisher>>,
     state: watch::Sender<ConnectionState>,
     /// Counts resync triggers, including subscriptions.
@@ -78,13 +76,12 @@ impl Drop for Subscription {
 }
 
 impl<S: Side> Core<S> {
-    pub(super) fn new(side: S, options: ClientOptions, window: Window, meter: Meter) -> Arc<Self> {
+    pub(super) fn new(side: S, options: ClientOptions, meter: Meter) -> Arc<Self> {
         Arc::new(Self {
             side,
             outbox: Outbox::default(),
             meter,
             options,
-            window,
             publisher: Mutex::new(None),
             state: watch::Sender::new(ConnectionState::Connecting),
             resync_triggers: watch::Sender::new(0),
@@ -183,7 +180,6 @@ impl<S: Side> Core<S> {
             match event {
                 BusEvent::Subscribed => {
                     self.side.connected(true);
-                    self.window.reset();
                     self.resend_recent();
                     self.first_resync_due.send_replace(true);
                     self.set_publisher(Some(publisher.clone()));
@@ -205,9 +201,6 @@ impl<S: Side> Core<S> {
                     // A dropped request needs no resync, because its sender will repeat it.
                     if !event.ends_with("resync_request") {
                         burst.add(bytes);
-                    }
-                    if event.starts_with("spec.") {
-                        self.window.spec_received();
                     }
                     working_on(delivery.topic.as_str());
                     // Boxed, so that an idle client does not hold its memory.
@@ -468,7 +461,7 @@ impl<S: Side> Core<S> {
         let mut paused_until = None;
         loop {
             let publisher = self.publisher().filter(|_| paused_until.is_none());
-            let has_capacity = in_flight.len() < self.window.size();
+            let has_capacity = in_flight.len() < self.options.max_in_flight;
             if let Some(publisher) = publisher.clone().filter(|_| has_capacity)
                 && let Some((uid, entry)) = self.outbox.pop()
             {
@@ -550,7 +543,6 @@ impl<S: Side> Core<S> {
         refusal: Option<String>,
     ) -> SendOutcome {
         working_on(uid.as_str());
-        let started = Instant::now();
         let encoded = self.side.encode(&uid, &entry, refusal.as_deref()).await;
         let (outgoing, event, resource) = match encoded {
             Encoded::Message(outgoing, event, resource) => (outgoing, event, resource),
@@ -574,11 +566,9 @@ impl<S: Side> Core<S> {
         };
         match publisher.publish(outgoing).await {
             Ok(()) => {
-                let now = Instant::now();
-                self.window.record(now - started);
                 self.meter.sent(event, "sent");
                 if let Some(resource) = resource {
-                    self.remember(uid.clone(), now);
+                    self.remember(uid.clone(), Instant::now());
                     self.side.on_sent(&resource, &self.outbox).await;
                 }
                 SendOutcome::Done(uid)

@@ -24,7 +24,6 @@ mod repeats;
 mod retries;
 mod side;
 mod source;
-mod window;
 
 pub use agent::{AgentClient, AgentEntry, AgentStore, Hashed, SpecOutcome};
 pub use connection::Subscription;

@@ -17,7 +17,6 @@ use super::orphans::Orphans;
 use super::outbox::{Outbox, OutboxEntry};
 use super::repeats::{Fingerprint, Repeats};
 use super::side::{Encoded, Handled, Recipients, Requests, Side};
-use super::window::Window;
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::event::extension::{ABSENT, EVICTS};
@@ -209,8 +208,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceClient<C, S> {
             drop_log: DropLog::default(),
             repeats: Repeats::default(),
         };
-        // A source shares its window among all clusters.
-        let core = Core::new(side, options, Window::fixed(options.max_in_flight), meter);
+        let core = Core::new(side, options, meter);
         Self { core }
     }
 

@@ -6,7 +6,6 @@
 mod codec_error;
 mod form;
 mod hash;
-mod last_spec;
 mod metadata;
 mod payload;
 mod time;
@@ -295,10 +294,8 @@ pub fn encode_spec(
         }
         return Ok(event);
     }
-    let data = last_spec::reuse_or_encode(form, &work.spec, || {
-        check_manifests(&work.spec.workload.manifests).map_err(CodecError::Manifests)?;
-        payload::encode_spec(form, work.uid(), &work.spec)
-    })?;
+    check_manifests(&work.spec.workload.manifests).map_err(CodecError::Manifests)?;
+    let data = payload::encode_spec(form, work.uid(), &work.spec)?;
     Ok(event.with_json(data))
 }
 

@@ -17,6 +17,10 @@ const MAX_REMEMBERED_BYTES: usize = 16 << 10;
 const TYPICAL_BYTES: usize = 2 << 10;
 
 /// Returns a hash that is equal only for equal values, ignoring key order.
+///
+/// # Panics
+///
+/// Panics if the value has a map whose keys are not strings.
 pub fn value_hash(value: &impl Serialize) -> [u8; 32] {
     // serde_json keeps map keys sorted. Hashing its many small writes one by one is slower.
     let mut json = Vec::with_capacity(TYPICAL_BYTES);

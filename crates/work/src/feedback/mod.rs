@@ -29,7 +29,7 @@ use muster_api::constants::{
 };
 use muster_api::work::{FeedBackType, FeedbackRule, FieldValue, ManifestCondition};
 use muster_apimachinery::go_format::{NotExact, Numeric, write_exact_json};
-use muster_apimachinery::jsonpath::{Found, Lookup, MAX_VISITS, Matches, scan};
+use muster_apimachinery::jsonpath::{Found, MAX_VISITS, Matches};
 use serde_json::Value;
 
 use crate::apply::value_hash;
@@ -139,42 +139,11 @@ impl FeedbackPlan {
             })
     }
 
-    /// Reads the values from an object's JSON without decoding it. Returns `None` if a rule or a
-    /// value needs [`Self::evaluate`]; otherwise the results are the same.
-    pub fn scan(&self, json: &str, gvk: Gvk<'_>) -> Option<Feedback> {
-        let well_known = well_known::values_for(gvk);
-        let queries = self.rules.iter().flat_map(|rule| match rule {
-            Rule::WellKnown => well_known.unwrap_or_default(),
-            Rule::Paths(queries) => queries,
-            Rule::Unrecognized => &[],
-        });
-        let is_valid = |query: &ValueQuery| {
-            query.path.is_ok() && (query.version.is_empty() || query.version == gvk.version)
-        };
-        if crate::secrets::is_secret(gvk)
-            || well_known.is_none()
-                && self
-                    .rules
-                    .iter()
-                    .any(|rule| matches!(rule, Rule::WellKnown))
-            || !queries.clone().all(is_valid)
-        {
-            return None;
-        }
-        let paths = queries.clone().filter_map(|query| query.path.as_ref().ok());
-        let mut values = Collector::default();
-        for (query, found) in queries.zip(scan(json, paths)?) {
-            values.report_scalar(&query.name, found);
-        }
-        Some(values.feedback)
-    }
-
     /// Reads the values of a live object.
     pub fn evaluate(&self, object: &Value, limits: FeedbackLimits) -> Feedback {
         let gvk = Gvk::of(object);
         let mut evaluation = Evaluation {
             object,
-            lookup: Lookup::new(object),
             version: gvk.version,
             limits,
             secret: SecretGuard::new(object, gvk),
@@ -197,7 +166,6 @@ impl FeedbackPlan {
 
 struct Evaluation<'o> {
     object: &'o Value,
-    lookup: Lookup<'o>,
     version: &'o str,
     limits: FeedbackLimits,
     secret: Option<SecretGuard>,
@@ -237,12 +205,6 @@ impl Evaluation<'_> {
             return Err(ValueError::VersionMismatch { name: name.clone() });
         }
         let path = query.path.as_ref().map_err(Clone::clone)?;
-        if self.secret.is_none()
-            && let Some(found) = self.lookup.find(path, &mut self.visits)
-        {
-            self.values.report_scalar(name, found);
-            return Ok(());
-        }
         let found = path.eval_within(self.object, &mut self.visits);
         if let Some(secret) = &self.secret
             && secret.is_exposed_by(&found, path)

@@ -447,35 +447,6 @@ fn the_total_size_of_values_is_limited() {
 }
 
 #[test]
-fn a_scan_gives_the_result_of_an_evaluation_or_none() {
-    let object = json!({"apiVersion": "batch/v1", "kind": "Job", "data": {"a": "b"}, "status": {
-        "succeeded": 2, "ready": true, "list": [1],
-        "conditions": [{"type": "Complete", "status": "True"}]}});
-    let scan = |plan: &FeedbackPlan, gvk| plan.scan(&object.to_string(), gvk);
-    let job = Gvk::of(&object);
-    let rule = FeedbackRule {
-        type_: FeedBackType::WellKnownStatus,
-        json_paths: Vec::new(),
-    };
-    let built_in = FeedbackPlan::compile(&[rule]);
-    let duplicate = paths(&[
-        ("a", ".status.ready"),
-        ("a", ".data.a"),
-        ("b", ".status.other"),
-    ]);
-    for plan in [&built_in, &duplicate] {
-        assert_eq!(
-            scan(plan, job),
-            Some(plan.evaluate(&object, FeedbackLimits::default()))
-        );
-    }
-    assert_eq!(scan(&duplicate, Gvk::new("v1", "Secret")), None);
-    assert_eq!(scan(&built_in, Gvk::new("v1", "Unknown")), None);
-    assert_eq!(scan(&paths(&[("list", ".status.list")]), job), None);
-    assert_eq!(scan(&paths(&[("invalid", ".status[")]), job), None);
-}
-
-#[test]
 fn a_late_duplicate_name_is_found() {
     let names: Vec<_> = (0..40)
         .chain([0, 39])

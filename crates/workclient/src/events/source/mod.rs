@@ -10,7 +10,6 @@ mod status_patch;
 mod store;
 mod summary;
 mod trust;
-mod turns;
 mod write_queue;
 
 pub use message::SourceMessage;

@@ -26,7 +26,6 @@ use super::index::{Change, SourceIndex};
 use super::message::SourceMessage;
 use super::store::HubWorks;
 use super::trust::Trust;
-use super::turns::Turns;
 use super::write_queue::WriteQueue;
 use crate::events::mailbox::Mailbox;
 use crate::events::{EventLink, EventsError};
@@ -138,7 +137,6 @@ impl SourceSession {
             trust,
             diverged: Mutex::default(),
             in_transit: InTransit::default(),
-            turns: Turns::new(&workers),
             session,
         });
         Ok(Self {

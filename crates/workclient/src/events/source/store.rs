@@ -27,7 +27,6 @@ use super::message::SourceMessage;
 use super::status_patch::StatusPatch;
 use super::summary::WorkSummary;
 use super::trust::Trust;
-use super::turns::Turns;
 use crate::events::mailbox::Mailbox;
 
 /// Delays between the attempts of a write.
@@ -55,7 +54,6 @@ pub struct HubWorks {
     /// The works whose agent has another spec under the current version, until they are resent.
     pub(super) diverged: Mutex<HashSet<ResourceId>>,
     pub(super) in_transit: InTransit,
-    pub(super) turns: Turns,
     pub(super) session: Mailbox<SourceMessage>,
 }
 
@@ -104,7 +102,6 @@ impl HubWorks {
 
     /// Performs a write and reports its result. After a failure, also reports when to retry.
     pub(super) async fn write(self: Arc<Self>, patch: StatusPatch, failures: u32) {
-        self.turns.wait().await;
         let message = match patch.apply(&self.api(&patch.cluster)).await {
             Ok(stored) => SourceMessage::WriteFinished { patch, stored },
             Err(error) => {
