@@ -43,7 +43,7 @@ jobs:
         with:
           go-version: stable
           cache: false
-      - run: apt-get update && apt-get install -y --no-install-recommends python3-pip
+      - run: apt-get update && apt-get install -y --no-install-recommends npm python3-pip shellcheck
       - run: rustup toolchain install --no-self-update
       - uses: Swatinem/rust-cache@v2
         with:
