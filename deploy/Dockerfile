@@ -5,7 +5,7 @@
 # To use a prebuilt binary, run deploy/static and pass its output directory as a build context
 # named after the build stage. That stage is then skipped and no base image is pulled.
 #
-#   deploy/static out --release
+#   deploy/static out --profile dist
 #   buildah bud -f deploy/Dockerfile --target image --build-context build=out -t muster .
 #   docker buildx build -f deploy/Dockerfile --build-context build=out -t muster .
 
@@ -26,9 +26,9 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     target=$(uname -m)-unknown-linux-musl \
  && rustup target add "$target" \
- && TARGET_CC=musl-gcc cargo build --release --locked --bin muster --target "$target" \
+ && TARGET_CC=musl-gcc cargo build --profile dist --locked --bin muster --target "$target" \
       --no-default-features --features "$FEATURES" \
- && install -m 755 "target/$target/release/muster" /muster
+ && install -m 755 "target/$target/dist/muster" /muster
 
 FROM scratch AS image
 COPY --from=build /muster /muster

@@ -35,7 +35,7 @@ jobs:
           persist-credentials: false
       - run: sudo apt-get update && sudo apt-get install -y musl-tools
       - run: rustup toolchain install --no-self-update
-      - run: deploy/static out --release
+      - run: deploy/static out --profile dist
       - run: out/muster demo --once
       - run: tar -czf "muster-$GITHUB_REF_NAME-linux-$(uname -m).tar.gz" LICENSE -C out muster
       - run: .ci/sbom "muster-$GITHUB_REF_NAME-linux-$(uname -m).cdx.json"
