@@ -41,6 +41,7 @@ mod stories {
     pub(crate) mod mosquitto;
     pub(crate) mod parts;
     pub(crate) mod prometheus;
+    pub(crate) mod promises;
     pub(crate) mod reasons;
     pub(crate) mod reload;
     pub(crate) mod replica_sets;
@@ -103,6 +104,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::mosquitto::stories(),
         stories::parts::stories(),
         stories::prometheus::stories(),
+        stories::promises::stories(),
         stories::reasons::stories(),
         stories::reload::stories(),
         stories::replica_sets::stories(),

@@ -111,6 +111,16 @@ impl Muster {
         get(self.telemetry, path).await
     }
 
+    /// The status code of a GET on the telemetry port, whose body may never end.
+    pub(crate) async fn code_of(&self, path: &str) -> Result<u16> {
+        let mut connection = TcpStream::connect(("127.0.0.1", self.telemetry)).await?;
+        let request = format!("GET {path} HTTP/1.0\r\n\r\n");
+        connection.write_all(request.as_bytes()).await?;
+        let mut start = *b"HTTP/1.0 200";
+        connection.read_exact(&mut start).await?;
+        Ok(str::from_utf8(&start[9..])?.parse()?)
+    }
+
     /// A metric, summed over the labels that contain `label`.
     pub(crate) async fn metric(&self, name: &str, label: &str) -> Result<f64> {
         let (_, text) = self.get("/metrics").await?;
