@@ -9,24 +9,22 @@
 //!
 //! After a restart the actor knows only the work. The first pass reads the rest from the spoke.
 
+mod handlers;
 mod messages;
 mod polling;
 mod state;
+mod timers;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{
-    Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, MessageResult,
-    Recipient, ResponseActFuture, Supervised, fut::wrap_future,
+    Actor, ActorFutureExt, Addr, AsyncContext, Context, Recipient, Supervised, fut::wrap_future,
 };
 use muster_informers::{
-    ChangeDetector, CoverageChanged, DetectorClient, Judged, ObjectRead, Observed, Reads,
-    SubscriptionClient, Verdict, WatchSupervisor,
+    ChangeDetector, DetectorClient, ObjectRead, Reads, SubscriptionClient, WatchSupervisor,
 };
-use muster_runtime::supervision::{
-    Backoff, BackoffPolicy, Io, IoError, Snapshot, Stop, Timer, tell,
-};
+use muster_runtime::supervision::{Backoff, BackoffPolicy, Io, IoError, tell};
 use serde::Serialize;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -35,7 +33,7 @@ use tracing::{info, warn};
 pub use self::messages::{ExecutorUsed, RecordSeen, SettingsChanged, WorkChanged};
 use self::polling::Polling;
 use self::state::{Action, Event, State};
-use crate::access_watch::AccessChanged;
+use self::timers::{TimerKind, Timers};
 use crate::env::Env;
 use crate::metrics::{self, ReconcileResult};
 use crate::observe::{Pace, PendingObservations};
@@ -52,9 +50,6 @@ const DRIFT: BackoffPolicy = BackoffPolicy {
     max: Duration::from_secs(60),
     reset_after: Duration::from_secs(180),
 };
-
-/// How long a stopping work waits for its final report.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The snapshot of a [`ManifestWork`].
 #[derive(Debug, Clone, Serialize)]
@@ -74,17 +69,6 @@ pub struct ManifestWorkState {
     /// The error of the last pass.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
-}
-
-/// The one-shot timers.
-#[derive(Debug, Clone, Copy)]
-enum TimerKind {
-    Requeue,
-    Repair,
-    Report,
-    Poll,
-    /// Like `Repair`, for an object that is polled.
-    Drift,
 }
 
 /// The actors that follow the objects on a cluster.
@@ -117,8 +101,7 @@ pub struct ManifestWork {
     /// Whether the owner has received [`ExecutorUsed`].
     has_executor: bool,
     observations: PendingObservations,
-    /// Indexed by [`TimerKind`].
-    timers: [Timer; 5],
+    timers: Timers,
     polling: Polling,
     /// The purpose of the next pass.
     purpose: Purpose,
@@ -154,7 +137,7 @@ impl ManifestWork {
             record_at_start: RecordSeen(None),
             has_executor: false,
             observations: PendingObservations::default(),
-            timers: Default::default(),
+            timers: Timers::default(),
             polling: Polling::new(),
             purpose: Purpose::Reconcile,
             flushed: None,
@@ -198,9 +181,9 @@ impl ManifestWork {
     }
 
     fn start_pass(&mut self, ctx: &mut Context<Self>) {
-        self.disarm(TimerKind::Requeue, ctx);
-        self.disarm(TimerKind::Repair, ctx);
-        self.disarm(TimerKind::Drift, ctx);
+        self.timers.cancel(TimerKind::Requeue, ctx);
+        self.timers.cancel(TimerKind::Repair, ctx);
+        self.timers.cancel(TimerKind::Drift, ctx);
         let purpose = std::mem::replace(&mut self.purpose, Purpose::Reconcile);
         self.polling.pass_started(purpose == Purpose::Reconcile);
         self.resume_polling(ctx);
@@ -296,7 +279,7 @@ impl ManifestWork {
             return;
         }
         self.observations.accept(&mut self.memory.subscriptions);
-        if self.observations.has_changes() && !self.is_armed(TimerKind::Report) {
+        if self.observations.has_changes() && !self.timers.is_set(TimerKind::Report) {
             let delay = self.pace.pause();
             self.arm(TimerKind::Report, delay, ctx);
         }
@@ -306,7 +289,7 @@ impl ManifestWork {
         let changes = self.observations.take(&mut self.memory.subscriptions);
         if self.work.deleting {
             // The deletion may be waiting for one of these objects.
-            if changes.any_gone && self.is_armed(TimerKind::Requeue) {
+            if changes.any_gone && self.timers.is_set(TimerKind::Requeue) {
                 self.schedule_repair(ctx);
             }
         } else if !self.memory.is_of(&self.work) {
@@ -362,7 +345,8 @@ impl ManifestWork {
 
     /// Schedules a pass to correct drift, unless one is already due.
     fn schedule_repair(&mut self, ctx: &mut Context<Self>) {
-        if self.state == (State::Reporting { requeued: false }) && !self.is_armed(TimerKind::Repair)
+        if self.state == (State::Reporting { requeued: false })
+            && !self.timers.is_set(TimerKind::Repair)
         {
             let delay = self.drift.failed();
             self.arm(TimerKind::Repair, delay, ctx);
@@ -417,11 +401,12 @@ impl ManifestWork {
 
     /// Restarts a timer. Without a delay, it fires directly.
     fn arm(&mut self, timer: TimerKind, delay: Duration, ctx: &mut Context<Self>) {
-        self.disarm(timer, ctx);
+        self.timers.cancel(timer, ctx);
         if delay.is_zero() {
             return self.fire(timer, ctx);
         }
-        self.timers[timer as usize].set(ctx, delay, move |actor, ctx| actor.fire(timer, ctx));
+        self.timers
+            .set(timer, ctx, delay, move |actor, ctx| actor.fire(timer, ctx));
     }
 
     fn fire(&mut self, timer: TimerKind, ctx: &mut Context<Self>) {
@@ -432,7 +417,7 @@ impl ManifestWork {
             TimerKind::Drift => {
                 // A pass takes the place of one that is scheduled, and of pending observations.
                 if self.state == State::Idle
-                    && !self.is_armed(TimerKind::Requeue)
+                    && !self.timers.is_set(TimerKind::Requeue)
                     && self.memory.subscriptions.is_empty()
                 {
                     self.purpose = Purpose::Repair;
@@ -442,24 +427,16 @@ impl ManifestWork {
         }
     }
 
-    fn disarm(&mut self, timer: TimerKind, ctx: &mut Context<Self>) {
-        self.timers[timer as usize].cancel(ctx);
-    }
-
-    fn is_armed(&self, timer: TimerKind) -> bool {
-        self.timers[timer as usize].is_set()
-    }
-
     /// Dispatches the event of a poll, and schedules the next poll.
     fn poll(&mut self, event: Event, ctx: &mut Context<Self>) {
         self.polling.polled(&self.env.settings());
-        self.disarm(TimerKind::Poll, ctx);
+        self.timers.cancel(TimerKind::Poll, ctx);
         self.resume_polling(ctx);
         self.dispatch(event, ctx);
     }
 
     fn resume_polling(&mut self, ctx: &mut Context<Self>) {
-        if !self.is_armed(TimerKind::Poll) {
+        if !self.timers.is_set(TimerKind::Poll) {
             let delay = self.polling.next(&self.env.settings()) - Instant::now();
             // Without a delay, it would fire in the middle of the caller.
             self.arm(TimerKind::Poll, delay.max(Duration::from_millis(1)), ctx);
@@ -490,127 +467,10 @@ impl Supervised for ManifestWork {
     }
 }
 
-impl Handler<WorkChanged> for ManifestWork {
-    type Result = ();
-
-    fn handle(&mut self, WorkChanged(work): WorkChanged, ctx: &mut Self::Context) {
-        let before = self.work.clone();
-        if self.update_work(work) {
-            self.dispatch(Event::PassRequested, ctx);
-        } else if !self.work.has_status_of(&before)
-            // A running pass may have written it, so it compares when it finishes.
-            && !matches!(self.state, State::Reconciling { .. })
-        {
-            self.require_poll(ctx);
-        }
-    }
-}
-
-impl Handler<Judged> for ManifestWork {
-    type Result = ();
-
-    fn handle(&mut self, Judged { serial, verdict }: Judged, ctx: &mut Self::Context) {
-        match verdict {
-            _ if serial != self.polling.serial() => {}
-            Verdict::Unchanged if self.polling.is_needed() => {}
-            Verdict::Unchanged => self.disarm(TimerKind::Poll, ctx),
-            Verdict::Changed => self.require_poll(ctx),
-            Verdict::Drifted => {
-                self.require_poll(ctx);
-                let delay = self.drift.failed();
-                self.arm(TimerKind::Drift, delay, ctx);
-            }
-            Verdict::Due => self.poll(Event::PassRequested, ctx),
-        }
-    }
-}
-
-impl Handler<Observed> for ManifestWork {
-    type Result = ();
-
-    fn handle(&mut self, observed: Observed, ctx: &mut Self::Context) {
-        self.observations.receive(observed);
-        self.schedule_report(ctx);
-    }
-}
-
-impl Handler<CoverageChanged> for ManifestWork {
-    type Result = ();
-
-    fn handle(&mut self, changed: CoverageChanged, ctx: &mut Self::Context) {
-        self.observations.receive_coverage(changed);
-        self.schedule_report(ctx);
-    }
-}
-
-impl Handler<SettingsChanged> for ManifestWork {
-    type Result = ();
-
-    fn handle(&mut self, _: SettingsChanged, ctx: &mut Self::Context) {
-        self.polling.reset();
-        self.disarm(TimerKind::Poll, ctx);
-        self.resume_polling(ctx);
-    }
-}
-
-impl Handler<RecordSeen> for ManifestWork {
-    type Result = ();
-
-    fn handle(&mut self, seen: RecordSeen, ctx: &mut Self::Context) {
-        self.record = seen;
-        let RecordSeen(version) = seen;
-        // During a deletion, the agent usually removed the record itself.
-        let lost = version.is_none() && !(self.work.deleting && self.state.is_busy());
-        let changed = lost && (self.state.is_busy() || self.memory.record.is_some());
-        // A running pass may have caused the change, so it compares when it finishes.
-        if changed || !self.state.is_busy() && self.record_has_moved() {
-            self.dispatch(Event::PassRequested, ctx);
-        }
-    }
-}
-
-impl Handler<AccessChanged> for ManifestWork {
-    type Result = ();
-
-    fn handle(&mut self, _: AccessChanged, ctx: &mut Self::Context) {
-        if self.has_executor {
-            self.dispatch(Event::PassRequested, ctx);
-        }
-    }
-}
-
-impl Handler<Snapshot> for ManifestWork {
-    type Result = MessageResult<Snapshot>;
-
-    fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
-        Snapshot::of(&ManifestWorkState {
-            generation: self.work.generation,
-            deleting: self.work.deleting,
-            running: self.state.is_busy(),
-            passes: self.passes,
-            polling: self.is_armed(TimerKind::Poll),
-            last_result: self.last_result.map(ReconcileResult::as_str),
-            last_error: self.last_error.clone(),
-        })
-    }
-}
-
-/// Cancels a running pass, as a crash would. Otherwise reports pending observations first, because
-/// the next agent may not start for a long time.
-impl Handler<Stop> for ManifestWork {
-    type Result = ResponseActFuture<Self, ()>;
-
-    fn handle(&mut self, _: Stop, ctx: &mut Self::Context) -> Self::Result {
-        let (sender, flushed) = oneshot::channel();
-        self.flushed = Some(sender);
-        self.dispatch(Event::StopRequested, ctx);
-        let flushed = tokio::time::timeout(FLUSH_TIMEOUT, flushed);
-        Box::pin(wrap_future::<_, Self>(flushed).map(|_, _, ctx| ctx.stop()))
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use actix::Handler;
+
     use super::*;
     use crate::{AgentDeps, AgentSettings};
     use muster_runtime::supervision::{Health, Registry};
