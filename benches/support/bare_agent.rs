@@ -6,7 +6,7 @@ use futures::stream::{self, BoxStream};
 use kube::Client;
 use kube::api::{Patch, PatchParams, PostParams, Request, WatchEvent, WatchParams};
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
-use muster_runtime::watching::EventReader;
+use muster_kubeclient::EventReader;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::json;

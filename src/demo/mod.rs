@@ -156,10 +156,10 @@ fn changes(client: &Client) -> impl Stream<Item = Change> + Send + use<> {
     let sets: Api<ManifestWorkReplicaSet> = Api::all(client.clone());
     let works: Api<ManifestWork> = Api::all(client.clone());
     let owned = config().labels(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY);
-    let sets = watcher(sets, config())
+    let sets = muster_kubeclient::watcher(sets, config())
         .default_backoff()
         .filter_map(|event| async { event.ok().map(Box::new).map(Change::Set) });
-    let works = watcher(works, owned)
+    let works = muster_kubeclient::watcher(works, owned)
         .default_backoff()
         .filter_map(|event| async { event.ok().map(Box::new).map(Change::Work) });
     stream::select(sets.boxed(), works.boxed())

@@ -12,7 +12,8 @@ use muster_fleet::blueprint::ClusterValues;
 use muster_fleet::departures::AbandonReason;
 use muster_fleet::replicaset::is_paused;
 use muster_inspect::explain::agent_verdict;
-use muster_runtime::watching::{WATCH_TIMEOUT_SECONDS, WatchEvent, answer_of, watch_some};
+use muster_kubeclient::answer_of;
+use muster_runtime::watching::{WATCH_TIMEOUT_SECONDS, WatchEvent, watch_some};
 
 use crate::HubDeps;
 

@@ -216,6 +216,8 @@ async fn take_over(held: &'static str, part: Part, unwritten: &[&str]) {
 
     gate.allow();
     gate.release();
+    // The list has timed out meanwhile, and waits for its next attempt.
+    tokio::time::sleep(SETTLE_TIME).await;
     let after = wait_for_works(&client, [("c1", "new"), ("c2", "new"), ("c4", "new")]).await;
     for cluster in ["c1", "c2"] {
         assert_eq!(

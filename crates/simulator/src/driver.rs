@@ -78,7 +78,7 @@ impl Driver {
     /// Runs the controller forever.
     pub(crate) async fn run(self) {
         let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &self.resource());
-        let mut events = watcher(api, watcher::Config::default())
+        let mut events = muster_kubeclient::watcher(api, watcher::Config::default())
             .default_backoff()
             .boxed();
         let mut objects: HashMap<Key, watch::Sender<DynamicObject>> = HashMap::new();

@@ -42,7 +42,7 @@ impl fmt::Debug for Publisher {
 /// Returns the task that publishes the works behind `client` and stores their statuses.
 fn publish(client: Client, events: SourceEvents, bus: Arc<dyn Bus>) -> Task {
     let mut session = SourceSession::new(events, client.clone())?;
-    let works = watcher(
+    let works = muster_kubeclient::watcher(
         Api::<RawManifestWork>::all(client),
         watcher::Config::default(),
     );

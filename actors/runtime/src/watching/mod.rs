@@ -3,10 +3,6 @@
 //! Requests, decoding and retries run on the workers ([`Io`]). The actor receives only the fields
 //! it needs, through a bounded channel, so a slow actor slows down its own watch and nothing else.
 
-mod collection;
-mod event_reader;
-mod list_watch;
-
 use std::any::Any;
 use std::fmt::Debug;
 use std::panic::AssertUnwindSafe;
@@ -18,6 +14,8 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
 use kube::runtime::watcher;
 use kube::{Api, Resource};
+use muster_kubeclient::{Collection, Events, answer_of, list_watch};
+use muster_workclient::api_text::{text, with_cause};
 use muster_workqueue::{Backoff, BackoffPolicy};
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
@@ -25,12 +23,7 @@ use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{debug, error, warn};
 
-use self::collection::Collection;
-pub use self::event_reader::EventReader;
-pub use self::list_watch::answer_of;
-use self::list_watch::{Events, list_watch};
 use crate::supervision::{Io, StreamHealth, metrics, panic_text};
-use muster_workclient::api_text::{text, with_cause};
 
 /// Capacity of the channel to the actor. Lists come in pages of 500, and two pages keep the decoder
 /// busy while the actor handles one.

@@ -81,7 +81,7 @@ impl Feeds {
         let (sender, resyncs) = mpsc::channel(MAX_RESYNCS);
         let config = config.page_size(PAGE_SIZE);
         let start = move || {
-            watcher(api.clone(), config.clone())
+            muster_kubeclient::watcher(api.clone(), config.clone())
                 .default_backoff()
                 .boxed()
         };

@@ -181,7 +181,11 @@ impl<'a> DryRuns<'a> {
         let mut open: usize = awaited.map(|(_, answers)| answers.len()).sum();
         let api: Api<RawManifestWork> = Api::all(self.target.access.client.clone());
         let config = watcher::Config::default().labels(&format!("{LABEL}={}", self.id));
-        let mut works = pin!(watcher(api, config).default_backoff().applied_objects());
+        let mut works = pin!(
+            muster_kubeclient::watcher(api, config)
+                .default_backoff()
+                .applied_objects()
+        );
         while open > 0
             && let Some(work) = works.next().await
         {

@@ -71,7 +71,7 @@ async fn follow(target: &Target, watch: bool, printer: &mut Printer) -> Result<(
         return Ok(());
     }
     let config = watcher::Config::default().fields(&format!("metadata.name={}", target.name));
-    let events = watcher(target.sets(), config).default_backoff();
+    let events = muster_kubeclient::watcher(target.sets(), config).default_backoff();
     let mut events = pin!(events);
     let mut last_error = String::new();
     // Whether the current list included the set.

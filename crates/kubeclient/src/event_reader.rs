@@ -14,6 +14,8 @@ use kube::Client;
 use kube::api::WatchEvent;
 use serde::de::DeserializeOwned;
 
+use crate::deadline::{WATCH_OPENING, within};
+
 /// The most bytes in one event. API servers accept objects of 3 MiB, and JSON may write a byte as six.
 const MAX_EVENT_BYTES: usize = 32 << 20;
 
@@ -37,11 +39,12 @@ impl EventReader {
     ///
     /// # Errors
     ///
-    /// Fails if the server cannot be reached or rejects the request.
+    /// Fails if the server cannot be reached, does not respond or rejects the request.
     pub async fn open(client: &Client, mut request: http::Request<Vec<u8>>) -> kube::Result<Self> {
         let uncompressed = HeaderValue::from_static("identity");
         request.headers_mut().insert(ACCEPT_ENCODING, uncompressed);
-        Ok(Self::new(client.request_stream(request).await?))
+        let body = within(WATCH_OPENING, client.request_stream(request)).await?;
+        Ok(Self::new(body))
     }
 
     fn new(body: impl AsyncBufRead + Send + 'static) -> Self {

@@ -1,5 +1,6 @@
 //! The list and watch requests for one collection of objects.
 
+use std::fmt;
 use std::time::Duration;
 
 use kube::api::{ListParams, ObjectList, Request, WatchParams};
@@ -7,7 +8,8 @@ use kube::runtime::watcher::Config;
 use kube::{Api, Client, Error, Resource, Result};
 use serde::de::DeserializeOwned;
 
-use super::event_reader::EventReader;
+use crate::deadline::read_list;
+use crate::event_reader::EventReader;
 
 /// The server-side timeout of a watch whose [`Config`] has none, in seconds.
 const DEFAULT_TIMEOUT_SECONDS: u32 = 290;
@@ -15,15 +17,24 @@ const DEFAULT_TIMEOUT_SECONDS: u32 = 290;
 const GRACE: Duration = Duration::from_secs(5);
 
 /// The objects of an [`Api`] that match the selectors of a [`Config`].
-pub(super) struct Collection {
+pub struct Collection {
     client: Client,
     requests: Request,
     only_metadata: bool,
     config: Config,
 }
 
+impl fmt::Debug for Collection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Collection")
+            .field(&self.requests.url_path)
+            .finish()
+    }
+}
+
 impl Collection {
-    pub(super) fn new<K: Resource>(api: Api<K>, config: Config) -> Self {
+    /// Takes the selectors, the page size and the timeout from `config`.
+    pub fn new<K: Resource>(api: Api<K>, config: Config) -> Self {
         Self {
             requests: Request::new(api.resource_url()),
             client: api.into_client(),
@@ -33,7 +44,7 @@ impl Collection {
     }
 
     /// Requests a page of a consistent list, whatever list strategy the [`Config`] names.
-    pub(super) async fn list<K: Clone + DeserializeOwned>(
+    pub(crate) async fn list<K: Clone + DeserializeOwned>(
         &self,
         continue_token: Option<String>,
     ) -> Result<ObjectList<K>> {
@@ -42,7 +53,7 @@ impl Collection {
 
     /// Returns whether the server is behind a resource version that it has given out, as it is after
     /// a restore of etcd. It would accept a watch from there, and skip all changes up to it.
-    pub(super) async fn is_behind<K: Clone + DeserializeOwned>(
+    pub(crate) async fn is_behind<K: Clone + DeserializeOwned>(
         &self,
         version: &str,
     ) -> Result<bool> {
@@ -74,13 +85,12 @@ impl Collection {
         } else {
             self.requests.list(&params)
         };
-        self.client
-            .request(request.map_err(Error::BuildRequest)?)
-            .await
+        let text = read_list(&self.client, request.map_err(Error::BuildRequest)?).await?;
+        serde_json::from_slice(&text).map_err(Error::SerdeError)
     }
 
     /// Requests the changes after a resource version.
-    pub(super) async fn watch(&self, version: &str) -> Result<EventReader> {
+    pub(crate) async fn watch(&self, version: &str) -> Result<EventReader> {
         let params = WatchParams {
             label_selector: self.config.label_selector.clone(),
             field_selector: self.config.field_selector.clone(),
@@ -97,7 +107,7 @@ impl Collection {
     }
 
     /// Returns how long a working watch can be silent.
-    pub(super) fn max_silence(&self) -> Duration {
+    pub(crate) fn max_silence(&self) -> Duration {
         Duration::from_secs(self.timeout_seconds().into()) + GRACE
     }
 

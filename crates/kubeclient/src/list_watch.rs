@@ -9,24 +9,39 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use std::vec;
 
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use kube::Resource;
 use kube::api::WatchEvent;
-use kube::runtime::watcher::{Error, Event, Result};
+use kube::runtime::watcher::{Config, Error, Event, Result};
+use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use super::collection::Collection;
-use super::event_reader::EventReader;
+use crate::collection::Collection;
+use crate::event_reader::EventReader;
 
-pub(super) type Events<K> = BoxStream<'static, Result<Event<K>>>;
+/// A watch that ends sooner than this without a change has achieved nothing.
+const SHORT_WATCH: Duration = Duration::from_secs(1);
+/// So many of those in a row are a failure. One may have met a server that was shutting down.
+const MAX_SHORT_WATCHES: u8 = 3;
+
+/// The steps of lists and watches, and their errors.
+pub type Events<K> = BoxStream<'static, Result<Event<K>>>;
+
+/// Like [`list_watch`], with the arguments of kube's watcher. The caller must back off after errors.
+pub fn watcher<K>(api: Api<K>, config: Config) -> Events<K>
+where
+    K: Resource + Clone + DeserializeOwned + Send + 'static,
+{
+    list_watch(Arc::new(Collection::new(api, config)), Arc::default())
+}
 
 /// Returns an endless stream that sends requests only while it is polled, and retries at the next
 /// poll after an error. `accepted` is true while the server has a watch open for it.
-pub(super) fn list_watch<K>(collection: Arc<Collection>, accepted: Arc<AtomicBool>) -> Events<K>
+pub fn list_watch<K>(collection: Arc<Collection>, accepted: Arc<AtomicBool>) -> Events<K>
 where
     K: Resource + Clone + DeserializeOwned + Send + 'static,
 {
@@ -35,6 +50,8 @@ where
         accepted,
         version: String::new(),
         was_cut_off: false,
+        opened: Instant::now(),
+        short_watches: 0,
         state: State::Start,
     });
     stream::unfold(watch, |mut watch| async {
@@ -70,6 +87,10 @@ struct ListWatch<K> {
     version: String,
     /// Whether the server may have been restored since it gave out that version.
     was_cut_off: bool,
+    /// When the latest watch was opened.
+    opened: Instant,
+    /// How many watches in a row have ended at once, since the last change.
+    short_watches: u8,
     state: State<K>,
 }
 
@@ -103,19 +124,36 @@ impl<K: Resource + Clone + DeserializeOwned> ListWatch<K> {
                 State::Resuming => {
                     let opened = Box::pin(self.collection.watch(&self.version)).await;
                     self.enter(State::Watching(opened.map_err(Error::WatchStartFailed)?));
+                    self.opened = Instant::now();
                 }
                 State::Watching(reader) => {
                     let limit = self.collection.max_silence();
                     let Ok(Some(event)) = timeout(limit, reader.next()).await else {
                         self.enter(State::Resuming);
+                        self.watch_ended()?;
                         continue;
                     };
                     if let Some(event) = self.follow(event.map_err(Error::WatchFailed)?)? {
+                        self.short_watches = 0;
                         return Ok(event);
                     }
                 }
             }
         }
+    }
+
+    /// Fails if the server ends every watch at once, so that the caller backs off.
+    fn watch_ended(&mut self) -> Result<()> {
+        self.short_watches = if self.opened.elapsed() < SHORT_WATCH {
+            self.short_watches.saturating_add(1)
+        } else {
+            0
+        };
+        if self.short_watches < MAX_SHORT_WATCHES {
+            return Ok(());
+        }
+        let error = kube::Error::Service("the server ends each watch at once".into());
+        Err(Error::WatchFailed(error))
     }
 
     fn enter(&mut self, state: State<K>) {
@@ -177,6 +215,8 @@ fn needs_relist(error: &Error) -> bool {
         | Error::NoResourceVersion
         // A resumed watch would meet the same event again.
         | Error::WatchFailed(kube::Error::LinesCodecMaxLineLengthExceeded) => true,
+        // As in client-go. The same version would probably get the same error again.
+        Error::WatchError(status) => status.code != 429,
         _ => answer_of(error).is_some_and(|status| status.code == 410),
     }
 }
@@ -184,13 +224,10 @@ fn needs_relist(error: &Error) -> bool {
 #[cfg(test)]
 mod tests {
     use std::sync::Mutex;
-    use std::time::Duration;
 
     use k8s_openapi::api::core::v1::ConfigMap;
-    use kube::Api;
     use kube::client::Body;
     use kube::core::PartialObjectMeta;
-    use kube::runtime::watcher::{Config, watcher};
     use serde_json::{Value, json};
 
     use super::*;
@@ -217,13 +254,6 @@ mod tests {
             json!({"type": kind, "object": object}).to_string() + "\n"
         };
         (200, events.iter().map(line).collect())
-    }
-
-    fn ours<K>(api: Api<K>, config: Config) -> Events<K>
-    where
-        K: Resource + Clone + DeserializeOwned + Send + 'static,
-    {
-        list_watch(Arc::new(Collection::new(api, config)), Arc::default())
     }
 
     /// Returns the requests, events and errors of a watcher, up to the first request without a response.
@@ -272,21 +302,28 @@ mod tests {
             events(&[("ADDED", object("5")), ("MODIFIED", object("6"))]),
             events(&[("DELETED", object("7"))]),
             events(&[("BOOKMARK", object("8"))]),
-            events(&[("ERROR", status(500)), ("ADDED", object("9"))]),
+            events(&[("ERROR", status(429)), ("ADDED", object("9"))]),
             events(&[("ERROR", status(410)), ("ADDED", object("10"))]),
             page("11", ""),
             events(&[("ADDED", object(""))]),
             page("12", ""),
         ];
-        let whole = transcript::<ConfigMap>(ours, &responses).await;
+        let whole = transcript::<ConfigMap>(watcher, &responses).await;
         assert!(whole.last().unwrap().contains("resourceVersion=12"));
-        let of_kube = transcript::<ConfigMap>(|api, it| watcher(api, it).boxed(), &responses);
+        let of_kube = transcript::<ConfigMap>(
+            |api, it| kube::runtime::watcher(api, it).boxed(),
+            &responses,
+        );
         assert_eq!(whole, of_kube.await);
 
         let metadata = transcript::<PartialObjectMeta<ConfigMap>>;
         assert_eq!(
-            metadata(ours, &responses).await,
-            metadata(|api, it| watcher(api, it).boxed(), &responses).await
+            metadata(watcher, &responses).await,
+            metadata(
+                |api, it| kube::runtime::watcher(api, it).boxed(),
+                &responses
+            )
+            .await
         );
     }
 
@@ -294,7 +331,7 @@ mod tests {
     async fn after_an_outage_a_watch_resumes_unless_the_server_went_back() {
         for (version, resumes) in [("30", true), ("31", true), ("4", false)] {
             let responses = [page("30", ""), (0, String::new()), page(version, "")];
-            let log = transcript::<ConfigMap>(ours, &responses).await;
+            let log = transcript::<ConfigMap>(watcher, &responses).await;
             assert_eq!(
                 log.last().unwrap().contains("watch=true"),
                 resumes,
@@ -305,9 +342,50 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_watch_that_cannot_resume_relists() {
-        for response in [(410, status(410).to_string()), (200, " ".repeat(33 << 20))] {
-            let log = transcript::<ConfigMap>(ours, &[page("3", ""), response]).await;
+        for response in [
+            (410, status(410).to_string()),
+            (200, " ".repeat(33 << 20)),
+            events(&[("ERROR", status(500))]),
+            events(&[("ERROR", status(504))]),
+        ] {
+            let log = transcript::<ConfigMap>(watcher, &[page("3", ""), response]).await;
             assert_eq!(log[log.len() - 2..], log[..2], "{log:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn watches_that_keep_ending_at_once_are_an_error() {
+        let empty = [
+            events(&[]),
+            events(&[("BOOKMARK", object("4"))]),
+            events(&[]),
+        ];
+        for count in [2, 3] {
+            let responses = [&[page("3", "")], &empty[..count]].concat();
+            let log = transcript::<ConfigMap>(watcher, &responses).await;
+            let fails = log.iter().any(|it| it.ends_with("ends each watch at once"));
+            assert_eq!(fails, count == 3, "{log:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_without_a_response_fails_and_is_repeated() {
+        for (responses, expected) in [(vec![], "60s"), (vec![page("3", "")], "30s")] {
+            let mut responses = responses.into_iter();
+            let server = tower::service_fn(move |_: http::Request<Body>| {
+                let response = responses.next();
+                async {
+                    let Some((_, body)) = response else {
+                        return std::future::pending::<std::io::Result<_>>().await;
+                    };
+                    Ok(http::Response::new(Body::from(body.into_bytes())))
+                }
+            });
+            let api = Api::<ConfigMap>::all(kube::Client::new(server, "default"));
+            let errors = watcher(api, Config::default()).filter_map(async |it| it.err());
+            let errors = timeout(Duration::from_secs(200), errors.take(2).collect::<Vec<_>>());
+            let first = errors.await.unwrap()[0].to_string();
+            assert!(first.ends_with(expected), "{first}");
         }
     }
 }
