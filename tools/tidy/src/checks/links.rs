@@ -75,8 +75,8 @@ fn missing_sources(repo: &Repo) -> Vec<Finding> {
         .collect();
     let mut findings = Vec::new();
     for (path, text) in repo.files() {
-        // These describe the past.
-        if path.starts_with("docs/adr/") || path == "CHANGELOG.md" {
+        // It describes the past.
+        if path == "CHANGELOG.md" {
             continue;
         }
         let lines = if extension(path) == "md" || path.starts_with("deploy/") {

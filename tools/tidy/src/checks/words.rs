@@ -14,7 +14,7 @@ pub(super) fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let list = WordList::parse(list)?;
     let mut findings = Vec::new();
     for (path, text) in repo.files() {
-        if path == LIST || is_superseded_adr(path, text) {
+        if path == LIST {
             continue;
         }
         for (_, advice) in list.search(path) {
@@ -25,11 +25,6 @@ pub(super) fn check(repo: &Repo) -> Result<Vec<Finding>> {
         }
     }
     Ok(findings)
-}
-
-fn is_superseded_adr(path: &str, text: &str) -> bool {
-    path.starts_with("docs/adr/")
-        && (text.contains("\nStatus: replaced by") || text.contains("\nStatus: superseded"))
 }
 
 struct WordList<'a> {

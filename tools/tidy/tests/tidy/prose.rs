@@ -69,7 +69,12 @@ fn mentions_of_missing_source_files_are_reported() {
     ];
     assert_eq!(
         places("links", &files),
-        ["README.md:1", "deploy/a.yaml:1", "src/store/disk.rs:1"]
+        [
+            "README.md:1",
+            "deploy/a.yaml:1",
+            "docs/adr/a.md:1",
+            "src/store/disk.rs:1"
+        ]
     );
 }
 
@@ -113,21 +118,13 @@ fn parts_of_words_and_allowed_phrases_pass() {
 }
 
 #[test]
-fn verbatim_data_and_superseded_records_may_use_any_word() {
+fn verbatim_data_may_use_any_word() {
     let files = [
         LIST,
         ("tests/golden/a.json", "frob"),
         ("tests/golden/README.md", "frob"),
-        ("docs/adr/1.md", "frob\nStatus: replaced by 2"),
-        (
-            "docs/adr/2.md",
-            "frob\nStatus: accepted; partly replaced by 3",
-        ),
     ];
-    assert_eq!(
-        places("words", &files),
-        ["docs/adr/2.md:1", "tests/golden/README.md:1"]
-    );
+    assert_eq!(places("words", &files), ["tests/golden/README.md:1"]);
 }
 
 #[test]
