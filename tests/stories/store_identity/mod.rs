@@ -24,7 +24,7 @@ pub(crate) fn stories() -> Vec<Story> {
     ];
     // With the `kube` driver, an agent has no disk, and does not trust a hub that has lost its own.
     let over_events =
-        on_each_driver![a_hub_without_its_volume_answers_503_until_it_is_back_or_confirmed];
+        on_each_driver![a_hub_without_its_volume_serves_no_agent_until_it_is_back_or_confirmed];
     let with_disks = on_each_bed![an_agent_on_an_old_disk_changes_nothing];
     let all = over_events.into_iter().chain(with_disks);
     stories.extend(all.filter(|it| !it.runs_with(Driver::Kube)));
@@ -96,6 +96,16 @@ impl Site {
         self.is_ready(maps[0], text).await
     }
 
+    /// Returns the list of the cluster's works on the hub.
+    async fn works(&self) -> Result<Live> {
+        let namespace = format!("/apis/work.open-cluster-management.io/v1/namespaces/{EDGE}");
+        Ok(Live::new(
+            self.bed.hub_rest().await?,
+            &namespace,
+            "manifestworks",
+        ))
+    }
+
     fn map(&self, name: &str) -> Live {
         let maps = format!("/api/v1/namespaces/{}/configmaps", self.namespace);
         self.bed.live(&maps, name)
@@ -136,6 +146,12 @@ impl Site {
         let log = format!("{EDGE}/muster.log");
         self.has_line(&log, &["after the grace period", &object])
             .await
+    }
+
+    /// Waits until the gRPC port has refused the agent, whose cluster an empty store lacks.
+    async fn is_locked_out(&self) -> Result<()> {
+        let log = format!("{EDGE}/muster.log");
+        self.has_line(&log, &["certificate is revoked"]).await
     }
 
     /// Waits until a hub refuses a list, and is not ready with this advice.
@@ -211,9 +227,8 @@ async fn a_restore_deletes_nothing_before_the_grace_period(
     site.bed.start_hub().await?;
     // The work gets the generation that the agent has for another spec.
     site.write(&["old"], "three").await?;
-    let works = format!("/apis/work.open-cluster-management.io/v1/namespaces/{EDGE}");
-    let works = Live::new(site.bed.hub_rest().await?, &works, "manifestworks");
-    works
+    site.works()
+        .await?
         .is("change", |it| it["items"][0]["metadata"]["generation"] == 2)
         .await?;
     site.bed.start_agent(EDGE).await?;
@@ -280,7 +295,9 @@ async fn an_agent_on_an_old_disk_changes_nothing(
     site.roll_out(&["web", "added"], "two").await?;
     let gone = site.set("gone").await?;
     gone.delete().await?;
-    gone.disappears().await?;
+    // A set goes before its works, and a work after its record.
+    let has_one = |it: &Value| it["items"].as_array().is_some_and(|it| it.len() == 1);
+    site.works().await?.is("be one", has_one).await?;
     site.bed.stop_agent(EDGE).await?;
 
     std::fs::remove_dir_all(&works)?;
@@ -309,7 +326,7 @@ async fn an_agent_on_an_old_disk_changes_nothing(
     site.roll_out(&["web"], "three").await
 }
 
-async fn a_hub_without_its_volume_answers_503_until_it_is_back_or_confirmed(
+async fn a_hub_without_its_volume_serves_no_agent_until_it_is_back_or_confirmed(
     servers: Arc<Servers>,
     driver: Driver,
 ) -> Result<()> {
@@ -322,8 +339,12 @@ async fn a_hub_without_its_volume_answers_503_until_it_is_back_or_confirmed(
     let start = async || Muster::start_unready(&dir.join("hub"), "hub", &settings).await;
     for _ in 0..2 {
         let hub = start().await?;
-        site.refuses(&hub, "check that hub.data_dir is mounted")
-            .await?;
+        if driver == Driver::Grpc {
+            site.is_locked_out().await?;
+        } else {
+            site.refuses(&hub, "check that hub.data_dir is mounted")
+                .await?;
+        }
         hub.kill().await?;
     }
 
@@ -332,6 +353,9 @@ async fn a_hub_without_its_volume_answers_503_until_it_is_back_or_confirmed(
     site.bed.start_hub().await?;
     ensure!(site.state("web").await? == before);
     site.roll_out(&["web"], "two").await?;
+    if driver == Driver::Grpc {
+        return Ok(());
+    }
 
     site.bed.stop_hub().await?;
     std::fs::remove_dir_all(dir.join("data"))?;
@@ -403,7 +427,10 @@ async fn a_dropped_database_is_left_alone_until_it_is_restored_or_confirmed(
     site.refuses(&hub, "it holds no store").await?;
     site.succeeds(&["store", "confirm"]).await?;
     is_ready(&hub).await?;
-    site.announces("web").await?;
+    match driver {
+        Driver::Grpc => site.is_locked_out().await?,
+        _ => site.announces("web").await?,
+    }
     ensure!(site.state("web").await?.0 == before.0);
     Ok(())
 }
