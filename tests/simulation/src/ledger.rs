@@ -13,6 +13,8 @@ pub(crate) type Key = (String, String, String);
 pub(crate) struct Intent {
     /// The version and objects of each work, by cluster and name.
     pub(crate) works: BTreeMap<(String, String), (u64, BTreeSet<Key>)>,
+    /// The objects that each work had before a restore. They stay with it for the grace period.
+    lost: BTreeMap<(String, String), BTreeSet<Key>>,
     /// The clusters that lack the label of the placements.
     pub(crate) unlabelled: BTreeSet<usize>,
     pub(crate) reference: Reference,
@@ -34,7 +36,10 @@ pub(crate) struct Ledger {
 impl Intent {
     /// Records what a work holds now, or that it was deleted.
     pub(crate) fn set_work(&mut self, work: (String, String), now: Option<(u64, BTreeSet<Key>)>) {
-        let before = self.works.remove(&work).unwrap_or_default().1;
+        let mut before = self.works.remove(&work).unwrap_or_default().1;
+        if now.is_none() {
+            before.extend(self.lost.remove(&work).unwrap_or_default());
+        }
         for key in before {
             if !now.as_ref().is_some_and(|now| now.1.contains(&key)) {
                 *self.causes.entry(key).or_default() += 1;
@@ -58,6 +63,10 @@ impl Intent {
     pub(crate) fn restore(&mut self, mut backup: Self) {
         for (key, count) in std::mem::take(&mut self.causes) {
             *backup.causes.entry(key).or_default() += count;
+        }
+        backup.lost = std::mem::take(&mut self.lost);
+        for (work, (_, keys)) in std::mem::take(&mut self.works) {
+            backup.lost.entry(work).or_default().extend(keys);
         }
         *self = backup;
     }

@@ -79,7 +79,13 @@ fn deletion(state: &State, change: &Change) -> Checked {
     }
     let place = (0..CLUSTERS).filter(|it| cluster_name(*it) == cluster_of(work));
     let mut records = place.flat_map(|it| state.history.all(Role::Agent(it), objects::RECORDS));
-    let record = records.find(|it| it.text("/spec/manifestWorkName") == work.name());
+    // The record of another work with this name, which a restore has lost, waits for its eviction.
+    let is_of_lost_work = |record: &Value| {
+        let noted = record.text("/metadata/annotations/muster.dev~1work-state");
+        !state.history.restores.is_empty() && !noted.is_empty() && !noted.ends_with(work.uid())
+    };
+    let record =
+        records.find(|it| it.text("/spec/manifestWorkName") == work.name() && !is_of_lost_work(it));
     require!(
         StatusesAreTrue,
         record.is_none(),
