@@ -40,7 +40,7 @@ pub struct WorkFacts {
     pub waits_for: Option<Box<str>>,
     /// The conditions that drive the rollout.
     pub conditions: WorkConditions,
-    /// The work's problem, if any. See [`work_problem`](muster_inspect::explain::work_problem).
+    /// The work's problem, if any. See `muster_inspect::explain::work_problem`.
     pub problem: Option<Arc<WorkProblem>>,
     /// Feedback values.
     pub report: Report,
