@@ -29,6 +29,10 @@ async fn an_application_lives_its_whole_life(
     mut setup: Setup<'static>,
 ) -> Result<()> {
     setup.agent_settings = "feedback.poll_interval = '1s'";
+    // The garbage collector deletes the placement of a set.
+    if setup.hub == HubKind::Kubernetes {
+        setup.hub = HubKind::Controlled;
+    }
     let mut bed = Bed::start(&servers, setup).await?;
     let name = &unique_name("shop");
     let first = format!("{APPLY} -l name={EDGE} --target-namespace {name}");
