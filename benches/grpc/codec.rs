@@ -1,4 +1,4 @@
-//! Like P6: what protobuf adds to putting a work into an event and taking it out.
+//! What protobuf adds to putting a work into an event and taking it out.
 
 use std::hint::black_box;
 
