@@ -118,7 +118,7 @@ async fn no_figure_meets_its_goal_when_all_is_slow(_: Arc<Servers>) -> Result<()
     let gated = reported.iter().filter(|figure| figure["gate"] == false);
     let gated = goals(&gated.cloned().collect::<Vec<_>>()).len();
     ensure!(
-        gated >= 5,
+        gated >= 6,
         "the delay has tripped the gates of only {gated} goals"
     );
     // The command itself has checked that no figure meets its goal.
