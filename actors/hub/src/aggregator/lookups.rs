@@ -1,20 +1,23 @@
-//! What an aggregator exchanges with others before it can write: the content of its parts, the cause
-//! of its deletion, and its presence for the sets on both sides of `dependsOn`.
+//! What an aggregator exchanges with others before it can write: the content of its parts, that
+//! its set still exists, the cause of its deletion, and its presence for the sets on both sides of
+//! `dependsOn`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
-use kube::api::{ObjectMeta, PostParams};
-use kube::{Api, Client};
+use kube::api::{ListParams, ObjectMeta, PostParams};
+use kube::{Api, Client, ResourceExt};
 use muster_fleet::replicaset::RemovalCause;
 use muster_runtime::supervision::tell;
 use tracing::warn;
 
 use super::parts;
-use super::state::ReplicaSetAggregator;
+use super::state::{ReplicaSetAggregator, SetCheck};
 use crate::set_messages::FromSet;
+use crate::views::SetView;
 use crate::write_error::WriteError;
 
 /// The least time between two reports of a set's presence.
@@ -56,6 +59,40 @@ impl ReplicaSetAggregator {
             }));
         }
         self.parts.result.is_none()
+    }
+
+    /// Returns whether the set is known to exist as it was last seen.
+    ///
+    /// A work vanishes when the hub's store is restored, and the watch on sets may learn of that
+    /// later. A work that was recreated for a lost set would stay forever.
+    pub(super) fn confirm_set(&mut self, then: Reconcile, ctx: &mut Context<Self>) -> bool {
+        let SetCheck { is_due, is_running } = self.set_check;
+        let Some(view) = self.view.clone().filter(|_| is_due && !is_running) else {
+            return !is_running;
+        };
+        self.set_check = SetCheck {
+            is_due: false,
+            is_running: true,
+        };
+        let task = self.deps.io.run(is_current(self.deps.client.clone(), view));
+        let found = async move { task.await? }.into_actor(self);
+        ctx.spawn(found.map(move |result, actor, ctx| {
+            if let Err(error) = &result {
+                let error = error.text();
+                warn!(replica_set = %actor.id, error, "failed to check that the set exists, retrying");
+            }
+            let delay = if matches!(result, Ok(true)) {
+                Duration::ZERO
+            } else {
+                actor.set_check.is_due = true;
+                actor.status_schedule.backoff.failed()
+            };
+            ctx.run_later(delay, move |actor, ctx| {
+                actor.set_check.is_running = false;
+                then(actor, ctx);
+            });
+        }));
+        false
     }
 
     /// Finds out why the set is being deleted. Returns whether that is known.
@@ -112,6 +149,15 @@ impl ReplicaSetAggregator {
             }
         });
     }
+}
+
+/// Returns whether the server has this set, at this generation or a later one. The hub may list
+/// sets, but not get them.
+async fn is_current(client: Client, set: Arc<SetView>) -> Result<bool, WriteError> {
+    let sets: Api<SetView> = Api::namespaced(client, &set.namespace().unwrap_or_default());
+    let params = ListParams::default().fields(&format!("metadata.name={}", set.name_any()));
+    let mut found = sets.list_metadata(&params).await?.into_iter();
+    Ok(found.any(|it| it.uid() == set.uid() && it.metadata.generation >= set.metadata.generation))
 }
 
 /// A terminating namespace refuses new objects. Asking with a dry run needs no right to read

@@ -57,6 +57,9 @@ impl ReplicaSetAggregator {
         if self.load_parts(Self::reconcile, ctx) {
             return;
         }
+        if !self.confirm_set(Self::reconcile, ctx) {
+            return self.schedule_status(ctx);
+        }
         self.reconcile_failure(ctx);
         self.reconcile_revisions(ctx);
         self.start_writes(ctx);
@@ -194,7 +197,7 @@ impl ReplicaSetAggregator {
             .run(work_requests::send(client, key.clone(), owner, request));
         let outcome = async move { task.await.unwrap_or_else(|error| Err(error.into())) };
         ctx.spawn(outcome.into_actor(self).map(move |result, actor, ctx| {
-            if matches!(result, Ok(WriteOutcome::DeleteAccepted)) {
+            if matches!(result, Ok(WriteOutcome::DeleteAccepted { .. })) {
                 actor.report_deletion(&key, cause);
             }
             actor.write_finished(key, kind, result, ctx);
@@ -228,7 +231,12 @@ impl ReplicaSetAggregator {
                     self.work_changed(key, Some(*facts));
                 }
             }
-            Ok(WriteOutcome::DeleteAccepted) => {
+            // A live set waits for the watch, which may yet deliver earlier states of the work.
+            Ok(WriteOutcome::DeleteAccepted { is_gone: true }) if self.deleting() => {
+                self.recovered(&key);
+                self.work_changed(key, None);
+            }
+            Ok(WriteOutcome::DeleteAccepted { .. }) => {
                 self.recovered(&key);
                 // The watch may have been faster, and then nothing would remove the key again.
                 if self.set.work(&key).is_some() {

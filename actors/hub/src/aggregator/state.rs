@@ -47,6 +47,13 @@ pub(super) enum Listing {
     Sweep,
 }
 
+/// The check that the set still exists, after one of its works has vanished.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct SetCheck {
+    pub(super) is_due: bool,
+    pub(super) is_running: bool,
+}
+
 /// The state that decides when the status is written next.
 #[derive(Debug)]
 pub(super) struct StatusSchedule {
@@ -121,6 +128,7 @@ pub struct ReplicaSetAggregator {
     pub(super) presence_timer: Timer,
     /// Set while it is unknown whether the set or its namespace was deleted.
     pub(super) is_finding_cause: bool,
+    pub(super) set_check: SetCheck,
     /// Works whose deletion was accepted but not yet observed.
     pub(super) deleted: HashSet<WorkKey>,
     /// The last known status on the API server.
@@ -172,6 +180,7 @@ impl ReplicaSetAggregator {
             requeue_at: None,
             presence_timer: Timer::default(),
             is_finding_cause: false,
+            set_check: SetCheck::default(),
             deleted: HashSet::new(),
             status: ManifestWorkReplicaSetStatus::default(),
             status_schedule: StatusSchedule::default(),
@@ -382,7 +391,9 @@ impl ReplicaSetAggregator {
             self.changed_during_list.insert(key.clone());
         }
         let Some(facts) = facts else {
-            self.deleted.remove(&key);
+            let was_requested = self.deleted.remove(&key);
+            let was_alive = self.set.work(&key).is_some_and(|work| !work.deleting);
+            self.set_check.is_due |= was_alive && !was_requested;
             self.set.remove_work(&key);
             if self.in_flight.contains(&key) {
                 self.gone_in_flight.insert(key);

@@ -24,8 +24,8 @@ use crate::write_error::WriteError;
 pub(super) enum WriteOutcome {
     /// The stored work. `None` if it lacks the owner label.
     Work(Option<Box<WorkFacts>>),
-    /// The deletion was accepted. The watch reports when the work is gone.
-    DeleteAccepted,
+    /// The deletion was accepted. A work without finalizers is gone at once.
+    DeleteAccepted { is_gone: bool },
     /// The work does not exist.
     Absent,
 }
@@ -259,7 +259,9 @@ pub(super) async fn send(
 async fn delete(client: kube::Client, key: &WorkKey) -> Result<WriteOutcome, WriteError> {
     let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
     match works.delete(&key.name, &DeleteParams::default()).await {
-        Ok(_) => Ok(WriteOutcome::DeleteAccepted),
+        Ok(answer) => Ok(WriteOutcome::DeleteAccepted {
+            is_gone: answer.is_right(),
+        }),
         Err(kube::Error::Api(status)) if status.is_not_found() => Ok(WriteOutcome::Absent),
         Err(error) => Err(error.into()),
     }

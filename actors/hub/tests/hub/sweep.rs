@@ -167,3 +167,40 @@ async fn the_sweep_limits_its_concurrent_reads() {
     hub.wait_for_summary("web", 40, 40).await;
     hub.stop().await;
 }
+
+/// After a restore, the watch on works can learn of the loss before the watch on sets does.
+#[actix::test]
+async fn a_lost_set_does_not_recreate_its_work() {
+    let hub = Box::pin(settled_hub(1, &["web"])).await;
+    let gate = &hub.world.gate;
+    gate.mute_resource("manifestworkreplicasets");
+    hub.patch_set("web", json!({"metadata": {"finalizers": null}}))
+        .await;
+    let (name, params) = (hub.all_works().await[0].name_any(), DeleteParams::default());
+    hub.sets().delete("web", &params).await.unwrap();
+    hub.works("c1").delete(&name, &params).await.unwrap();
+    tokio::time::sleep(INTERVAL * 3).await;
+    assert_eq!(hub.all_works().await, []);
+    hub.stop().await;
+}
+
+#[actix::test]
+async fn a_deleted_set_does_not_wait_for_the_watch_on_a_work_that_went_at_once() {
+    let hub = Box::pin(settled_hub(1, &[])).await;
+    hub.create_set(
+        "web",
+        &["all"],
+        json!({"cascadeDeletionPolicy": "Foreground"}),
+    )
+    .await;
+    hub.wait_for_summary("web", 0, 1).await;
+    let gate = &hub.world.gate;
+    gate.mute_resource("manifestworks");
+    // The sweep must not find it out either.
+    gate.fail(|_, path| path.ends_with("/v1/manifestworks").then_some(Fault::Broken));
+    let params = DeleteParams::default();
+    hub.sets().delete("web", &params).await.unwrap();
+    tokio::time::sleep(INTERVAL).await;
+    assert_eq!(hub.sets().get_opt("web").await.unwrap(), None);
+    hub.stop().await;
+}
