@@ -198,7 +198,7 @@ impl Fleet {
                 let backup = self.host.run(EPOCH + now, hub.back_up())?;
                 self.replace_store(&backup, false, now)?;
                 self.run_until(now + Duration::from_millis(millis))?;
-                self.replace_store(&ahead_of_itself(&backup)?, true, self.now)?;
+                self.replace_store(&backup, true, self.now)?;
             }
         }
         Ok(())
@@ -346,13 +346,4 @@ impl Fleet {
         self.state.history.record(change);
         Ok(())
     }
-}
-
-/// Raises the revision of a backup. A store that comes back is ahead of an empty one, but the empty
-/// one here is made from the same backup, and would start at the same revision.
-fn ahead_of_itself(backup: &str) -> Result<String> {
-    let (header, objects) = backup.split_once('\n').unwrap_or_default();
-    let (words, revision) = header.rsplit_once(' ').unwrap_or_default();
-    let revision = revision.parse::<u64>()? + (1 << 32);
-    Ok(format!("{words} {revision}\n{objects}"))
 }

@@ -71,9 +71,11 @@ impl Storage {
         backup: Backup<impl BufRead>,
         keep: impl Fn(&BackupEntry) -> bool,
     ) -> Result<usize, RestoreError> {
-        // Two restores of one backup must not hand out the same revisions.
+        // Two restores of one backup must not hand out the same revisions, even if its own
+        // is ahead of the clock, as it is for a while after a restore.
         let now = jiff::Timestamp::now().as_microsecond().unsigned_abs();
-        let (revision, mut count) = (backup.revision.max(now), 0);
+        let revision = backup.revision.saturating_add(now % (1 << 32)).max(now);
+        let mut count = 0;
         let kept = backup.filter(|entry| entry.as_ref().map_or(true, &keep));
         let objects = kept.map(|entry| {
             let BackupEntry {

@@ -26,6 +26,10 @@ const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 /// The minimum default watch timeout (`--min-request-timeout`). The maximum is twice this.
 const MIN_WATCH: Duration = Duration::from_secs(30 * 60);
 
+/// How far a client may be ahead, as one from another replica can be. A client from before a
+/// restore is much further ahead, and would wait for events that never come.
+const MAX_LEAD: u64 = 1_000;
+
 /// The annotation of the bookmark that ends the initial events of a streaming list.
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
 
@@ -63,6 +67,11 @@ pub(crate) fn watch(call: Arc<Call>) -> ApiResult<Answer> {
         (Some(true), _) | (_, None | Some(0)) => None,
         (_, Some(revision)) => Some(revision),
     };
+    let current = call.server.store.revision();
+    if let Some(asked) = after.filter(|asked| asked.saturating_sub(current) > MAX_LEAD) {
+        let why = format!("resource version {asked} is from another store ({current})");
+        return Ok(expired(&call, why));
+    }
     let scope = selection.narrow(call.scope(), call.def.namespaced);
     let queues = call.server.watch_queues;
     let capacity = if call.remote {
@@ -78,12 +87,8 @@ pub(crate) fn watch(call: Arc<Call>) -> ApiResult<Answer> {
         Ok(subscription) => subscription,
         Err(too_old) => {
             let asked = after.unwrap_or_default();
-            let error = ApiError::expired(format!(
-                "too old resource version: {asked} ({})",
-                too_old.oldest
-            ));
-            let error = frame(&call, "ERROR", &error.to_value());
-            return Ok(Answer::Stream(ApiBody::whole(error)));
+            let why = format!("too old resource version: {asked} ({})", too_old.oldest);
+            return Ok(expired(&call, why));
         }
     };
     // A shutdown only ends the watches that are registered by then.
@@ -117,6 +122,12 @@ pub(crate) fn watch(call: Arc<Call>) -> ApiResult<Answer> {
         Some((Ok(watch.call.budget.track(frame)), watch))
     });
     Ok(Answer::Stream(ApiBody::stream(0, frames)))
+}
+
+/// Returns a watch that tells its client to list again.
+fn expired(call: &Call, why: String) -> Answer {
+    let error = frame(call, "ERROR", &ApiError::expired(why).to_value());
+    Answer::Stream(ApiBody::whole(error))
 }
 
 /// Parses `sendInitialEvents` and validates the related parameters.

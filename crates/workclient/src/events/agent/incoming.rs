@@ -73,13 +73,14 @@ impl Incoming {
                 let has_diverged = old.metadata.generation == metadata.generation
                     && digest_of(&old.metadata) != digest_of(metadata)
                     && !self.has_spec_of(&old);
+                let went_back = metadata.generation < old.metadata.generation;
                 if !self.0.is_deleting() {
                     metadata.finalizers = old.metadata.finalizers;
                 }
                 if is_same {
                     let created = metadata.creation_timestamp.take();
                     metadata.creation_timestamp = created.or(old.metadata.creation_timestamp);
-                    new.status = old.status.filter(|_| !has_diverged);
+                    new.status = old.status.filter(|_| !has_diverged && !went_back);
                 }
             }
         }

@@ -250,7 +250,12 @@ impl SourceIndex {
             named.insert(work.uid.clone());
         }
         if let Some(entry) = self.works.get_mut(uid) {
-            if entry.needs_status(work) {
+            // After a restore, a status that waits is about a lost spec.
+            let went_back = version < entry.version;
+            if went_back {
+                entry.pending = None;
+            }
+            if went_back || entry.needs_status(work) {
                 let status = work.decode_status();
                 entry.stored = work.status_digest;
                 entry.has_status = status.reported;
@@ -342,6 +347,7 @@ impl SourceIndex {
             uid: uid.into(),
             cluster: entry.cluster.clone(),
             name: entry.name.clone(),
+            version: entry.version,
             update,
         })
     }

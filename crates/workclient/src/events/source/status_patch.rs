@@ -26,6 +26,8 @@ pub struct StatusPatch {
     pub(super) uid: ResourceId,
     pub(super) cluster: ClusterName,
     pub(super) name: WorkName,
+    /// The work's version in the index.
+    pub(super) version: i64,
     pub(super) update: Update,
 }
 
@@ -47,7 +49,7 @@ impl StatusPatch {
     ) -> Result<Option<u64>, kube::Error> {
         let Self { uid, name, .. } = self;
         match &self.update {
-            Update::Status(status) => write_status(api, name, uid, status).await,
+            Update::Status(status) => self.store(api, status).await,
             Update::Unsendable(version, why) => {
                 write_unsendable(api, name, uid, *version, why).await
             }
@@ -60,6 +62,26 @@ impl StatusPatch {
                 }
                 Ok(None)
             }
+        }
+    }
+
+    /// Writes a status, unless the work has been replaced or a restore has taken it back.
+    async fn store(
+        &self,
+        api: &Api<RawManifestWork>,
+        status: &ManifestWorkStatus,
+    ) -> Result<Option<u64>, kube::Error> {
+        let Self { uid, name, .. } = self;
+        let refusal = match write_status(api, name, uid, self.version, status).await {
+            Err(kube::Error::Api(refusal)) if refusal.code == 422 => refusal,
+            result => return result,
+        };
+        let work = api.get_opt(name).await?.map(|work| work.metadata);
+        let work = work.filter(|work| work.uid.as_deref() == Some(uid.as_str()));
+        match work.map(|work| work.generation.unwrap_or_default()) {
+            Some(now) if now > self.version => write_status(api, name, uid, now, status).await,
+            Some(now) if now == self.version => Err(kube::Error::Api(refusal)),
+            _ => Ok(None),
         }
     }
 }
@@ -82,7 +104,7 @@ async fn write_unsendable(
     let status = work.status.as_deref().map_or("{}", RawValue::get);
     let mut status: ManifestWorkStatus = serde_json::from_str(status).unwrap_or_default();
     mark_unsendable(&mut status, version, why, Timestamp::now());
-    write_status(api, name, uid, &status).await
+    write_status(api, name, uid, version, &status).await
 }
 
 /// Sets `Applied` to false with the reason `NotSendable`.
@@ -127,6 +149,7 @@ async fn write_status(
     api: &Api<RawManifestWork>,
     name: &str,
     uid: &str,
+    version: i64,
     status: &ManifestWorkStatus,
 ) -> Result<Option<u64>, kube::Error> {
     let patch = (
@@ -135,6 +158,11 @@ async fn write_status(
             op: "test",
             path: "/metadata/uid",
             value: uid,
+        },
+        Operation {
+            op: "test",
+            path: "/metadata/generation",
+            value: version,
         },
         Operation {
             op: "add",
