@@ -5,8 +5,11 @@
 //! - [`Limiter`] limits connections in total and per peer. Each server has its own
 //!   [`EvictionPolicy`].
 //! - `http` (behind the feature of that name) serves HTTP on top of these two.
+//! - `client` (behind the feature of that name) opens connections, through a proxy if there is one.
 
 mod accept;
+#[cfg(feature = "client")]
+pub mod client;
 mod handshake;
 #[cfg(feature = "http")]
 pub mod http;

@@ -205,9 +205,13 @@ impl Connections {
                 // Free a file descriptor for the next attempt.
                 self.limiter.evict();
             }
-            AcceptError::Refused(peer, _) => {
-                debug!(%peer, "too many connections");
-                count(&self.counters.refused);
+            AcceptError::Refused(peer, why) => {
+                // Less and less often, so that a flood does not fill the log.
+                let refused = self.counters.refused.fetch_add(1, Ordering::Relaxed) + 1;
+                if refused.is_power_of_two() || refused.is_multiple_of(10_000) {
+                    let (total, per_peer) = (self.limits.total, self.limits.per_peer);
+                    warn!(%peer, %why, refused, total, per_peer, "refused a connection");
+                }
             }
         }
     }
