@@ -19,9 +19,9 @@ use muster_api::set_options::SetOptions;
 use muster_api::work::{
     FieldValue, ManifestResourceMeta, ManifestWork, RawManifestWork, StatusFeedbackResult,
 };
+use muster_apimachinery::interner::Interner;
 use muster_fleet::blueprint::Stamp;
 use muster_fleet::departures::is_unanswered;
-use muster_fleet::interner::Interner;
 use muster_fleet::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
 use muster_fleet::rollout::WorkConditions;
 use muster_inspect::explain::{work_problem, work_wait};

@@ -5,6 +5,7 @@
 pub mod fieldpath;
 pub mod go_duration;
 pub mod go_format;
+pub mod interner;
 pub mod jsonpath;
 pub mod labels;
 pub mod quantity;

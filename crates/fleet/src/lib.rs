@@ -6,7 +6,6 @@ pub mod application;
 pub mod blueprint;
 pub mod cluster_sets;
 pub mod departures;
-pub mod interner;
 pub mod placement;
 pub mod replicaset;
 pub mod rollout;

@@ -3,7 +3,9 @@
 mod backoff;
 mod coalescer;
 mod retry;
+mod token_bucket;
 
 pub use backoff::{Backoff, BackoffPolicy};
 pub use coalescer::Coalescer;
 pub use retry::Retry;
+pub use token_bucket::TokenBucket;

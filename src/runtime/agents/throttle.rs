@@ -1,7 +1,7 @@
 //! Client-side rate limiting with a token bucket, like client-go's QPS and burst.
 //!
 //! Each client has its own bucket: one for the hub and one per cluster. Excess requests wait in
-//! order and never fail. The common crates for this use their own clocks, which tests cannot pause.
+//! order and never fail.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -12,11 +12,9 @@ use futures::future::BoxFuture;
 use http::{Request, Response};
 use kube::Client;
 use kube::client::Body;
+use muster_workqueue::TokenBucket;
 use tokio::time::{Instant, Sleep};
 use tower::Service;
-
-/// Maximum interval between tokens. Any lower rate is effectively zero.
-const MAX_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Limits `client` to `qps` requests per second with bursts of `burst`. A negative `qps` disables
 /// the limit.
@@ -25,41 +23,13 @@ pub(super) fn throttled(client: Client, qps: f64, burst: u32) -> Client {
         return client;
     }
     let namespace = client.default_namespace().to_owned();
+    let interval = Duration::try_from_secs_f64(1.0 / qps).unwrap_or(Duration::MAX);
     let service = Throttle {
         inner: client,
-        bucket: Bucket::new(qps, burst),
+        bucket: TokenBucket::new(interval, burst),
         slot: Slot::None,
     };
     Client::new(service, namespace)
-}
-
-/// A token bucket that gains one token per `interval` and holds up to `burst`.
-#[derive(Debug)]
-struct Bucket {
-    interval: Duration,
-    burst: u32,
-    /// The time at which the bucket will be full.
-    full_at: Instant,
-}
-
-impl Bucket {
-    fn new(qps: f64, burst: u32) -> Self {
-        let interval = Duration::try_from_secs_f64(1.0 / qps).unwrap_or(MAX_INTERVAL);
-        Self {
-            interval: interval.min(MAX_INTERVAL),
-            burst,
-            full_at: Instant::now(),
-        }
-    }
-
-    /// Reserves a token and returns when it becomes available, which may be after `now`.
-    fn take(&mut self, now: Instant) -> Instant {
-        self.full_at = self.full_at.max(now) + self.interval;
-        let ahead = self.interval.saturating_mul(self.burst);
-        self.full_at
-            .checked_sub(ahead)
-            .map_or(now, |at| at.max(now))
-    }
 }
 
 enum Slot {
@@ -73,7 +43,7 @@ enum Slot {
 
 struct Throttle {
     inner: Client,
-    bucket: Bucket,
+    bucket: TokenBucket,
     slot: Slot,
 }
 
@@ -89,7 +59,7 @@ impl Service<Request<Body>> for Throttle {
             match &mut self.slot {
                 Slot::None => {
                     let now = Instant::now();
-                    let at = self.bucket.take(now);
+                    let at = now + self.bucket.reserve(now);
                     self.slot = if at > now {
                         Slot::Waiting(Box::pin(tokio::time::sleep_until(at)))
                     } else {

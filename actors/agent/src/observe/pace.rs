@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
+use muster_workqueue::TokenBucket;
 use tokio::time::Instant;
 
 /// The number of reports allowed in a burst.
-const BURST: f64 = 10.0;
+const BURST: u32 = 10;
 
 /// The time it takes to earn one more report.
 const REFILL_INTERVAL: Duration = Duration::from_millis(500);
@@ -17,16 +18,14 @@ const REFILL_INTERVAL: Duration = Duration::from_millis(500);
 /// The token bucket of one work.
 #[derive(Debug)]
 pub(crate) struct Pace {
-    allowed: f64,
-    counted_at: Option<Instant>,
+    bucket: TokenBucket,
     last: Option<Instant>,
 }
 
 impl Default for Pace {
     fn default() -> Self {
         Self {
-            allowed: BURST,
-            counted_at: None,
+            bucket: TokenBucket::new(REFILL_INTERVAL, BURST),
             last: None,
         }
     }
@@ -36,26 +35,19 @@ impl Pace {
     /// Reserves the next report and returns its delay.
     pub(crate) fn pause(&mut self) -> Duration {
         let now = Instant::now();
-        let earned = self.counted_at.map_or(0.0, |at| {
-            (now - at).as_secs_f64() / REFILL_INTERVAL.as_secs_f64()
-        });
-        self.allowed = (self.allowed + earned).min(BURST);
-        self.counted_at = Some(now);
-        let lacking = (1.0 - self.allowed).max(0.0);
         // Half a millisecond with a full bucket, and twice that for each token less.
-        let spacing = REFILL_INTERVAL.div_f64(self.allowed.max(0.0).exp2());
+        let spacing = REFILL_INTERVAL.div_f64(self.bucket.tokens(now).max(0.0).exp2());
         let apart = self.last.map_or(Duration::ZERO, |last| {
             (last + spacing).saturating_duration_since(now)
         });
-        let pause = REFILL_INTERVAL.mul_f64(lacking).max(apart);
-        self.allowed -= 1.0;
+        let pause = self.bucket.reserve(now).max(apart);
         self.last = Some(now + pause);
         pause
     }
 
     /// Returns the token of a report that had nothing to write.
     pub(crate) fn refund(&mut self) {
-        self.allowed = (self.allowed + 1.0).min(BURST);
+        self.bucket.refund();
     }
 }
 

@@ -9,14 +9,15 @@ use kube::api::ObjectMeta;
 use muster_api::ClusterName;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::{conditions, constants as names};
+use muster_apimachinery::interner::Interner;
 use muster_fleet::blueprint::{Blueprint, template_id};
-use muster_fleet::interner::Interner;
 use muster_fleet::replicaset::{
     Course, Dependencies, HubState, Inputs, Pause, PlacementRef, Policy, ReplicaSet, StatusDraft,
     Template, WorkFacts, WorkKey, approved_groups, approved_removal, pending_removal, retried,
 };
 use muster_fleet::rollout::Strategy;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Timer};
+use muster_workqueue::TokenBucket;
 use tokio::time::Instant;
 
 use super::failed_writes::FailedWrites;
@@ -62,22 +63,25 @@ pub(super) struct StatusSchedule {
     pub(super) dirty: bool,
     /// Set while a write waits for the budget or a backoff.
     pub(super) timer: Timer,
-    /// When the budget of writes will be full again.
-    pub(super) refilled_at: Instant,
+    /// The budget of writes.
+    pub(super) budget: TokenBucket,
     /// Set for a while after a write that competed with writes of works.
     pub(super) yields_to_works: bool,
     pub(super) backoff: Backoff,
 }
 
-impl Default for StatusSchedule {
-    fn default() -> Self {
+/// The status writes that a set may make without a pause. It earns one per coalescing interval.
+const STATUS_BURST: u32 = 20;
+
+impl StatusSchedule {
+    fn new(interval: std::time::Duration) -> Self {
         let backoff = Backoff::new(BackoffPolicy::REQUEST);
         Self {
             in_flight: false,
             dirty: false,
             timer: Timer::default(),
             yields_to_works: false,
-            refilled_at: Instant::now(),
+            budget: TokenBucket::new(interval, STATUS_BURST),
             backoff,
         }
     }
@@ -151,6 +155,7 @@ impl ReplicaSetAggregator {
     ) -> Self {
         Self {
             set: ReplicaSet::new(id.namespace.clone(), id.name.clone()),
+            status_schedule: StatusSchedule::new(deps.settings.coalesce),
             deps,
             id,
             router,
@@ -183,7 +188,6 @@ impl ReplicaSetAggregator {
             set_check: SetCheck::default(),
             deleted: HashSet::new(),
             status: ManifestWorkReplicaSetStatus::default(),
-            status_schedule: StatusSchedule::default(),
             phase_gauge: PhaseGauge::default(),
             stopping: false,
             orphans_works: false,

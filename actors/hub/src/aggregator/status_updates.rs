@@ -19,8 +19,6 @@ use crate::metrics;
 use crate::views::SetView;
 use crate::write_error::WriteError;
 
-/// The status writes that a set may make without a pause. It earns one per coalescing interval.
-const BURST: u32 = 20;
 /// The time between two status writes while they compete with writes of works.
 const ROLLOUT_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -35,8 +33,7 @@ impl ReplicaSetAggregator {
         {
             return;
         }
-        let owed = self.status_schedule.refilled_at - Instant::now();
-        let delay = owed.saturating_sub(self.deps.settings.coalesce * (BURST - 1));
+        let delay = self.status_schedule.budget.delay(Instant::now());
         if delay.is_zero() {
             self.write_status(ctx);
         } else {
@@ -62,8 +59,7 @@ impl ReplicaSetAggregator {
         if next == self.status {
             return;
         }
-        let refilled_at = &mut self.status_schedule.refilled_at;
-        *refilled_at = Instant::now().max(*refilled_at) + self.deps.settings.coalesce;
+        self.status_schedule.budget.reserve(Instant::now());
         if self.is_writing_works() {
             self.status_schedule.yields_to_works = true;
             ctx.run_later(ROLLOUT_INTERVAL, |actor, ctx| {

@@ -8,7 +8,6 @@
 //! Events are best effort: they are written once and nothing waits for them. Those over the limits
 //! are dropped and counted. They use `core/v1`, which `kubectl describe` reads on every server.
 
-mod bucket;
 mod metrics;
 mod series;
 
@@ -97,7 +96,7 @@ async fn run(
     reporter: Reporter,
     mut receiver: mpsc::Receiver<(ObjectReference, EventDraft)>,
 ) {
-    let mut series = Series::new(Timestamp::now());
+    let mut series = Series::new();
     let mut flush = interval(FLUSH_INTERVAL);
     flush.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut pruned = Instant::now();
@@ -120,7 +119,7 @@ async fn run(
                 }
             }
             _ = flush.tick() => {
-                for event in series.due(Timestamp::now()) {
+                for event in series.due() {
                     writer.update(event).await;
                 }
                 if writer.reporter.prunes && pruned.elapsed() >= PRUNE_INTERVAL {

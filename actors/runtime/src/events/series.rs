@@ -2,25 +2,26 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Event, ObjectReference};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use muster_work::event_draft::EventDraft;
-
-use super::bucket::TokenBucket;
+use muster_workqueue::TokenBucket;
+use tokio::time::Instant;
 
 /// Maximum number of cached Events, at about 700 bytes each.
 const CACHE_CAPACITY: usize = 1_024;
 /// A repeat after this long starts a new Event, as in client-go.
 const SERIES_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
-/// Burst and rate per second for one object, as in client-go.
-const OBJECT_RATE: (u32, f64) = (25, 1.0 / 300.0);
-/// Burst and rate per second in total, low enough not to burden a shared API server.
-const TOTAL_RATE: (u32, f64) = (100, 5.0);
+/// Burst and interval for one object, as in client-go.
+const OBJECT_RATE: (u32, Duration) = (25, Duration::from_secs(300));
+/// Burst and interval in total, low enough not to burden a shared API server.
+const TOTAL_RATE: (u32, Duration) = (100, Duration::from_millis(200));
 /// The share of the total that works may use, so that a large rollout leaves room for its set's
 /// Events.
-const WORK_RATE: (u32, f64) = (75, 4.0);
+const WORK_RATE: (u32, Duration) = (75, Duration::from_millis(250));
 /// Maximum length of an object name, minus the 17-byte suffix of an Event's name.
 const MAX_NAME: usize = 253 - 17;
 
@@ -66,12 +67,12 @@ fn identity(about: &ObjectReference) -> String {
 }
 
 impl Series {
-    pub(super) fn new(now: Timestamp) -> Self {
+    pub(super) fn new() -> Self {
         Self {
             known: HashMap::new(),
             objects: HashMap::new(),
-            all: TokenBucket::new(TOTAL_RATE.0, TOTAL_RATE.1, now),
-            works: TokenBucket::new(WORK_RATE.0, WORK_RATE.1, now),
+            all: TokenBucket::new(TOTAL_RATE.1, TOTAL_RATE.0),
+            works: TokenBucket::new(WORK_RATE.1, WORK_RATE.0),
         }
     }
 
@@ -81,7 +82,7 @@ impl Series {
         draft: EventDraft,
         now: Timestamp,
     ) -> Step {
-        let object = identity(about);
+        let (object, tick) = (identity(about), Instant::now());
         let key = (object.clone(), draft.reason.clone(), draft.warning);
         if let Some(known) = self.known.get_mut(&key)
             && now.duration_since(known.last) < SERIES_TIMEOUT
@@ -95,11 +96,13 @@ impl Series {
         }
         self.evict(now);
         let (allowance, last) = self.objects.entry(object).or_insert_with(|| {
-            let allowance = TokenBucket::new(OBJECT_RATE.0, OBJECT_RATE.1, now);
+            let allowance = TokenBucket::new(OBJECT_RATE.1, OBJECT_RATE.0);
             (allowance, now)
         });
         *last = now;
-        if !allowance.take(now) || (is_work(about) && !self.works.take(now)) || !self.all.take(now)
+        if !allowance.try_take(tick)
+            || (is_work(about) && !self.works.try_take(tick))
+            || !self.all.try_take(tick)
         {
             return Step::Drop;
         }
@@ -114,13 +117,13 @@ impl Series {
     }
 
     /// Returns the Events whose counts have changed since they were written.
-    pub(super) fn due(&mut self, now: Timestamp) -> Vec<Event> {
-        let mut due = Vec::new();
+    pub(super) fn due(&mut self) -> Vec<Event> {
+        let (mut due, tick) = (Vec::new(), Instant::now());
         for known in self.known.values_mut().filter(|known| known.due) {
-            if is_work(&known.event.involved_object) && !self.works.take(now) {
+            if is_work(&known.event.involved_object) && !self.works.try_take(tick) {
                 continue;
             }
-            if !self.all.take(now) {
+            if !self.all.try_take(tick) {
                 break; // the rest waits for the next flush
             }
             known.due = false;
@@ -195,7 +198,7 @@ mod tests {
 
     #[test]
     fn repeats_share_one_event_with_the_newest_message() {
-        let mut series = Series::new(at(0));
+        let mut series = Series::new();
         let web = object("a");
         let first = series.add(&web, EventDraft::warning("NotApplied", "one"), at(0));
         let Step::Create(event) = first else {
@@ -210,21 +213,21 @@ mod tests {
             );
             assert!(matches!(again, Step::Count), "{again:?}");
         }
-        let due = series.due(at(100));
+        let due = series.due();
         assert_eq!(due.len(), 1);
         assert_eq!(
             (due[0].count, due[0].message.as_deref()),
             (Some(1_001), Some("two"))
         );
         assert_eq!(due[0].metadata.name, event.metadata.name);
-        assert!(series.due(at(100)).is_empty(), "told");
+        assert!(series.due().is_empty(), "told");
         let later = series.add(&web, EventDraft::warning("NotApplied", "two"), at(1_000));
         assert!(matches!(later, Step::Create(_)), "a new series");
     }
 
-    #[test]
-    fn events_are_limited_per_object_and_in_total() {
-        let mut series = Series::new(at(0));
+    #[tokio::test(start_paused = true)]
+    async fn events_are_limited_per_object_and_in_total() {
+        let mut series = Series::new();
         let reasons: Vec<&'static str> = (0..40).map(|n| &*format!("R{n}").leak()).collect();
         let created = |series: &mut Series, uid: &str| {
             let web = object(uid);
@@ -243,7 +246,7 @@ mod tests {
 
     #[test]
     fn the_event_cache_is_bounded() {
-        let mut series = Series::new(at(0));
+        let mut series = Series::new();
         for n in 0..5_000 {
             series.add(
                 &object(&n.to_string()),
@@ -254,9 +257,9 @@ mod tests {
         assert!(series.known.len() <= CACHE_CAPACITY && series.objects.len() <= CACHE_CAPACITY);
     }
 
-    #[test]
-    fn works_leave_room_for_the_events_of_sets() {
-        let mut series = Series::new(at(0));
+    #[tokio::test(start_paused = true)]
+    async fn works_leave_room_for_the_events_of_sets() {
+        let mut series = Series::new();
         for n in 0..400 {
             let work = ObjectReference {
                 kind: Some("ManifestWork".to_owned()),
@@ -264,7 +267,7 @@ mod tests {
             };
             series.add(&work, EventDraft::warning("NotApplied", "x"), at(0));
         }
-        assert!(series.due(at(0)).is_empty());
+        assert!(series.due().is_empty());
         let failed = EventDraft::warning("ClustersFailed", "x");
         let step = series.add(&object("set"), failed, at(0));
         assert!(matches!(step, Step::Create(_)), "{step:?}");

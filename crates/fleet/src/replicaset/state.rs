@@ -6,6 +6,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use muster_api::replicaset::RolloutStatus;
 use muster_api::{ClusterName, WorkName};
+use muster_apimachinery::interner::Interner;
 
 use super::counts::{Counts, PackedCounts};
 use super::course::{Course, Policy};
@@ -21,7 +22,6 @@ use super::problems::{ProblemIndex, WorkProblem};
 use super::removal::Removal;
 use super::sums::FeedbackSums;
 use super::work_key::WorkKey;
-use crate::interner::Interner;
 use crate::rollout::{PlacedGates, Rollout};
 
 /// The reason rollouts must be rebuilt.
