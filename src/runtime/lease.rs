@@ -161,13 +161,13 @@ pub(super) async fn configure(
     let client = match hub {
         // Keep the lease with the objects that it protects.
         Some(hub) => hub,
-        None => agents_client(settings, pod.is_some()).await?,
+        None => agents_client(settings, pod.is_some())?,
     };
     Ok(Some((client, lease)))
 }
 
 /// Returns a client for the cluster that stores the agents' lease.
-async fn agents_client(settings: &Settings, in_pod: bool) -> Result<Client, ClusterError> {
+fn agents_client(settings: &Settings, in_pod: bool) -> Result<Client, ClusterError> {
     let access = if let Some(file) = &settings.agent.lease_kubeconfig {
         ClusterAccess::Kubeconfig {
             file: Some(file.clone()),
@@ -181,10 +181,10 @@ async fn agents_client(settings: &Settings, in_pod: bool) -> Result<Client, Clus
             _ => return Err(ClusterError::Lease),
         }
     };
-    let Some(config) = spoke_config(&access).await? else {
+    let Some(config) = spoke_config(&access)? else {
         return Err(ClusterError::Lease); // simulated
     };
-    Ok(Client::try_from(config)?)
+    Ok(muster_kubeclient::client(config)?)
 }
 
 /// Returns the holder identity: the host name (in a pod, the pod name) and a UUID.

@@ -128,7 +128,7 @@ impl Findings {
                     &format_args!("cluster {}: {error}", cluster.name),
                 );
             }
-            if is_file && let Err(error) = spoke_config(&cluster.access).await {
+            if is_file && let Err(error) = spoke_config(&cluster.access) {
                 let message = format_args!("cluster {}: {error}", cluster.name);
                 self.add(format!("clusters[{index}].kubeconfig"), &message);
             }
@@ -146,7 +146,7 @@ impl Findings {
                 file: Some(file.clone()),
                 context: None,
             };
-            if let Err(error) = spoke_config(&access).await {
+            if let Err(error) = spoke_config(&access) {
                 let key = "agent.lease_kubeconfig";
                 self.add(key, &format_args!("{key}: {error}"));
             }

@@ -1,12 +1,21 @@
-//! Lists and watches Kubernetes objects, with a deadline for every wait.
+//! Makes Kubernetes clients, and lists and watches objects with a deadline for every wait.
 //!
-//! [`watcher`] takes the place of kube's. ADR 0035 says why.
+//! [`client()`] and [`watcher`] take the place of kube's. ADRs 0035 and 0036 say why.
 
+mod client;
 mod collection;
+mod credentials;
 mod deadline;
 mod event_reader;
+mod kubeconfig;
 mod list_watch;
+mod login;
+mod plugin;
+mod pool;
 
+pub use client::{client, unchecked_client};
 pub use collection::Collection;
 pub use event_reader::EventReader;
+pub use kubeconfig::{config, infer_config, read_config};
 pub use list_watch::{Events, answer_of, list_watch, watcher};
+pub use pool::route;

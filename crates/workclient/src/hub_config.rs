@@ -1,9 +1,9 @@
 //! Resolves the hub's client configuration and id.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use kube::Config;
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::config::Kubeconfig;
 
 use crate::BuildError;
 
@@ -50,7 +50,7 @@ impl std::fmt::Debug for HubConfig {
 
 impl HubConfig {
     /// Returns the client settings and the hub id.
-    pub(crate) async fn resolve(self) -> Result<(Config, String), BuildError> {
+    pub(crate) fn resolve(self) -> Result<(Config, String), BuildError> {
         match self {
             Self::Config(config) => {
                 let hub_id = hub_id_of(&config);
@@ -61,7 +61,9 @@ impl HubConfig {
                 let hub_id = hub_id_of(&config);
                 Ok((config, hub_id))
             }
-            Self::Kubeconfig { path, context } => from_kubeconfig(path, context).await,
+            Self::Kubeconfig { path, context } => {
+                from_kubeconfig(path.as_deref(), context.as_deref())
+            }
         }
     }
 }
@@ -76,13 +78,11 @@ fn hub_id_of(config: &Config) -> String {
     }
 }
 
-async fn from_kubeconfig(
-    path: Option<PathBuf>,
-    context: Option<String>,
+fn from_kubeconfig(
+    path: Option<&Path>,
+    context: Option<&str>,
 ) -> Result<(Config, String), BuildError> {
-    let shown = path
-        .as_ref()
-        .map_or_else(|| "(default)".to_owned(), |path| path.display().to_string());
+    let shown = path.map_or_else(|| "(default)".to_owned(), |path| path.display().to_string());
     let wrong = |source| BuildError::Kubeconfig {
         path: shown.clone(),
         source: Box::new(source),
@@ -93,21 +93,14 @@ async fn from_kubeconfig(
     }
     .map_err(wrong)?;
     // Use the text from the file: even a trailing slash changes the hub id.
-    let hub_id =
-        server_of(&kubeconfig, context.as_deref()).ok_or_else(|| BuildError::NoServer {
-            path: shown.clone(),
-            context: context
-                .clone()
-                .or_else(|| kubeconfig.current_context.clone())
-                .unwrap_or_default(),
-        })?;
-    let options = KubeConfigOptions {
-        context,
-        ..KubeConfigOptions::default()
-    };
-    let config = Config::from_custom_kubeconfig(kubeconfig, &options)
-        .await
-        .map_err(wrong)?;
+    let hub_id = server_of(&kubeconfig, context).ok_or_else(|| BuildError::NoServer {
+        path: shown.clone(),
+        context: context
+            .map(str::to_owned)
+            .or_else(|| kubeconfig.current_context.clone())
+            .unwrap_or_default(),
+    })?;
+    let config = muster_kubeclient::read_config(path, context).map_err(wrong)?;
     Ok((config, hub_id))
 }
 
@@ -157,39 +150,38 @@ users:
         file
     }
 
-    async fn resolve(context: Option<&str>) -> Result<(Config, String), BuildError> {
+    fn resolve(context: Option<&str>) -> Result<(Config, String), BuildError> {
         let file = file();
         HubConfig::Kubeconfig {
             path: Some(file.path().to_owned()),
             context: context.map(str::to_owned),
         }
         .resolve()
-        .await
     }
 
-    #[tokio::test]
-    async fn the_hub_id_is_the_address_as_the_file_spells_it() {
-        let (config, hub_id) = resolve(None).await.unwrap();
+    #[test]
+    fn the_hub_id_is_the_address_as_the_file_spells_it() {
+        let (config, hub_id) = resolve(None).unwrap();
         assert_eq!(hub_id, "http://hub.example:8080");
         assert_eq!(config.cluster_url.host(), Some("hub.example"));
-        let (_, hub_id) = resolve(Some("b")).await.unwrap();
+        let (_, hub_id) = resolve(Some("b")).unwrap();
         assert_eq!(hub_id, "http://hub.example:8080/");
     }
 
-    #[tokio::test]
-    async fn the_hub_id_of_given_settings_has_no_slash_of_its_own() {
+    #[test]
+    fn the_hub_id_of_given_settings_has_no_slash_of_its_own() {
         for (url, hub_id) in [
             ("https://hub:6443", "https://hub:6443"),
             ("https://hub:6443/k8s/", "https://hub:6443/k8s/"),
         ] {
             let config = Config::new(url.parse().unwrap());
-            assert_eq!(HubConfig::from(config).resolve().await.unwrap().1, hub_id);
+            assert_eq!(HubConfig::from(config).resolve().unwrap().1, hub_id);
         }
     }
 
-    #[tokio::test]
-    async fn errors_name_the_missing_file_or_context() {
-        let error = resolve(Some("c")).await.unwrap_err();
+    #[test]
+    fn errors_name_the_missing_file_or_context() {
+        let error = resolve(Some("c")).unwrap_err();
         assert!(
             error.to_string().ends_with("has no server for context c"),
             "{error}"
@@ -198,7 +190,7 @@ users:
             path: Some("/no/such/kubeconfig".into()),
             context: None,
         };
-        let error = missing.resolve().await.unwrap_err();
+        let error = missing.resolve().unwrap_err();
         assert_eq!(
             error.to_string(),
             "failed to read the kubeconfig /no/such/kubeconfig of the hub"
@@ -206,9 +198,9 @@ users:
         assert!(error.source().is_some());
     }
 
-    #[tokio::test]
-    async fn in_cluster_config_fails_outside_a_pod() {
-        let result = HubConfig::InCluster.resolve().await;
+    #[test]
+    fn in_cluster_config_fails_outside_a_pod() {
+        let result = HubConfig::InCluster.resolve();
         if std::env::var_os("KUBERNETES_SERVICE_HOST").is_none() {
             assert!(matches!(result, Err(BuildError::InCluster(_))));
         }

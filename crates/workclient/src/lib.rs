@@ -124,11 +124,12 @@ impl WorkClientBuilder {
                 (client, source)
             }
             Driver::Kube(hub) => {
-                let (config, hub_id) = hub.resolve().await?;
-                let client = Client::try_from(config).map_err(|source| BuildError::Client {
-                    hub_id: hub_id.clone(),
-                    source: Box::new(source),
-                })?;
+                let (config, hub_id) = hub.resolve()?;
+                let client =
+                    muster_kubeclient::client(config).map_err(|source| BuildError::Client {
+                        hub_id: hub_id.clone(),
+                        source: Box::new(source),
+                    })?;
                 (client, hub_id)
             }
         };

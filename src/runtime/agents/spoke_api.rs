@@ -1,7 +1,6 @@
 //! The API of one cluster: real, or simulated in this process.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use tokio_util::sync::CancellationToken;
 
@@ -81,7 +80,7 @@ impl Cluster {
         settings: &Settings,
         shutdown: &CancellationToken,
     ) -> Result<Self, ClusterError> {
-        let Some(config) = spoke_config(&cluster.access).await? else {
+        let Some(config) = spoke_config(&cluster.access)? else {
             let simulated = SimulatedCluster::with_crds(
                 &cluster.name,
                 &settings.simulator,
@@ -93,7 +92,12 @@ impl Cluster {
                 api: Api::Simulated(simulated),
             });
         };
-        let client = kube_client(config)?;
+        let client = if settings.clusters.len() > 1 {
+            // The bad credentials of one cluster must not stop the others.
+            muster_kubeclient::unchecked_client(config)
+        } else {
+            kube_client(config)?
+        };
         let agent = &settings.agent;
         let client = throttled(client, agent.spoke_qps, agent.spoke_burst.get());
         // Install in the background, so that an unreachable cluster does not block startup. The
@@ -129,23 +133,12 @@ impl Cluster {
 }
 
 /// Returns the client configuration of a real cluster, or `None` for a simulated one.
-pub(crate) async fn spoke_config(access: &ClusterAccess) -> Result<Option<Config>, ClusterError> {
+pub(crate) fn spoke_config(access: &ClusterAccess) -> Result<Option<Config>, ClusterError> {
     let mut config = match access {
         ClusterAccess::Simulated => return Ok(None),
         ClusterAccess::InCluster => Config::incluster()?,
         ClusterAccess::Kubeconfig { file, context } => {
-            let options = KubeConfigOptions {
-                context: context.clone(),
-                ..KubeConfigOptions::default()
-            };
-            match file {
-                Some(file) => {
-                    let kubeconfig = Kubeconfig::read_from(file).map_err(Box::new)?;
-                    Config::from_custom_kubeconfig(kubeconfig, &options).await
-                }
-                None => Config::from_kubeconfig(&options).await,
-            }
-            .map_err(Box::new)?
+            muster_kubeclient::read_config(file.as_deref(), context.as_deref()).map_err(Box::new)?
         }
     };
     // The agent does its own retries. The client would retry a 503 from one broken API group for

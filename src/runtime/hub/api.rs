@@ -2,7 +2,6 @@
 //! apart.
 
 use kube::Client;
-use kube::config::{KubeConfigOptions, Kubeconfig};
 use muster_workclient::events::Trust;
 use muster_workclient::{Driver, WorkClient};
 use tokio::sync::watch;
@@ -39,22 +38,12 @@ impl std::fmt::Debug for Api {
 ///
 /// Fails if the kubeconfig is missing or invalid.
 pub async fn hub_config(settings: &Settings) -> Result<kube::Config, HubError> {
-    let context = KubeConfigOptions {
-        context: settings.hub.context.clone(),
-        ..Default::default()
-    };
-    Ok(match (&settings.hub.kubeconfig, &settings.hub.context) {
-        (Some(file), _) => {
-            let kubeconfig = Kubeconfig::read_from(file).map_err(Box::new)?;
-            kube::Config::from_custom_kubeconfig(kubeconfig, &context)
-                .await
-                .map_err(Box::new)?
-        }
-        (None, Some(_)) => kube::Config::from_kubeconfig(&context)
-            .await
-            .map_err(Box::new)?,
-        (None, None) => kube::Config::infer().await?,
-    })
+    let (file, context) = (&settings.hub.kubeconfig, &settings.hub.context);
+    if file.is_none() && context.is_none() {
+        return Ok(muster_kubeclient::infer_config().await?);
+    }
+    let config = muster_kubeclient::read_config(file.as_deref(), context.as_deref());
+    Ok(config.map_err(Box::new)?)
 }
 
 impl Api {

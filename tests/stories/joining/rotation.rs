@@ -55,7 +55,7 @@ async fn no_request_is_lost_in_ten_rotations(servers: Arc<Servers>) -> Result<()
     let hub = Hub::start(&servers, "").await?;
     hub.member("edge-1").await?.kill().await?;
     let enrollment = enrollment(&hub);
-    let (sender, connections) = watch::channel(enrollment.connect().await?);
+    let (sender, connections) = watch::channel(enrollment.connect()?);
     let rest = Rest::new(Member::client(connections));
     let load = (0..4).map(|_| async {
         loop {
@@ -68,7 +68,7 @@ async fn no_request_is_lost_in_ten_rotations(servers: Arc<Servers>) -> Result<()
         for _ in 0..10 {
             enrollment.renew().await?;
             let old = sender
-                .send_replace(enrollment.connect().await?)
+                .send_replace(enrollment.connect()?)
                 .context("no certificate")?;
             ensure!(Some(old.certificate) != enrollment.store.certificate()?);
             rest.get(&works("edge-1")).await?.ok()?;
@@ -158,7 +158,7 @@ async fn a_certificate_is_only_used_for_its_hub_and_its_key(servers: Arc<Servers
         let renamed = Kubeconfig::from_yaml(&bootstrap.replace(": hub\n", &format!(": {name}\n")))?;
         let mut enrollment = enrollment(&hub);
         enrollment.bootstrap = Some(Bootstrap::Inline(Box::new(renamed)));
-        ensure!(enrollment.connect().await?.is_some() == is_same, "{name}");
+        ensure!(enrollment.connect()?.is_some() == is_same, "{name}");
     }
 
     let agent = hub.join(&hub.token("").await?, "edge-2", "edge-2")?;

@@ -31,9 +31,6 @@ pub(crate) enum ApiError {
     /// The request timed out.
     #[error("the API server cannot be reached: no answer within {} s", .0.as_secs())]
     TimedOut(Duration),
-    /// Authentication failed. The details are omitted because they may contain secrets.
-    #[error("the client cannot authenticate to the API server")]
-    Login,
     /// The request could not be built, or the response could not be parsed.
     #[error("{0}")]
     Malformed(String),
@@ -145,7 +142,7 @@ impl ApiError {
 
     /// The server was not reached, so further requests should wait.
     pub(crate) const fn is_unreachable(&self) -> bool {
-        matches!(self, Self::Unreachable(_) | Self::TimedOut(_) | Self::Login)
+        matches!(self, Self::Unreachable(_) | Self::TimedOut(_))
     }
 
     /// Returns when to retry. Even a rejection is retried, because permissions and webhooks change.
@@ -178,8 +175,6 @@ impl From<kube::Error> for ApiError {
     fn from(error: kube::Error) -> Self {
         match error {
             kube::Error::Api(status) => Self::Refused(status),
-            // The output of a credential plugin is part of these texts.
-            kube::Error::Auth(_) => Self::Login,
             kube::Error::Service(error) => Self::Unreachable(innermost(error.as_ref())),
             kube::Error::HyperError(error) => Self::Unreachable(innermost(&error)),
             other => Self::Malformed(other.to_string()),

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::ListParams;
-use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError, NamedCluster};
+use kube::config::{Kubeconfig, KubeconfigError, NamedCluster};
 use kube::{Api, Client, Config};
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants::CLUSTER_NAME_LABEL_KEY;
@@ -158,7 +158,7 @@ impl Enrollment {
     /// # Errors
     ///
     /// Fails if the files are unusable.
-    pub async fn connect(&self) -> Result<Option<Connection>, EnrollmentError> {
+    pub fn connect(&self) -> Result<Option<Connection>, EnrollmentError> {
         let Some(certificate) = self
             .store
             .certificate()?
@@ -172,7 +172,7 @@ impl Enrollment {
         {
             return Ok(None);
         }
-        let client = Client::try_from(config(own).await?)?;
+        let client = muster_kubeclient::client(config(own)?)?;
         Ok(Some(Connection {
             client,
             certificate,
@@ -195,7 +195,7 @@ impl Enrollment {
     ) -> Result<Duration, EnrollmentError> {
         self.store.recover()?;
         let mut working = None;
-        if let Some(connection) = self.connect().await? {
+        if let Some(connection) = self.connect()? {
             publish(connection.clone());
             working = self
                 .hub_time(&connection)
@@ -212,10 +212,7 @@ impl Enrollment {
         } else {
             self.join(waiting).await?;
         }
-        let connection = self
-            .connect()
-            .await?
-            .ok_or(EnrollmentError::NoCredentials)?;
+        let connection = self.connect()?.ok_or(EnrollmentError::NoCredentials)?;
         let (cluster, expires) = (self.store.cluster(), connection.certificate.not_after);
         info!(cluster, %expires, "received a certificate");
         publish(connection);
@@ -228,7 +225,7 @@ impl Enrollment {
     ///
     /// Fails if the hub is unreachable or refuses.
     pub async fn renew(&self) -> Result<(), EnrollmentError> {
-        let client = quick_client(self.own_kubeconfig()?).await?;
+        let client = quick_client(self.own_kubeconfig()?)?;
         let pem = self.request(client, "-renewal", |_| {}).await?;
         Ok(self.store.save_certificate(&pem)?)
     }
@@ -248,7 +245,7 @@ impl Enrollment {
                         Err(error.into())
                     };
                 };
-                probe(&quick_client(bootstrap).await?, "/api").await?;
+                probe(&quick_client(bootstrap)?, "/api").await?;
                 let Ok(response) = probe(&own.client, "/api").await else {
                     return Ok(None);
                 };
@@ -262,10 +259,8 @@ impl Enrollment {
     /// Adopts the CAs that the hub publishes, and returns whether the certificate is from a CA that
     /// is being replaced.
     async fn follow_ca(&self, own: &Connection) -> Result<bool, EnrollmentError> {
-        let maps: Api<ConfigMap> = Api::namespaced(
-            quick_client(self.own_kubeconfig()?).await?,
-            names::CA_NAMESPACE,
-        );
+        let maps: Api<ConfigMap> =
+            Api::namespaced(quick_client(self.own_kubeconfig()?)?, names::CA_NAMESPACE);
         let bundle = match maps.get(names::CA_CONFIG_MAP).await {
             Ok(map) => map
                 .data
@@ -294,7 +289,7 @@ impl Enrollment {
             .bootstrap_kubeconfig()?
             .ok_or(EnrollmentError::NoCredentials)?;
         let hub = hub_entry(&bootstrap)?.clone();
-        let client = quick_client(bootstrap).await?;
+        let client = quick_client(bootstrap)?;
         let mut cluster = ManagedCluster::default();
         cluster.metadata.name = Some(self.store.cluster().to_owned());
         cluster.metadata.labels = Some(self.labels.clone());
@@ -412,14 +407,13 @@ fn hub_id(kubeconfig: &Kubeconfig) -> Result<(String, String), EnrollmentError> 
     Ok((hub.name.clone(), server.ok_or(EnrollmentError::NoServer)?))
 }
 
-async fn config(kubeconfig: Kubeconfig) -> Result<Config, EnrollmentError> {
-    let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await;
-    Ok(config.map_err(Box::new)?)
+fn config(kubeconfig: Kubeconfig) -> Result<Config, EnrollmentError> {
+    Ok(muster_kubeclient::config(kubeconfig, None).map_err(Box::new)?)
 }
 
 /// Returns a client for requests that are not watches.
-pub(super) async fn quick_client(kubeconfig: Kubeconfig) -> Result<Client, EnrollmentError> {
-    let mut config = config(kubeconfig).await?;
+pub(super) fn quick_client(kubeconfig: Kubeconfig) -> Result<Client, EnrollmentError> {
+    let mut config = config(kubeconfig)?;
     config.read_timeout = Some(READ_TIMEOUT);
-    Ok(Client::try_from(config)?)
+    Ok(muster_kubeclient::client(config)?)
 }

@@ -80,16 +80,15 @@ async fn choose<F: Future<Output = Answer>>(
 /// Asks the hub of a bootstrap kubeconfig, or else the current one.
 async fn ask(enrollment: &Enrollment, file: Option<&PathBuf>) -> Result<Answer, EnrollmentError> {
     let client = if let Some(file) = file {
-        quick_client(Kubeconfig::read_from(file).map_err(Box::new)?).await?
-    } else if let Some(connection) = enrollment.connect().await? {
+        quick_client(Kubeconfig::read_from(file).map_err(Box::new)?)?
+    } else if let Some(connection) = enrollment.connect()? {
         connection.client
     } else {
         quick_client(
             enrollment
                 .bootstrap_kubeconfig()?
                 .ok_or(EnrollmentError::NoCredentials)?,
-        )
-        .await?
+        )?
     };
     let cluster = Api::<ManagedCluster>::all(client)
         .get_opt(enrollment.store.cluster())

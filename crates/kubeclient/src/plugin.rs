@@ -1,0 +1,103 @@
+//! Runs a credential plugin. Its arguments, environment and output may be secret, so no error has them.
+
+use std::io::{ErrorKind, IsTerminal};
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kube::config::{ExecConfig, ExecInteractiveMode};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::io::AsyncReadExt;
+use tokio::process::Command;
+
+/// A plugin may have to reach its provider. One on a terminal may wait for a person, without a limit.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const MAX_OUTPUT_BYTES: u64 = 1 << 20;
+
+/// The `status` of an `ExecCredential`.
+#[derive(Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Issued {
+    pub(crate) token: Option<String>,
+    pub(crate) client_certificate_data: Option<String>,
+    pub(crate) client_key_data: Option<String>,
+    pub(crate) expiration_timestamp: Option<Timestamp>,
+}
+
+#[derive(Deserialize)]
+struct Output {
+    status: Issued,
+}
+
+pub(crate) async fn run(plugin: &ExecConfig) -> Result<Issued, String> {
+    let program = plugin.command.as_deref().unwrap_or_default();
+    let name = Path::new(program).file_name().unwrap_or_default().display();
+    let is_interactive = plugin.interactive_mode != Some(ExecInteractiveMode::Never)
+        && std::io::stdin().is_terminal()
+        && std::io::stderr().is_terminal();
+    let limit = if is_interactive {
+        Duration::MAX
+    } else {
+        TIMEOUT
+    };
+    let output = tokio::time::timeout(limit, output(plugin, program, is_interactive)).await;
+    let output = output.unwrap_or_else(|_| Err(format!("did not finish within {TIMEOUT:?}")));
+    let issued = output.and_then(|output| {
+        let parsed = serde_json::from_slice::<Output>(&output).ok();
+        let parsed = parsed.or_else(|| serde_saphyr::from_slice(&output).ok());
+        parsed
+            .map(|output| output.status)
+            .filter(|it| it.token.is_some() || it.client_certificate_data.is_some())
+            .ok_or_else(|| "printed no ExecCredential with a token or a certificate".to_owned())
+    });
+    issued.map_err(|why| format!("the credential plugin {name} {why}"))
+}
+
+async fn output(
+    plugin: &ExecConfig,
+    program: &str,
+    is_interactive: bool,
+) -> Result<Vec<u8>, String> {
+    let mut info = json!({"apiVersion": plugin.api_version, "kind": "ExecCredential",
+        "spec": {"interactive": is_interactive}});
+    if plugin.provide_cluster_info {
+        info["spec"]["cluster"] = json!(plugin.cluster);
+    }
+    let variables = plugin.env.iter().flatten();
+    let terminal = if is_interactive {
+        Stdio::inherit
+    } else {
+        Stdio::null
+    };
+    let mut command = Command::new(program);
+    command
+        .args(plugin.args.iter().flatten())
+        .envs(variables.filter_map(|it| it.get("name").zip(it.get("value"))))
+        .env("KUBERNETES_EXEC_INFO", info.to_string())
+        .stdin(terminal())
+        .stderr(terminal())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true);
+    for name in plugin.drop_env.iter().flatten() {
+        command.env_remove(name);
+    }
+    let failed = |error: std::io::Error| match (error.kind(), &plugin.install_hint) {
+        (ErrorKind::NotFound, Some(hint)) => format!("is not installed: {}", hint.trim()),
+        (ErrorKind::NotFound, None) => "is not installed".to_owned(),
+        _ => format!("cannot run: {error}"),
+    };
+    let (mut child, mut output) = (command.spawn().map_err(failed)?, Vec::new());
+    if let Some(stdout) = child.stdout.take() {
+        let mut stdout = stdout.take(MAX_OUTPUT_BYTES);
+        stdout.read_to_end(&mut output).await.map_err(failed)?;
+        if stdout.limit() == 0 {
+            return Err("printed 1 MiB or more".to_owned());
+        }
+    }
+    match child.wait().await.map_err(failed)? {
+        status if status.success() => Ok(output),
+        status => Err(format!("failed ({status}); run it by hand to see why")),
+    }
+}
