@@ -1486,3 +1486,65 @@ async fn a_status_that_is_ahead_of_the_summary_but_not_of_the_store_is_taken() {
     );
     until(&desired, "the status of the second version", is_done).await;
 }
+
+/// A broker that takes payloads of up to 20,000 bytes, and records the size of each.
+#[derive(Clone, Default)]
+struct Small(Arc<std::sync::Mutex<Vec<usize>>>);
+
+impl Publish for Small {
+    fn publish(&self, it: Outgoing, retain: bool) -> BoxFuture<'_, Result<(), PublishError>> {
+        let (topic, bytes, limit) = (it.topic, it.message.payload.len(), 20_000);
+        let error = (bytes > limit).then_some(PublishError::TooLarge {
+            topic,
+            bytes,
+            limit,
+        });
+        if error.is_none() && !retain {
+            self.0.lock().unwrap().push(bytes);
+        }
+        std::future::ready(error.map_or(Ok(()), Err)).boxed()
+    }
+}
+
+impl Bus for Small {
+    fn open(&self, _: Session) -> Connection {
+        let (sender, events) = tokio::sync::mpsc::channel(1);
+        tokio::spawn(async move {
+            sender.send(BusEvent::Subscribed).await.unwrap();
+            sender.closed().await;
+        });
+        let publisher = Publisher::new(self.clone());
+        Connection { publisher, events }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resync_request_is_split_to_fit_the_broker() {
+    let (bus, local) = (Small::default(), store());
+    for index in 0..1_000 {
+        let mut held = thing(&format!("{index:036}"), "edge-a");
+        held.source = Some("hub".to_owned());
+        local.put(held);
+    }
+    let _agent = agent_of("edge-a", &local).subscribe(&bus);
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let sent: usize = bus.0.lock().unwrap().iter().sum();
+    assert!(sent > 36 * 1_000, "{sent}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unanswered_first_request_to_a_grpc_server_is_repeated_once() {
+    for (is_direct, requests) in [(true, 2), (false, 1)] {
+        let agent = Agent::new("edge-a", "edge-a", Dialect::Enhancement, codec()).unwrap();
+        let (bus, options) = (
+            Small::default(),
+            ClientOptions {
+                is_direct,
+                ..options()
+            },
+        );
+        let _agent = AgentClient::new(agent, store(), options).subscribe(&bus);
+        tokio::time::sleep(Duration::from_secs(8)).await;
+        assert_eq!(bus.0.lock().unwrap().len(), requests);
+    }
+}

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use jiff::Timestamp;
 use muster_api::{ResourceId, SourceId};
@@ -196,6 +198,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
             store,
             source_seen_since: watch::Sender::new(None),
             is_direct: options.is_direct,
+            has_heard: AtomicBool::new(false),
             drop_log: DropLog::default(),
             repeats: Repeats::default(),
         };
@@ -260,7 +263,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
     ///
     /// Fails if the request has no topic or the broker does not confirm it.
     pub async fn resync(&self) -> Result<(), ClientError<C::Error>> {
-        for request in self.core.side.request()? {
+        for request in self.core.side.request(self.core.max_request_bytes())? {
             self.core.publish(request).await?;
         }
         Ok(())
@@ -274,12 +277,14 @@ pub(super) struct AgentSide<C, S> {
     source_seen_since: watch::Sender<Option<Timestamp>>,
     /// See [`ClientOptions::is_direct`].
     is_direct: bool,
+    /// Whether the server has sent anything but its presence on this connection.
+    has_heard: AtomicBool,
     drop_log: DropLog,
     repeats: Repeats,
 }
 
 impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
-    fn request(&self) -> Result<Vec<Outgoing>, TopicError> {
+    fn request(&self, max_bytes: usize) -> Result<Vec<Outgoing>, TopicError> {
         let mut stored = self.store.entries();
         // If the topics reach only one source, omit other sources' resources. It would treat them
         // as orphans and delete them.
@@ -291,7 +296,9 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
             version: stored.version,
         });
         let versions = versions.collect();
-        let requests = self.agent.resync_requests(&ResourceVersions { versions })?;
+        let requests = self
+            .agent
+            .resync_parts(&ResourceVersions { versions }, max_bytes)?;
         Ok(requests.into_iter().map(|it| self.marked(it)).collect())
     }
 
@@ -398,8 +405,12 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         self.agent.presence(true)
     }
 
-    fn requests(&self, _: Recipients<'_>) -> Result<Requests<'_>, TopicError> {
-        Ok(Box::new(self.request()?.into_iter()))
+    fn requests(&self, recipients: Recipients<'_>) -> Result<Requests<'_>, TopicError> {
+        Ok(Box::new(self.request(recipients.max_bytes)?.into_iter()))
+    }
+
+    fn may_have_missed_answers(&self) -> bool {
+        self.is_direct && !self.has_heard.load(Relaxed)
     }
 
     async fn handle(
@@ -416,6 +427,8 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
                 ToAgent::Presence(SourcePresence { connected: false })
             );
             self.set_source_online(!gone);
+            let is_presence = matches!(received, ToAgent::Presence(_));
+            self.has_heard.fetch_or(!is_presence, Relaxed);
         }
         match received {
             Ok(ToAgent::Presence(_)) => Ok(Handled::Done("presence")),
@@ -516,6 +529,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
 
     /// Resets presence, which is only valid for one connection.
     fn connected(&self, _: bool) {
+        self.has_heard.store(false, Relaxed);
         self.set_source_online(false);
     }
 }

@@ -1,6 +1,8 @@
 //! The tasks that serve a connection: receiving, resyncing and sending.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -38,6 +40,11 @@ const MAX_BATCH: usize = 64;
 const MAX_STORING: usize = 64;
 const MAX_STORING_BYTES: usize = 1 << 20;
 
+/// When the first resync request is repeated if its answers may have been lost.
+const REPEAT_AFTER: Duration = Duration::from_secs(2);
+/// The room in a packet for a request's topic and attributes.
+const ENVELOPE_BYTES: usize = 2048;
+
 const STATUS_RESYNC_REQUEST: &str = "status.resync_request";
 
 /// State shared by the tasks of a client.
@@ -58,6 +65,8 @@ pub(super) struct Core<S> {
     store_failures: watch::Sender<u64>,
     /// Times and UIDs of recent successful sends.
     recent: Mutex<VecDeque<(Instant, ResourceId)>>,
+    /// The broker's size limit, once a resync request has exceeded it.
+    max_packet_bytes: AtomicUsize,
 }
 
 /// A guard that keeps a client connected until it is dropped.
@@ -89,7 +98,19 @@ impl<S: Side> Core<S> {
             sessions: watch::Sender::new(0),
             store_failures: watch::Sender::new(0),
             recent: Mutex::default(),
+            max_packet_bytes: AtomicUsize::new(usize::MAX),
         })
+    }
+
+    pub(super) fn max_request_bytes(&self) -> usize {
+        let limit = self.max_packet_bytes.load(Relaxed);
+        limit.saturating_sub(ENVELOPE_BYTES).max(ENVELOPE_BYTES)
+    }
+
+    /// Makes later resync requests fit if this one was too large. Returns whether that is news.
+    fn learn_limit(&self, error: &PublishError) -> bool {
+        matches!(error, PublishError::TooLarge { limit, .. }
+            if self.max_packet_bytes.fetch_min(*limit, Relaxed) > *limit)
     }
 
     pub(super) fn state(&self) -> watch::Receiver<ConnectionState> {
@@ -309,7 +330,7 @@ impl<S: Side> Core<S> {
                 .resync_interval
                 .map(|pause| after(jittered(pause)))
         };
-        let mut due = periodically();
+        let (mut due, mut repeat_at) = (periodically(), None);
         loop {
             tokio::select! {
                 changed = resync_triggers.changed() => {
@@ -330,6 +351,12 @@ impl<S: Side> Core<S> {
                     continue;
                 }
                 () = sleep_until(due) => {}
+                () = sleep_until(repeat_at) => {
+                    repeat_at = None;
+                    if !self.side.may_have_missed_answers() {
+                        continue;
+                    }
+                }
             }
             resync_triggers.mark_unchanged();
             due = periodically();
@@ -340,6 +367,9 @@ impl<S: Side> Core<S> {
             let session = *self.sessions.borrow();
             match Box::pin(self.resync_now(announced_session < session)).await {
                 Ok(()) => {
+                    if announced_session < session && self.side.may_have_missed_answers() {
+                        repeat_at = Some(after(REPEAT_AFTER));
+                    }
                     announced_session = session;
                     backoff = self::backoff();
                     self.set_refused(None);
@@ -389,8 +419,12 @@ impl<S: Side> Core<S> {
         if !new_peers.is_empty() {
             self.repeat_presence(&publisher).await;
         }
-        let all = true;
-        let requests = self.side.requests(Recipients { new_peers, all })?;
+        let (all, max_bytes) = (true, self.max_request_bytes());
+        let requests = self.side.requests(Recipients {
+            new_peers,
+            all,
+            max_bytes,
+        })?;
         let mut result = Ok(());
         for request in requests {
             match publisher.publish(request).await {
@@ -398,7 +432,10 @@ impl<S: Side> Core<S> {
                 // The next subscription triggers a resync.
                 Err(error) if error.is_connection_error() => return Ok(()),
                 // Continue with the other clusters.
-                Err(error) => result = Err(ResyncError::Publish(error)),
+                Err(error) => {
+                    self.learn_limit(&error);
+                    result = Err(ResyncError::Publish(error));
+                }
             }
         }
         if result.is_ok() {
@@ -434,14 +471,21 @@ impl<S: Side> Core<S> {
 
     async fn resync_peers(&self, publisher: &Publisher, new_peers: &BTreeSet<String>) {
         self.repeat_presence(publisher).await;
-        let all = false;
-        let requests = match self.side.requests(Recipients { new_peers, all }) {
+        let (all, max_bytes) = (false, self.max_request_bytes());
+        let requests = match self.side.requests(Recipients {
+            new_peers,
+            all,
+            max_bytes,
+        }) {
             Ok(requests) => requests,
             Err(error) => return warn!(%error, "failed to build resync requests"),
         };
         for request in requests {
             if let Err(error) = publisher.publish(request).await {
                 debug!(%error, "failed to send a resync request");
+                if self.learn_limit(&error) {
+                    self.request_resync();
+                }
                 // The next subscription triggers a resync.
                 if error.is_connection_error() {
                     return;

@@ -57,6 +57,8 @@ pub(super) struct Recipients<'a> {
     pub(super) new_peers: &'a BTreeSet<String>,
     /// Whether all known peers are included.
     pub(super) all: bool,
+    /// The largest payload that the broker is known to take.
+    pub(super) max_bytes: usize,
 }
 
 /// Resync requests that are built as they are sent. Those for a million works take 130 MB.
@@ -95,6 +97,11 @@ pub(super) trait Side: Send + Sync + 'static {
     ) -> impl Future<Output = ()> + Send;
     /// Returns whether the recipient is known to have what was last sent for a resource.
     fn is_delivered(&self, _uid: &str) -> bool {
+        false
+    }
+    /// Returns whether the server may have answered a resync request before it had registered
+    /// this client, as OCM's gRPC server does.
+    fn may_have_missed_answers(&self) -> bool {
         false
     }
     /// Reports that a resource cannot be sent until it changes.

@@ -473,7 +473,11 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
     }
 
     /// Returns the requests for the statuses of one cluster.
-    fn requests_to(&self, cluster: ClusterName) -> impl Iterator<Item = Outgoing> {
+    fn requests_to(
+        &self,
+        cluster: ClusterName,
+        max_bytes: usize,
+    ) -> impl Iterator<Item = Outgoing> {
         let mut known = self.store.status_hashes(&cluster);
         // An orphan is deleted in answer to its status, so a quiet agent has to be asked for that.
         let orphans = self.orphans.of(&cluster).into_iter();
@@ -481,7 +485,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
             id,
             hash: String::new(),
         }));
-        let parts = self.source.resync_parts(cluster.clone(), known);
+        let parts = self.source.resync_parts(cluster.clone(), known, max_bytes);
         parts.map_while(move |part| {
             if let Err(error) = &part {
                 warn!(cluster = cluster.as_str(), %error, "failed to build a resync request, skipping the cluster");
@@ -598,7 +602,10 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         clusters.extend(recipients.new_peers.iter().map(ClusterName::from));
         // One request per cluster, because a broadcast would expose every cluster's list to all
         // agents. A cluster without works gets an empty list, which requests everything.
-        let requests = clusters.into_iter().flat_map(|it| self.requests_to(it));
+        let max_bytes = recipients.max_bytes;
+        let requests = clusters
+            .into_iter()
+            .flat_map(move |it| self.requests_to(it, max_bytes));
         Ok(Box::new(broadcast.into_iter().chain(requests)))
     }
 

@@ -225,12 +225,21 @@ impl<C: Codec> Agent<C> {
     ///
     /// Fails if the request has no valid topic.
     pub fn resync_requests(&self, own: &ResourceVersions) -> Result<Vec<Outgoing>, TopicError> {
+        self.resync_parts(own, usize::MAX)
+    }
+
+    /// Like [`Self::resync_requests`], with payloads of at most `max_bytes`.
+    pub(crate) fn resync_parts(
+        &self,
+        own: &ResourceVersions,
+        max_bytes: usize,
+    ) -> Result<Vec<Outgoing>, TopicError> {
         let event_type = EventType::new(
             self.codec.data_type(),
             SubResource::Spec,
             Action::ResyncRequest,
         );
-        let parts = split_versions(own, MAX_REQUEST_BYTES);
+        let parts = split_versions(own, max_bytes.min(MAX_REQUEST_BYTES));
         let (total, id) = (parts.len(), (self.stamps)().id);
         parts
             .iter()

@@ -198,7 +198,8 @@ impl<C: Codec> Source<C> {
         cluster: &str,
         known: StatusHashes,
     ) -> Result<Vec<Outgoing>, TopicError> {
-        self.resync_parts(cluster.into(), known).collect()
+        self.resync_parts(cluster.into(), known, usize::MAX)
+            .collect()
     }
 
     /// Like [`Self::resync_requests`], but encodes each message when it is needed.
@@ -206,13 +207,14 @@ impl<C: Codec> Source<C> {
         &self,
         cluster: ClusterName,
         known: StatusHashes,
+        max_bytes: usize,
     ) -> impl Iterator<Item = Result<Outgoing, TopicError>> {
         let event_type = EventType::new(
             self.codec.data_type(),
             SubResource::Status,
             Action::ResyncRequest,
         );
-        let parts = split_hashes(known, MAX_REQUEST_BYTES);
+        let parts = split_hashes(known, max_bytes.min(MAX_REQUEST_BYTES));
         let total = parts.len();
         parts.into_iter().zip(1..).map(move |(part, number)| {
             // Serializing strings cannot fail.

@@ -10,10 +10,7 @@ use http::{HeaderValue, Uri};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use muster_cloudevents::bus::tls::{TlsError, TlsSource};
-use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_util::either::Either;
+use muster_net::client::Connector;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::channel::Channel;
@@ -130,24 +127,15 @@ impl Dialer {
             })
     }
 
-    async fn connect(&self, tls: Option<Arc<rustls::ClientConfig>>) -> io::Result<Channel> {
-        let host = self
-            .origin
-            .host()
-            .unwrap_or_default()
-            .trim_matches(['[', ']']);
-        let socket = TcpStream::connect((host, self.origin.port_u16().unwrap_or_default())).await?;
-        socket.set_nodelay(true)?;
-        let stream = match tls {
-            None => Either::Left(socket),
-            Some(config) => {
-                let mut config = Arc::unwrap_or_clone(config);
-                config.alpn_protocols = vec![b"h2".to_vec()];
-                let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-                let connector = TlsConnector::from(Arc::new(config));
-                Either::Right(Box::new(connector.connect(name, socket).await?))
-            }
-        };
+    async fn connect(&self, mut tls: Option<Arc<rustls::ClientConfig>>) -> io::Result<Channel> {
+        if let Some(tls) = &mut tls {
+            Arc::make_mut(tls).alpn_protocols = vec![b"h2".to_vec()];
+        }
+        let (host, port) = (self.origin.host(), self.origin.port_u16());
+        let connector = Connector::new(tls);
+        let stream = connector
+            .connect(host.unwrap_or_default(), port.unwrap_or_default())
+            .await?;
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder
             .timer(TokioTimer::new())

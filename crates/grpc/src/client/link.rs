@@ -1,6 +1,7 @@
 //! Publishes on the current connection.
 
 use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -14,13 +15,13 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-use super::channel::Channel;
+use super::calls::Calls;
 use crate::proto::{CloudEvent, DEFAULT_MAX_BYTES, PublishRequest};
 
 /// A subscribed connection.
 #[derive(Debug, Clone)]
 pub(super) struct Link {
-    pub(super) channel: Channel,
+    pub(super) calls: Arc<Calls>,
     /// The server's size limit. Only a muster hub announces it.
     pub(super) announced_max_bytes: Option<usize>,
     pub(super) timeout: Duration,
@@ -47,10 +48,14 @@ impl Link {
                 limit,
             });
         }
-        let call = timeout(self.timeout, self.channel.publish(request));
+        let call = timeout(self.timeout, self.calls.publish(request));
         let error = match self.ended.run_until_cancelled(call).await {
-            Some(Ok(Ok(()))) => return Ok(()),
-            Some(Ok(Err(status))) if !is_transport_error(&status) => {
+            Some(Ok(Some(Ok(())))) => return Ok(()),
+            Some(Ok(Some(Err(status)))) => {
+                // The next connection reads the credentials again.
+                if status.code() == Code::Unauthenticated {
+                    self.ended.cancel();
+                }
                 return Err(PublishError::Refused {
                     topic,
                     reason: describe(&status),
@@ -58,16 +63,11 @@ impl Link {
                 });
             }
             Some(Err(_)) => PublishError::TimedOut(self.timeout),
-            Some(Ok(Err(_))) | None => PublishError::Lost,
+            Some(Ok(None)) | None => PublishError::Lost,
         };
         self.ended.cancel();
         Err(error)
     }
-}
-
-/// A status from the server has no source.
-fn is_transport_error(status: &Status) -> bool {
-    status.source().is_some()
 }
 
 fn is_permanent(status: &Status) -> bool {
@@ -75,7 +75,8 @@ fn is_permanent(status: &Status) -> bool {
         Code::InvalidArgument | Code::OutOfRange => true,
         // This is how grpc-go reports an oversized message.
         Code::ResourceExhausted => status.message().contains("larger than max"),
-        _ => false,
+        // A balancer finds it too large.
+        _ => status.message().ends_with("HTTP status code 413"),
     }
 }
 

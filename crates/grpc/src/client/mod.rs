@@ -3,6 +3,7 @@
 //! A connection has one subscription. When that ends, the driver connects again, and the client
 //! resyncs. Topics play no part: the server routes by the attributes of each event.
 
+mod calls;
 mod channel;
 mod dialer;
 mod link;

@@ -1,6 +1,7 @@
 //! One connection, from dialing to its end.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use muster_cloudevents::bus::{BusEvent, Delivery};
@@ -13,6 +14,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Status, Streaming};
 use tracing::{info, warn};
 
+use super::calls::Calls;
 use super::dialer::{DialError, Dialer};
 use super::link::{Link, describe};
 use crate::proto::{CloudEvent, HEARTBEAT, SubscriptionRequest, header};
@@ -39,7 +41,7 @@ pub(super) enum SessionEnd {
     Ended,
     #[error("stream timeout: no heartbeat received for {0:?}")]
     NoHeartbeat(Duration),
-    #[error("the server did not answer a publish")]
+    #[error("the server did not answer a publish, or rejected its credentials")]
     PublishFailed,
     #[error("the credentials have changed")]
     NewCredentials,
@@ -80,7 +82,7 @@ impl Session {
         let ended = CancellationToken::new();
         let _ends_publishes = ended.clone().drop_guard();
         self.link.send_replace(Some(Link {
-            channel,
+            calls: Arc::new(Calls::new(self.dialer.clone(), channel.clone())),
             announced_max_bytes: number(&headers, header::MAX_BYTES),
             timeout: options.publish_timeout,
             ended: ended.clone(),

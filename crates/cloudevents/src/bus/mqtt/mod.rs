@@ -4,11 +4,13 @@
 //! broker needs no persistence. A message counts as sent once the broker acknowledges it. Received
 //! messages are acknowledged after they are handled.
 
+mod address;
 mod config;
 #[cfg(feature = "mqtt")]
 mod driver;
 mod options;
 
+pub use address::{AddressError, BrokerAddress};
 pub use config::DriverConfig;
 #[cfg(feature = "mqtt")]
 pub use driver::Mqtt;

@@ -8,7 +8,7 @@ use crate::bus::tls::Tls;
 /// Options for connecting to a broker.
 #[derive(Clone)]
 pub struct MqttOptions {
-    /// Host and port.
+    /// Host and port, or a URL. See [`BrokerAddress`](super::BrokerAddress).
     pub broker: String,
     /// Client ID. Must be unique among connected clients.
     pub client_id: String,

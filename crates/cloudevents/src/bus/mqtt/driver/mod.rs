@@ -5,8 +5,10 @@ mod reader;
 mod session;
 mod session_end;
 mod size_limit;
+mod transport;
 mod wire;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,8 +22,8 @@ use tracing::{info, warn};
 use self::link::LinkSlot;
 use self::session_end::SessionEnd;
 use self::size_limit::InferredSizeLimit;
-use super::MqttOptions;
-use crate::bus::tls::{TlsError, TlsSource};
+use super::{BrokerAddress, MqttOptions};
+use crate::bus::tls::{Tls, TlsError, TlsSource};
 use crate::bus::{Bus, BusEvent, Connection, Publisher, RECEIVE_WINDOW, Session};
 
 /// Minimum delay after a session takeover. Limits how often two clients disconnect each other.
@@ -41,7 +43,24 @@ const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
 /// ```
 #[derive(Debug, Clone)]
 pub struct Mqtt {
-    options: Arc<MqttOptions>,
+    options: Arc<Options>,
+}
+
+/// All options of the driver.
+#[derive(Debug, Clone)]
+struct Options {
+    base: MqttOptions,
+    alpn: Vec<String>,
+    password_file: Option<PathBuf>,
+    max_sent_bytes: usize,
+}
+
+impl std::ops::Deref for Options {
+    type Target = MqttOptions;
+
+    fn deref(&self) -> &MqttOptions {
+        &self.base
+    }
 }
 
 impl Mqtt {
@@ -51,13 +70,46 @@ impl Mqtt {
     /// # Errors
     ///
     /// Fails if the certificates or the key cannot be loaded.
-    pub fn new(options: MqttOptions) -> Result<Self, TlsError> {
+    pub fn new(mut options: MqttOptions) -> Result<Self, TlsError> {
+        if options
+            .broker
+            .parse()
+            .is_ok_and(|it: BrokerAddress| it.needs_tls)
+        {
+            options.tls.get_or_insert_with(Tls::default);
+        }
         if let Some(tls) = &options.tls {
             TlsSource::new(tls.clone()).load()?;
         }
         Ok(Self {
-            options: Arc::new(options),
+            options: Arc::new(Options {
+                base: options,
+                alpn: Vec::new(),
+                password_file: None,
+                max_sent_bytes: usize::MAX,
+            }),
         })
+    }
+
+    /// Offers these protocols in the TLS handshake, for brokers that share port 443.
+    #[must_use]
+    pub fn with_alpn(mut self, protocols: Vec<String>) -> Self {
+        Arc::make_mut(&mut self.options).alpn = protocols;
+        self
+    }
+
+    /// Reads the password from this file for each connection, unless the file is unreadable.
+    #[must_use]
+    pub fn with_password_file(mut self, file: Option<PathBuf>) -> Self {
+        Arc::make_mut(&mut self.options).password_file = file;
+        self
+    }
+
+    /// Sends no larger packet, for brokers that accept less than they announce.
+    #[must_use]
+    pub fn with_max_sent_bytes(mut self, bytes: usize) -> Self {
+        Arc::make_mut(&mut self.options).max_sent_bytes = bytes;
+        self
     }
 }
 
@@ -81,7 +133,7 @@ impl Bus for Mqtt {
 
 /// The task that maintains a connection.
 struct Driver {
-    options: Arc<MqttOptions>,
+    options: Arc<Options>,
     session: Session,
     link_slot: LinkSlot,
     events: mpsc::Sender<BusEvent>,

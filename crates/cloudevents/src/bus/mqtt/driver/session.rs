@@ -15,18 +15,16 @@ use mqtt5_protocol::packet::publish::PublishPacket;
 use mqtt5_protocol::packet::suback::{SubAckPacket, SubAckReasonCode};
 use mqtt5_protocol::{QoS, ReasonCode};
 use tokio::io::{AsyncWriteExt, WriteHalf};
-use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
-use tokio_rustls::TlsConnector;
 use tracing::info;
 
 use super::link::{AwaitingAck, Command, InFlight, Link, LinkSlot, Nack, Sent, lock};
 use super::reader::{Reader, Stream};
 use super::session_end::SessionEnd;
 use super::size_limit::InferredSizeLimit;
-use super::wire;
-use crate::bus::mqtt::MqttOptions;
+use super::{Options, transport, wire};
+use crate::bus::mqtt::{BrokerAddress, MqttOptions};
 use crate::bus::tls::TlsSource;
 use crate::bus::{BusEvent, Delivery, PublishError, Session};
 
@@ -46,7 +44,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Connects, subscribes and exchanges messages until the connection ends.
 pub(super) async fn run(
-    options: &MqttOptions,
+    options: &Options,
     mut tls: Option<&mut TlsSource>,
     session: &Session,
     retains: bool,
@@ -102,9 +100,10 @@ pub(super) async fn run(
         last_id: 0,
         publish_acks: options.publish_acks,
         retains: retains && wire::can_retain(&connack),
-        max_bytes: connack.maximum_packet_size().map_or(usize::MAX, |limit| {
-            usize::try_from(limit).unwrap_or(usize::MAX)
-        }),
+        max_bytes: (connack.maximum_packet_size())
+            .and_then(|limit| usize::try_from(limit).ok())
+            .unwrap_or(usize::MAX)
+            .min(options.max_sent_bytes),
         size_limit: size_limit.clone(),
         keep_alive,
         write_timeout: options.ack_timeout,
@@ -179,7 +178,7 @@ async fn certificates_changed(tls: Option<&mut TlsSource>) {
 }
 
 async fn dial(
-    options: &MqttOptions,
+    options: &Options,
     tls: Option<&mut TlsSource>,
     session: &Session,
     retains: bool,
@@ -189,27 +188,16 @@ async fn dial(
         broker: broker.clone(),
         error,
     };
-    let tcp = TcpStream::connect(broker).await.map_err(refused)?;
-    // Messages are written whole and should go out immediately.
-    tcp.set_nodelay(true)?;
-    let stream: Box<dyn Stream> = match tls {
-        None => Box::new(tcp),
-        Some(tls) => {
-            let config = tls.load()?;
-            let host = broker
-                .rsplit_once(':')
-                .map_or(broker.as_str(), |(host, _)| host);
-            let name = host.trim_matches(['[', ']']).to_owned();
-            let name = name
-                .try_into()
-                .map_err(|_| SessionEnd::Address(broker.clone()))?;
-            let connector = TlsConnector::from(config);
-            Box::new(connector.connect(name, tcp).await.map_err(refused)?)
-        }
-    };
-    let (read, mut write) = tokio::io::split(stream);
+    let address: BrokerAddress = broker.parse()?;
+    let tls = tls.map(TlsSource::load).transpose()?;
+    let stream = transport::connect(&address, tls, &options.alpn).await;
+    let (read, mut write) = tokio::io::split(stream.map_err(refused)?);
+    let mut login = options.base.clone();
+    if let Some(Ok(text)) = options.password_file.as_ref().map(std::fs::read_to_string) {
+        login.password = Some(text.trim_start_matches('\u{feff}').trim_end().to_owned());
+    }
     write
-        .write_all(&wire::connect(options, session, retains)?)
+        .write_all(&wire::connect(&login, session, retains)?)
         .await?;
     write.flush().await?;
     let mut reader = Reader::new(

@@ -5,6 +5,7 @@ use std::time::Duration;
 use mqtt5_protocol::ReasonCode;
 
 use super::wire::WireError;
+use crate::bus::mqtt::AddressError;
 use crate::bus::tls::TlsError;
 
 /// The reason why a connection ended.
@@ -20,8 +21,8 @@ pub(super) enum SessionEnd {
     },
     #[error("no answer from {broker} within {within:?}")]
     DialTimeout { broker: String, within: Duration },
-    #[error("invalid broker address {0}")]
-    Address(String),
+    #[error("invalid broker address: {0}")]
+    Address(#[from] AddressError),
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error("the broker refused the connection: {0}")]
@@ -67,6 +68,21 @@ fn takeover_or(code: ReasonCode, text: &str) -> String {
 impl SessionEnd {
     pub(super) const fn is_takeover(&self) -> bool {
         matches!(self, Self::Disconnected(ReasonCode::SessionTakenOver, _))
+    }
+
+    /// Returns whether an oversized message may be the cause. Brokers give all kinds of reasons.
+    pub(super) const fn may_be_oversized(&self) -> bool {
+        match self {
+            Self::Disconnected(code, _) => !matches!(
+                code,
+                ReasonCode::PacketTooLarge
+                    | ReasonCode::SessionTakenOver
+                    | ReasonCode::ServerShuttingDown
+                    | ReasonCode::ServerBusy
+                    | ReasonCode::KeepAliveTimeout
+            ),
+            other => matches!(other, Self::UnexpectedEof | Self::Io(_)),
+        }
     }
 
     /// Returns whether the broker closed the connection because of an oversized message.

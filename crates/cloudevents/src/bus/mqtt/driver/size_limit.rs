@@ -65,7 +65,7 @@ impl InferredSizeLimit {
         }
         let harmless = self.accepted().max(ORDINARY_BYTES);
         let suspect = self.suspect.take().filter(|(bytes, _)| *bytes > harmless);
-        if pending <= harmless || !matches!(ended, SessionEnd::UnexpectedEof | SessionEnd::Io(_)) {
+        if pending <= harmless || !ended.may_be_oversized() {
             return ended;
         }
         let closes = suspect.map_or(1, |(_, closes)| closes + 1);
@@ -101,6 +101,18 @@ mod tests {
                 .diagnose(SessionEnd::UnexpectedEof, 500, 100_000)
                 .is_oversized()
         );
+    }
+
+    #[test]
+    fn a_disconnect_with_another_reason_counts_too() {
+        use mqtt5_protocol::ReasonCode::{QuotaExceeded, SessionTakenOver};
+        for (code, is_blamed) in [(QuotaExceeded, true), (SessionTakenOver, false)] {
+            let mut size_limit = InferredSizeLimit::default();
+            let mut ends = (0..SUSPICIOUS_CLOSES).map(|_| {
+                size_limit.diagnose(SessionEnd::Disconnected(code, String::new()), 0, 140_000)
+            });
+            assert_eq!(ends.any(|it| it.is_oversized()), is_blamed);
+        }
     }
 
     #[test]
