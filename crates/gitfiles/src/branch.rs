@@ -1,6 +1,7 @@
 //! Reads files from a branch and commits to it.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::UNIX_EPOCH;
@@ -9,7 +10,7 @@ use gix_hash::ObjectId;
 use gix_object::Kind;
 
 use crate::branches::{Branches, Claim, lock};
-use crate::config::Config;
+use crate::config::{Config, Credentials};
 use crate::error::{GitError, GitErrorKind, Result};
 use crate::local::Local;
 use crate::location::{Location, redacted};
@@ -51,6 +52,7 @@ pub struct Outcome {
 /// repeated.
 pub struct Branch {
     config: Config,
+    password_file: Option<PathBuf>,
     location: Location,
     /// The full name of the branch.
     reference: String,
@@ -109,11 +111,19 @@ impl Branch {
         Self {
             reference: format!("refs/heads/{}", config.branch),
             config,
+            password_file: None,
             location,
             shared,
             vanished: vanished.into(),
             _claim: claim,
         }
+    }
+
+    /// Reads the password from this file for each exchange, unless the file is unreadable.
+    #[must_use]
+    pub fn with_password_file(mut self, file: Option<PathBuf>) -> Self {
+        self.password_file = file;
+        self
     }
 
     /// Lists the regular files below the base folder, sorted. If the branch does not exist yet,
@@ -153,11 +163,21 @@ impl Branch {
     /// After an error the remote is unchanged, unless the connection broke while waiting for the
     /// server's reply.
     pub fn commit(&self, changes: &[Change], message: &str) -> Result<Outcome, GitError> {
-        self.try_commit(changes, message)
+        self.try_commit(changes, message, false)
             .map_err(|kind| error(&self.config, kind))
     }
 
-    fn try_commit(&self, changes: &[Change], message: &str) -> Result<Outcome> {
+    /// Pushes a commit that changes no file.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::commit`].
+    pub fn commit_message(&self, message: &str) -> Result<Outcome, GitError> {
+        self.try_commit(&[], message, true)
+            .map_err(|kind| error(&self.config, kind))
+    }
+
+    fn try_commit(&self, changes: &[Change], message: &str, may_be_empty: bool) -> Result<Outcome> {
         if message.trim().is_empty() || message.contains('\0') {
             return Err(GitErrorKind::Setting {
                 field: "message",
@@ -179,7 +199,7 @@ impl Branch {
                 .map(|tip| remote_state.objects.tree_of(tip))
                 .transpose()?;
             let mut edited = tree::apply(&remote_state.objects, root, &wanted)?;
-            if edited.changed == 0 {
+            if edited.changed == 0 && !may_be_empty {
                 return Ok(Outcome {
                     tries: tried,
                     ..Outcome::default()
@@ -283,9 +303,18 @@ impl Branch {
         }
     }
 
-    const fn wire<'s>(&'s self, store: &'s Store) -> Wire<'s> {
+    fn wire<'s>(&'s self, store: &'s Store) -> Wire<'s> {
+        let mut credentials = self.config.credentials.clone();
+        if let Credentials::Basic { password, .. } = &mut credentials
+            && let Some(Ok(text)) = self.password_file.as_ref().map(std::fs::read_to_string)
+        {
+            text.trim_start_matches('\u{feff}')
+                .trim_end()
+                .clone_into(password);
+        }
         Wire {
             config: &self.config,
+            credentials,
             location: &self.location,
             reference: self.reference.as_str(),
             store,

@@ -36,13 +36,15 @@ pub(super) fn sink_factory(
         ..Config::new(git.url.clone(), git.branch.clone(), work_dir)
     };
     let encrypt = git.encrypt.clone();
-    Ok(Arc::new(GitSinks::new(
+    let sinks = GitSinks::new(
         config,
         git.folder.clone(),
         encrypt,
         branches.clone(),
         git.window,
-    )))
+    );
+    let password_file = git.login.as_ref().map(|(_, file)| file.clone());
+    Ok(Arc::new(sinks.with_password_file(password_file)))
 }
 
 /// Checks the files that a sink refers to. Returns the key and a message for each unusable one.

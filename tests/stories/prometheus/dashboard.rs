@@ -18,6 +18,7 @@ const QUIET: [(&str, &str); 5] = [
         "every user may do everything there",
     ),
     ("muster_rule_git_left_out_total", "there is no git sink"),
+    ("muster_rule_mqtt_left_out_total", "no event is too large"),
     (
         "muster_agent_access_reviews_total",
         "no work has an executor",

@@ -8,6 +8,7 @@
 //! and logged.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +29,7 @@ use tracing::warn;
 use super::secrets::SECRETS;
 use super::sink::{Sink, SinkError, SinkFactory};
 
-const SKIPPED: Metric = Metric::counter(
+pub(super) const SKIPPED: Metric = Metric::counter(
     "muster_rule_git_left_out_total",
     "Object states that a git sink skipped.",
 )
@@ -37,11 +38,12 @@ const SKIPPED: Metric = Metric::counter(
     &[
         ("secret", "no encryption command is configured"),
         ("path", "the name is not a valid file name"),
+        (
+            "refused",
+            "the server takes other commits, but not this file",
+        ),
     ],
 )]);
-
-/// The metrics of Git sinks.
-pub(super) const METRICS: &[Metric] = &[SKIPPED];
 
 /// The timeout of the encryption command, which may call a key server.
 const ENCRYPT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -56,6 +58,7 @@ pub struct GitSinks {
     encrypt: Option<Arc<[String]>>,
     branches: Branches,
     window: Duration,
+    password_file: Option<PathBuf>,
 }
 
 impl GitSinks {
@@ -73,7 +76,15 @@ impl GitSinks {
             encrypt: encrypt.map(Into::into),
             branches,
             window,
+            password_file: None,
         }
+    }
+
+    /// See [`Branch::with_password_file`].
+    #[must_use]
+    pub fn with_password_file(mut self, file: Option<PathBuf>) -> Self {
+        self.password_file = file;
+        self
     }
 }
 
@@ -94,6 +105,7 @@ impl SinkFactory for GitSinks {
                 };
                 self.branches
                     .open(config)
+                    .map(|branch| branch.with_password_file(self.password_file.clone()))
                     .map_err(|error| SinkError::new(error.to_string()))
             }
             Err(error) => Err(SinkError::new(error.to_string())),
@@ -182,9 +194,40 @@ fn commit(branch: &Branch, events: &[Event], encrypt: Option<&[String]>) -> Resu
         .into_iter()
         .map(|(path, content)| Change { path, content })
         .collect();
-    branch
-        .commit(&changes, &message(&summary))
-        .map_err(|error| failed(&error))?;
+    let mut commit = |changes: &[Change], message: &str| match changes {
+        [] => branch.commit_message(message).map(drop),
+        _ => branch.commit(changes, message).map(drop),
+    };
+    push(&mut commit, &changes, &summary).map_err(|error| failed(&error))
+}
+
+/// Commits the changes. If the server refuses them, halves them to find the files that it objects to.
+fn push(
+    commit: &mut impl FnMut(&[Change], &str) -> Result<(), GitError>,
+    changes: &[Change],
+    summary: &[(muster_gitfiles::Operation, ObjectName)],
+) -> Result<(), GitError> {
+    let refusal = |result| match result {
+        Err(GitError {
+            kind: GitErrorKind::Refused { reason },
+            ..
+        }) => Ok(Some(reason)),
+        other => other.map(|()| None),
+    };
+    if refusal(commit(changes, &message(summary)))?.is_none() {
+        return Ok(());
+    }
+    let [Change { path, .. }] = changes else {
+        let half = changes.len() / 2;
+        push(commit, &changes[..half], &summary[..half])?;
+        return push(commit, &changes[half..], &summary[half..]);
+    };
+    // A server that refuses this too refuses everything, and then nothing is skipped.
+    commit(&[], &format!("Note that the server has refused {path}"))?;
+    if let Some(why) = refusal(commit(changes, &message(summary)))? {
+        warn!(file = %path, reason = "refused", why, "object not written to git");
+        metrics::counter!(SKIPPED.name, "reason" => "refused").increment(1);
+    }
     Ok(())
 }
 
@@ -362,6 +405,37 @@ mod tests {
 
     const MAPS: (&str, &str) = ("", "configmaps");
     const MAP: &str = r#"{"kind":"ConfigMap","data":{"b":"2","a":"1"},"metadata":{"name":"a"},"apiVersion":"v1"}"#;
+
+    #[test]
+    fn a_file_is_skipped_only_if_the_server_takes_other_commits() {
+        let name = |name| name_of(&event(Operation::Create, MAPS, name, MAP));
+        let summary = ["a", "bad", "c"].map(|it| (muster_gitfiles::Operation::Create, name(it)));
+        let changes = summary.each_ref().map(|(_, name)| Change {
+            path: name.path().unwrap(),
+            content: Some(b"x".to_vec()),
+        });
+        for is_locked in [true, false] {
+            let mut pushed = Vec::new();
+            let mut commit = |changes: &[Change], _: &str| {
+                let paths = changes.iter().map(|it| it.path.to_string());
+                if is_locked || paths.clone().any(|it| it.contains("bad")) {
+                    let kind = GitErrorKind::Refused {
+                        reason: "hook declined".to_owned(),
+                    };
+                    return Err(GitError {
+                        url: String::new(),
+                        branch: String::new(),
+                        kind,
+                    });
+                }
+                pushed.extend(paths);
+                Ok(())
+            };
+            assert_eq!(push(&mut commit, &changes, &summary).is_err(), is_locked);
+            let others = ["v1/configmaps/ns1/a.yaml", "v1/configmaps/ns1/c.yaml"];
+            assert_eq!(pushed, others[..if is_locked { 0 } else { 2 }]);
+        }
+    }
 
     #[tokio::test]
     async fn each_object_is_a_file_and_each_batch_a_commit() {

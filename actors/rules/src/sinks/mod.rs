@@ -21,10 +21,10 @@ pub use sink::{Sink, SinkError, SinkFactory};
 
 /// The metrics of sinks.
 #[cfg(feature = "git")]
-pub const METRICS: &[Metric] = git::METRICS;
-/// Empty: only Git sinks have metrics of their own.
+pub const METRICS: &[Metric] = &[git::SKIPPED, mqtt::SKIPPED];
+/// The metrics of sinks.
 #[cfg(not(feature = "git"))]
-pub const METRICS: &[Metric] = &[];
+pub const METRICS: &[Metric] = &[mqtt::SKIPPED];
 
 #[cfg(test)]
 mod tests {

@@ -17,14 +17,22 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use muster_api::ClusterName;
-use muster_cloudevents::bus::{Bus, Connection, Publisher, Session};
+use muster_cloudevents::bus::{Bus, Connection, PublishError, Publisher, Session};
 use muster_cloudevents::{Extensions, Message, Outgoing};
+use muster_metrics::Metric;
 use muster_watchrules::rule_events::{Event, Operation};
+use muster_workqueue::Retry;
 use tokio_util::task::AbortOnDropHandle;
+use tracing::warn;
 
 use super::body::Body;
 use super::secrets::refused_in_plain;
 use super::sink::{Sink, SinkError, SinkFactory};
+
+pub(super) const SKIPPED: Metric = Metric::counter(
+    "muster_rule_mqtt_left_out_total",
+    "Events that an mqtt sink skipped because the broker would never take them.",
+);
 
 /// Maximum number of unacknowledged messages.
 const IN_FLIGHT: usize = 64;
@@ -171,6 +179,18 @@ impl MqttSink {
     }
 }
 
+/// Skips an event that the broker would never take, because retrying it would block the others.
+async fn publish(to: &Publisher, outgoing: Outgoing, event: &Event) -> Result<(), PublishError> {
+    match to.publish(outgoing).await {
+        Err(error) if error.retry() == Retry::Never => {
+            warn!(object = %event.key, %error, "event not published");
+            metrics::counter!(SKIPPED.name).increment(1);
+            Ok(())
+        }
+        result => result,
+    }
+}
+
 impl Sink for MqttSink {
     fn deliver<'a>(&'a mut self, events: &'a [Event]) -> BoxFuture<'a, Result<(), SinkError>> {
         async move {
@@ -179,8 +199,8 @@ impl Sink for MqttSink {
                 events.iter().map(|event| self.outgoing(event)).collect();
             let outgoing = outgoing
                 .map_err(|error| SinkError::new(format!("failed to encode event: {error}")))?;
-            stream::iter(outgoing)
-                .map(|outgoing| publisher.publish(outgoing))
+            stream::iter(outgoing.into_iter().enumerate())
+                .map(|(index, outgoing)| publish(&publisher, outgoing, &events[index]))
                 .buffered(IN_FLIGHT)
                 .try_for_each(|()| async { Ok(()) })
                 .await
@@ -192,7 +212,9 @@ impl Sink for MqttSink {
 
 #[cfg(test)]
 mod tests {
-    use muster_cloudevents::bus::{BusEvent, Loopback};
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use muster_cloudevents::bus::{BusEvent, Loopback, Publish};
     use serde_json::{Value, json};
 
     use super::super::body;
@@ -204,6 +226,37 @@ mod tests {
             sequence,
             ..body::tests::event(operation, object)
         }
+    }
+
+    /// A broker that takes payloads of up to 1,000 bytes, and counts them.
+    struct Small(Arc<AtomicUsize>);
+
+    impl Publish for Small {
+        fn publish(&self, it: Outgoing, _: bool) -> BoxFuture<'_, Result<(), PublishError>> {
+            let (topic, bytes, limit) = (it.topic, it.message.payload.len(), 1_000);
+            self.0
+                .fetch_add(usize::from(bytes <= limit), Ordering::Relaxed);
+            let error = (bytes > limit).then_some(PublishError::TooLarge {
+                topic,
+                bytes,
+                limit,
+            });
+            std::future::ready(error.map_or(Ok(()), Err)).boxed()
+        }
+    }
+
+    #[tokio::test]
+    async fn an_event_that_is_too_large_blocks_no_other() {
+        let (mut sink, taken) = (MqttSink::new("c1", "rules", None), Arc::default());
+        sink.open = Some(OpenConnection {
+            publisher: Publisher::new(Small(Arc::clone(&taken))),
+            _events: AbortOnDropHandle::new(tokio::spawn(async {})),
+        });
+        let large = json!({"a": "x".repeat(1_000)}).to_string();
+        let mut events = vec![body::tests::event(Operation::Update, Some(&large))];
+        events.extend((1..=100).map(|number| event(number, Operation::Update)));
+        sink.deliver(&events).await.unwrap();
+        assert_eq!(taken.load(Ordering::Relaxed), 100);
     }
 
     #[tokio::test]

@@ -8,16 +8,15 @@ use std::sync::Arc;
 use base64::Engine as _;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
+use muster_net::client::{Connector, tls_config};
 use muster_net::pem;
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
 use url::Url;
 
 use super::advertisement::broken;
-use super::net::{Stream, Waiter};
+use super::net::Waiter;
 use super::packet::{self, Packet};
 use super::transport::{Conversation, Service};
 use crate::config::{Credentials, Limits};
@@ -25,6 +24,8 @@ use crate::error::{GitErrorKind, Result};
 
 /// The same limit as git's.
 const REDIRECTS: usize = 20;
+/// How much of an unexpected response an error quotes.
+const QUOTED_BYTES: u64 = 200;
 
 /// The settings for HTTP requests.
 pub(super) struct Client<'c> {
@@ -39,11 +40,11 @@ impl Client<'_> {
         let mut base = url.clone();
         let mut with_credentials = true;
         for _ in 0..REDIRECTS {
-            let request = Request::builder().method(Method::GET).uri(target(
+            let request = Request::builder().method(Method::GET).uri(absolute(
                 &base,
                 &format!("/info/refs?service={}", service.name()),
             ));
-            let response = self.send(&base, request, Bytes::new(), with_credentials)?;
+            let mut response = self.send(&base, request, Bytes::new(), with_credentials)?;
             if response.status.is_redirection() {
                 let next = redirected(&base, service, response.location.as_deref())?;
                 // Credentials are for the host that they were configured for.
@@ -85,14 +86,7 @@ impl Client<'_> {
         with_credentials: bool,
     ) -> Result<Response> {
         let waiter = Waiter::new(self.limits)?;
-        let stream = self.connect(&waiter, base)?;
-        let host = base.host_str().unwrap_or_default();
-        let authority = match base.port() {
-            Some(port) => format!("{host}:{port}"),
-            None => host.to_owned(),
-        };
         let mut request = request
-            .header(header::HOST, authority)
             .header(header::USER_AGENT, "git/muster")
             .header(header::ACCEPT, "*/*");
         if let Credentials::Basic { user, password } = self.credentials
@@ -104,22 +98,24 @@ impl Client<'_> {
             value.set_sensitive(true);
             request = request.header(header::AUTHORIZATION, value);
         }
-        let request = request.body(Full::new(content)).map_err(malformed)?;
-        let response = waiter
-            .wait_long(async {
-                let (mut sender, connection) =
-                    hyper::client::conn::http1::handshake(TokioIo::new(stream))
-                        .await
-                        .map_err(io::Error::other)?;
-                tokio::spawn(async move {
-                    // Connection errors also surface in the request or the body.
-                    let _ = connection.await;
-                });
-                sender.send_request(request).await.map_err(io::Error::other)
-            })
-            .map_err(|error| GitErrorKind::Broken {
-                reason: causes(&error),
-            })?;
+        let request = request.body(content).map_err(malformed)?;
+        let tls = (base.scheme() == "https").then(|| tls(self.authorities));
+        let connector = Connector::new(tls.transpose()?);
+        let socket = waiter.wait(connector.connect_to(request.uri()));
+        let socket = socket.map_err(|error| {
+            let (host, port) = (base.host_str(), base.port_or_known_default());
+            let (host, port) = (host.unwrap_or_default(), port.unwrap_or_default());
+            let is_tls = matches!(error.get_ref(), Some(cause) if cause.is::<rustls::Error>());
+            let step = if is_tls { "TLS with " } else { "" };
+            let reason = format!("{step}{host}:{port}: {error}");
+            GitErrorKind::HostNotReachable { reason }
+        })?;
+        let response =
+            waiter
+                .wait_long(socket.send(request))
+                .map_err(|error| GitErrorKind::Broken {
+                    reason: causes(&error),
+                })?;
         let (head, body) = response.into_parts();
         let text = |name| {
             head.headers
@@ -137,31 +133,6 @@ impl Client<'_> {
                 piece: Bytes::new(),
             },
         })
-    }
-
-    fn connect(&self, waiter: &Waiter, base: &Url) -> Result<Stream> {
-        let host = base.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let port = base.port_or_known_default().unwrap_or(443);
-        let config = match base.scheme() {
-            "https" => Some(tls(self.authorities)?),
-            _ => None,
-        };
-        let stream = waiter.connect(host, port)?;
-        let Some(config) = config else {
-            return Ok(Stream::Plain(stream));
-        };
-        let name =
-            ServerName::try_from(host.to_owned()).map_err(|error| GitErrorKind::Setting {
-                field: "url",
-                reason: error.to_string(),
-            })?;
-        let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
-        waiter
-            .wait(connector.connect(name, stream))
-            .map(|stream| Stream::Tls(Box::new(stream)))
-            .map_err(|error| GitErrorKind::HostNotReachable {
-                reason: format!("TLS with {host}:{port}: {error}"),
-            })
     }
 }
 
@@ -213,13 +184,13 @@ impl Conversation for HttpConversation {
         let name = self.service.name();
         let head = Request::builder()
             .method(Method::POST)
-            .uri(target(&self.base, &format!("/{name}")))
+            .uri(absolute(&self.base, &format!("/{name}")))
             .header(
                 header::CONTENT_TYPE,
                 format!("application/x-{name}-request"),
             );
         let client = self.client.as_client();
-        let response = client.send(
+        let mut response = client.send(
             &self.base,
             head,
             Bytes::from(request),
@@ -235,6 +206,10 @@ impl Conversation for HttpConversation {
 /// Path and query for `rest` of the repository at `base`.
 fn target(base: &Url, rest: &str) -> String {
     format!("{}{rest}", base.path().trim_end_matches('/'))
+}
+
+fn absolute(base: &Url, rest: &str) -> String {
+    base.origin().ascii_serialization() + &target(base, rest)
 }
 
 /// Returns the repository URL that a redirect points to.
@@ -278,7 +253,7 @@ struct Response {
 }
 
 impl Response {
-    fn check(&self, content_type: &str) -> Result<()> {
+    fn check(&mut self, content_type: &str) -> Result<()> {
         let reason = || self.status.to_string();
         match self.status.as_u16() {
             200 => {}
@@ -287,7 +262,19 @@ impl Response {
             }
             404 | 410 => return Err(GitErrorKind::NotARepository { reason: reason() }),
             status @ (408 | 429 | 500..) => return Err(GitErrorKind::ServerError { status }),
-            _ => return Err(GitErrorKind::Protocol { reason: reason() }),
+            _ => {
+                let mut start = Vec::new();
+                // The status is the error, with or without its body.
+                let _ = self
+                    .body
+                    .by_ref()
+                    .take(QUOTED_BYTES)
+                    .read_to_end(&mut start);
+                let start = String::from_utf8_lossy(&start).replace(char::is_control, " ");
+                let reason = format!("{}: {}", self.status, start.trim());
+                let reason = reason.trim_end_matches([':', ' ']).to_owned();
+                return Err(GitErrorKind::Protocol { reason });
+            }
         }
         if self.content_type.as_deref() == Some(content_type) {
             return Ok(());
@@ -339,7 +326,7 @@ pub fn check_authorities(path: &Path) -> Result<(), GitErrorKind> {
     tls(Some(path)).map(drop)
 }
 
-fn tls(authorities: Option<&Path>) -> Result<ClientConfig> {
+fn tls(authorities: Option<&Path>) -> Result<Arc<ClientConfig>> {
     let setting = |reason: String| GitErrorKind::Setting {
         field: "authorities",
         reason,
@@ -357,12 +344,7 @@ fn tls(authorities: Option<&Path>) -> Result<ClientConfig> {
         }
         roots
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    Ok(ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| setting(error.to_string()))?
-        .with_root_certificates(roots)
-        .with_no_client_auth())
+    tls_config(roots).map_err(|error| setting(error.to_string()))
 }
 
 fn malformed(error: impl std::fmt::Display) -> GitErrorKind {

@@ -16,7 +16,7 @@ use self::advertisement::{Advertisement, broken};
 pub use self::http::check_authorities;
 use self::packet::{Packet, SideBand};
 use self::transport::{Conversation, Service};
-use crate::config::Config;
+use crate::config::{Config, Credentials};
 use crate::error::{GitErrorKind, Result};
 use crate::location::Location;
 use crate::objects::{HASH, NewObjects};
@@ -28,6 +28,7 @@ const AGENT: &str = concat!("agent=muster/", env!("CARGO_PKG_VERSION"));
 /// A remote repository.
 pub(crate) struct Wire<'c> {
     pub(crate) config: &'c Config,
+    pub(crate) credentials: Credentials,
     pub(crate) location: &'c Location,
     pub(crate) reference: &'c str,
     pub(crate) store: &'c Store,
@@ -75,7 +76,7 @@ impl Wire<'_> {
         let limits = &self.config.limits;
         let mut conversation = match self.location {
             Location::Http(url) => http::Client {
-                credentials: &self.config.credentials,
+                credentials: &self.credentials,
                 authorities: self.config.authorities.as_deref(),
                 limits,
             }
@@ -114,7 +115,14 @@ impl Wire<'_> {
                 refuse_error(&line)?;
             }
         }
-        match packet::read(&mut answer).map_err(|error| broken(&error))? {
+        let mut last = packet::read(&mut answer).map_err(|error| broken(&error))?;
+        // With multi_ack, the one `have` gets up to two answers before the final one.
+        for _ in 0..2 {
+            if matches!(&last, Packet::Line(line) if is_interim_ack(line)) {
+                last = packet::read(&mut answer).map_err(|error| broken(&error))?;
+            }
+        }
+        match last {
             Packet::Line(line) if line.starts_with(b"ACK ") || line.starts_with(b"NAK") => {}
             Packet::Line(line) => {
                 refuse_error(&line)?;
@@ -219,6 +227,9 @@ fn fetch_request(shown: &Advertisement, tip: ObjectId, kept: Option<ObjectId>) -
     let mut request = Vec::new();
     // Without thin packs, the server sends a shallow commit in full.
     let requested = [
+        // Azure DevOps refuses clients without these.
+        "multi_ack",
+        "multi_ack_detailed",
         "side-band-64k",
         "thin-pack",
         "ofs-delta",
@@ -243,6 +254,12 @@ fn fetch_request(shown: &Advertisement, tip: ObjectId, kept: Option<ObjectId>) -
     }
     packet::write(&mut request, "done\n");
     request
+}
+
+/// Such a line has a third word: `continue`, `common` or `ready`.
+fn is_interim_ack(line: &[u8]) -> bool {
+    let rest = line.trim_ascii_end().strip_prefix(b"ACK ");
+    rest.is_some_and(|rest| rest.contains(&b' '))
 }
 
 const fn moved(branch: Option<ObjectId>) -> Pushed {
@@ -392,7 +409,7 @@ mod tests {
         };
         let want = |more: &str| format!("want {tip}{more} {AGENT}");
         assert_eq!(
-            asked("multi_ack thin-pack shallow filter", Some(kept)),
+            asked("multi_ack multi_ack thin-pack shallow filter", Some(kept)),
             [
                 want(" thin-pack shallow"),
                 format!("shallow {kept}"),

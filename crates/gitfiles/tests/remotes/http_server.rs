@@ -142,6 +142,12 @@ fn serve(stream: impl Read + Write, root: &Path, state: &Mutex<State>) -> io::Re
     };
     let mut answer = match answer {
         Some(answer) => answer.into_bytes(),
+        // Like Azure DevOps, with its error TF401041.
+        None if target.ends_with("/git-upload-pack")
+            && !body.windows(9).any(|it| it == b"multi_ack") =>
+        {
+            b"HTTP/1.1 400 Bad Request\r\n\r\nClients must support multi-ack.".to_vec()
+        }
         None => run_backend(root, &method, &target, &content_type, &body)?,
     };
     let cut = state.lock().unwrap().cut;

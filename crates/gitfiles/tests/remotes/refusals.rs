@@ -433,3 +433,45 @@ fn an_oversized_file_list_is_rejected() {
         "{error}"
     );
 }
+
+#[test]
+fn a_replaced_password_file_is_used_at_once() {
+    let Some(lab) = Lab::new() else { return };
+    let (bare, file) = (lab.bare("r.git"), lab.root().join("token"));
+    let mut config = lab.config(Transport::Http, "r.git", "main");
+    config.credentials = basic("ann", "first");
+    let branch = Branch::open(config)
+        .unwrap()
+        .with_password_file(Some(file.clone()));
+    lab.http.require_login("ann", "second");
+    fails(&branch);
+    fs::write(file, "second\r\n").unwrap();
+    branch.commit(&[set("a", "1")], "x").unwrap();
+    assert_eq!(ls(&bare, "main"), ["a"]);
+}
+
+#[test]
+fn an_unexpected_status_is_shown_with_the_start_of_its_body() {
+    let Some(lab) = Lab::new() else { return };
+    lab.bare("r.git");
+    let response = format!(
+        "HTTP/1.1 400 Bad Request\r\n\r\nTF401041:\nno {}",
+        "x".repeat(999)
+    );
+    lab.http.intercept(move |_, _| Some(response.clone()));
+    let text = fails(&lab.open(Transport::Http, "r.git")).to_string();
+    assert!(
+        text.contains("400 Bad Request: TF401041: no x") && text.len() < 400,
+        "{text}"
+    );
+}
+
+#[test]
+fn a_message_alone_is_pushed_on_every_transport() {
+    let Some(lab) = Lab::new() else { return };
+    let bare = lab.bare("r.git");
+    for transport in TRANSPORTS {
+        lab.open(transport, "r.git").commit_message("x").unwrap();
+    }
+    assert_eq!((count(&bare, "main"), ls(&bare, "main").len()), (3, 0));
+}
