@@ -3,6 +3,9 @@
 //! The algorithms are those of kube-apiserver's OIDC authenticator, except ES512. There is no
 //! `none` and no HMAC, so a public key can never serve as a shared secret.
 
+use std::panic::RefUnwindSafe;
+use std::sync::Arc;
+
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use jiff::Timestamp;
@@ -97,9 +100,44 @@ impl Jwk {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 pub struct KeySet {
     keys: Vec<Jwk>,
+    #[serde(skip)]
+    refresh: Refresh,
 }
 
+/// Asks for newer keys. It plays no part in comparing sets.
+#[derive(Clone, Default)]
+struct Refresh(Option<Arc<dyn Fn() + Send + Sync + RefUnwindSafe>>);
+
+impl std::fmt::Debug for Refresh {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Refresh")
+    }
+}
+
+impl PartialEq for Refresh {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Refresh {}
+
 impl KeySet {
+    /// Sets what [`Self::request_refresh`] calls.
+    #[must_use]
+    pub fn with_refresh(
+        mut self,
+        refresh: impl Fn() + Send + Sync + RefUnwindSafe + 'static,
+    ) -> Self {
+        self.refresh = Refresh(Some(Arc::new(refresh)));
+        self
+    }
+
+    /// Asks the owner of the set to look for newer keys. Returns whether it has one.
+    pub fn request_refresh(&self) -> bool {
+        self.refresh.0.as_ref().map(|refresh| refresh()).is_some()
+    }
+
     /// Parses a JWKS document. Keys for encryption are left out.
     ///
     /// # Errors
@@ -200,7 +238,10 @@ impl Signer {
         };
         Ok(Self {
             key: pair.map_err(|error| PkiError::Sign(error.to_string()))?,
-            public: KeySet { keys: vec![public] },
+            public: KeySet {
+                keys: vec![public],
+                ..KeySet::default()
+            },
         })
     }
 

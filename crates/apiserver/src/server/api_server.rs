@@ -326,6 +326,12 @@ impl ApiServer {
         self.inner.store.failure()
     }
 
+    /// Follows why the temporary file for the bodies of objects is slow or failing. New objects
+    /// stay in memory meanwhile. Returns `None` if the storage has no such file.
+    pub fn page_file_failure(&self) -> Option<watch::Receiver<Option<String>>> {
+        self.inner.store.page_failure()
+    }
+
     /// Returns whether the server has loaded its objects. Only one with a shared storage can start
     /// without them.
     pub fn is_ready(&self) -> bool {

@@ -72,16 +72,14 @@ impl Credentials {
         headers: &HeaderMap,
         has_certificate: bool,
     ) -> Option<Arc<UserInfo>> {
-        let token = headers
-            .get(AUTHORIZATION)
-            .and_then(|v| v.to_str().ok())
-            .and_then(|v| v.split_once(' '))
-            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
-            .map(|(_, token)| token.trim())
-            .filter(|token| !token.is_empty());
-        match token {
+        match bearer_token(headers) {
             Some(token) => self.authenticator.user(store, token),
             None => self.anonymous.clone().filter(|_| !has_certificate),
         }
     }
+}
+
+pub(super) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    Some(token.trim()).filter(|token| scheme.eq_ignore_ascii_case("bearer") && !token.is_empty())
 }

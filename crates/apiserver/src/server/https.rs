@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tower::{BoxError, Service};
 
 use super::api_server::ApiServer;
-use super::credentials::{ClientCertificate, Credentials, Revocation};
+use super::credentials::{ClientCertificate, Credentials, Revocation, bearer_token};
 use crate::authn::Authenticator;
 use crate::authn::identity::{Identity, IdentityError};
 use crate::authn::oidc::Oidc;
@@ -364,7 +364,9 @@ impl ConnectionService {
         self.visitor.count_unauthorized();
         if let Some(count) = self.shared.auth_failures.record(self.peer.ip()) {
             let peer = self.peer;
-            tracing::warn!(%peer, count, "refused requests without a valid token or certificate");
+            let oidc = self.shared.credentials.authenticator.oidc.as_ref();
+            let why = oidc.and_then(|oidc| oidc.refusal(bearer_token(request.headers())?));
+            tracing::warn!(%peer, count, why, "refused requests without a valid token or certificate");
         }
         let (parts, _) = request.into_parts();
         let mut refused = error_response(
@@ -377,6 +379,10 @@ impl ConnectionService {
         refused
     }
 }
+
+/// Marks a request that has waited for new keys.
+#[derive(Clone, Copy)]
+struct HasWaited;
 
 /// Answers a client that cannot be authenticated yet.
 fn not_ready(request: &Request<Incoming>) -> Response<ApiBody> {
@@ -396,7 +402,7 @@ impl Service<Request<Incoming>> for ConnectionService {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Incoming>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Incoming>) -> Self::Future {
         if request.version() == Version::HTTP_11 && !request.headers().contains_key(HOST) {
             let refused = text_response(
                 StatusCode::BAD_REQUEST,
@@ -428,6 +434,17 @@ impl Service<Request<Incoming>> for ConnectionService {
             credentials.user(&server.inner.store, request.headers(), has_certificate)
         };
         let Some(user) = user else {
+            if request.extensions_mut().insert(HasWaited).is_none()
+                && let Some(oidc) = &credentials.authenticator.oidc
+                && let Some(keys) =
+                    bearer_token(request.headers()).and_then(|it| oidc.next_keys(it))
+            {
+                let mut this = self.clone();
+                return Box::pin(async move {
+                    keys.await;
+                    this.call(request).await
+                });
+            }
             return Box::pin(std::future::ready(Ok(self.refuse(&remote, request))));
         };
         if credentials.anonymous.as_ref() != Some(&user) {

@@ -146,6 +146,11 @@ impl Store {
         self.driver.as_ref().map(|driver| driver.failure())
     }
 
+    /// Follows why the page file is failing, if there is one.
+    pub(crate) fn page_failure(&self) -> Option<watch::Receiver<Option<String>>> {
+        self.cache.lock().packer.failure()
+    }
+
     /// The revision of the last committed write.
     pub(crate) fn revision(&self) -> u64 {
         self.cache.lock().revision

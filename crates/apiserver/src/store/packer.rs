@@ -1,18 +1,16 @@
 //! Keeps objects compressed, and moves them to a [`PageFile`] once there are many.
 
-use std::collections::HashMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use muster_apimachinery::interner::Interner;
+
 use super::compressor::{COMPRESSED_SIZES, Compressed, Compressor};
 use super::page_file::PageFile;
-use super::stored::{ObjectKey, Shared, Stored};
+use super::stored::{Shared, Stored};
 
 /// A store up to this size, in bytes, stays in memory.
 const RESIDENT_BYTES: usize = 8 << 20;
-/// The number of values that an [`Interner`] remembers.
-const INTERNED: u64 = 2048;
 
 /// The latest dictionaries, and the page file if the store has a disk.
 #[derive(Default)]
@@ -23,30 +21,6 @@ pub(super) struct Packer {
     shared: Interner<Shared>,
 }
 
-/// Recently seen values, for equal ones to share.
-struct Interner<T: ?Sized>(HashMap<u64, Arc<T>>);
-
-impl<T: ?Sized> Default for Interner<T> {
-    fn default() -> Self {
-        Self(HashMap::new())
-    }
-}
-
-impl<T: Hash + PartialEq + ?Sized> Interner<T> {
-    fn intern(&mut self, value: Arc<T>) -> Arc<T> {
-        let mut hasher = DefaultHasher::new();
-        value.hash(&mut hasher);
-        let known = self
-            .0
-            .entry(hasher.finish() % INTERNED)
-            .or_insert_with(|| value.clone());
-        if *known != value {
-            *known = value;
-        }
-        known.clone()
-    }
-}
-
 impl Packer {
     /// Returns a packer whose page file will be in `dir`.
     pub(super) fn paging_to(dir: PathBuf) -> Self {
@@ -54,6 +28,11 @@ impl Packer {
             file: Some(Arc::new(PageFile::new(dir))),
             ..Self::default()
         }
+    }
+
+    /// Follows the error of the page file, if there is one.
+    pub(super) fn failure(&self) -> Option<tokio::sync::watch::Receiver<Option<String>>> {
+        self.file.as_deref().map(PageFile::failure)
     }
 
     /// Returns an empty packer with the same page file.
@@ -87,7 +66,7 @@ impl Packer {
         replaces: Option<&Stored>,
     ) -> Option<Stored> {
         let block = compressed.map(|it| (&*it.block, it.dictionary.clone()));
-        let ObjectKey { namespace, name } = &object.key;
+        let namespace = &object.key.namespace;
         // Nearly every request reads small or cluster-wide objects: roles, leases, clusters.
         let is_cold = !namespace.is_empty() && object.json_len() >= *COMPRESSED_SIZES.start();
         if let Some(file) = self
@@ -96,13 +75,19 @@ impl Packer {
             .filter(|_| is_cold && held > RESIDENT_BYTES)
         {
             let key = replaces.map_or_else(
-                || ObjectKey {
-                    namespace: self.names.intern(namespace.clone()),
-                    name: self.names.intern(name.clone()),
+                || {
+                    let mut key = object.key.clone();
+                    self.names.intern(&mut key.namespace);
+                    self.names.intern(&mut key.name);
+                    key
                 },
                 |old| old.key.clone(),
             );
-            let intern = |shared| self.shared.intern(Arc::new(shared));
+            let intern = |shared| {
+                let mut shared = Arc::new(shared);
+                self.shared.intern(&mut shared);
+                shared
+            };
             if let paged @ Some(_) = object.paged(key, block.clone(), file, intern) {
                 return paged;
             }

@@ -4,6 +4,8 @@ use std::error::Error as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use tokio_postgres::error::SqlState;
+
 /// A database cannot be used. No message contains a password.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -25,6 +27,18 @@ pub enum PostgresError {
     /// The connection failed, or the database rejected a statement.
     #[error("{}", describe(.0))]
     Client(#[from] tokio_postgres::Error),
+    /// None of several hosts takes writes. The text has the error of each.
+    #[error("{0}")]
+    Hosts(String),
+    /// The server has become a standby, or read-only.
+    #[error("it has become read-only")]
+    ReadOnly,
+    /// A connection pooler does not keep sessions.
+    #[error(
+        "it is behind a pooler in transaction mode, such as PgBouncer; muster needs a session, so \
+         use the database's own port or pool_mode=session"
+    )]
+    Pooler,
     /// The database is too slow, or cut off.
     #[error("no response within {0:?}")]
     Timeout(Duration),
@@ -74,9 +88,10 @@ pub enum PostgresError {
 }
 
 impl PostgresError {
-    /// Returns whether the database answered with an error, so that the connection still works.
+    /// Returns whether the database answered with an error, so that the connection still works. One
+    /// that has become read-only may have a successor, and its reads may be stale.
     pub(super) fn is_rejection(&self) -> bool {
-        matches!(self, Self::Client(error) if error.as_db_error().is_some())
+        matches!(self, Self::Client(error) if error.code().is_some_and(|code| *code != SqlState::READ_ONLY_SQL_TRANSACTION))
     }
 }
 

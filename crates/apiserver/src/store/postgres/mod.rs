@@ -5,11 +5,14 @@
 //! them to read it. See `docs/adr/0029-shared-store.md`.
 
 mod error;
+mod hosts;
 mod identity;
 mod options;
+mod parameters;
 mod replica;
 mod schema;
 mod session;
+mod tls;
 
 use std::sync::Arc;
 

@@ -8,10 +8,35 @@ use std::time::Duration;
 
 use muster_net::pem;
 use tokio_postgres::Config;
-use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
+use tokio_postgres::config::{Host, SslMode};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::error::PostgresError;
+use super::hosts;
+use super::parameters::{self, Parameters};
+use super::tls::{Check, Verifier};
+
+/// The values that muster accepts for the parameters that it reads itself.
+const ALLOWED: &[(&str, &[&str])] = &[
+    (
+        "sslmode",
+        &[
+            "disable",
+            "allow",
+            "prefer",
+            "require",
+            "verify-ca",
+            "verify-full",
+        ],
+    ),
+    ("ssl", &["true"]),
+    ("target_session_attrs", &["any", "read-write", "primary"]),
+    ("gssencmode", &["disable", "prefer"]),
+    (
+        "ssl_min_protocol_version",
+        &["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"],
+    ),
+];
 
 /// A PostgreSQL database, for [`Storage::Postgres`](crate::Storage::Postgres).
 ///
@@ -24,6 +49,7 @@ use super::error::PostgresError;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Postgres {
     config: Box<Config>,
+    parameters: Parameters,
     /// The file with the password. It is read for every connection.
     pub password_file: Option<PathBuf>,
     /// The CAs that verify the server, instead of the system's. It is read for every connection.
@@ -43,36 +69,39 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// Parses a URL in the syntax of libpq. Of several hosts, the first writable one is used.
+    /// Parses a connection string of libpq. Of several hosts, the first writable one is used.
     ///
-    /// TLS always verifies the server's certificate and name. Without `sslmode`, it is required
-    /// unless all hosts are on this machine.
+    /// `sslmode` means what it does there, but TLS is required once a CA or a client certificate is
+    /// named. Without `sslmode` it is `verify-full`, unless all hosts are on this machine.
     ///
     /// # Errors
     ///
-    /// Fails if the URL is malformed or names no host.
+    /// Fails if the string is malformed, names no host, or asks for something unsupported.
     pub fn new(url: &str) -> Result<Self, PostgresError> {
-        let url = url.replace("sslmode=verify-full", "sslmode=require");
-        let mut config: Config = url
+        let (url, mut parameters) = parameters::split(url);
+        let config: Config = url
             .parse()
             .map_err(|error| PostgresError::Url(PostgresError::Client(error).to_string()))?;
         if config.get_hosts().is_empty() {
             return Err(PostgresError::Url("it names no host".to_owned()));
         }
-        if !url.contains("sslmode=") {
-            config.ssl_mode(if config.get_hosts().iter().all(is_local) {
-                SslMode::Disable
-            } else {
-                SslMode::Require
-            });
+        parameters.retain(|_, value| !value.is_empty());
+        for (key, allowed) in ALLOWED {
+            if parameters
+                .get(*key)
+                .is_some_and(|it| !allowed.contains(&it.as_str()))
+            {
+                let why = format!("muster needs {key} to be {}", allowed.join(" or "));
+                return Err(PostgresError::Url(why));
+            }
         }
-        if config.get_application_name().is_none() {
-            config.application_name("muster");
+        if parameters.contains_key("sslcert") != parameters.contains_key("sslkey") {
+            let why = "sslcert and sslkey must be given together";
+            return Err(PostgresError::Url(why.to_owned()));
         }
-        // A standby may lag behind what clients have seen.
-        config.target_session_attrs(TargetSessionAttrs::ReadWrite);
         Ok(Self {
             config: Box::new(config),
+            parameters,
             password_file: None,
             ca_file: None,
             timeout: Duration::from_secs(10),
@@ -99,36 +128,94 @@ impl Postgres {
             // Editors add a trailing newline.
             config.password(password.trim_end_matches(['\r', '\n']));
         }
-        if config.get_connect_timeout().is_none() {
-            // A host that drops packets must leave time for the others.
-            let hosts = u32::try_from(config.get_hosts().len()).unwrap_or(u32::MAX);
-            config.connect_timeout(self.timeout / hosts.saturating_add(1));
+        let (mode, check) = self.tls_mode()?;
+        config.ssl_mode(mode);
+        let (mut roots, mut pinned) = (rustls::RootCertStore::empty(), Vec::new());
+        if let Some(path) = self.ca() {
+            pinned = read(path, pem::certificates)?;
+            roots = pem::roots(pinned.clone()).map_err(unusable(path))?;
+        } else if mode != SslMode::Disable && check != Check::Nothing {
+            roots = pem::system_roots();
         }
-        let roots = match &self.ca_file {
-            Some(path) => {
-                let data = std::fs::read(path).map_err(unusable(path))?;
-                let certificates = pem::certificates(&data).map_err(unusable(path))?;
-                pem::roots(certificates).map_err(unusable(path))?
-            }
-            None if config.get_ssl_mode() == SslMode::Disable => rustls::RootCertStore::empty(),
-            None => pem::system_roots(),
-        };
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let verifier = Verifier {
+            check,
+            roots,
+            pinned,
+            algorithms: provider.signature_verification_algorithms,
+        };
+        let versions = match self.parameter("ssl_min_protocol_version") {
+            Some("TLSv1.3") => &[&rustls::version::TLS13],
+            _ => rustls::DEFAULT_VERSIONS,
+        };
+        let builder = rustls::ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(versions)?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let mut tls = match self.parameter("sslcert").zip(self.parameter("sslkey")) {
+            Some((chain, key)) => builder.with_client_auth_cert(
+                read(Path::new(chain), pem::certificates)?,
+                read(Path::new(key), pem::private_key)?,
+            )?,
+            None => builder.with_no_client_auth(),
+        };
+        // For sslnegotiation=direct.
+        tls.alpn_protocols = vec![b"postgresql".to_vec()];
         Ok((config, MakeRustlsConnect::new(tls)))
     }
+
+    /// Returns whether connections to another machine may be open to an impostor.
+    pub fn is_unverified(&self) -> bool {
+        let is_checked = |(mode, check)| mode != SslMode::Disable && check != Check::Nothing;
+        !self.tls_mode().is_ok_and(is_checked) && !self.config.get_hosts().iter().all(is_local)
+    }
+
+    fn parameter(&self, key: &str) -> Option<&str> {
+        self.parameters.get(key).map(String::as_str)
+    }
+
+    fn ca(&self) -> Option<&Path> {
+        let named = self.parameter("sslrootcert").filter(|it| *it != "system");
+        self.ca_file.as_deref().or(named.map(Path::new))
+    }
+
+    fn tls_mode(&self) -> Result<(SslMode, Check), PostgresError> {
+        let hosts = self.config.get_hosts();
+        let wants_tls = self.ca_file.is_some()
+            || ["sslrootcert", "sslcert"]
+                .iter()
+                .any(|key| self.parameters.contains_key(*key));
+        let mode = self.parameter("sslmode");
+        Ok(match mode.or(self.parameter("ssl").and(Some("require"))) {
+            Some("disable") => (SslMode::Disable, Check::Nothing),
+            _ if hosts.iter().all(|it| matches!(it, Host::Unix(_))) => {
+                (SslMode::Disable, Check::Nothing)
+            }
+            None if !wants_tls && hosts.iter().all(is_local) => (SslMode::Disable, Check::Nothing),
+            None | Some("verify-full") => (SslMode::Require, Check::CaAndName),
+            Some("verify-ca") if self.ca().is_some() => (SslMode::Require, Check::Ca),
+            Some("verify-ca") => {
+                let why = "sslmode=verify-ca needs a CA file, such as sslrootcert";
+                return Err(PostgresError::Url(why.to_owned()));
+            }
+            _ if self.ca_file.is_some() || self.parameter("sslrootcert") == Some("system") => {
+                (SslMode::Require, Check::CaAndName)
+            }
+            _ if self.ca().is_some() => (SslMode::Require, Check::Ca),
+            Some("allow" | "prefer") if !wants_tls => (SslMode::Prefer, Check::Nothing),
+            Some(_) => (SslMode::Require, Check::Nothing),
+        })
+    }
+}
+
+fn read<T>(path: &Path, parse: fn(&[u8]) -> Result<T, pem::PemError>) -> Result<T, PostgresError> {
+    parse(&std::fs::read(path).map_err(unusable(path))?).map_err(unusable(path))
 }
 
 /// Names the database and its hosts.
 impl fmt::Display for Postgres {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hosts = self.config.get_hosts().iter().map(|host| match host {
-            Host::Tcp(name) => name.clone(),
-            Host::Unix(dir) => dir.display().to_string(),
-        });
+        let hosts = self.config.get_hosts().iter().map(hosts::name);
         let name = self.config.get_dbname().or(self.config.get_user());
         let hosts = hosts.collect::<Vec<_>>().join(",");
         write!(f, "database {} at {hosts}", name.unwrap_or("of this user"))
@@ -160,6 +247,9 @@ mod tests {
         for (url, mode) in [
             ("postgres://db/x", SslMode::Require),
             ("postgres://localhost,db/x", SslMode::Require),
+            ("postgres://db/x?sslmode=prefer", SslMode::Prefer),
+            ("host=db sslmode=prefer sslrootcert=ca", SslMode::Require),
+            ("host=localhost sslrootcert=ca", SslMode::Require),
             ("postgres://db/x?sslmode=disable", SslMode::Disable),
             ("postgres://127.0.0.1,[::1]/x", SslMode::Disable),
             ("postgres:///x?host=/run/postgresql", SslMode::Disable),
@@ -169,7 +259,7 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                Postgres::new(url).unwrap().config.get_ssl_mode(),
+                Postgres::new(url).unwrap().tls_mode().unwrap().0,
                 mode,
                 "{url}"
             );

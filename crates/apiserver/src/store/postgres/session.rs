@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::error::PostgresError;
 use super::options::Postgres;
-use super::{identity, schema};
+use super::{hosts, identity, schema};
 use crate::store::cache::Objects;
 use crate::store::change::{Expect, ObjectId, Write};
 use crate::store::packer::Packer;
@@ -32,9 +32,10 @@ const COMMIT: &str = "SELECT * FROM muster_commit($1, $2, $3, $4, $5, $6, $7, $8
 /// A first row that tells whether the log continues from a revision, and then the log. One
 /// statement reads both from one snapshot.
 const FOLLOW: &str = "SELECT 0::bigint, '', compacted = $1 OR compacted < $1
-        AND EXISTS (SELECT FROM muster_log WHERE revision = $1), ''::bytea, schema_version
+        AND EXISTS (SELECT FROM muster_log WHERE revision = $1), ''::bytea, schema_version,
+        current_setting('transaction_read_only')::bool
     FROM muster_store
-    UNION ALL (SELECT revision, resource, removed, object, 0 FROM muster_log
+    UNION ALL (SELECT revision, resource, removed, object, 0, false FROM muster_log
         WHERE revision > $1 ORDER BY 1 LIMIT $2)
     ORDER BY 1";
 
@@ -113,7 +114,8 @@ impl Session {
         expected: Option<&str>,
     ) -> Result<Self, PostgresError> {
         let ((config, tls), timeout) = (database.login()?, database.timeout);
-        let (mut client, mut connection) = within(timeout, config.connect(tls)).await?;
+        let (mut client, mut connection, config) =
+            Box::pin(hosts::connect(&config, &tls, timeout)).await?;
         let (announce, announced) = watch::channel(0);
         let connection = AbortOnDropHandle::new(tokio::spawn(async move {
             let mut messages = futures::stream::poll_fn(|cx| connection.poll_message(cx));
@@ -123,6 +125,11 @@ impl Session {
                 }
             }
         }));
+        // Before any setting, which would reach the pooler's other clients.
+        let is_shared = hosts::shares_backend(&client, &config, &tls);
+        if within(timeout + Duration::from_secs(2), is_shared).await? {
+            return Err(PostgresError::Pooler);
+        }
         // The database gives up on a client that we have given up on.
         let millis = timeout.as_millis().min(i32::MAX.unsigned_abs().into());
         let settings = format!(
@@ -199,6 +206,9 @@ impl Session {
             return Ok(None);
         };
         schema::check(first.try_get(4)?)?;
+        if first.try_get(5)? {
+            return Err(PostgresError::ReadOnly);
+        }
         if !first.try_get::<_, bool>(2)? {
             return Ok(None);
         }
