@@ -22,6 +22,7 @@ pub mod http;
 #[cfg(any(feature = "client", feature = "demo"))]
 mod input;
 mod log_level;
+mod machine;
 mod print;
 pub mod reference;
 pub mod runtime;

@@ -14,9 +14,9 @@ pub(crate) fn is_log_filter(level: &str) -> bool {
 }
 
 /// Default directives that silence kube's watch failures and the broker's per-client messages.
-/// muster logs these itself, with less repetition. The database client would log every
-/// object that is written, Secrets included. Explicit levels override them.
-const QUIET: &str = "kube_runtime::watcher=off,mqtt5=error,tokio_postgres=error";
+/// muster logs these itself, with less repetition. The database and WebSocket clients would log
+/// all that they send, Secrets included. Explicit levels override them.
+const QUIET: &str = "kube_runtime::watcher=off,mqtt5=error,tokio_postgres=error,tungstenite=error";
 
 /// The name prefix of all muster crates.
 const CRATE_PREFIX: &str = "muster";

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use clap::Args;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::Api;
-use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use muster_workclient::{Driver, WorkClient};
 
@@ -88,13 +87,13 @@ impl HubArgs {
 
     /// Returns a client that also finds works in a store of their own.
     async fn client_with(&self, config: Config) -> Result<Client, AccessError> {
-        let hub = Client::try_from(config)?;
+        let hub = muster_kubeclient::client(config)?;
         let own_store = self.settings()?.filter(|it| it.works.store != Store::Hub);
         let own_file = own_store.and_then(|it| Some(kubeconfig_file(&it.hub.data_dir?)));
         let Some(file) = self.works_kubeconfig.clone().or(own_file) else {
             return Ok(hub);
         };
-        let config = read(file, None, " (has the hub been started?)").await?;
+        let config = read(file, None, " (has the hub been started?)")?;
         let works = WorkClient::builder(Driver::Kube(config.into())).other_kinds(hub);
         Ok(Box::pin(works.build()).await?.client())
     }
@@ -107,12 +106,14 @@ impl HubArgs {
         if self.kubeconfig.is_some() || is_inferred {
             return Ok(None);
         }
-        Ok(Some(Settings::load(&sources)?))
+        let settings = Settings::load(&sources)?;
+        settings.proxy.install();
+        Ok(Some(settings))
     }
 
     pub(super) async fn client_config(&self) -> Result<Config, AccessError> {
         if let Some(file) = &self.kubeconfig {
-            return read(file.clone(), self.context.clone(), "").await;
+            return read(file.clone(), self.context.as_deref(), "");
         }
         let Some(Settings { hub, .. }) = self.settings()? else {
             return infer(self.context.clone()).await;
@@ -120,14 +121,14 @@ impl HubArgs {
         if hub.api == HubApi::Embedded {
             let hint = " (has the hub been started?)";
             if let Some(dir) = hub.data_dir {
-                return read(kubeconfig_file(&dir), self.context.clone(), hint).await;
+                return read(kubeconfig_file(&dir), self.context.as_deref(), hint);
             }
             let (file, _) = running_hub_kubeconfig(hub.listen)?;
-            return read(file, self.context.clone(), hint).await;
+            return read(file, self.context.as_deref(), hint);
         }
         let context = self.context.clone().or(hub.context);
         match hub.kubeconfig {
-            Some(file) => read(file, context, "").await,
+            Some(file) => read(file, context.as_deref(), ""),
             None => infer(context).await,
         }
     }
@@ -144,19 +145,8 @@ pub(super) fn running_hub_kubeconfig(
     }
 }
 
-async fn read(
-    file: PathBuf,
-    context: Option<String>,
-    hint: &'static str,
-) -> Result<Config, AccessError> {
-    let options = KubeConfigOptions {
-        context,
-        ..KubeConfigOptions::default()
-    };
-    let config = match Kubeconfig::read_from(&file) {
-        Ok(kubeconfig) => Config::from_custom_kubeconfig(kubeconfig, &options).await,
-        Err(error) => Err(error),
-    };
+fn read(file: PathBuf, context: Option<&str>, hint: &'static str) -> Result<Config, AccessError> {
+    let config = muster_kubeclient::read_config(Some(&file), context);
     config.map_err(|source| AccessError::File {
         file,
         source: Box::new(source),
@@ -166,12 +156,8 @@ async fn read(
 
 async fn infer(context: Option<String>) -> Result<Config, AccessError> {
     if context.is_none() {
-        return Ok(Config::infer().await?);
+        return Ok(muster_kubeclient::infer_config().await?);
     }
-    let options = KubeConfigOptions {
-        context,
-        ..KubeConfigOptions::default()
-    };
-    let config = Config::from_kubeconfig(&options).await;
+    let config = muster_kubeclient::read_config(None, context.as_deref());
     config.map_err(|error| AccessError::Context(Box::new(error)))
 }

@@ -8,7 +8,9 @@ use super::ConfigArgs;
 use super::access::HubArgs;
 use super::error::{CommandError, finish};
 use super::output::{Output, document, print_line};
-use crate::runtime::checks::{Report, check_agents, check_data_dir, check_hub};
+use crate::runtime::checks::{
+    Report, check_agents, check_data_dir, check_hub, check_machine, check_route,
+};
 use crate::runtime::{self, Roles};
 use crate::settings::{Settings, Sources};
 
@@ -59,6 +61,10 @@ async fn hub(args: &HubArgs, report: &mut Report) {
     let settings = args.settings().ok().flatten();
     if let Some(settings) = &settings {
         check_data_dir(settings, report);
+        check_machine(Some(settings), report);
+    }
+    if let Ok(config) = args.client_config().await {
+        check_route("hub", muster_kubeclient::route(&config), report);
     }
     match args.client().await {
         Ok(client) => check_hub(client, settings.as_ref(), report).await,
@@ -80,6 +86,8 @@ async fn agent(sources: &Sources, report: &mut Report) {
         Ok(settings) => settings,
         Err(error) => return report.fail("settings", error, hint),
     };
+    settings.proxy.install();
+    check_machine(None, report);
     match runtime::preflight(sources, &settings, Roles::Agents).await {
         Ok(()) => report.ok("settings", "valid"),
         Err(error) => report.fail("settings", error, hint),

@@ -40,6 +40,7 @@ pub(super) fn serve_with(
         Ok(loaded) => loaded,
         Err(error) => return fail(USAGE_ERROR, &error),
     };
+    settings.proxy.install();
     let telemetry = match telemetry::init(&settings.telemetry, reference::metrics()) {
         Ok(telemetry) => telemetry,
         Err(error) => return fail(FAILED, &error),

@@ -183,6 +183,7 @@ impl Cli {
 
     /// Runs the command.
     pub fn run(self) -> ExitCode {
+        crate::machine::raise_open_file_limit();
         if let Err(error) = self.command.check_features(ENABLED) {
             return fail(USAGE_ERROR, &error);
         }

@@ -11,7 +11,7 @@ const FAILING: Metric = Metric::gauge(
 )
 .labels(&[Label::names(
     "store",
-    "`hub`, or `agent/` and the name of the cluster",
+    "`hub`, `hub-pages` for its page file, or `agent/` and the name of the cluster",
 )]);
 
 /// Metrics of the stores on disk.

@@ -84,6 +84,9 @@ const KEYS: &[(&str, ValueType)] = &[
     ("postgres.ca_file", ValueType::Text),
     ("postgres.timeout", ValueType::Duration { min: TENTH }),
     ("postgres.history", ValueType::Duration { min: SECOND }),
+    ("proxy.url", ValueType::Text),
+    ("proxy.no_proxy", ValueType::MayBeEmpty),
+    ("proxy.ca_file", ValueType::Text),
     (
         "auth.certificate_lifetime",
         ValueType::Duration { min: SECOND },
@@ -126,6 +129,8 @@ const KEYS: &[(&str, ValueType)] = &[
     ("mqtt.username", ValueType::Text),
     ("mqtt.password_file", ValueType::Text),
     ("mqtt.tls", ValueType::Boolean),
+    ("mqtt.alpn", ValueType::Strings),
+    ("mqtt.max_packet_bytes", ValueType::Count),
     ("mqtt.ca_file", ValueType::Text),
     ("mqtt.client_cert_file", ValueType::Text),
     ("mqtt.client_key_file", ValueType::Text),

@@ -40,12 +40,26 @@ pub(super) fn read(sources: &Sources) -> (Vec<Layer>, Vec<Problem>) {
         Err(problem) => problems.push(problem),
     };
     add(toml_layer(DEFAULTS, &|_| "default".to_owned()));
+    if let Some(budgets) = sources.memory_limit.and_then(smaller_budgets) {
+        add(toml_layer(&budgets, &|_| "default".to_owned()));
+    }
     if let Some(file) = &sources.file {
         add(file_layer(file));
     }
     add(environment_layer(sources));
     add(Ok(flags_layer(sources)));
     (layers, problems)
+}
+
+/// Returns the memory budgets in their default proportions, if the defaults would take more than
+/// three quarters of the `limit`.
+fn smaller_budgets(limit: u64) -> Option<String> {
+    // Objects, history and requests have 16, 1 and 4 of 28 parts.
+    let part = Some((limit >> 20) / 28).filter(|mib| *mib < 128)?.max(1);
+    let (objects, requests) = (16 * part, 4 * part);
+    Some(format!(
+        "hub = {{ max_objects_mib = {objects}, max_history_mib = {part}, max_requests_mib = {requests} }}"
+    ))
 }
 
 fn file_layer(file: &Path) -> Result<Layer, Problem> {

@@ -61,8 +61,24 @@ pub fn effective(sources: &Sources) -> Result<Vec<Effective>, SettingsError> {
 
 fn listed(key: String, value: &Value) -> Effective {
     Effective {
+        value: Some(shown(&key, value.to_string())),
         key,
-        value: Some(value.to_string()),
         origin: value.origin().unwrap_or_default().to_owned(),
+    }
+}
+
+/// Hides the logins of URLs, and the path of a webhook.
+fn shown(key: &str, text: String) -> String {
+    if !["proxy.url", "hub.notify_url"].contains(&key) {
+        return text;
+    }
+    let (scheme, rest) = text.split_at(text.find("://").map_or(0, |at| at + 3));
+    let (server, path) = match rest.find(['/', '?']).filter(|_| key != "proxy.url") {
+        Some(at) => (&rest[..at], "/***"),
+        None => (rest, ""),
+    };
+    match server.rsplit_once('@') {
+        Some((_, host)) => format!("{scheme}***@{host}{path}"),
+        None => format!("{scheme}{server}{path}"),
     }
 }

@@ -33,6 +33,7 @@ mod merged;
 mod model;
 mod mqtt;
 mod problem;
+mod proxy;
 #[cfg(test)]
 mod reference_page;
 mod sections;
@@ -54,6 +55,7 @@ pub use merged::{Unusable, reject_unusable};
 pub use model::Settings;
 pub use mqtt::{Broker, EventDialect, Mqtt};
 pub use problem::{Problem, SettingsError};
+pub use proxy::Proxy;
 pub use sections::{
     Agent, Driver, Feedback, Hub, HubApi, LogFormat, Restart, Rules, Simulator, Telemetry,
     TlsVersion, Transport, Watch,

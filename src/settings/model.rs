@@ -10,6 +10,7 @@ use super::lookup::origin_of;
 use super::merged::merge;
 use super::mqtt::{self, Broker, Mqtt};
 use super::problem::{Conflict, Problem, SettingsError};
+use super::proxy::Proxy;
 use super::sections::{
     Agent, Driver, Feedback, Hub, HubApi, Rules, Simulator, Telemetry, Transport, Watch,
 };
@@ -27,6 +28,9 @@ pub struct Settings {
     pub works: Works,
     /// How to reach PostgreSQL.
     pub postgres: Postgres,
+    /// The proxy for outgoing connections.
+    #[serde(default)]
+    pub proxy: Proxy,
     /// The credentials that the embedded API server accepts.
     pub auth: Auth,
     /// How clusters join the fleet.
@@ -140,6 +144,7 @@ impl Settings {
                 .conflicts(settings.transport.driver, settings.hub.api),
         );
         conflicts.extend(settings.watch.conflicts());
+        conflicts.extend(settings.proxy.conflict());
         conflicts.extend(identities::conflicts(
             &settings.auth,
             &settings.registration,

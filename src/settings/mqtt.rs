@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use muster_cloudevents::bus::mqtt::BrokerAddress;
 use serde::Deserialize;
 
 use super::problem::Conflict;
@@ -13,7 +14,7 @@ use super::{Driver, duration, list};
 /// Settings for sending works as CloudEvents over MQTT.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Mqtt {
-    /// Host and port of the broker. Defaults to the embedded broker.
+    /// Host and port of the broker, or its URL. Defaults to the embedded broker.
     pub broker: Option<String>,
     /// User name for the broker.
     pub username: Option<String>,
@@ -21,6 +22,11 @@ pub struct Mqtt {
     pub password_file: Option<PathBuf>,
     /// Whether to use TLS. On by default with a CA file, a client certificate or port 8883.
     pub tls: Option<bool>,
+    /// The protocols to offer in the TLS handshake.
+    #[serde(default, deserialize_with = "list::deserialize")]
+    pub alpn: Vec<String>,
+    /// The largest packet to send, if the broker accepts less than it announces.
+    pub max_packet_bytes: Option<NonZeroU32>,
     /// A CA to trust in addition to the system's.
     pub ca_file: Option<PathBuf>,
     /// Client certificate.
@@ -53,14 +59,20 @@ pub struct Mqtt {
 }
 
 impl Mqtt {
+    /// Returns the address of the external broker.
+    pub fn address(&self) -> Option<BrokerAddress> {
+        self.broker.as_ref()?.parse().ok()
+    }
+
     /// Returns [`Mqtt::tls`] or its default.
     pub fn uses_tls(&self) -> bool {
         let has_tls_port = |broker: &String| broker.ends_with(":8883");
-        self.tls.unwrap_or_else(|| {
-            self.ca_file.is_some()
-                || self.client_cert_file.is_some()
-                || self.broker.as_ref().is_some_and(has_tls_port)
-        })
+        self.address().is_some_and(|it| it.needs_tls)
+            || self.tls.unwrap_or_else(|| {
+                self.ca_file.is_some()
+                    || self.client_cert_file.is_some()
+                    || self.broker.as_ref().is_some_and(has_tls_port)
+            })
     }
 }
 
@@ -146,6 +158,13 @@ pub(super) fn conflicts(
         (Some(file), None) => reject("mqtt.client_cert_file", file.display().to_string(), both),
         (None, Some(file)) => reject("mqtt.client_key_file", file.display().to_string(), both),
         _ => {}
+    }
+    if let Some(Err(error)) = mqtt.broker.as_ref().map(|it| it.parse::<BrokerAddress>()) {
+        reject(
+            "mqtt.broker",
+            "an address".to_owned(),
+            &format!("is invalid: {error}"),
+        );
     }
     let (has_address, has_config_file) = (mqtt.broker.is_some(), mqtt.config_file.is_some());
     if has_address && has_config_file {

@@ -20,6 +20,8 @@ pub struct Sources {
     pub(super) file: Option<PathBuf>,
     pub(super) environment: BTreeMap<String, String>,
     pub(super) flags: Vec<Flag>,
+    /// The limit that the default memory budgets must fit into, in bytes.
+    pub(super) memory_limit: Option<u64>,
 }
 
 /// A setting from the command line.
@@ -34,7 +36,8 @@ impl Sources {
     /// Uses the process environment and the file named by `--config` or else `MUSTER_CONFIG`.
     pub fn from_process(config: Option<PathBuf>) -> Self {
         let file = config.or_else(|| std::env::var_os("MUSTER_CONFIG").map(PathBuf::from));
-        let sources = Self::default().with_environment(std::env::vars_os());
+        let mut sources = Self::default().with_environment(std::env::vars_os());
+        sources.memory_limit = crate::machine::memory_limit();
         match file {
             Some(file) => sources.with_file(file),
             None => sources,

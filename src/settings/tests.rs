@@ -82,6 +82,7 @@ fn defaults_match_the_design() {
                 heartbeat_interval: Duration::from_secs(10)
             },
             works: Works { store: Store::Hub },
+            proxy: Proxy::default(),
             postgres: Postgres {
                 password_file: None,
                 ca_file: None,
@@ -142,6 +143,8 @@ fn defaults_match_the_design() {
                 username: None,
                 password_file: None,
                 tls: None,
+                alpn: Vec::new(),
+                max_packet_bytes: None,
                 ca_file: None,
                 client_cert_file: None,
                 client_key_file: None,
@@ -815,4 +818,37 @@ fn unusable_settings_are_reported_with_their_origin() {
             "hub.kubeconfig: gone",
         ]
     );
+}
+
+#[test]
+fn default_budgets_fit_into_a_small_container() {
+    let budgets = |limit_mib: u64, sources: Sources| {
+        let memory_limit = Some(limit_mib << 20);
+        let hub = Settings::load(&Sources {
+            memory_limit,
+            ..sources
+        })
+        .unwrap()
+        .hub;
+        [
+            hub.max_objects_mib,
+            hub.max_history_mib,
+            hub.max_requests_mib,
+        ]
+        .map(u32::from)
+    };
+    assert_eq!(budgets(8192, Sources::default()), [2048, 128, 512]);
+    assert_eq!(budgets(896, Sources::default()), [512, 32, 128]);
+    let chosen = Sources::default().with_flag("hub.max_objects_mib", "2048");
+    assert_eq!(budgets(896, chosen), [2048, 32, 128]);
+}
+
+#[test]
+fn the_listing_hides_what_may_be_secret_in_urls() {
+    let sources = Sources::default()
+        .with_flag("proxy.url", "ann:s3cret@proxy:3128")
+        .with_flag("hub.notify_url", "https://a:s3cret@hooks/T1/s3cret?s3cret");
+    let listing = format!("{:?}", effective(&sources).unwrap());
+    assert!(!listing.contains("s3cret"), "{listing}");
+    assert!(listing.contains("***@proxy:3128") && listing.contains("https://***@hooks/***"));
 }

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use clap::Args;
 use kube::config::Kubeconfig;
 use muster_membership::{Bootstrap, EnrollmentError};
+use muster_net::client::Proxies;
 use muster_registration::names::is_cluster_name;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 
@@ -19,7 +20,7 @@ use crate::cli::error::{AccessError, CommandError, finish};
 use crate::cli::value_parsers::{ca_data, https_url, key_value};
 use crate::print;
 use crate::runtime::{self, Roles};
-use crate::settings::{Cluster, ClusterAccess, Settings, Sources};
+use crate::settings::{Cluster, ClusterAccess, Proxy, Settings, Sources};
 
 const SETTINGS_FILE: &str = "agent.toml";
 /// A hub that stays unreachable for this many attempts, about ten seconds, is an error.
@@ -58,12 +59,18 @@ pub(super) struct JoinArgs {
     /// Simulate a cluster in this process, to try muster out.
     #[arg(long, conflicts_with_all = ["kubeconfig", "context", "in_cluster"])]
     simulated: bool,
-    /// Receive works from the hub's broker at this address.
+    /// Receive works from the hub's broker at this address, or at this URL.
     #[arg(long, value_name = "HOST:PORT", requires = "ca_data")]
     mqtt: Option<String>,
     /// The URL is the hub's gRPC port. Receive works there too.
     #[arg(long, requires = "ca_data", conflicts_with = "mqtt")]
     grpc: bool,
+    /// Proxy for the agent's connections. Defaults to `HTTPS_PROXY`. It is stored, with `NO_PROXY`.
+    #[arg(long, value_name = "URL")]
+    proxy_url: Option<String>,
+    /// CAs that verify an https proxy.
+    #[arg(long, value_name = "FILE")]
+    proxy_ca_file: Option<PathBuf>,
     /// Exit once the cluster has joined, without starting the agent.
     #[arg(long)]
     no_run: bool,
@@ -99,6 +106,7 @@ impl JoinArgs {
             .iter()
             .fold(Sources::from_process(Some(file.clone())), with);
         let settings = Settings::load(&sources).map_err(AccessError::from)?;
+        settings.proxy.install();
         let cluster = settings
             .clusters
             .iter()
@@ -175,11 +183,33 @@ impl JoinArgs {
             None if self.grpc => Works::Grpc(&address),
             None => Works::Api,
         };
-        let text = settings_file::render(&dir, &cluster, works);
+        let text = settings_file::render(&dir, &cluster, works)
+            + &settings_file::proxy_section(&self.proxy()?);
         muster_privatefiles::create_parents(&file)
             .and_then(|()| muster_privatefiles::replace(&file, text.as_bytes()))
             .map_err(failed)?;
         Ok(file)
+    }
+
+    /// Returns the proxy of the flags or of this shell, which a service would not inherit.
+    fn proxy(&self) -> Result<Proxy, CommandError> {
+        let Proxies {
+            https, no_proxy, ..
+        } = Proxies::from_environment();
+        let Some(url) = self.proxy_url.clone().or(https) else {
+            return Ok(Proxy::default());
+        };
+        if let Err(error) = url.parse::<muster_net::client::Proxy>() {
+            return Err(CommandError::Refused(format!(
+                "the proxy is invalid: {error}"
+            )));
+        }
+        let absolute = |file: &Path| std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+        Ok(Proxy {
+            url: Some(url),
+            no_proxy: Some(no_proxy),
+            ca_file: self.proxy_ca_file.as_deref().map(absolute),
+        })
     }
 
     /// Returns the host and port of the hub's URL.

@@ -5,7 +5,7 @@ use std::path::Path;
 use muster_membership::CredentialStore;
 use serde_json::json;
 
-use crate::settings::{Cluster, ClusterAccess};
+use crate::settings::{Cluster, ClusterAccess, Proxy};
 
 /// Where an agent gets its works.
 #[derive(Debug, Clone, Copy)]
@@ -65,6 +65,24 @@ pub(in crate::cli) fn render(dir: &Path, cluster: &Cluster, works: Works<'_>) ->
             .map(|(key, value)| format!("labels.{} = {}", json!(key), json!(value))),
     );
     lines.join("\n") + "\n"
+}
+
+/// Returns the section `[proxy]`, or nothing without a proxy.
+pub(super) fn proxy_section(proxy: &Proxy) -> String {
+    let ca_file = proxy.ca_file.as_ref().map(|it| it.display().to_string());
+    let keys = [
+        ("url", &proxy.url),
+        ("no_proxy", &proxy.no_proxy),
+        ("ca_file", &ca_file),
+    ];
+    let line =
+        |(key, value): (_, &Option<_>)| Some(format!("{key} = {}\n", json!(value.as_ref()?)));
+    let lines: String = keys.into_iter().filter_map(line).collect();
+    if lines.is_empty() {
+        lines
+    } else {
+        format!("\n[proxy]\n{lines}")
+    }
 }
 
 #[cfg(test)]

@@ -63,10 +63,11 @@ fn mqtt_bus(
     let bus = links.bus(agent, &Principal::Agent(cluster.to_owned()))?;
     let hub_id = match (
         &links.config.driver_file,
-        &links.config.settings.mqtt.broker,
+        links.config.settings.mqtt.address(),
     ) {
         (Some(config), _) => config.broker.clone(),
-        (None, Some(broker)) => broker.clone(),
+        // The scheme is no part of it, so that an agent keeps its records when it gets a URL.
+        (None, Some(broker)) => broker.to_string(),
         (None, None) => LOOPBACK_HUB_ID.to_owned(),
     };
     Ok((bus, hub_id))

@@ -6,13 +6,14 @@ use jiff::Timestamp;
 use kube::{Api, Client};
 use muster_api::constants::WORK_GROUP_NAME as WORK;
 use muster_membership::{Enrollment, Ineligible, check_eligibility};
+use muster_net::client::Connector;
 use muster_registration::rbac::CLUSTER_GROUP as CLUSTER;
 use muster_registration::validity::renew_in;
 use muster_workclient::WorkClient;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::demand::Demand;
+use super::machine::check_route;
 use super::report::Report;
 use super::server::{Right, Server};
 use crate::runtime::agents::work_drivers::kube_driver;
@@ -64,17 +65,24 @@ pub(crate) async fn check_agents(settings: &Settings, has_hub: bool, report: &mu
         Driver::Mqtt => (
             "broker",
             "check mqtt.broker and the firewall",
-            &settings.mqtt.broker,
+            settings.mqtt.address().map(|it| it.to_string()),
         ),
         Driver::Grpc => (
             "gRPC server",
             "check grpc.url and the firewall",
-            &settings.grpc.url,
+            settings.grpc.url.clone(),
         ),
         Driver::Loopback | Driver::Kube => return,
     };
     let Some(address) = address else { return };
-    let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+    let server = address.trim_start_matches("dns:///").rsplit_once(':');
+    let server = server.and_then(|(host, port)| Some((host, port.parse().ok()?)));
+    let Some((host, port)) = server else {
+        return report.fail(name, format_args!("{address} is not HOST:PORT"), hint);
+    };
+    let connector = Connector::default();
+    check_route(name, connector.route(host, port, false), report);
+    let connected = timeout(CONNECT_TIMEOUT, connector.connect(host, port)).await;
     match connected.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         // A login would take the session away from the running agent.
         Ok(_) => report.ok(
@@ -88,12 +96,16 @@ pub(crate) async fn check_agents(settings: &Settings, has_hub: bool, report: &mu
 async fn check_spoke(cluster: &Cluster, report: &mut Report) {
     let name = format!("{}: spoke", cluster.name);
     let hint = "check the cluster's entry in the settings, and its kubeconfig";
-    let config = spoke_config(&cluster.access).await;
-    let client = match config.and_then(|config| Ok(config.map(Client::try_from).transpose()?)) {
-        Ok(Some(client)) => client,
-        Ok(None) => return report.ok(name, "simulated"),
-        Err(error) => return report.fail(name, error, hint),
-    };
+    let config = spoke_config(&cluster.access);
+    if let Ok(Some(config)) = &config {
+        check_route(&name, muster_kubeclient::route(config), report);
+    }
+    let client =
+        match config.and_then(|config| Ok(config.map(muster_kubeclient::client).transpose()?)) {
+            Ok(Some(client)) => client,
+            Ok(None) => return report.ok(name, "simulated"),
+            Err(error) => return report.fail(name, error, hint),
+        };
     let mut server = Server {
         name,
         client,
@@ -137,8 +149,18 @@ async fn check_hub(settings: &Settings, cluster: &Cluster, report: &mut Report) 
         return;
     }
     let name = format!("{}: hub", cluster.name);
+    let (file, context) = match &enrollment {
+        Some(enrollment) => (Some(enrollment.store.kubeconfig()), None),
+        None => (
+            settings.hub.kubeconfig.clone(),
+            settings.hub.context.as_deref(),
+        ),
+    };
+    if let Ok(config) = muster_kubeclient::read_config(file.as_deref(), context) {
+        check_route(&name, muster_kubeclient::route(&config), report);
+    }
     let (client, hint) = if let Some(enrollment) = &enrollment {
-        (check_certificate(enrollment, report).await, JOIN_HINT)
+        (check_certificate(enrollment, report), JOIN_HINT)
     } else {
         let (works, hint) = (
             WorkClient::builder(kube_driver(settings)).build().await,
@@ -195,14 +217,13 @@ async fn check_heartbeat(hub: &Client, cluster: &str, report: &mut Report) {
     }
 }
 
-async fn check_certificate(enrollment: &Enrollment, report: &mut Report) -> Option<Client> {
+fn check_certificate(enrollment: &Enrollment, report: &mut Report) -> Option<Client> {
     let (name, now) = (
         format!("{}: certificate", enrollment.store.cluster()),
         Timestamp::now(),
     );
     let connected = enrollment
         .connect()
-        .await
         .map_err(|error| report.fail(&name, error, JOIN_HINT));
     let Some(connection) = connected.ok()? else {
         report.fail(name, "there is none for this cluster and hub", JOIN_HINT);

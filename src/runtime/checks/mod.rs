@@ -3,9 +3,11 @@
 mod agent;
 mod demand;
 mod hub;
+mod machine;
 mod report;
 mod server;
 
 pub(crate) use agent::check_agents;
 pub(crate) use hub::{check_data_dir, check_hub};
+pub(crate) use machine::{check_machine, check_route};
 pub(crate) use report::Report;

@@ -117,7 +117,7 @@ impl Links {
             // Only in `check`, which starts no broker and never connects.
             MqttOptions::new("", client_id)
         };
-        mqtt_bus(options)
+        mqtt_bus(options, mqtt)
     }
 
     /// Creates the bus for one cluster's MQTT sink.

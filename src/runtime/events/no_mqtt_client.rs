@@ -6,7 +6,8 @@ use muster_cloudevents::bus::{Bus, MqttOptions};
 
 use super::link_error::LinkError;
 use crate::features::Feature;
+use crate::settings::Mqtt;
 
-pub(super) fn mqtt_bus(_: MqttOptions) -> Result<Arc<dyn Bus>, LinkError> {
+pub(super) fn mqtt_bus(_: MqttOptions, _: &Mqtt) -> Result<Arc<dyn Bus>, LinkError> {
     Err(Feature::Mqtt.missing("a connection to a broker").into())
 }

@@ -1,13 +1,15 @@
 //! Posts the milestones of rollouts as CloudEvents, signed as Standard Webhooks specifies.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use http::{Request, Uri};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
+use http::{HeaderMap, Request, Uri};
 use jiff::Timestamp;
-use kube::{Client, Config};
 use muster_hub::Notification;
+use muster_net::client::{basic_login, fetch};
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use ring::hmac;
 use serde_json::json;
@@ -23,15 +25,16 @@ const QUEUE: usize = 1024;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// With the delays between them, the attempts span about a minute.
 const ATTEMPTS: u32 = 7;
+/// The longest `Retry-After` that is followed.
+const MAX_PAUSE: Duration = Duration::from_secs(300);
 const RETRY: BackoffPolicy = BackoffPolicy::new(Duration::from_secs(1), Duration::from_secs(30));
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 struct Webhook {
-    client: Client,
-    /// The path and query. They often contain a secret, so they are never logged.
-    path: Uri,
-    key: Option<hmac::Key>,
+    /// It often contains a secret, so it is never logged.
+    url: Uri,
+    key_file: Option<PathBuf>,
 }
 
 /// Returns where to send notifications, and the task that delivers them in order.
@@ -41,15 +44,15 @@ pub(super) fn start(
     let Some(url) = &settings.notify_url else {
         return Ok(None);
     };
-    let key = settings.notify_key_file.as_ref().map(|path| {
-        let read = || Ok(signing_key(&std::fs::read_to_string(path)?)?);
-        read().map_err(|source| HubError::Auth {
+    if let Some(path) = &settings.notify_key_file {
+        read_key(path).map_err(|source| HubError::Auth {
             key: "hub.notify_key_file",
             path: path.clone(),
             source,
-        })
-    });
-    let webhook = Webhook::new(url, key.transpose()?).map_err(HubError::NotifyUrl)?;
+        })?;
+    }
+    let webhook =
+        Webhook::new(url, settings.notify_key_file.clone()).map_err(HubError::NotifyUrl)?;
     let (sender, mut queue) = mpsc::channel(QUEUE);
     let task = async move {
         while let Some(notification) = queue.recv().await {
@@ -57,6 +60,20 @@ pub(super) fn start(
         }
     };
     Ok(Some((sender, task)))
+}
+
+fn read_key(path: &Path) -> Result<hmac::Key, BoxError> {
+    Ok(signing_key(&std::fs::read_to_string(path)?)?)
+}
+
+/// Returns the pause that a receiver asks for, in seconds or as a date.
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
+    let pause = text.parse().map(Duration::from_secs).ok().or_else(|| {
+        let date = jiff::fmt::rfc2822::parse(text).ok()?.timestamp();
+        date.duration_since(Timestamp::now()).try_into().ok()
+    });
+    Some(pause?.min(MAX_PAUSE))
 }
 
 /// Reads a key in the standard's form, `whsec_` and Base64, or else as it is.
@@ -76,17 +93,12 @@ fn signature(key: &hmac::Key, id: &str, time: i64, body: &str) -> String {
 }
 
 impl Webhook {
-    fn new(url: &str, key: Option<hmac::Key>) -> Result<Self, BoxError> {
+    fn new(url: &str, key_file: Option<PathBuf>) -> Result<Self, BoxError> {
         let url: Uri = url.parse()?;
-        let (Some(scheme @ ("http" | "https")), Some(host)) = (url.scheme_str(), url.authority())
-        else {
+        if !matches!(url.scheme_str(), Some("http" | "https")) {
             return Err("expected an HTTP or HTTPS URL".into());
-        };
-        Ok(Self {
-            client: Client::try_from(Config::new(format!("{scheme}://{host}").parse()?))?,
-            path: url.path_and_query().map_or("/", |it| it.as_str()).parse()?,
-            key,
-        })
+        }
+        Ok(Self { url, key_file })
     }
 
     async fn deliver(&self, notification: &Notification) {
@@ -105,43 +117,59 @@ impl Webhook {
             "datacontenttype": "application/json", "data": notification});
         let (body, mut backoff) = (event.to_string(), Backoff::new(RETRY));
         for attempt in 1..=ATTEMPTS {
-            let Err(error) = timeout(TIMEOUT, self.post(&id, &body))
-                .await
-                .unwrap_or_else(|it| Err(it.into()))
-            else {
-                return;
+            let answer = timeout(TIMEOUT, self.post(&id, &body)).await;
+            let (error, asked) = match answer.unwrap_or_else(|it| Err(it.into())) {
+                Ok(head) if head.status.is_success() => return,
+                Ok(head) => (
+                    format!("it answered {}", head.status),
+                    retry_after(&head.headers),
+                ),
+                Err(error) => (error.to_string(), None),
             };
             warn!(namespace, name, %error, "failed to notify hub.notify_url (attempt {attempt} of {ATTEMPTS})");
             if attempt < ATTEMPTS {
-                sleep(backoff.failed()).await;
+                sleep(backoff.failed().max(asked.unwrap_or_default())).await;
             }
         }
     }
 
-    async fn post(&self, id: &str, body: &str) -> Result<(), BoxError> {
+    async fn post(&self, id: &str, body: &str) -> Result<http::response::Parts, BoxError> {
         let time = Timestamp::now().as_second();
-        let mut request = Request::post(self.path.clone())
-            .header(http::header::CONTENT_TYPE, "application/cloudevents+json")
+        let mut request = Request::post(&self.url)
+            .header(CONTENT_TYPE, "application/cloudevents+json")
             .header("webhook-id", id)
             .header("webhook-timestamp", time);
-        if let Some(key) = &self.key {
-            request = request.header("webhook-signature", signature(key, id, time, body));
+        if let Some(file) = &self.key_file {
+            request = request.header(
+                "webhook-signature",
+                signature(&read_key(file)?, id, time, body),
+            );
         }
-        let status = self
-            .client
-            .send(request.body(body.as_bytes().to_vec().into())?)
-            .await?
-            .status();
-        status
-            .is_success()
-            .then_some(())
-            .ok_or_else(|| format!("it answered {status}").into())
+        if let Some(login) = basic_login(&self.url) {
+            request = request.header(AUTHORIZATION, login);
+        }
+        let response = fetch(request.body(body.to_owned().into())?).await?;
+        Ok(response.into_parts().0)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pause_is_read_in_both_forms_and_limited() {
+        let pause = |text| {
+            retry_after(
+                &[(RETRY_AFTER, http::HeaderValue::from_static(text))]
+                    .into_iter()
+                    .collect(),
+            )
+        };
+        assert_eq!(pause("7"), Some(Duration::from_secs(7)));
+        assert_eq!(pause("Fri, 01 Jan 2100 00:00:00 GMT"), Some(MAX_PAUSE));
+        assert_eq!(pause("soon"), None);
+    }
 
     /// The example in the libraries of Standard Webhooks.
     #[test]

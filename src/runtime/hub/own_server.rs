@@ -141,6 +141,7 @@ impl OwnServer {
             }
         }
         context.report_storage("hub".to_owned(), api.storage_failure());
+        context.report_storage("hub-pages".to_owned(), api.page_file_failure());
         context.spawn(memory::report(api.clone(), memory::limits(&settings.hub)));
         context.ports.register("hub", serving.connections());
         Ok(Self {

@@ -43,6 +43,12 @@ fn database(url: &str, settings: &Settings) -> Result<Storage, Cause> {
         database.identity_file = Some(dir.join(super::store_guard::IDENTITY_FILE));
     }
     database.check()?;
+    if database.is_unverified() {
+        static WARNED: std::sync::Once = std::sync::Once::new();
+        WARNED.call_once(|| {
+            tracing::warn!(%database, "the database is not verified; use sslmode=verify-full");
+        });
+    }
     Ok(Storage::Postgres(database))
 }
 

@@ -80,7 +80,7 @@ impl CreateArgs {
         let config = self.hub.client_config().await?;
         let (server, transport) = self.location(&config)?;
         let authorities = config.root_cert.clone().unwrap_or_default();
-        let client = Client::try_from(config).map_err(AccessError::from)?;
+        let client = muster_kubeclient::client(config).map_err(AccessError::from)?;
         let expires = Timestamp::now()
             .checked_add(self.ttl)
             .unwrap_or(Timestamp::MAX);

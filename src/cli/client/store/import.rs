@@ -6,7 +6,6 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor};
 use std::path::Path;
 
-use kube::Client;
 use muster_apiserver::{Backup, BackupEntry, RestoreError, Storage};
 use muster_yaml::documents;
 
@@ -29,7 +28,7 @@ pub(super) async fn import(
     if !is_embedded {
         // Kubernetes has no transactions, so look for damage first.
         let total = open()?.try_fold(0, |total, entry| entry.map(|_| total + 1))?;
-        let client = Client::try_from(runtime::hub_config(settings).await?)?;
+        let client = muster_kubeclient::client(runtime::hub_config(settings).await?)?;
         if settings.hub.install_crds {
             crds::create_missing(&client, &crds::of_hub(Some(settings))).await?;
         }
