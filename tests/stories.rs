@@ -39,6 +39,7 @@ mod stories {
     pub(crate) mod kubectl;
     pub(crate) mod living;
     pub(crate) mod mosquitto;
+    pub(crate) mod networks;
     pub(crate) mod parts;
     pub(crate) mod prometheus;
     pub(crate) mod promises;
@@ -75,6 +76,7 @@ fn main() -> anyhow::Result<ExitCode> {
         // These have the longest stories, which would keep the run waiting at its end.
         stories::applications::stories(),
         stories::watching::stories(),
+        stories::networks::stories(),
         stories::living::stories(),
         stories::health::stories(),
         stories::selection::stories(),

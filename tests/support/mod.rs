@@ -25,6 +25,7 @@ pub(crate) mod knobs;
 pub(crate) mod kubelet;
 pub(crate) mod leaks;
 pub(crate) mod live;
+pub(crate) mod middleboxes;
 mod mosquitto;
 pub(crate) mod muster;
 pub(crate) mod namespaces;

@@ -32,9 +32,11 @@ pub(crate) enum Part {
     MosquittoPasswd,
     MosquittoPub,
     MosquittoSub,
+    Nginx,
     OldKubectl,
     /// A folder: the Prometheus operator's definitions, one a file.
     OperatorCrds,
+    Pgbouncer,
     /// A folder: the programs of a PostgreSQL server.
     Postgres,
     Prometheus,
@@ -42,6 +44,7 @@ pub(crate) enum Part {
     /// A folder for `PYTHONPATH`.
     PythonClient,
     Systemd,
+    Tinyproxy,
 }
 
 impl Part {
@@ -65,13 +68,16 @@ impl Part {
             Self::MosquittoPasswd => "MUSTER_MOSQUITTO_PASSWD",
             Self::MosquittoPub => "MUSTER_MOSQUITTO_PUB",
             Self::MosquittoSub => "MUSTER_MOSQUITTO_SUB",
+            Self::Nginx => "MUSTER_NGINX",
             Self::OldKubectl => "MUSTER_OLD_KUBECTL",
             Self::OperatorCrds => "MUSTER_OPERATOR_CRDS",
+            Self::Pgbouncer => "MUSTER_PGBOUNCER",
             Self::Postgres => "MUSTER_POSTGRES",
             Self::Prometheus => "MUSTER_PROMETHEUS",
             Self::Promtool => "MUSTER_PROMTOOL",
             Self::PythonClient => "MUSTER_PYTHON_CLIENT",
             Self::Systemd => "MUSTER_SYSTEMD",
+            Self::Tinyproxy => "MUSTER_TINYPROXY",
         }
     }
 }

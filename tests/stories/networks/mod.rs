@@ -1,0 +1,21 @@
+//! Proxies, balancers, poolers and credentials that change.
+
+mod chaos;
+mod databases;
+mod kubeconfigs;
+mod services;
+mod site;
+mod transports;
+
+use crate::support::Story;
+
+pub(crate) fn stories() -> Vec<Story> {
+    let subjects = [
+        chaos::stories(),
+        databases::stories(),
+        kubeconfigs::stories(),
+        services::stories(),
+        transports::stories(),
+    ];
+    subjects.into_iter().flatten().collect()
+}
