@@ -7,7 +7,7 @@ use super::fixtures::in_repository;
 use crate::support::Prometheus;
 
 /// Metrics that are quiet in the fleet of the story, and why.
-const QUIET: [(&str, &str); 5] = [
+const QUIET: [(&str, &str); 6] = [
     (
         "muster_finished_work_deletions_total",
         "no work of the fleet is ever complete",

@@ -409,9 +409,9 @@ mod tests {
         };
         let want = |more: &str| format!("want {tip}{more} {AGENT}");
         assert_eq!(
-            asked("multi_ack multi_ack thin-pack shallow filter", Some(kept)),
+            asked("multi_ack thin-pack shallow filter", Some(kept)),
             [
-                want(" thin-pack shallow"),
+                want(" multi_ack thin-pack shallow"),
                 format!("shallow {kept}"),
                 "deepen 1".to_owned(),
                 "flush".to_owned(),
