@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::stories::rollout::{config_map, deployment, placement, set};
+use crate::stories::rollouts::rollout::{config_map, deployment, placement, set};
 use crate::support::knobs::number;
 use crate::support::muster::{Muster, hub_kubeconfig};
 use crate::support::{Rest, Servers, Story, client_of, eventually};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use crate::stories::rollout::{placement, set};
+use crate::stories::rollouts::rollout::{placement, set};
 use crate::support::bed::{Bed, EDGE, HubKind, Setup};
 use crate::support::{Driver, Servers, Story};
 

@@ -150,7 +150,7 @@ async fn use_crd_of_ocm(bed: &Bed) -> Result<()> {
     rest.put(path, &crd).await?.ok()?;
     let sets = "/apis/work.open-cluster-management.io/v1alpha1/namespaces/default/\
         manifestworkreplicasets?dryRun=All";
-    let mut probe = crate::stories::rollout::set(&json!([]));
+    let mut probe = crate::stories::rollouts::rollout::set(&json!([]));
     probe["spec"]["hooks"] = "Helm".into();
     eventually(LIMIT, "the CRD to prune", || async {
         ensure!(rest.post(sets, &probe).await?.created()?["spec"]["hooks"].is_null());

@@ -9,7 +9,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 use super::fixture::{has, shop};
-use crate::stories::rollout::{placement, set};
+use crate::stories::rollouts::rollout::{placement, set};
 use crate::support::bed::{Bed, EDGE, Setup};
 use crate::support::muster::PROGRAM;
 use crate::support::{Driver, Servers, Story, unique_name};

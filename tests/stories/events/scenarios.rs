@@ -409,7 +409,7 @@ pub(super) async fn one_process_is_hub_broker_and_agent(_: Arc<Servers>) -> Resu
 
 pub(super) async fn diff(world: World, transport: Transport) -> Result<()> {
     let mut site = Site::start(&world, transport, "").await?;
-    let placement = crate::stories::rollout::placement().to_string();
+    let placement = crate::stories::rollouts::rollout::placement().to_string();
     kubectl_at(
         &world.kubectl()?,
         site.hub_file(),
@@ -424,7 +424,7 @@ pub(super) async fn diff(world: World, transport: Transport) -> Result<()> {
     );
     std::fs::write(
         &file,
-        crate::stories::rollout::set(&json!([config_map("work-web", "new")])).to_string(),
+        crate::stories::rollouts::rollout::set(&json!([config_map("work-web", "new")])).to_string(),
     )?;
     let file = file.display().to_string();
     let starts = async |expected: &str| {

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::fixture::{Hub, LIMIT};
-use crate::stories::rollout::placement;
+use crate::stories::rollouts::rollout::placement;
 use crate::support::{Servers, Story, eventually};
 
 pub(super) fn stories() -> Vec<Story> {

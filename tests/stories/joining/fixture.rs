@@ -8,7 +8,7 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use serde_json::{Value, json};
 
-use crate::stories::rollout::config_map;
+use crate::stories::rollouts::rollout::config_map;
 use crate::support::muster::{Ended, run_to_end};
 use crate::support::own_process::OwnProcess;
 use crate::support::works::{condition, manifests};

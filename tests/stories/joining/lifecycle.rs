@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::fixture::{
     AVAILABLE, CLUSTERS, Hub, LIMIT, REQUESTS, answers, expect, lease, run, words, works,
 };
-use crate::stories::rollout::{config_map, placement, set};
+use crate::stories::rollouts::rollout::{config_map, placement, set};
 use crate::support::muster::Muster;
 use crate::support::own_process::OwnProcess;
 use crate::support::works::manifests;

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use super::fixture::{
     AVAILABLE, CLUSTERS, Hub, LIMIT, REQUESTS, answers, expect, run, words, works,
 };
-use crate::stories::deploy::apply;
-use crate::stories::rights::as_account;
+use crate::stories::installing::deploy::apply;
+use crate::stories::installing::rights::as_account;
 use crate::support::own_process::OwnProcess;
 use crate::support::{Cluster, RealApiServer, Servers, Story, eventually, unique_name};
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::fixture::{AVAILABLE, Hub, LIMIT, expect, run, words};
-use crate::stories::rollout::{config_map, set};
+use crate::stories::rollouts::rollout::{config_map, set};
 use crate::support::muster::PROGRAM;
 use crate::support::typed::typed;
 use crate::support::works::manifests;

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use crate::stories::rollout::{placement, set};
+use crate::stories::rollouts::rollout::{placement, set};
 use crate::support::bed::{Bed, EDGE, Setup};
 use crate::support::live::{LIMIT, Live};
 use crate::support::works::work_condition;

@@ -11,9 +11,9 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use super::super::commands::readable_by_others;
 use super::fixtures::{RuleFixture, config_map, rule};
 use super::repository::Repository;
+use crate::stories::tools::commands::readable_by_others;
 use crate::support::git::git;
 use crate::support::live::LIMIT;
 use crate::support::{MosquittoConf, Story, World, eventually, leaks, unique_name};

@@ -12,7 +12,7 @@ const VERBATIM: &[&str] = &[
     "crates/cloudevents/tests/wire/",
     "deploy/crds/",
     "tests/golden/",
-    "tests/stories/crds/go-objects.json",
+    "tests/stories/installing/crds/go-objects.json",
 ];
 
 /// A checkout, read into memory.

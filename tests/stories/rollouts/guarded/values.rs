@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 
 use super::fixture::{LIMIT, fleet};
-use crate::stories::rollout::{deployment, set};
+use crate::stories::rollouts::rollout::{deployment, set};
 use crate::support::{Story, World, eventually};
 
 pub(super) fn stories() -> Vec<Story> {

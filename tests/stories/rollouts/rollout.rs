@@ -33,11 +33,11 @@ pub(crate) fn stories() -> Vec<Story> {
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// A hub unique to the story, with a cluster of the backend and a simulated one, in one process.
-pub(super) struct Fleet {
-    pub(super) muster: Muster,
+pub(crate) struct Fleet {
+    pub(crate) muster: Muster,
     kubectl: PathBuf,
     /// Access to the hub for kubectl.
-    pub(super) hub: PathBuf,
+    pub(crate) hub: PathBuf,
     /// The hub's API server, where it is not muster's own.
     _api_server: Option<OwnCluster>,
     dir: TempDir,
@@ -45,7 +45,7 @@ pub(super) struct Fleet {
 
 impl Fleet {
     /// The settings of its process.
-    pub(super) fn settings(&self) -> PathBuf {
+    pub(crate) fn settings(&self) -> PathBuf {
         self.dir.path().join("muster.toml")
     }
 
@@ -69,12 +69,12 @@ impl Fleet {
     }
 
     /// With the hub that the backend of the story has: muster's own, or a Kubernetes API server.
-    pub(super) async fn on(world: &World, clusters: &str) -> Result<Self> {
+    pub(crate) async fn on(world: &World, clusters: &str) -> Result<Self> {
         Self::with(world, clusters, "").await
     }
 
     /// With more settings of the hub.
-    pub(super) async fn with(world: &World, clusters: &str, more: &str) -> Result<Self> {
+    pub(crate) async fn with(world: &World, clusters: &str, more: &str) -> Result<Self> {
         let kubectl = world.kubectl()?;
         if world.backend() == Backend::Embedded {
             return Self::start(kubectl, &format!("{EMBEDDED}\n{more}"), clusters).await;
@@ -94,7 +94,7 @@ impl Fleet {
     }
 
     /// Kills the process and starts another with the same data.
-    pub(super) async fn restart(self) -> Result<Self> {
+    pub(crate) async fn restart(self) -> Result<Self> {
         let settings = std::fs::read_to_string(self.settings())?;
         self.muster.kill().await?;
         let (settings, _) = settings
@@ -104,17 +104,17 @@ impl Fleet {
         Ok(Self { muster, ..self })
     }
 
-    pub(super) async fn kubectl(&self, args: &[&str]) -> Result<String> {
+    pub(crate) async fn kubectl(&self, args: &[&str]) -> Result<String> {
         kubectl_at(&self.kubectl, &self.hub, args, "").await?.ok()
     }
 
     /// Runs `muster …` with kubectl's kubeconfig.
-    pub(super) async fn run(&self, args: &[&str]) -> Result<Ended> {
+    pub(crate) async fn run(&self, args: &[&str]) -> Result<Ended> {
         let hub = self.hub.display().to_string();
         run_to_end(&[args, &["--kubeconfig", &hub]].concat()).await
     }
 
-    pub(super) async fn create(&self, object: &Value) -> Result<()> {
+    pub(crate) async fn create(&self, object: &Value) -> Result<()> {
         kubectl_at(
             &self.kubectl,
             &self.hub,
@@ -127,7 +127,7 @@ impl Fleet {
     }
 
     /// Changes a set by the operations of a JSON patch.
-    pub(super) async fn patch(&self, set: &str, operations: &Value) -> Result<()> {
+    pub(crate) async fn patch(&self, set: &str, operations: &Value) -> Result<()> {
         let operations = operations.to_string();
         let args = ["patch", "mwrs", set, "--type=json", "-p", &operations];
         self.kubectl(&args).await?;
@@ -135,13 +135,13 @@ impl Fleet {
     }
 
     /// Adds a manifest to the template of the set `web`.
-    pub(super) async fn add_manifest(&self, manifest: &Value) -> Result<()> {
+    pub(crate) async fn add_manifest(&self, manifest: &Value) -> Result<()> {
         let end = "/spec/manifestWorkTemplate/workload/manifests/-";
         let add = json!([{"op": "add", "path": end, "value": manifest}]);
         self.patch("web", &add).await
     }
 
-    pub(super) async fn get(&self, args: &[&str]) -> Result<Value> {
+    pub(crate) async fn get(&self, args: &[&str]) -> Result<Value> {
         let args = [&["get", "-o", "json"], args].concat();
         Ok(serde_json::from_str(&self.kubectl(&args).await?)?)
     }
@@ -157,14 +157,14 @@ impl Fleet {
 
 const EMBEDDED: &str = "listen = \"HUB\"\ndata_dir = \"DATA\"";
 
-pub(super) fn placement() -> Value {
+pub(crate) fn placement() -> Value {
     json!({
         "apiVersion": "cluster.open-cluster-management.io/v1beta1", "kind": "Placement",
         "metadata": {"namespace": "default", "name": "all"}, "spec": {}})
 }
 
 /// A set of `manifests` with feedback of the Deployment `web`, where there is one.
-pub(super) fn set(manifests: &Value) -> Value {
+pub(crate) fn set(manifests: &Value) -> Value {
     json!({
         "apiVersion": "work.open-cluster-management.io/v1alpha1", "kind": "ManifestWorkReplicaSet",
         "metadata": {"namespace": "default", "name": "web"},
@@ -181,7 +181,7 @@ pub(super) fn set(manifests: &Value) -> Value {
                             {"name": "image", "path": ".spec.template.spec.containers[0].image"}]}]}]}}})
 }
 
-pub(super) fn deployment(replicas: u32) -> Value {
+pub(crate) fn deployment(replicas: u32) -> Value {
     json!({
         "apiVersion": "apps/v1", "kind": "Deployment",
         "metadata": {"namespace": "default", "name": "web"},
@@ -193,12 +193,12 @@ pub(super) fn deployment(replicas: u32) -> Value {
                 "spec": {"containers": [{"name": "web", "image": "example/web:1"}]}}}})
 }
 
-pub(super) fn config_map(name: &str) -> Value {
+pub(crate) fn config_map(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"namespace": "default", "name": name}, "data": {"a": "b"}})
 }
 
-pub(super) fn cluster_section(name: &str, kubeconfig: &Path) -> String {
+pub(crate) fn cluster_section(name: &str, kubeconfig: &Path) -> String {
     format!(
         "[[clusters]]\nname = \"{name}\"\nkubeconfig = \"{}\"",
         kubeconfig.display()
@@ -206,7 +206,7 @@ pub(super) fn cluster_section(name: &str, kubeconfig: &Path) -> String {
 }
 
 /// The demo's own objects, as a user would create them.
-const SAMPLE: &str = include_str!("../../src/demo/sample.yaml");
+const SAMPLE: &str = include_str!("../../../src/demo/sample.yaml");
 
 async fn values_of_a_real_and_a_simulated_cluster_reach_the_set(world: World) -> Result<()> {
     let spoke = world.own_cluster().await?;
@@ -631,12 +631,12 @@ async fn probes_and_metrics_reflect_the_state(servers: Arc<Servers>) -> Result<(
     let muster = &fleet.muster;
     muster.metric_is("muster_mwrs_sets", "Ready", 1.0).await?;
     muster.metric_is("muster_mwrs_sets", "", 1.0).await?;
-    super::gauges::actors_match(muster).await?;
+    crate::stories::gauges::actors_match(muster).await?;
     fleet
         .kubectl(&["delete", "mwrs", "web", "--timeout=60s"])
         .await?;
     muster.metric_is("muster_mwrs_sets", "", 0.0).await?;
-    super::gauges::actors_match(muster).await?;
+    crate::stories::gauges::actors_match(muster).await?;
     fleet.muster.kill().await
 }
 

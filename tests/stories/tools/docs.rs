@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
-use super::deploy::{apply, overlay};
-use super::rollout::{Fleet, config_map, placement, set};
+use crate::stories::installing::deploy::{apply, overlay};
+use crate::stories::rollouts::rollout::{Fleet, config_map, placement, set};
 use crate::support::broker_hub::BrokerHub;
 use crate::support::docs::{Shell, root, section, sections};
 use crate::support::own_process::OwnProcess;

@@ -37,7 +37,7 @@ const REVISIONS: &str = "/apis/apps/v1/namespaces/default/controllerrevisions";
 
 /// Writes a kubeconfig with the account's own token. Impersonation would not work, because the
 /// agent itself impersonates executors.
-pub(super) async fn as_account(cluster: &Cluster, dir: &Path, account: &str) -> Result<String> {
+pub(crate) async fn as_account(cluster: &Cluster, dir: &Path, account: &str) -> Result<String> {
     let mut names = account.rsplit(':');
     let (name, namespace) = (names.next(), names.next());
     let (name, namespace) = name.zip(namespace).context("no service account")?;

@@ -345,7 +345,7 @@ async fn a_corrupt_store_is_never_started_over(_: Arc<Servers>) -> Result<()> {
 }
 
 /// Files and folders below `path` that others than their owner can read.
-pub(super) fn readable_by_others(path: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn readable_by_others(path: &Path) -> Result<Vec<PathBuf>> {
     let found = std::fs::metadata(path).with_context(|| path.display().to_string())?;
     let mut all = Vec::new();
     if found.permissions().mode() & 0o077 != 0 {

@@ -25,7 +25,7 @@ fn named_from(from: &Path, folder: &str) -> String {
 }
 
 /// A kustomization of a base with components, as users write one.
-pub(super) fn overlay(
+pub(crate) fn overlay(
     servers: &Servers,
     base: &str,
     components: &[&str],
@@ -45,14 +45,14 @@ pub(super) fn overlay(
     Ok(dir)
 }
 
-pub(super) async fn apply(cluster: &Cluster, overlay: &Path) -> Result<String> {
+pub(crate) async fn apply(cluster: &Cluster, overlay: &Path) -> Result<String> {
     let overlay = overlay.display().to_string();
     let args = ["apply", "--server-side", "-k", &overlay];
     cluster.kubectl(&args).await?.ok()
 }
 
 /// Puts the types of the Prometheus operator on a cluster.
-pub(super) async fn install_operator_crds(servers: &Servers, cluster: &Cluster) -> Result<()> {
+pub(crate) async fn install_operator_crds(servers: &Servers, cluster: &Cluster) -> Result<()> {
     let files = servers.part(Part::OperatorCrds)?.display().to_string();
     let args = ["apply", "--server-side", "-f", &files];
     cluster.kubectl(&args).await?.ok()?;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{ChildStdout, Command};
 
-use super::rollout::{Fleet, config_map, placement, set};
+use crate::stories::rollouts::rollout::{Fleet, config_map, placement, set};
 use crate::support::muster::{PROGRAM, run_to_end};
 use crate::support::within;
 use crate::support::{Story, World, eventually};

@@ -5,7 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
 use super::fixture::{fleet, guarded};
-use crate::stories::rollout::{config_map, deployment};
+use crate::stories::rollouts::rollout::{config_map, deployment};
 use crate::support::{Backend, Story, World};
 
 pub(super) fn stories() -> Vec<Story> {

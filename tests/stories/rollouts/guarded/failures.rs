@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
 use super::fixture::{LIMIT, fleet, guarded};
-use crate::stories::rollout::{Fleet, deployment};
+use crate::stories::rollouts::rollout::{Fleet, deployment};
 use crate::support::{Story, World, eventually, within};
 
 pub(super) fn stories() -> Vec<Story> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::rollout::{Fleet, config_map, placement, set};
+use crate::stories::rollouts::rollout::{Fleet, config_map, placement, set};
 use crate::support::muster::run_to_end;
 use crate::support::{Story, World, eventually};
 
@@ -45,7 +45,7 @@ impl Fleet {
     }
 
     /// Registers a cluster without an agent, with or without its namespace.
-    pub(super) async fn add_cluster(&self, name: &str, with_namespace: bool) -> Result<()> {
+    pub(crate) async fn add_cluster(&self, name: &str, with_namespace: bool) -> Result<()> {
         if with_namespace {
             let namespace = json!({"apiVersion": "v1", "kind": "Namespace",
                 "metadata": {"name": name}});
@@ -57,7 +57,7 @@ impl Fleet {
             .await
     }
 
-    pub(super) async fn patch_status(&self, what: &[&str], status: &Value) -> Result<()> {
+    pub(crate) async fn patch_status(&self, what: &[&str], status: &Value) -> Result<()> {
         let patch = json!({ "status": status }).to_string();
         let patch = ["--subresource=status", "--type=merge", "-p", &patch];
         self.kubectl(&[&["patch"], what, &patch].concat()).await?;

@@ -23,9 +23,9 @@ pub(crate) fn stories() -> Vec<Story> {
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Beside the cluster of each fleet, `simulated`.
-pub(super) const ANOTHER: &str = "[[clusters]]\nname = \"west\"\nsimulated = true";
+pub(crate) const ANOTHER: &str = "[[clusters]]\nname = \"west\"\nsimulated = true";
 
-pub(super) fn progressive(body: &Value) -> Value {
+pub(crate) fn progressive(body: &Value) -> Value {
     let mut set = set(&json!([config_map("app")]));
     set["spec"]["placementRefs"] = json!([{"name": "all",
         "rolloutStrategy": {"type": "Progressive", "progressive": body}}]);
@@ -34,7 +34,7 @@ pub(super) fn progressive(body: &Value) -> Value {
 
 impl Fleet {
     /// Conditions of the set as `TYPE=STATUS REASON MESSAGE`, in their order.
-    pub(super) async fn conditions(&self) -> Result<Vec<String>> {
+    pub(crate) async fn conditions(&self) -> Result<Vec<String>> {
         let set = self.get(&["mwrs", "web"]).await?;
         let all = set["status"]["conditions"].as_array().cloned();
         let text = |condition: &Value, field: &str| -> String {
@@ -61,20 +61,20 @@ impl Fleet {
     }
 
     /// What `kubectl get mwrs` prints, with one space between columns.
-    pub(super) async fn table(&self, more: &[&str]) -> Result<Vec<String>> {
+    pub(crate) async fn table(&self, more: &[&str]) -> Result<Vec<String>> {
         let table = self.kubectl(&[&["get", "mwrs"], more].concat()).await?;
         let line = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
         Ok(table.lines().map(line).collect())
     }
 
     /// Data of the map in the template of each cluster's work.
-    pub(super) async fn data(&self, cluster: &str) -> Result<Option<Value>> {
+    pub(crate) async fn data(&self, cluster: &str) -> Result<Option<Value>> {
         let works = self.get(&["manifestworks", "-n", cluster]).await?;
         let manifest = &works["items"][0]["spec"]["workload"]["manifests"][0];
         Ok((!manifest.is_null()).then(|| manifest["data"].clone()))
     }
 
-    pub(super) async fn change(&self, value: &str) -> Result<()> {
+    pub(crate) async fn change(&self, value: &str) -> Result<()> {
         let place = "/spec/manifestWorkTemplate/workload/manifests/0/data";
         let patch = json!([{"op": "replace", "path": place, "value": {"a": value}}]);
         self.patch("web", &patch).await

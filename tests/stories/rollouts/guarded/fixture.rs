@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use crate::stories::rollout::{Fleet, placement, set};
+use crate::stories::rollouts::rollout::{Fleet, placement, set};
 use crate::support::{World, eventually};
 
 pub(super) const LIMIT: Duration = Duration::from_secs(60);

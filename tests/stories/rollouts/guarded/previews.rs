@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::fixture::LIMIT;
-use crate::stories::rollout::{Fleet, cluster_section, config_map, placement, set};
+use crate::stories::rollouts::rollout::{Fleet, cluster_section, config_map, placement, set};
 use crate::support::{Story, World, eventually};
 
 pub(super) fn stories() -> Vec<Story> {
