@@ -60,7 +60,11 @@ impl Patch {
         let original = self.body.is_array().then(|| manifest.clone());
         if let Err(error) = patcher(manifest, &self.body) {
             let cause = original.and_then(|it| self.failing_operation(it, patcher));
-            let cause = cause.unwrap_or_else(|| error.to_string());
+            // The patcher's own words may quote values.
+            let own = || (!name.starts_with("Secret ")).then(|| error.to_string());
+            let cause = cause
+                .or_else(own)
+                .unwrap_or_else(|| "the patch does not fit".to_owned());
             return Err(RenderError::Patch(self.index, name, cause));
         }
         if original.is_some() && is_too_large(manifest) {

@@ -233,3 +233,43 @@ fn parts_get_the_options_overrides_and_variables_of_the_template() {
         "CreateOnly"
     );
 }
+
+#[test]
+fn errors_do_not_quote_a_secret() {
+    let error = |password: &str, patch: Value| {
+        let secret =
+            json!({"kind": "Secret", "metadata": {"name": "a"}, "stringData": {"a": password}});
+        let template = json!({"workload": {"manifests": [secret]}});
+        let overrides =
+            json!([{"target": {"kind": "Secret", "name": "a"}, "strategicMerge": patch}]);
+        let variations = Variations {
+            substitute: true,
+            overrides: serde_json::from_value(overrides).unwrap(),
+            ..Variations::default()
+        };
+        let template = serde_json::value::to_raw_value(&template).unwrap();
+        let quoting: Patcher = |manifest, _| Err(manifest.to_string().into());
+        match Blueprint::new(template.into(), variations, false) {
+            Ok(it) => it
+                .render("c1", Some(&cluster("eu")), quoting)
+                .unwrap_err()
+                .to_string(),
+            Err(error) => error.to_string(),
+        }
+    };
+    for (password, patch, expected) in [
+        ("a${hunter2", json!({}), "Secret a: stringData.a: ${…}"),
+        (
+            "a",
+            json!({"stringData": {"b": "${hunter2}"}}),
+            "stringData.b: ${…}",
+        ),
+        ("hunter2", json!({}), "Secret a: the patch does not fit"),
+    ] {
+        let error = error(password, patch);
+        assert!(
+            error.contains(expected) && !error.contains("hunter2"),
+            "{error}"
+        );
+    }
+}

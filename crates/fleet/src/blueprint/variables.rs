@@ -20,7 +20,7 @@ const MAX_QUOTED_CHARS: usize = 120;
 
 /// A variable that cannot be replaced.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{}{}: ${{{variable}}}: {problem}", manifest.as_deref().unwrap_or_default(), path.trim_start_matches('.'))]
+#[error("{}{}: ${{{variable}}}: {problem}", manifest.as_deref().unwrap_or_default(), path.trim_start_matches('.'), variable = self.quoted())]
 pub struct VariableError {
     /// The manifest that has it, with a colon.
     manifest: Option<String>,
@@ -31,6 +31,16 @@ pub struct VariableError {
 }
 
 impl VariableError {
+    /// What is no variable may be part of a password, in a Secret or in a patch for one.
+    fn quoted(&self) -> &str {
+        let is_public = matches!(&self.manifest, Some(name) if !name.starts_with("Secret "));
+        if is_public || self.problem != Problem::Unknown {
+            &self.variable
+        } else {
+            "…"
+        }
+    }
+
     /// Adds the step from `parent` to the place of the error.
     fn within(mut self, parent: &Value, step: &str) -> Self {
         if self.manifest.is_none() {

@@ -55,6 +55,22 @@ pub enum IgnoreFieldsError {
     /// contain values that must not reach the hub.
     #[error("JQ expression error in '{0}': it fails on the object on the managed cluster")]
     OnLiveObject(String),
+    /// An expression failed on the manifest of a Secret. The details would quote its values.
+    #[error("JQ expression error in '{0}': it fails on this Secret")]
+    OnSecret(String),
+}
+
+impl IgnoreFieldsError {
+    /// Drops the details that may quote a manifest.
+    pub(super) fn about_secret(self) -> Self {
+        match self {
+            Self::Jq {
+                expression,
+                source: JqError::Failed(_),
+            } => Self::OnSecret(expression),
+            other => other,
+        }
+    }
 }
 
 /// A selection of `ignoreFields` entries.

@@ -186,7 +186,10 @@ impl Intent {
         {
             return Ok(IntentPlan::Unchanged);
         }
-        let desired = self.desired(live)?;
+        let desired = match self.desired(live) {
+            Err(error) if is_secret(Gvk::of(&self.object)) => return Err(error.about_secret()),
+            desired => desired?,
+        };
         Ok(match live {
             Some(live) if self.is_applied(live, &desired) => IntentPlan::Unchanged,
             _ => IntentPlan::Apply(desired),

@@ -359,6 +359,22 @@ fn errors_do_not_leak_values_of_the_live_object() {
 }
 
 #[test]
+fn a_jq_error_does_not_quote_a_secret() {
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"},
+        "stringData": {"a": "hunter2"}});
+    for condition in ["OnSpokeChange", "OnSpokePresent"] {
+        let config = config(json!({"ignoreFields": [
+            {"condition": condition, "jqPathExpressions": [".stringData[].password"]}]}));
+        let error = new_intent(secret.clone(), &config).plan(Some(&secret), None);
+        let error = format!("{:?}", error.unwrap_err());
+        assert!(
+            error.contains(".password") && !error.contains("hunter2"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
 fn the_number_of_ignored_fields_is_limited() {
     let compiled = |jq: usize, paths: usize| {
         let pointers = paths / 2;
