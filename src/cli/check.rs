@@ -61,10 +61,6 @@ async fn hub(args: &HubArgs, report: &mut Report) {
     let settings = args.settings().ok().flatten();
     if let Some(settings) = &settings {
         check_data_dir(settings, report);
-        check_machine(Some(settings), report);
-    }
-    if let Ok(config) = args.client_config().await {
-        check_route("hub", muster_kubeclient::route(&config), report);
     }
     match args.client().await {
         Ok(client) => check_hub(client, settings.as_ref(), report).await,
@@ -73,6 +69,12 @@ async fn hub(args: &HubArgs, report: &mut Report) {
             error,
             "pass the hub's settings with --config, or a kubeconfig",
         ),
+    }
+    if let Ok(config) = args.client_config().await {
+        check_route("hub", muster_kubeclient::route(&config), report);
+    }
+    if settings.is_some() {
+        check_machine(settings.as_ref(), report);
     }
 }
 
@@ -87,10 +89,10 @@ async fn agent(sources: &Sources, report: &mut Report) {
         Err(error) => return report.fail("settings", error, hint),
     };
     settings.proxy.install();
-    check_machine(None, report);
     match runtime::preflight(sources, &settings, Roles::Agents).await {
         Ok(()) => report.ok("settings", "valid"),
         Err(error) => report.fail("settings", error, hint),
     }
+    check_machine(None, report);
     check_agents(&settings, false, report).await;
 }

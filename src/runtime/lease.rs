@@ -146,7 +146,7 @@ pub(super) fn in_pod() -> bool {
 
 /// Returns the lease settings and a client for the cluster that stores the lease, or `None` if
 /// leader election is off. `hub` is the client of this process's hub, if any.
-pub(super) async fn configure(
+pub(super) fn configure(
     roles: Roles,
     settings: &Settings,
     hub: Option<Client>,

@@ -156,7 +156,7 @@ impl Runtime {
             self.hub = Some(Hub::start(settings, self.links.as_deref(), &self.context).await?);
         }
         let lease_client = self.hub.as_ref().map(Hub::lease_client);
-        let lease = lease::configure(roles, settings, lease_client).await;
+        let lease = lease::configure(roles, settings, lease_client);
         let mut lease = lease.map_err(StartError::Lease)?;
         if let (Some(hub), Some((client, lease))) = (&self.hub, &mut lease) {
             hub.follow_lease(client, lease, &self.context);

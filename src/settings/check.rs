@@ -102,6 +102,7 @@ const KEYS: &[(&str, ValueType)] = &[
     ("auth.audit_policy_file", ValueType::Text),
     ("registration.controller", ValueType::Boolean),
     ("registration.auto_accept_users", ValueType::Strings),
+    ("registration.reserved_labels", ValueType::Strings),
     ("registration.dir", ValueType::Text),
     ("registration.secret", ValueType::Text),
     ("registration.bootstrap_kubeconfig", ValueType::Text),

@@ -49,6 +49,9 @@ pub struct Registration {
     /// Users whose new clusters are accepted automatically.
     #[serde(default, deserialize_with = "list::deserialize")]
     pub auto_accept_users: Vec<String>,
+    /// Labels that a cluster cannot give itself.
+    #[serde(default, deserialize_with = "list::deserialize")]
+    pub reserved_labels: Vec<String>,
     /// The directory of the agents' own credentials. `None` makes them use `hub.kubeconfig`.
     pub dir: Option<PathBuf>,
     /// `NAMESPACE/NAME` of a Secret on each spoke that keeps a copy of these credentials.

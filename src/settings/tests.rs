@@ -72,6 +72,7 @@ fn defaults_match_the_design() {
             registration: Registration {
                 controller: None,
                 auto_accept_users: Vec::new(),
+                reserved_labels: Vec::new(),
                 dir: None,
                 secret: None,
                 bootstrap_kubeconfig: None,

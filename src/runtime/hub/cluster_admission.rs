@@ -6,18 +6,41 @@ use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessRevie
 use k8s_openapi::api::core::v1::Namespace;
 use muster_apiserver::{Admission, AdmissionRequest, Denial, Forbidden, Mirror, Operation};
 use muster_fleet::cluster_sets::{CLUSTER_SET_LABEL, DEFAULT};
+use muster_registration::names::cluster_of;
+use muster_registration::own_edits;
 use muster_registration::rbac::{CLUSTER_GROUP, REGISTER_GROUP};
 use serde_json::Value;
 
-/// Keeps tokens and agents, which may write their ManagedCluster, from accepting it or moving it to
-/// another cluster set.
-#[derive(Debug, Default)]
+/// Keeps tokens and agents, which may write their ManagedCluster, from accepting it, moving it to
+/// another cluster set, or changing what else decides its works.
+#[derive(Debug)]
 pub(super) struct ClusterAdmission {
     /// Weak, because a mirror holds the server, which holds this hook.
     namespaces: OnceLock<Weak<Mirror>>,
+    reserved_labels: Vec<String>,
 }
 
 impl ClusterAdmission {
+    pub(super) const fn new(reserved_labels: Vec<String>) -> Self {
+        Self {
+            namespaces: OnceLock::new(),
+            reserved_labels,
+        }
+    }
+
+    /// Returns a field that the user must leave to administrators.
+    fn forbidden_field(&self, request: &AdmissionRequest<'_>) -> Option<String> {
+        let (new, reserved) = (request.object, &self.reserved_labels);
+        let Some(old) = request.old else {
+            let key = own_edits::reserved_label(new, reserved)?;
+            let accept = ("managedclusters", "accept");
+            let may_accept = may(request, "update", REGISTER_GROUP, accept, request.name);
+            return (!may_accept).then(|| format!("the label {key}"));
+        };
+        cluster_of(&request.user.username)?;
+        own_edits::forbidden_field(old, new, reserved)
+    }
+
     /// Provides the namespaces of the server that runs this hook.
     pub(super) fn attach(&self, namespaces: &Arc<Mirror>) {
         self.namespaces.get_or_init(|| Arc::downgrade(namespaces));
@@ -85,7 +108,10 @@ impl Admission for ClusterAdmission {
                 .into());
             }
         }
-        Ok(())
+        match self.forbidden_field(request) {
+            Some(field) => Err(Forbidden(format!("user {user:?} cannot change {field}")).into()),
+            None => Ok(()),
+        }
     }
 
     fn needs_unchanged_fields(&self) -> bool {

@@ -52,7 +52,8 @@ impl OwnServer {
         context: &Context,
     ) -> Result<Self, HubError> {
         let auth = auth::serve_options(&settings.auth, context)?;
-        let cluster_admission = Arc::new(ClusterAdmission::default());
+        let reserved = settings.registration.reserved_labels.clone();
+        let cluster_admission = Arc::new(ClusterAdmission::new(reserved));
         let mut builder = configure(ApiServer::builder().storage(storage), settings)?
             // Works are in other namespaces than their set, so they have no owner reference.
             .garbage_collection(GarbageCollection {

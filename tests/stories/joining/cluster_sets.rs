@@ -10,7 +10,10 @@ use crate::stories::rollouts::rollout::placement;
 use crate::support::{Servers, Story, eventually};
 
 pub(super) fn stories() -> Vec<Story> {
-    once![sets_select_clusters_and_the_built_in_ones_are_repaired]
+    once![
+        sets_select_clusters_and_the_built_in_ones_are_repaired,
+        a_cluster_cannot_promote_itself
+    ]
 }
 
 const API: &str = "/apis/cluster.open-cluster-management.io";
@@ -92,4 +95,33 @@ async fn sets_select_clusters_and_the_built_in_ones_are_repaired(
         json!(1),
     )
     .await
+}
+
+async fn a_cluster_cannot_promote_itself(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "registration.reserved_labels = ['team']").await?;
+    let _agent = hub.member("edge-1").await?;
+    let (own, path) = (
+        hub.as_agent("edge-1").await?,
+        format!("{API}/v1/managedclusters/edge-1"),
+    );
+    let taint = json!({"key": "drain", "effect": "NoSelect", "timeAdded": "2026-01-01T00:00:00Z"});
+    let held = json!({"spec": {"taints": [taint]},
+        "metadata": {"labels": {"tier": "edge"}, "annotations": {"muster.dev/paused": "true"}}});
+    hub.rest.merge_patch(&path, &held).await?.ok()?;
+    for (patch, code) in [
+        (json!({"spec": {"taints": null}}), 403),
+        (
+            json!({"metadata": {"annotations": {"muster.dev/paused": null}}}),
+            403,
+        ),
+        (json!({"metadata": {"labels": {"tier": "core"}}}), 403),
+        (json!({"metadata": {"labels": {"team": "b"}}}), 403),
+        (json!({"metadata": {"labels": {"model": "pi"}}}), 200),
+    ] {
+        let answer = own.merge_patch(&path, &patch).await?;
+        ensure!(answer.code == code, "{patch}: {answer:?}");
+    }
+    let token = hub.token("--auto-accept").await?;
+    let joining = hub.join(&format!("{token} --label team=b"), "edge-2", "edge-2")?;
+    joining.says("cannot change the label team").await.map(drop)
 }
