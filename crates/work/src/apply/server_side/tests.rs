@@ -365,8 +365,13 @@ fn a_jq_error_does_not_quote_a_secret() {
     for condition in ["OnSpokeChange", "OnSpokePresent"] {
         let config = config(json!({"ignoreFields": [
             {"condition": condition, "jqPathExpressions": [".stringData[].password"]}]}));
-        let error = new_intent(secret.clone(), &config).plan(Some(&secret), None);
-        let error = format!("{:?}", error.unwrap_err());
+        let intent = new_intent(secret.clone(), &config);
+        // `OnSpokeChange` is not evaluated until the object exists.
+        let updated = intent.plan(None, None).and_then(|created| match created {
+            IntentPlan::Apply(live) => intent.plan(Some(&live), None),
+            IntentPlan::Unchanged => panic!("a missing object is created"),
+        });
+        let error = format!("{:?}", updated.unwrap_err());
         assert!(
             error.contains(".password") && !error.contains("hunter2"),
             "{error}"
