@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::fixture::{Hub, LIMIT};
@@ -108,18 +108,45 @@ async fn a_cluster_cannot_promote_itself(servers: Arc<Servers>) -> Result<()> {
     let held = json!({"spec": {"taints": [taint]},
         "metadata": {"labels": {"tier": "edge"}, "annotations": {"muster.dev/paused": "true"}}});
     hub.rest.merge_patch(&path, &held).await?.ok()?;
-    for (patch, code) in [
-        (json!({"spec": {"taints": null}}), 403),
+    for (pointer, key, value, refusal) in [
+        ("/spec", "taints", json!([]), Some("spec.taints")),
         (
-            json!({"metadata": {"annotations": {"muster.dev/paused": null}}}),
-            403,
+            "/metadata/annotations",
+            "muster.dev/paused",
+            json!("false"),
+            Some("the annotation"),
         ),
-        (json!({"metadata": {"labels": {"tier": "core"}}}), 403),
-        (json!({"metadata": {"labels": {"team": "b"}}}), 403),
-        (json!({"metadata": {"labels": {"model": "pi"}}}), 200),
+        (
+            "/metadata/labels",
+            "tier",
+            json!("core"),
+            Some("the label tier"),
+        ),
+        (
+            "/metadata/labels",
+            "team",
+            json!("b"),
+            Some("the label team"),
+        ),
+        ("/metadata/labels", "model", json!("pi"), None),
     ] {
-        let answer = own.merge_patch(&path, &patch).await?;
-        ensure!(answer.code == code, "{patch}: {answer:?}");
+        let answer = eventually(LIMIT, "an update without a conflict", || async {
+            let mut cluster = own.get(&path).await?.ok()?;
+            cluster.pointer_mut(pointer).context(pointer)?[key] = value.clone();
+            let answer = own.put(&path, &cluster).await?;
+            ensure!(answer.code != 409);
+            Ok(answer)
+        });
+        let answer = answer.await?;
+        let says = |field| {
+            answer.body["message"]
+                .to_string()
+                .contains(&format!("cannot change {field}"))
+        };
+        ensure!(
+            refusal.map_or(answer.code == 200, says),
+            "{key}: {answer:?}"
+        );
     }
     let token = hub.token("--auto-accept").await?;
     let joining = hub.join(&format!("{token} --label team=b"), "edge-2", "edge-2")?;

@@ -26,7 +26,7 @@ pub(super) fn stories() -> Vec<Story> {
 }
 
 async fn a_busy_webhook_gets_its_login_through_the_proxy(servers: Arc<Servers>) -> Result<()> {
-    let (listener, (sender, mut heard)) =
+    let (listener, (sender, mut received)) =
         (TcpListener::bind("127.0.0.1:0").await?, mpsc::channel(8));
     let proxy = Middlebox::proxy(&servers, &servers.new_dir("webhook")?).await?;
     let url = format!(
@@ -61,7 +61,7 @@ async fn a_busy_webhook_gets_its_login_through_the_proxy(servers: Arc<Servers>) 
 
     let mut times = Vec::new();
     for _ in 0..2 {
-        let headers = within(LIMIT, "a notification", heard.recv()).await?;
+        let headers = within(LIMIT, "a notification", received.recv()).await?;
         let headers = headers.context("the receiver has ended")?;
         ensure!(headers["authorization"] == "Basic YW5uOnllbGxvdy1jYW5hcnk=");
         times.push(headers["webhook-timestamp"].to_str()?.parse::<i64>()?);
