@@ -12,6 +12,7 @@ use rustls::InconsistentKeys;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use secrecy::ExposeSecret;
 
+use crate::login_error::LoginError;
 use crate::plugin::Issued;
 
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -28,7 +29,7 @@ impl Credentials {
     }
 
     /// Reads the user's files, and adds what its plugin has issued.
-    pub(crate) fn read(user: &AuthInfo, issued: &Issued) -> Result<Self, String> {
+    pub(crate) fn read(user: &AuthInfo, issued: &Issued) -> Result<Self, LoginError> {
         let key_data = user
             .client_key_data
             .as_ref()
@@ -45,7 +46,7 @@ impl Credentials {
             (chain, key) => (chain.clone().map(Into::into), key.clone().map(Into::into)),
         };
         if identity.0.is_some() != identity.1.is_some() {
-            return Err("a client certificate and its key must be given together".to_owned());
+            return Err(LoginError::HalfPair);
         }
         let token = issued
             .token
@@ -62,7 +63,7 @@ impl Credentials {
             _ => None,
         };
         let authorization = authorization.map(HeaderValue::try_from).transpose();
-        let mut authorization = authorization.map_err(|_| "the token has invalid characters")?;
+        let mut authorization = authorization.map_err(|_| LoginError::Token)?;
         if let Some(header) = &mut authorization {
             header.set_sensitive(true);
         }
@@ -73,39 +74,37 @@ impl Credentials {
     }
 
     /// Returns the client certificate for TLS, if there is one.
-    pub(crate) fn certificate(&self) -> Result<Option<Arc<SingleCertAndKey>>, String> {
+    pub(crate) fn certificate(&self) -> Result<Option<Arc<SingleCertAndKey>>, LoginError> {
         let Some((chain, key)) = &self.identity else {
             return Ok(None);
         };
-        let chain = pem::certificates(chain).map_err(|_| "the client certificate is not PEM")?;
-        let key = pem::private_key(key).map_err(|_| "the client key is not unencrypted PEM")?;
-        let key = rustls::crypto::ring::sign::any_supported_type(&key).map_err(|_| {
-            "the client key must be RSA with 2048 to 4096 bits, Ed25519, or ECDSA with P-256 or \
-             P-384; P-521 is not supported"
-        })?;
+        let chain = pem::certificates(chain).map_err(|_| LoginError::Certificate)?;
+        let key = pem::private_key(key).map_err(|_| LoginError::Key)?;
+        let key = rustls::crypto::ring::sign::any_supported_type(&key)
+            .map_err(|_| LoginError::KeyType)?;
         let pair = CertifiedKey::new(chain, key);
         // The check cannot read X.509 v1, which servers accept.
         if pair.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
-            return Err("the client certificate is for another key".to_owned());
+            return Err(LoginError::OtherKey);
         }
         Ok(Some(Arc::new(pair.into())))
     }
 }
 
-fn token(user: &AuthInfo) -> Result<Option<String>, String> {
+fn token(user: &AuthInfo) -> Result<Option<String>, LoginError> {
     if let Some(provider) = user.auth_provider.as_ref().filter(|it| it.name == "oidc") {
         // A refresh can invalidate the refresh token that kubectl has.
         let token = provider.config.get("id-token");
-        let advice = "auth-provider oidc has no current id-token, and muster does not refresh it; \
-                      run kubectl once, or use a credential plugin such as kubelogin";
-        let token = token.filter(|token| !has_expired(token)).ok_or(advice)?;
+        let token = token
+            .filter(|token| !has_expired(token))
+            .ok_or(LoginError::IdToken)?;
         return Ok(Some(token.clone()));
     }
     let inline = user.token.as_ref().map(|it| it.expose_secret().to_owned());
     match user.token_file.as_ref().filter(|it| !it.is_empty()) {
         Some(file) => std::fs::read_to_string(file)
             .map(|text| text.trim_start_matches('\u{feff}').to_owned())
-            .or_else(|error| inline.ok_or_else(|| format!("tokenFile {file}: {error}")))
+            .or_else(|error| inline.ok_or_else(|| unreadable("tokenFile", file, &error)))
             .map(Some),
         None => Ok(inline),
     }
@@ -120,17 +119,20 @@ fn has_expired(jwt: &str) -> bool {
 }
 
 fn data_or_file(
-    key: &str,
+    key: &'static str,
     data: Option<&str>,
     file: Option<&str>,
-) -> Result<Option<Vec<u8>>, String> {
+) -> Result<Option<Vec<u8>>, LoginError> {
     let is_set = |text: &&str| !text.is_empty();
     if let Some(data) = data.filter(is_set) {
         let decoded = STANDARD.decode(data.split_whitespace().collect::<String>());
-        return Ok(Some(
-            decoded.map_err(|_| format!("{key}-data is not Base64"))?,
-        ));
+        return Ok(Some(decoded.map_err(|_| LoginError::Base64(key))?));
     }
-    let read = |file| std::fs::read(file).map_err(|error| format!("{key} {file}: {error}"));
+    let read = |file| std::fs::read(file).map_err(|error| unreadable(key, file, &error));
     file.filter(is_set).map(read).transpose()
+}
+
+fn unreadable(key: &'static str, file: &str, error: &std::io::Error) -> LoginError {
+    let (file, why) = (file.to_owned(), error.to_string());
+    LoginError::File { key, file, why }
 }

@@ -10,6 +10,7 @@ mod event_reader;
 mod kubeconfig;
 mod list_watch;
 mod login;
+mod login_error;
 mod plugin;
 mod pool;
 

@@ -9,6 +9,7 @@ use tracing::warn;
 
 use crate::credentials::Credentials;
 use crate::kubeconfig::reread;
+use crate::login_error::LoginError;
 use crate::plugin::{self, Issued};
 use crate::pool::{Pool, pool};
 
@@ -18,11 +19,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// A plugin runs again this long before its credential expires, or halfway there if that is later.
 const RENEW_BEFORE: Duration = Duration::from_secs(60);
-
-/// The credentials cannot be had. The text has no secret.
-#[derive(Debug, Clone, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct LoginError(String);
 
 /// What a request has found out about its pool.
 #[derive(Debug, Clone, Copy)]
@@ -51,7 +47,7 @@ impl Login {
             config,
             issued: None,
             source: None,
-            pool: Err(LoginError("the credentials were not read".to_owned())),
+            pool: Err(LoginError::Unread),
             checked: None,
             is_rejected: false,
         }
@@ -63,7 +59,7 @@ impl Login {
         if Credentials::needs_plugin(user) || user.auth_provider.is_some() {
             return Ok(());
         }
-        self.load(&Issued::default()).map_err(LoginError)?;
+        self.load(&Issued::default())?;
         self.checked = Some((Instant::now(), CHECK_INTERVAL));
         Ok(())
     }
@@ -95,14 +91,13 @@ impl Login {
         match renewed {
             Ok(()) => self.is_rejected = false,
             Err(why) if self.is_rejected || self.pool.is_err() => {
-                (self.pool, self.source) = (Err(LoginError(why)), None);
+                (self.pool, self.source) = (Err(why), None);
                 holds = RETRY_INTERVAL;
             }
             Err(why) => {
                 let server = self.config.cluster_url.host();
                 warn!(
-                    server,
-                    why, "failed to renew credentials, keeping the old ones"
+                    server, %why, "failed to renew credentials, keeping the old ones"
                 );
                 holds = CHECK_INTERVAL;
             }
@@ -110,7 +105,7 @@ impl Login {
         self.checked = Some((Instant::now(), holds.max(RETRY_INTERVAL / 4)));
     }
 
-    async fn renew(&mut self) -> Result<(), String> {
+    async fn renew(&mut self) -> Result<(), LoginError> {
         if self.checked.is_some() {
             reread(&mut self.config);
         }
@@ -128,11 +123,12 @@ impl Login {
     }
 
     /// Makes a new pool if the credentials have changed. Open watches keep their connections.
-    fn load(&mut self, issued: &Issued) -> Result<(), String> {
+    fn load(&mut self, issued: &Issued) -> Result<(), LoginError> {
         let credentials = Credentials::read(&self.config.auth_info, issued)?;
         let source = (credentials, self.config.root_cert.clone());
         if self.source.as_ref() != Some(&source) {
-            let pool = pool(&self.config, &source.0).map_err(|error| error.to_string())?;
+            let pool = pool(&self.config, &source.0)
+                .map_err(|error| LoginError::Setup(error.to_string()))?;
             (self.pool, self.source) = (Ok(pool), Some(source));
         }
         Ok(())

@@ -12,6 +12,8 @@ use serde_json::json;
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;
 
+use crate::login_error::{LoginError, PluginError};
+
 /// A plugin may have to reach its provider. One on a terminal may wait for a person, without a limit.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
@@ -31,7 +33,7 @@ struct Output {
     status: Issued,
 }
 
-pub(crate) async fn run(plugin: &ExecConfig) -> Result<Issued, String> {
+pub(crate) async fn run(plugin: &ExecConfig) -> Result<Issued, LoginError> {
     let program = plugin.command.as_deref().unwrap_or_default();
     let name = Path::new(program).file_name().unwrap_or_default().display();
     let is_interactive = plugin.interactive_mode != Some(ExecInteractiveMode::Never)
@@ -43,23 +45,23 @@ pub(crate) async fn run(plugin: &ExecConfig) -> Result<Issued, String> {
         TIMEOUT
     };
     let output = tokio::time::timeout(limit, output(plugin, program, is_interactive)).await;
-    let output = output.unwrap_or_else(|_| Err(format!("did not finish within {TIMEOUT:?}")));
+    let output = output.unwrap_or(Err(PluginError::Timeout(TIMEOUT)));
     let issued = output.and_then(|output| {
         let parsed = serde_json::from_slice::<Output>(&output).ok();
         let parsed = parsed.or_else(|| serde_saphyr::from_slice(&output).ok());
         parsed
             .map(|output| output.status)
             .filter(|it| it.token.is_some() || it.client_certificate_data.is_some())
-            .ok_or_else(|| "printed no ExecCredential with a token or a certificate".to_owned())
+            .ok_or(PluginError::NoCredential)
     });
-    issued.map_err(|why| format!("the credential plugin {name} {why}"))
+    issued.map_err(|why| LoginError::Plugin(name.to_string(), why))
 }
 
 async fn output(
     plugin: &ExecConfig,
     program: &str,
     is_interactive: bool,
-) -> Result<Vec<u8>, String> {
+) -> Result<Vec<u8>, PluginError> {
     let mut info = json!({"apiVersion": plugin.api_version, "kind": "ExecCredential",
         "spec": {"interactive": is_interactive}});
     if plugin.provide_cluster_info {
@@ -84,20 +86,20 @@ async fn output(
         command.env_remove(name);
     }
     let failed = |error: std::io::Error| match (error.kind(), &plugin.install_hint) {
-        (ErrorKind::NotFound, Some(hint)) => format!("is not installed: {}", hint.trim()),
-        (ErrorKind::NotFound, None) => "is not installed".to_owned(),
-        _ => format!("cannot run: {error}"),
+        (ErrorKind::NotFound, Some(hint)) => PluginError::Missing(format!(": {}", hint.trim())),
+        (ErrorKind::NotFound, None) => PluginError::Missing(String::new()),
+        (kind, _) => PluginError::Io(kind),
     };
     let (mut child, mut output) = (command.spawn().map_err(failed)?, Vec::new());
     if let Some(stdout) = child.stdout.take() {
         let mut stdout = stdout.take(MAX_OUTPUT_BYTES);
         stdout.read_to_end(&mut output).await.map_err(failed)?;
         if stdout.limit() == 0 {
-            return Err("printed 1 MiB or more".to_owned());
+            return Err(PluginError::TooLong);
         }
     }
     match child.wait().await.map_err(failed)? {
         status if status.success() => Ok(output),
-        status => Err(format!("failed ({status}); run it by hand to see why")),
+        status => Err(PluginError::Failed(status)),
     }
 }

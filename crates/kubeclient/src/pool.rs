@@ -33,7 +33,7 @@ pub fn route(config: &Config) -> Result<Option<Proxy>, BoxError> {
     Ok(connector(config)?.route_to(&config.cluster_url)?)
 }
 
-fn connector(config: &Config) -> Result<Connector, String> {
+fn connector(config: &Config) -> Result<Connector, BoxError> {
     let mut connector = Connector::default();
     let proxy = config.proxy_url.as_ref().map(Uri::to_string);
     let proxy = proxy.map(|url| url.parse()).transpose();

@@ -198,7 +198,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
             store,
             source_seen_since: watch::Sender::new(None),
             is_direct: options.is_direct,
-            has_heard: AtomicBool::new(false),
+            has_received: AtomicBool::new(false),
             drop_log: DropLog::default(),
             repeats: Repeats::default(),
         };
@@ -278,7 +278,7 @@ pub(super) struct AgentSide<C, S> {
     /// See [`ClientOptions::is_direct`].
     is_direct: bool,
     /// Whether the server has sent anything but its presence on this connection.
-    has_heard: AtomicBool,
+    has_received: AtomicBool,
     drop_log: DropLog,
     repeats: Repeats,
 }
@@ -410,7 +410,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
     }
 
     fn may_have_missed_answers(&self) -> bool {
-        self.is_direct && !self.has_heard.load(Relaxed)
+        self.is_direct && !self.has_received.load(Relaxed)
     }
 
     async fn handle(
@@ -428,7 +428,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
             );
             self.set_source_online(!gone);
             let is_presence = matches!(received, ToAgent::Presence(_));
-            self.has_heard.fetch_or(!is_presence, Relaxed);
+            self.has_received.fetch_or(!is_presence, Relaxed);
         }
         match received {
             Ok(ToAgent::Presence(_)) => Ok(Handled::Done("presence")),
@@ -529,7 +529,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
 
     /// Resets presence, which is only valid for one connection.
     fn connected(&self, _: bool) {
-        self.has_heard.store(false, Relaxed);
+        self.has_received.store(false, Relaxed);
         self.set_source_online(false);
     }
 }

@@ -107,7 +107,7 @@ impl<S: Side> Core<S> {
         limit.saturating_sub(ENVELOPE_BYTES).max(ENVELOPE_BYTES)
     }
 
-    /// Makes later resync requests fit if this one was too large. Returns whether that is news.
+    /// Makes later resync requests fit if this one was too large. Returns whether the limit is new.
     fn learn_limit(&self, error: &PublishError) -> bool {
         matches!(error, PublishError::TooLarge { limit, .. }
             if self.max_packet_bytes.fetch_min(*limit, Relaxed) > *limit)

@@ -209,7 +209,7 @@ async fn token_after(seconds: u64, client: &Client) -> String {
             let body = response.into_body().collect_bytes().await.unwrap();
             String::from_utf8_lossy(&body).into_owned()
         }
-        Err(error) => format!("{error:?}"),
+        Err(error) => format!("{error} {error:?}"),
     }
 }
 

@@ -291,30 +291,30 @@ mod tests {
             proxy: Some(url.parse().unwrap()),
             ..Connector::default()
         };
-        let heard = tokio::spawn(async move {
+        let received = tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
-            let mut heard = Vec::new();
+            let mut received = Vec::new();
             for (length, answer) in script {
-                let end = heard.len() + length;
-                while heard.len() < end || length == 0 && !heard.ends_with(b"\r\n\r\n") {
-                    heard.push(stream.read_u8().await.unwrap());
+                let end = received.len() + length;
+                while received.len() < end || length == 0 && !received.ends_with(b"\r\n\r\n") {
+                    received.push(stream.read_u8().await.unwrap());
                 }
                 let _ = stream.write_all(&answer).await;
             }
-            String::from_utf8_lossy(&heard).into_owned()
+            String::from_utf8_lossy(&received).into_owned()
         });
-        (connector, heard)
+        (connector, received)
     }
 
     #[tokio::test]
     async fn a_tunnel_has_the_login_and_loses_no_byte_of_the_server() {
         let answer = b"HTTP/1.0 200 OK\r\nVia: x\r\n\r\n!".to_vec();
-        let (connector, heard) = proxy("http", vec![(0, answer)]).await;
+        let (connector, received) = proxy("http", vec![(0, answer)]).await;
         let mut socket = connector.connect("fd00::1", 1883).await.unwrap();
         assert_eq!(socket.read_u8().await.unwrap(), b'!');
         let expected = "CONNECT [fd00::1]:1883 HTTP/1.1\r\nHost: [fd00::1]:1883\r\n\
                         Proxy-Authorization: Basic YW5uOnMzY3JldA==\r\n\r\n";
-        assert_eq!(heard.await.unwrap(), expected);
+        assert_eq!(received.await.unwrap(), expected);
     }
 
     #[tokio::test]
@@ -337,14 +337,14 @@ mod tests {
     #[tokio::test]
     async fn plain_http_is_forwarded_without_the_login_of_its_url() {
         let answer = b"HTTP/1.1 204 No Content\r\n\r\n".to_vec();
-        let (connector, heard) = proxy("http", vec![(0, answer)]).await;
+        let (connector, received) = proxy("http", vec![(0, answer)]).await;
         let request = Request::get("http://u:p@hooks.test/x?y").body(Bytes::new());
         let request = request.unwrap();
         let socket = connector.connect_to(request.uri()).await.unwrap();
         assert_eq!(socket.send(request).await.unwrap().status(), 204);
         let expected = "GET http://hooks.test/x?y HTTP/1.1\r\nhost: hooks.test\r\n\
                         proxy-authorization: Basic YW5uOnMzY3JldA==\r\n\r\n";
-        assert_eq!(heard.await.unwrap(), expected);
+        assert_eq!(received.await.unwrap(), expected);
     }
 
     /// The messages of RFC 1928 and RFC 1929.
@@ -352,9 +352,9 @@ mod tests {
     async fn a_socks_proxy_gets_the_login_and_resolves_the_name() {
         let granted = vec![5, 0, 0, 1, 0, 0, 0, 0, 0, 0];
         let script = vec![(3, vec![5, 2]), (12, vec![1, 0]), (15, granted)];
-        let (connector, heard) = proxy("socks5", script).await;
+        let (connector, received) = proxy("socks5", script).await;
         connector.connect("hub.test", 80).await.unwrap();
         let expected = "\x05\x01\x02\x01\x03ann\x06s3cret\x05\x01\0\x03\x08hub.test\0P";
-        assert_eq!(heard.await.unwrap(), expected);
+        assert_eq!(received.await.unwrap(), expected);
     }
 }

@@ -1,6 +1,7 @@
 //! Keeps a connection to the broker, and reconnects with backoff.
 
 mod link;
+mod options;
 mod reader;
 mod session;
 mod session_end;
@@ -20,6 +21,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use self::link::LinkSlot;
+use self::options::Options;
 use self::session_end::SessionEnd;
 use self::size_limit::InferredSizeLimit;
 use super::{BrokerAddress, MqttOptions};
@@ -44,23 +46,6 @@ const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub struct Mqtt {
     options: Arc<Options>,
-}
-
-/// All options of the driver.
-#[derive(Debug, Clone)]
-struct Options {
-    base: MqttOptions,
-    alpn: Vec<String>,
-    password_file: Option<PathBuf>,
-    max_sent_bytes: usize,
-}
-
-impl std::ops::Deref for Options {
-    type Target = MqttOptions;
-
-    fn deref(&self) -> &MqttOptions {
-        &self.base
-    }
 }
 
 impl Mqtt {

@@ -20,10 +20,11 @@ use tokio::time::{Instant, timeout};
 use tracing::info;
 
 use super::link::{AwaitingAck, Command, InFlight, Link, LinkSlot, Nack, Sent, lock};
+use super::options::Options;
 use super::reader::{Reader, Stream};
 use super::session_end::SessionEnd;
 use super::size_limit::InferredSizeLimit;
-use super::{Options, transport, wire};
+use super::{transport, wire};
 use crate::bus::mqtt::{BrokerAddress, MqttOptions};
 use crate::bus::tls::TlsSource;
 use crate::bus::{BusEvent, Delivery, PublishError, Session};
