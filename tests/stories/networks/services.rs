@@ -37,8 +37,8 @@ async fn a_busy_webhook_gets_its_login_through_the_proxy(servers: Arc<Servers>) 
         let _ = sender.send(headers).await;
         (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "4")])
     };
-    let receiver = axum::serve(listener, axum::Router::new().fallback(answer));
-    let _receiver = AbortOnDropHandle::new(tokio::spawn(receiver.into_future()));
+    let server = axum::serve(listener, axum::Router::new().fallback(answer));
+    let _receiver = AbortOnDropHandle::new(tokio::spawn(server.into_future()));
     let env = [TRACE, &format!("HTTP_PROXY={}", proxy.proxy_url())];
     let settings = format!("hub.notify_url = 'http://ann:yellow-canary@{url}'");
     let site = Site::start(&servers, &env, &settings).await?;
@@ -62,7 +62,7 @@ async fn a_busy_webhook_gets_its_login_through_the_proxy(servers: Arc<Servers>) 
     let mut times = Vec::new();
     for _ in 0..2 {
         let headers = within(LIMIT, "a notification", received.recv()).await?;
-        let headers = headers.context("the receiver has ended")?;
+        let headers = headers.context("the server has ended")?;
         ensure!(headers["authorization"] == "Basic YW5uOnllbGxvdy1jYW5hcnk=");
         times.push(headers["webhook-timestamp"].to_str()?.parse::<i64>()?);
     }
