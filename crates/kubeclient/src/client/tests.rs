@@ -263,7 +263,8 @@ async fn a_failing_plugin_is_named_without_its_secrets_and_tried_again() {
 async fn an_unchecked_client_works_once_its_file_is_there() {
     let site = Site::start().await;
     let config = site.config(&serde_json::json!({"tokenFile": "token"}));
-    assert!(kube_client(config.clone()).is_err());
+    let error = kube_client(config.clone()).err().unwrap().to_string();
+    assert!(error.contains("tokenFile"), "{error}");
     let client = unchecked_client(config);
     assert!(token_after(0, &client).await.contains("tokenFile"));
     site.write("token", "good");
