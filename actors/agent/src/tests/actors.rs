@@ -250,8 +250,7 @@ async fn a_work_that_vanished_while_the_watch_was_down_loses_its_actor() {
 
 #[actix::test]
 async fn new_settings_take_effect_at_once() {
-    let world =
-        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    let world = AgentFixture::with(|settings| settings.poll_interval = NO_POLL).await;
     world
         .create_work("w", workload([config_map("cm1", json!({"a": "b"}))]))
         .await;
@@ -278,8 +277,7 @@ async fn new_settings_take_effect_at_once() {
 
 #[actix::test]
 async fn changes_during_a_pass_coalesce_into_one_more_pass() {
-    let world =
-        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    let world = AgentFixture::with(|settings| settings.poll_interval = NO_POLL).await;
     world
         .create_work("w", workload([config_map("cm1", json!({"n": "0"}))]))
         .await;

@@ -9,7 +9,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// Starts with a long poll interval, because polls would hide the cost of retries.
 async fn start_agent() -> AgentFixture {
-    AgentFixture::with(|settings| settings.poll_interval = 60 * MINUTE).await
+    AgentFixture::with(|settings| settings.poll_interval = NO_POLL).await
 }
 
 async fn add_finalizer(world: &AgentFixture, name: &str) {

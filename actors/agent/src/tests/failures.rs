@@ -138,8 +138,7 @@ async fn an_unsupported_strategy_is_reported_and_not_applied() {
 
 #[actix::test]
 async fn an_unknown_kind_is_applied_soon_after_its_type_appears() {
-    let world =
-        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    let world = AgentFixture::with(|settings| settings.poll_interval = NO_POLL).await;
     let [object, crd] =
         [0, 1].map(|index| super::apply::crd_and_object()["workload"]["manifests"][index].clone());
     world.create_work("w", workload([object])).await;
@@ -175,8 +174,7 @@ async fn an_unknown_kind_is_applied_soon_after_its_type_appears() {
 
 #[actix::test]
 async fn works_waiting_for_the_same_type_share_discovery_requests() {
-    let world =
-        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    let world = AgentFixture::with(|settings| settings.poll_interval = NO_POLL).await;
     let object = super::apply::crd_and_object()["workload"]["manifests"][0].clone();
     for index in 0..20 {
         world
@@ -301,8 +299,7 @@ async fn an_unresponsive_cluster_gets_one_request_per_pass() {
 
 #[actix::test]
 async fn a_rejected_manifest_is_retried_with_backoff() {
-    let world =
-        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    let world = AgentFixture::with(|settings| settings.poll_interval = NO_POLL).await;
     world.spoke_gate.fail(|method, path| {
         let forbidden = method == "POST" && path.ends_with("/configmaps");
         forbidden.then_some(Fault::Refused(403, "Forbidden", "configmaps is forbidden"))
@@ -324,8 +321,7 @@ async fn a_rejected_manifest_is_retried_with_backoff() {
 
 #[actix::test]
 async fn a_corrected_spec_does_not_wait_for_the_backoff() {
-    let world =
-        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    let world = AgentFixture::with(|settings| settings.poll_interval = NO_POLL).await;
     let mut misplaced = good();
     misplaced["metadata"]["namespace"] = "non-existent-namespace".into();
     world.create_work("w", workload([misplaced])).await;
@@ -366,8 +362,7 @@ async fn a_status_conflict_is_retried_without_backoff() {
 
 #[actix::test]
 async fn a_rejected_status_write_is_retried() {
-    let world =
-        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    let world = AgentFixture::with(|settings| settings.poll_interval = NO_POLL).await;
     world.hub_gate.fail(|method, path| {
         let status = method == "PATCH" && path.ends_with("/status");
         status.then_some(Fault::Refused(403, "Forbidden", "not yet"))

@@ -64,6 +64,10 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The poll interval that upstream's tests use.
 const POLL: Duration = Duration::from_secs(3);
 
+/// An interval for tests that must see no poll. The first poll falls at a random time in the
+/// interval, so an hour would put it into some runs.
+const NO_POLL: Duration = Duration::from_secs(365 * 24 * 3_600);
+
 /// A hub, a cluster, and the agent between them.
 struct AgentFixture {
     /// The spoke, where the agent runs.

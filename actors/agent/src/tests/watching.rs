@@ -1,4 +1,4 @@
-//! Watched objects. Polls are an hour apart by default, so updates come from watches.
+//! Watched objects. Polls are off by default, so updates come from watches.
 
 use muster_api::constants::{STATUS_FEEDBACK_SYNCED, WORK_AVAILABLE};
 use muster_runtime::supervision::Snapshot;
@@ -7,8 +7,6 @@ use serde_json::{Value, json};
 
 use super::actors::{GetWorkActor, Panic};
 use super::*;
-
-const NO_POLL: Duration = Duration::from_secs(3_600);
 
 /// Long enough to process a change, and far shorter than the poll interval.
 const SOON: Duration = Duration::from_secs(5);
