@@ -4,6 +4,7 @@
 
 mod api_server;
 mod builds;
+mod encryption;
 mod event_hub;
 mod event_resync;
 mod event_rollout;
@@ -82,6 +83,7 @@ fn main() -> Result<()> {
             Ok(())
         }
         Some("status_latency") => status_latency::run(),
+        Some("encryption") => encryption::run(),
         Some("stores") => stores::run(),
         Some("watched_objects") => watched_objects::run(),
         Some("results") => results::run(),

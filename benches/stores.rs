@@ -15,7 +15,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use kube::api::{ListParams, Patch, PatchParams, PostParams, Request, WatchParams};
 use kube::{Api, Client};
 use muster_api::work::RawManifestWork;
-use muster_apiserver::{Postgres, Storage};
+use muster_apiserver::{Keyring, Postgres, Storage};
 use muster_runtime::listing::list_each;
 use muster_workclient::work_store;
 use serde_json::{Value, json};
@@ -32,10 +32,12 @@ use crate::tests_support::postgres::Postgres as Server;
 
 /// The argument of the store's process.
 pub(crate) const STORE: &str = "store-process";
+/// Its last argument, if it has a key.
+pub(crate) const ENCRYPTED: &str = "encrypted";
 
 const WORKS: usize = sized(100_000, 200);
 /// The works that are there before the timed writes.
-const FIRST: usize = WORKS / 5;
+pub(crate) const FIRST: usize = WORKS / 5;
 const IN_CLUSTER: usize = 100;
 /// The writes whose way to a watch is timed, one after the other.
 const SAMPLES: usize = sized(1000, 20);
@@ -186,7 +188,11 @@ async fn bare(database: &Server) -> Result<[f64; 2]> {
 /// The store's process. It prints the seconds of its start, and then one number for each command.
 #[allow(clippy::cast_precision_loss, reason = "memory of a process")]
 pub(crate) fn run_store() -> Result<()> {
-    let arguments: Vec<_> = std::env::args().skip(2).collect();
+    let mut arguments: Vec<_> = std::env::args().skip(2).collect();
+    let keys = match arguments.pop_if(|it| it == ENCRYPTED) {
+        Some(_) => Keyring::parse(&"5a".repeat(32))?,
+        None => Keyring::NONE,
+    };
     let storage = match &*arguments {
         [file] => Storage::Redb(file.into()),
         [url, password] => {
@@ -198,7 +204,7 @@ pub(crate) fn run_store() -> Result<()> {
     };
     servers::block_on_for(LIMIT, async {
         let began = Instant::now();
-        let server = work_store(storage.clone()).build().await?;
+        let server = work_store(storage.clone()).encryption(keys).build().await?;
         let client = server.client();
         println!("{}", began.elapsed().as_secs_f64());
         let mut commands = commands();

@@ -35,6 +35,7 @@ mod stories {
     pub(crate) mod soak;
     pub(crate) mod store_identity;
     pub(crate) mod stores;
+    pub(crate) mod teams;
     pub(crate) mod test_bed;
     pub(crate) mod tools;
     pub(crate) mod watch_rules;
@@ -56,6 +57,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::applications::stories(),
         stories::watching::stories(),
         stories::networks::stories(),
+        stories::teams::stories(),
         stories::living::stories(),
         stories::health::stories(),
         stories::rollouts::selection::stories(),

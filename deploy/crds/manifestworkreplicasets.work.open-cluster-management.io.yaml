@@ -742,6 +742,36 @@ spec:
                 - Reverse
                 - AtOnce
                 type: string
+              secretRefs:
+                description: >-
+                  Secrets in this namespace whose data goes into Secrets among the manifests. A
+                  change of one is a new revision. Not in upstream.
+                items:
+                  description: Gives a Secret among the manifests the data of a Secret on the hub.
+                  properties:
+                    name:
+                      description: The name of the Secret in the set's namespace.
+                      maxLength: 253
+                      type: string
+                    target:
+                      description: The manifest that gets its entries.
+                      properties:
+                        name:
+                          description: Its name.
+                          type: string
+                        namespace:
+                          description: Its namespace. If unset, any namespace matches.
+                          type: string
+                      required:
+                      - name
+                      type: object
+                  required:
+                  - name
+                  - target
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
               substitute:
                 description: >-
                   Whether variables such as `${cluster.name}` in the template are replaced. Not

@@ -167,6 +167,11 @@ impl CommandError {
         Self::Usage(reason.to_string())
     }
 
+    #[cfg(feature = "client")]
+    pub(super) fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Api { source: kube::Error::Api(status), .. } if status.code == 403)
+    }
+
     /// Returns the exit code for this error.
     pub(super) const fn code(&self) -> u8 {
         match self {

@@ -24,6 +24,30 @@ pub(super) fn namespace(text: &str) -> Result<String, ValueError> {
     parse_name(text, "namespace")
 }
 
+/// A namespace, which is also the value of a label.
+pub(super) fn team_name(text: &str) -> Result<String, ValueError> {
+    let name = parse_name(text, "team")?;
+    let is_valid = name.len() <= 63 && !name.contains('.');
+    is_valid.then(|| name.clone()).ok_or(ValueError::Name {
+        text: name,
+        kind: "team",
+    })
+}
+
+pub(super) fn cluster_set_name(text: &str) -> Result<String, ValueError> {
+    parse_name(text, "cluster set")
+}
+
+/// Turns `NAMESPACE/NAME` into the value of the executor label.
+pub(super) fn executor_name(text: &str) -> Result<String, ValueError> {
+    let (namespace, name) = text.split_once('/').unwrap_or((text, ""));
+    Ok(format!(
+        "{}.{}",
+        team_name(namespace)?,
+        parse_name(name, "service account")?
+    ))
+}
+
 pub(super) fn cluster_name(text: &str) -> Result<String, ValueError> {
     parse_name(text, "cluster")
 }

@@ -28,6 +28,7 @@ const OTHER_NAMES: [&str; 20] = [
     "restore",
     "rollout",
     "store",
+    "team",
     "token",
 ];
 

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use clap::ValueEnum;
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::error::CommandError;
 use crate::exit::print_failed;
@@ -16,6 +17,24 @@ pub(super) enum Output {
     Wide,
     Json,
     Yaml,
+}
+
+/// The values of `-o` for objects that can be applied.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(super) enum Format {
+    Yaml,
+    Json,
+}
+
+/// Prints objects as a YAML stream, or as a JSON list.
+pub(super) fn print_objects(objects: Vec<Value>, format: Format) -> Result<(), CommandError> {
+    match format {
+        Format::Yaml => objects.into_iter().try_for_each(|object| {
+            let yaml = document(&object, "an object", Output::Yaml)?;
+            print_line(format_args!("---\n{yaml}"))
+        }),
+        Format::Json => print_line(json!({"apiVersion": "v1", "kind": "List", "items": objects})),
+    }
 }
 
 /// Prints a line.

@@ -14,6 +14,14 @@ use futures::future::BoxFuture;
 pub type Login =
     Arc<dyn Fn(String, String) -> BoxFuture<'static, Result<(), StatusCode>> + Send + Sync>;
 
+/// The token with which a request has logged in.
+#[derive(Clone)]
+#[cfg_attr(
+    not(feature = "dashboard"),
+    allow(dead_code, reason = "only the dashboard reads it")
+)]
+pub(super) struct Token(pub(super) String);
+
 /// Answers in place of the private pages, for a client on another machine without TLS.
 pub(super) async fn only_local() -> (StatusCode, &'static str) {
     let message = "this page is only open on loopback: use a port forward or telemetry.https_listen, \
@@ -22,9 +30,16 @@ pub(super) async fn only_local() -> (StatusCode, &'static str) {
 }
 
 /// Passes on the requests that `login` allows.
-pub(super) async fn guard(State(login): State<Login>, request: Request, next: Next) -> Response {
+pub(super) async fn guard(
+    State(login): State<Login>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let verdict = match token(request.headers()) {
-        Some(token) => login(token, request.uri().path().to_owned()).await,
+        Some(token) => {
+            request.extensions_mut().insert(Token(token.clone()));
+            login(token, request.uri().path().to_owned()).await
+        }
         None => Err(StatusCode::UNAUTHORIZED),
     };
     match verdict {

@@ -21,6 +21,7 @@ mod metrics;
 mod ports;
 mod probes;
 pub mod tls;
+mod user;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -42,6 +43,7 @@ pub use login::Login;
 pub use metrics::METRICS;
 pub use ports::Ports;
 pub use probes::{Probes, SnapshotFn};
+pub(crate) use user::User;
 
 /// Timeout of `/debug/actors`. The page is used to find stuck actors, so it must not hang on one.
 const ACTORS_TIMEOUT: Duration = Duration::from_secs(5);

@@ -58,10 +58,6 @@ impl Context {
     }
 
     /// Runs a background task until it ends or the process stops.
-    #[cfg_attr(
-        not(feature = "hub-core"),
-        allow(dead_code, reason = "only the hub has such tasks")
-    )]
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(
             self.shutdown

@@ -10,6 +10,7 @@
 //! | `revocation` | the end of a deleted cluster's certificates |
 //! | `checks` | what `muster check` and the dashboard find wrong |
 //! | `kube_client` | connections to Kubernetes API servers |
+//! | `keys` | the keys of encrypted stores |
 //! | `lease` | leader election |
 //! | `preflight`, `reload` | checking settings before a start, and applying changes after it |
 //!
@@ -24,6 +25,7 @@ mod events;
 mod file_changes;
 #[cfg_attr(not(feature = "hub-core"), path = "no_hub.rs")]
 mod hub;
+pub(crate) mod keys;
 mod kube_client;
 mod kubeconfig_files;
 mod lease;
@@ -32,6 +34,7 @@ mod limits;
 #[cfg_attr(not(feature = "dashboard"), path = "no_dashboard.rs")]
 mod overview;
 mod page_login;
+pub(crate) mod policies;
 mod preflight;
 mod probe_thread;
 mod process;
@@ -53,6 +56,7 @@ pub use hub::{
     MEMORY_METRICS, confirm_store, create_data_dir, hub_config, last_sets, storage,
     temporary_kubeconfig,
 };
+pub use keys::KeyFileError;
 pub use kube_client::kube_client;
 pub use kubeconfig_files::{
     identity_dir, kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig,

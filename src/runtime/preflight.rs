@@ -60,6 +60,9 @@ async fn unusable(settings: &Settings, roles: Roles) -> Vec<Unusable> {
     {
         findings.add(key, &error);
     }
+    if let Err(error) = super::keys::read(settings.encryption.key_file.as_deref()) {
+        findings.add("encryption.key_file", &super::StartError::Keys(error));
+    }
     if Links::needed(settings)
         && let Err(error) = Links::check(settings)
     {

@@ -26,6 +26,9 @@ pub enum StartError {
     /// An agent cannot access the works on the hub.
     #[error("failed to access works on the hub: {0}")]
     Works(#[from] muster_workclient::BuildError),
+    /// The keys of the stores are unusable.
+    #[error("encryption.key_file: {0}")]
+    Keys(#[from] super::KeyFileError),
     /// The HTTP address for metrics and probes cannot be bound.
     #[error("telemetry.listen: {0}")]
     Telemetry(std::io::Error),

@@ -62,7 +62,7 @@ pub use sections::{
 };
 pub use sink::{GitSink, Sink, SinkKind};
 pub use sources::Sources;
-pub use stores::{Postgres, Store, Works};
+pub use stores::{Encryption, Postgres, Store, Works};
 
 #[cfg(test)]
 mod tests;

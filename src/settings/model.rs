@@ -17,7 +17,7 @@ use super::sections::{
 use super::sink::{self, Sink, SinkKind};
 use super::sources::Sources;
 use super::store_conflicts;
-use super::stores::{Postgres, Store, Works};
+use super::stores::{Encryption, Postgres, Store, Works};
 
 /// Settings of a process.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
@@ -28,6 +28,9 @@ pub struct Settings {
     pub works: Works,
     /// How to reach PostgreSQL.
     pub postgres: Postgres,
+    /// The keys of the stores.
+    #[serde(default)]
+    pub encryption: Encryption,
     /// The proxy for outgoing connections.
     #[serde(default)]
     pub proxy: Proxy,

@@ -44,6 +44,8 @@ pub struct Hub {
     /// Whether this hub resolves placements and registers the configured clusters. On by default
     /// with the embedded API server, where no other controller would.
     pub resolve_placements: Option<bool>,
+    /// Whether a namespace needs a ManagedClusterSetBinding for every cluster.
+    pub require_bindings: bool,
     /// How long to wait for the agent of a removed cluster to return.
     #[serde(deserialize_with = "duration::deserialize")]
     pub abandon_after: Duration,

@@ -1,4 +1,5 @@
-//! Where a hub keeps its objects and its works: `hub.store`, `[works]` and `[postgres]`.
+//! Where a hub keeps its objects and its works: `hub.store`, `[works]`, `[postgres]` and
+//! `[encryption]`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -49,4 +50,11 @@ pub struct Postgres {
     /// How long the database keeps replaced versions of objects.
     #[serde(deserialize_with = "duration::deserialize")]
     pub history: Duration,
+}
+
+/// Encryption of the stores of a hub and of agents.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+pub struct Encryption {
+    /// The file with the keys.
+    pub key_file: Option<PathBuf>,
 }

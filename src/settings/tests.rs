@@ -84,6 +84,7 @@ fn defaults_match_the_design() {
             },
             works: Works { store: Store::Hub },
             proxy: Proxy::default(),
+            encryption: Encryption::default(),
             postgres: Postgres {
                 password_file: None,
                 ca_file: None,
@@ -104,6 +105,7 @@ fn defaults_match_the_design() {
                 context: None,
                 install_crds: true,
                 resolve_placements: None,
+                require_bindings: false,
                 abandon_after: Duration::from_secs(5 * 60),
                 deselect_after: Duration::from_secs(5),
                 mass_removal_min_clusters: 3.try_into().unwrap(),

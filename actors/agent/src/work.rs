@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use muster_api::WorkName;
 use muster_api::constants::{
-    HANDOVER_LABEL, HOOKS_LABEL, MANIFEST_WORK_FINALIZER,
+    EPOCH_ANNOTATION, HANDOVER_LABEL, HOOKS_LABEL, MANIFEST_WORK_FINALIZER,
     MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY, ROLLBACK_ANNOTATION,
 };
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
@@ -43,6 +43,8 @@ pub struct Work {
     pub is_single_manifest: bool,
     /// Whether its spec is that of an automatic rollback.
     pub is_rollback: bool,
+    /// Its last restore; see [`EPOCH_ANNOTATION`].
+    pub(crate) restored: Option<Arc<str>>,
     /// The spec as JSON; `{}` if there is none.
     spec: Arc<str>,
     /// The status as JSON; `{}` if there is none.
@@ -79,6 +81,8 @@ impl From<RawManifestWork> for Work {
             is_rollback: (meta.annotations.as_ref())
                 .and_then(|all| all.get(ROLLBACK_ANNOTATION))
                 .is_some_and(|value| value == "true"),
+            restored: (meta.annotations.as_ref())
+                .and_then(|all| Some(all.get(EPOCH_ANNOTATION)?.as_str().into())),
             spec: json(raw.spec),
             status: json(raw.status),
         }
@@ -172,9 +176,12 @@ impl Work {
                 || later.generation == self.generation && later.spec != self.spec)
     }
 
-    /// Identifies this spec of this work: its generation, its digest and the UID.
+    /// Identifies this spec of this work: its generation, its digest, the UID and its last restore.
     pub(crate) fn state(&self) -> String {
-        format!("{} {:x} {}", self.generation, self.spec_digest(), self.uid)
+        let state = format!("{} {:x} {}", self.generation, self.spec_digest(), self.uid);
+        self.restored
+            .iter()
+            .fold(state, |state, it| state + " " + it)
     }
 
     /// Returns a digest of the spec. After a restore, a generation can stand for another spec.

@@ -22,6 +22,7 @@ mod placement_resolver;
 mod registration;
 mod router;
 mod set_messages;
+mod teams;
 mod views;
 mod work_events;
 mod work_source;
@@ -99,6 +100,17 @@ impl fmt::Debug for HubDeps {
     }
 }
 
+/// What a hub enforces. The default is nothing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Teams {
+    /// Whether namespaces can be tied to an executor.
+    pub executors: bool,
+    /// Whether ManagedClusterSetBindings count.
+    pub bindings: bool,
+    /// Whether a namespace needs one for every cluster. The hub then waits until it may read them.
+    pub is_strict: bool,
+}
+
 /// Hub configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HubSettings {
@@ -119,6 +131,8 @@ pub struct HubSettings {
     pub checks_health: bool,
     /// How long removals wait, unless a set says otherwise.
     pub removal: RemovalRules,
+    /// What limits the sets and placements of a namespace.
+    pub teams: Teams,
 }
 
 impl Default for HubSettings {
@@ -132,6 +146,7 @@ impl Default for HubSettings {
             cluster_sets: false,
             checks_health: false,
             removal: RemovalRules::default(),
+            teams: Teams::default(),
         }
     }
 }

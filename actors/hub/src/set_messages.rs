@@ -12,6 +12,7 @@ use muster_fleet::replicaset::{
 };
 use tokio::sync::watch;
 
+use crate::teams::TeamRules;
 use crate::views::{ObjectName, SetView};
 
 /// The values of all ManagedClusters.
@@ -71,6 +72,10 @@ pub(super) enum SetUpdate {
     PausedClusters(Arc<BTreeSet<ClusterName>>),
     /// The sets on both sides of `dependsOn`.
     Dependencies(Box<Dependencies>),
+    /// The bindings and executors of all namespaces.
+    Teams(Arc<TeamRules>),
+    /// One of the Secrets that the set refers to may have changed.
+    Secrets,
     /// The initial state has been sent. From now on, an unknown object does not exist.
     Synced,
 }
@@ -85,6 +90,8 @@ pub(super) enum UpdateKey {
     OfflineClusters,
     PausedClusters,
     Dependencies,
+    Teams,
+    Secrets,
     Synced,
 }
 
@@ -98,6 +105,8 @@ impl SetUpdate {
             Self::OfflineClusters(_) => UpdateKey::OfflineClusters,
             Self::PausedClusters(_) => UpdateKey::PausedClusters,
             Self::Dependencies(_) => UpdateKey::Dependencies,
+            Self::Teams(_) => UpdateKey::Teams,
+            Self::Secrets => UpdateKey::Secrets,
             Self::Synced => UpdateKey::Synced,
         }
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use muster_fleet::blueprint::{BlueprintError, RenderError};
+use muster_fleet::replicaset::WrongSecret;
 use muster_runtime::supervision::IoError;
 use muster_workqueue::Retry;
 
@@ -33,6 +34,18 @@ pub(super) enum WriteError {
     /// The part at this position cannot be read.
     #[error("parts[{0}]: {cause}", cause = .1.text())]
     Part(usize, #[source] Box<Self>),
+    /// The Secret of the reference at this position cannot be read or copied.
+    #[error("secretRefs[{0}]: {cause}", cause = .1.text())]
+    Secret(usize, #[source] Box<Self>),
+    /// The Secret of the reference at this position has never existed.
+    #[error("secretRefs[{0}]: Secret {1} does not exist")]
+    NoSecret(usize, String),
+    /// The hub's copy of the Secret of the reference at this position is gone.
+    #[error("secretRefs[{0}]: the snapshot of Secret {1} is missing")]
+    NoSnapshot(usize, String),
+    /// The content of a revision is gone.
+    #[error(transparent)]
+    Concealed(#[from] WrongSecret),
     /// A part is invalid, or an option does not fit the parts.
     #[error(transparent)]
     InvalidPart(Box<BlueprintError>),
@@ -45,6 +58,10 @@ pub(super) enum WriteError {
 }
 
 impl WriteError {
+    pub(super) fn secret(index: usize) -> impl FnOnce(kube::Error) -> Self {
+        move |error| Self::Secret(index, Box::new(error.into()))
+    }
+
     pub(super) fn is_not_found(&self) -> bool {
         matches!(self, Self::Api(kube::Error::Api(status)) if status.is_not_found())
     }

@@ -365,3 +365,24 @@ pub const REASON_WATCH_FAILED: &str = "WatchFailed";
 pub const REASON_DISCOVERY_FAILED: &str = "DiscoveryFailed";
 /// Ready is False: delivery to the sink is failing.
 pub const REASON_SINK_FAILING: &str = "SinkFailing";
+
+// --- Restores, teams and Secrets (not in upstream) --------------------------------------------
+
+/// Annotation on a work: `GENERATION@ID` of its last restore. Later generations that an agent knew
+/// before it saw this value are lost. Without `GENERATION@`, all of them may be.
+pub const EPOCH_ANNOTATION: &str = "muster.dev/epoch";
+/// Label on a namespace of the hub: the service account that its sets run as on the clusters, as
+/// `NAMESPACE.NAME`, or `NAMESPACE` for the name [`DEFAULT_EXECUTOR`].
+pub const EXECUTOR_LABEL: &str = "muster.dev/executor";
+/// The name of a team's service account.
+pub const DEFAULT_EXECUTOR: &str = "muster-executor";
+/// Condition of a Placement, only present while True: it matches clusters that it may not use.
+pub const PLACEMENT_CONDITION_CLUSTERS_NOT_BOUND: &str = "ClustersNotBound";
+/// Annotation on a Secret in the input of `muster apply`: the Secret on the hub that has its data.
+pub const DATA_FROM_ANNOTATION: &str = "muster.dev/data-from";
+/// Label on a Secret that `muster apply` has written: the set, in the format of the owner label.
+pub const SECRET_OF_LABEL: &str = "muster.dev/secret-of";
+/// Label on a Secret that the hub keeps for a revision: the set, in the format of the owner label.
+pub const SNAPSHOT_OF_LABEL: &str = "muster.dev/snapshot-of";
+/// Annotation on a revision that has replaced another: when that one was created.
+pub const CREATED_ANNOTATION: &str = "muster.dev/created";

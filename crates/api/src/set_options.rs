@@ -89,6 +89,38 @@ pub struct SetOptions {
     /// upstream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mass_removal: Option<MassRemoval>,
+
+    /// Secrets in this namespace whose data goes into Secrets among the manifests. A change of one
+    /// is a new revision. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "atomic"))]
+    pub secret_refs: Option<Vec<SecretRef>>,
+
+    /// For each of those Secrets, the hub's copy of the value to roll out. It is only an annotation.
+    #[serde(skip)]
+    pub secret_snapshots: Option<BTreeMap<String, String>>,
+}
+
+/// Gives a Secret among the manifests the data of a Secret on the hub.
+#[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretRef {
+    /// The name of the Secret in the set's namespace.
+    #[schemars(length(max = 253))]
+    pub name: String,
+
+    /// The manifest that gets its entries.
+    pub target: SecretTarget,
+}
+
+/// Names a Secret as the template spells it.
+#[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretTarget {
+    /// Its name.
+    pub name: String,
+
+    /// Its namespace. If unset, any namespace matches.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
 }
 
 /// Holds back a change of selection that would remove a set from many clusters.
@@ -159,6 +191,8 @@ impl SetOptions {
             parts: or_annotation(self.parts, "parts", all)?,
             depends_on: or_annotation(self.depends_on, "dependsOn", all)?,
             mass_removal: or_annotation(self.mass_removal, "massRemoval", all)?,
+            secret_refs: or_annotation(self.secret_refs, "secretRefs", all)?,
+            secret_snapshots: or_annotation(self.secret_snapshots, "secretSnapshots", all)?,
         })
     }
 }
@@ -362,6 +396,7 @@ mod tests {
             "healthCheck": "WellKnown", "onFailure": "Stop", "rollbackOrder": "AtOnce",
             "adoptionPolicy": "Never", "gates": [{"type": "Manual", "after": "canary"}],
             "substitute": true, "updateStrategy": {"type": "ServerSideApply"}, "hooks": "Helm",
+            "secretRefs": [{"name": "a", "target": {"name": "b"}}],
             "parts": ["a"], "dependsOn": ["b"], "massRemoval": {"requireApproval": true},
             "overrides": [{"target": {"kind": "K", "name": "n"}, "strategicMerge": {"a": 1}}]});
         let schema = schema::structural::<SetOptions>();

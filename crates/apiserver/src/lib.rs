@@ -23,6 +23,8 @@
 //!   ↓
 //! store       revisions, watch history; the drivers for a file and for PostgreSQL
 //!   ↓
+//! encryption  keys; encrypted values and backups
+//!   ↓
 //! resources   built-in types and CRDs; their defaults, validation, patches and managed fields
 //!   ↓
 //! schema      structural schemas and their CEL rules
@@ -37,6 +39,7 @@
 mod authn;
 mod authz;
 mod controllers;
+mod encryption;
 mod http;
 mod model;
 mod resources;
@@ -53,6 +56,7 @@ pub use authz::admission::{Admission, AdmissionRequest, Denial, Forbidden, Opera
 pub use authz::audit_policy::{AuditPolicy, AuditPolicyError};
 pub use authz::{Authorization, Authorize, Decision, UserInfo};
 pub use controllers::GarbageCollection;
+pub use encryption::{KeyError, Keyring};
 pub use http::audit::AuditLog;
 pub use muster_net::http::ConnectionLimits;
 pub use resources::patch::detached::{PatchError, patch_object};

@@ -28,6 +28,8 @@ pub mod extension {
     /// A digest of the spec, which an agent repeats in its statuses. It tells apart two specs that
     /// have one version because of a restore. Only muster has this extension.
     pub const SPEC_DIGEST: &str = "specdigest";
+    /// The last restore of a work. Only muster has this extension.
+    pub const EPOCH: &str = "epoch";
     /// Set by an agent that evicts by itself what its source does not have. Only muster has this
     /// extension.
     pub const EVICTS: &str = "evicts";

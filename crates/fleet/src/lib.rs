@@ -9,3 +9,4 @@ pub mod departures;
 pub mod placement;
 pub mod replicaset;
 pub mod rollout;
+pub mod teams;

@@ -13,6 +13,10 @@ const MIN_HIDDEN_BYTES: usize = 6;
 /// Each value is searched for, so a longer message is cut instead.
 const MAX_MESSAGE_BYTES: usize = 2048;
 
+/// The `data` of a Secret that gets its values by reference. A cluster refuses it, so a hub that knows
+/// no references cannot empty the Secret.
+pub const UNRESOLVED: &str = "from secretRefs";
+
 /// Returns whether objects of this type are Secrets.
 pub fn is_secret(gvk: Gvk<'_>) -> bool {
     gvk.group.is_empty() && gvk.kind == "Secret"
@@ -30,6 +34,57 @@ pub fn without_data(secret: &Value) -> Value {
         annotations.remove(LAST_APPLIED_ANNOTATION);
     }
     copy
+}
+
+/// Hides the values of all Secrets in a document, and the overrides that patch them. Returns whether
+/// there were any.
+pub fn mask(document: &mut Value) -> bool {
+    fn hide(value: &mut Value) -> bool {
+        match value {
+            Value::Null => false,
+            Value::String(text) if text == UNRESOLVED => false,
+            Value::Array(all) => {
+                all.iter_mut()
+                    .filter_map(|it| hide(it).then_some(()))
+                    .count()
+                    > 0
+            }
+            Value::Object(all) => {
+                all.values_mut()
+                    .filter_map(|it| hide(it).then_some(()))
+                    .count()
+                    > 0
+            }
+            other => {
+                *other = HIDDEN.into();
+                true
+            }
+        }
+    }
+    let hidden: &[&str] = if is_secret(Gvk::of(document)) {
+        &DATA_FIELDS
+    } else if document["target"]["kind"] == "Secret" {
+        &["jsonPatch", "strategicMerge"]
+    } else {
+        &[]
+    };
+    let mut found = false;
+    match document {
+        Value::Array(all) => all.iter_mut().for_each(|it| found |= mask(it)),
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                let is_copy = key == LAST_APPLIED_ANNOTATION
+                    && value.as_str().is_some_and(|it| it.contains("\"Secret\""));
+                found |= if is_copy || hidden.contains(&key.as_str()) {
+                    hide(value)
+                } else {
+                    mask(value)
+                };
+            }
+        }
+        _ => {}
+    }
+    found
 }
 
 /// Removes the data of a Secret from the message with which an API server has refused it.
@@ -60,6 +115,38 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn masking_hides_every_value_of_a_secret_and_nothing_else() {
+        let secret = |data: Value| json!({"apiVersion": "v1", "kind": "Secret", "data": data});
+        let copy = json!({LAST_APPLIED_ANNOTATION: secret(json!({"a": "hunter2"})).to_string()});
+        for (mut document, has_values) in [
+            (json!({"items": [secret(json!({"a": "hunter2"}))]}), true),
+            (secret(json!(["hunter2"])), true),
+            (
+                json!({"kind": "ManifestWork", "metadata": {"annotations": copy}}),
+                true,
+            ),
+            (
+                json!({"target": {"kind": "Secret"}, "jsonPatch": [{"value": "hunter2"}]}),
+                true,
+            ),
+            (secret(json!({})), false),
+            (secret(UNRESOLVED.into()), false),
+            (
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"a": "b"}}),
+                false,
+            ),
+        ] {
+            let before = document.clone();
+            assert_eq!(
+                (mask(&mut document), document != before),
+                (has_values, has_values),
+                "{before}"
+            );
+            assert!(!document.to_string().contains("hunter2"));
+        }
+    }
 
     #[test]
     fn a_refusal_keeps_its_reason_and_loses_the_data() {

@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 use kube::Client;
 use muster_apiserver::ApiServer;
-pub use muster_apiserver::Storage;
+pub use muster_apiserver::{Keyring, Storage};
 pub use muster_cloudevents::bus::Bus;
 use tokio::task::JoinSet;
 
@@ -53,6 +53,7 @@ pub struct WorkClientBuilder {
     driver: Driver,
     hub_id: Option<String>,
     other_kinds: Option<Client>,
+    keys: Keyring,
 }
 
 /// Omits the client, which does not implement `Debug`.
@@ -70,6 +71,13 @@ impl WorkClientBuilder {
     #[must_use]
     pub fn other_kinds(mut self, client: Client) -> Self {
         self.other_kinds = Some(client);
+        self
+    }
+
+    /// Encrypts the works that the client stores itself.
+    #[must_use]
+    pub fn encryption(mut self, keys: Keyring) -> Self {
+        self.keys = keys;
         self
     }
 
@@ -105,20 +113,28 @@ impl WorkClientBuilder {
         let (client, hub_id) = match self.driver {
             Driver::Loopback(client) => (client, LOOPBACK_HUB_ID.to_owned()),
             Driver::Events { agent, bus, hub_id } => {
-                let (works, session) = AgentWorks::open(*agent, &*bus).await?;
+                let (works, session) = AgentWorks::open(*agent, &*bus, self.keys).await?;
                 let client = works.client();
                 parts = Some((works, session));
                 (client, hub_id)
             }
             Driver::Local(store) => {
-                let server = work_store(store).build().await.map_err(EventsError::from)?;
+                let server = work_store(store)
+                    .encryption(self.keys)
+                    .build()
+                    .await
+                    .map_err(EventsError::from)?;
                 (
                     own_store.insert(server).client(),
                     LOOPBACK_HUB_ID.to_owned(),
                 )
             }
             Driver::Source(store, Publisher { source, start }) => {
-                let server = work_store(store).build().await.map_err(EventsError::from)?;
+                let server = work_store(store)
+                    .encryption(self.keys)
+                    .build()
+                    .await
+                    .map_err(EventsError::from)?;
                 let client = own_store.insert(server).client();
                 publisher.spawn(start(client.clone())?);
                 (client, source)
@@ -176,6 +192,7 @@ impl WorkClient {
             driver,
             hub_id: None,
             other_kinds: None,
+            keys: Keyring::NONE,
         }
     }
 

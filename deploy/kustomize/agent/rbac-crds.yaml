@@ -1,6 +1,6 @@
 # At startup the agent creates the AppliedManifestWork CRD if it is missing, and waits until
-# it is served (src/runtime/crds.rs, create_missing). components/crds-by-hand removes the
-# create permission.
+# it is served (src/runtime/crds.rs, create_missing). It does the same with policies/spoke.yaml
+# (src/runtime/policies.rs). components/crds-by-hand removes the create permissions.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -14,6 +14,13 @@ rules:
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
     verbs: [create]
+  - apiGroups: [admissionregistration.k8s.io]
+    resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
+    verbs: [create]
+  - apiGroups: [admissionregistration.k8s.io]
+    resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
+    resourceNames: [muster-records]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -13,6 +13,8 @@ rules:
       - managedclusters.cluster.open-cluster-management.io
       - placements.cluster.open-cluster-management.io
       - placementdecisions.cluster.open-cluster-management.io
+      - managedclustersets.cluster.open-cluster-management.io
+      - managedclustersetbindings.cluster.open-cluster-management.io
     verbs: [get]
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]

@@ -36,6 +36,15 @@ rules:
   - apiGroups: [apps]
     resources: [controllerrevisions]
     verbs: [get, list, create, patch, delete]
+  # The values in revisions and `secretRefs`: actors/hub/src/aggregator/secrets.rs. list, watch:
+  # router/watches.rs, watch_secrets. Without it, a set with Secrets cannot be rolled back.
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [get, list, watch, create, delete]
+  # The executors of teams: actors/hub/src/teams.rs.
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [list, watch]
   # Optional. Records Events for replica sets and works: actors/runtime/src/events/mod.rs.
   - apiGroups: [""]
     resources: [events]

@@ -23,11 +23,24 @@ impl Terminal {
     }
 
     /// Fails if the plan deletes data, and the user does not agree.
-    pub(super) async fn confirm(self, target: &Target, plan: &Plan) -> Result<(), CommandError> {
-        let Some(report) = diff::deleted_data(target, plan).await? else {
-            return Ok(());
+    pub(super) async fn confirm(
+        self,
+        target: &Target,
+        plan: Result<Plan, CommandError>,
+    ) -> Result<(), CommandError> {
+        let question = match plan {
+            // A team may not read the works of its clusters.
+            Err(error) if error.is_forbidden() => {
+                format!(
+                    "{}\n\nIt is unknown whether this deletes data. Go on? [y/N] ",
+                    print::escaped(error)
+                )
+            }
+            plan => match diff::deleted_data(target, &plan?).await? {
+                Some(report) => format!("{}\n\nDelete this data? [y/N] ", print::escaped(report)),
+                None => return Ok(()),
+            },
         };
-        let question = format!("{}\n\nDelete this data? [y/N] ", print::escaped(report));
         let (sender, answer) = tokio::sync::oneshot::channel();
         // The runtime would wait for a blocking task after Ctrl-C.
         std::thread::spawn(move || sender.send(self.ask(&question)));

@@ -62,8 +62,8 @@ impl DeleteArgs {
                 return diff::show(&target, &Plan::of_deletion(&target).await?, None).await;
             }
             if let Some(terminal) = Terminal::open(self.yes || self.orphan) {
-                let plan = Plan::of_deletion(&target).await?;
-                terminal.confirm(&target, &plan).await?;
+                let plan = Plan::of_deletion(&target).await;
+                terminal.confirm(&target, plan).await?;
             }
             interruptible(self.delete(&target, &set)).await
         })))
@@ -203,8 +203,10 @@ async fn remains(
         return Ok(None);
     }
     let mut clusters = BTreeSet::new();
-    target
-        .works(|work| clusters.extend(work.namespace()))
-        .await?;
+    match target.works(|work| clusters.extend(work.namespace())).await {
+        // A team may not read the works of its clusters.
+        Err(error) if error.is_forbidden() => {}
+        listed => listed?,
+    }
     Ok((now.is_some() || !clusters.is_empty()).then_some(clusters))
 }

@@ -9,6 +9,7 @@ use kube::{Api, Client, ResourceExt};
 use muster_api::work::RawManifestWork;
 use muster_apiserver::age;
 use muster_inspect::fleet::WorkLine;
+use muster_work::secrets::mask;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -53,6 +54,9 @@ pub(in crate::cli) struct WorksArgs {
     /// Output format. wide adds each work's problem; json and yaml print the whole objects.
     #[arg(short, long, value_enum, value_name = "FORMAT")]
     output: Option<Output>,
+    /// With json or yaml, print the values of Secrets instead of hiding them.
+    #[arg(long)]
+    show_secrets: bool,
     #[command(flatten)]
     hub: HubArgs,
 }
@@ -80,7 +84,10 @@ impl WorksArgs {
                 work
             };
             let items = self.list(&client, api, complete).await?;
-            let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
+            let mut list = json!({"apiVersion": "v1", "kind": "List", "items": items});
+            if !self.show_secrets && mask(&mut list) {
+                print::note("the values of Secrets are hidden; --show-secrets prints them");
+            }
             return print_line(document(&list, "the works", output)?);
         }
         let columns = HEADER.len() - usize::from(self.output.is_none());

@@ -46,6 +46,9 @@ pub(super) enum ClientCommand {
     Clusters(fleet::clusters::ClustersArgs),
     /// Take a cluster out of the fleet, together with its works.
     Detach(fleet::detach::DetachArgs),
+    /// Give a team a namespace, some clusters, and its own rights on them.
+    #[command(subcommand)]
+    Team(fleet::team::TeamCommand),
     /// Replace the CA of an embedded hub.
     #[command(subcommand)]
     Ca(fleet::ca::CaCommand),
@@ -132,6 +135,8 @@ impl ClientCommand {
             Self::Accept(args) => args.run(),
             Self::Clusters(args) => args.run(),
             Self::Detach(args) => args.run(),
+            Self::Team(command) => command.run(),
+            Self::Store(StoreCommand::NewEpoch(args)) => args.run(),
             Self::Ca(command) => command.run(),
             Self::Backup(args) | Self::Store(StoreCommand::Export(args)) => args.run(),
             #[cfg(not(feature = "hub"))]

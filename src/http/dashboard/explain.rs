@@ -14,6 +14,7 @@ use muster_inspect::explain::{Node, explain_set};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
+use super::viewer::Viewer;
 use crate::fetch::{self, FetchError, Notes};
 
 /// The most clusters of a placement in an answer.
@@ -48,7 +49,20 @@ enum Error {
 pub(super) fn route(hub: Arc<OnceLock<Client>>) -> MethodRouter {
     // A request lists every work of its set, so there is one at a time.
     let turn = Arc::new(Semaphore::new(1));
-    get(move |uri: Uri| async move {
+    get(move |uri: Uri, mut viewer: Viewer| async move {
+        let query = url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+        let set = query
+            .filter(|(key, _)| key == "set")
+            .last()
+            .map(|(_, set)| set.into_owned())
+            .unwrap_or_default();
+        match viewer.sees(set.split('/').next().unwrap_or_default()).await {
+            Ok(true) => {}
+            Ok(false) => {
+                return (StatusCode::FORBIDDEN, "you may not list these sets").into_response();
+            }
+            Err(status) => return status.into_response(),
+        }
         let answer = tokio::time::timeout(TIMEOUT, async {
             let _turn = turn.acquire().await;
             Box::pin(explain(hub.get(), uri.query().unwrap_or_default())).await

@@ -9,28 +9,32 @@
 //! | `/dashboard/checks` | the findings of `muster check` as JSON |
 //! | `/dashboard/explain?set=NAMESPACE/NAME&state=&labels=` | the tree of `muster explain` as JSON |
 //!
-//! All viewers share one polling task, which runs only while a viewer is connected.
+//! All viewers share one polling task, which runs only while a viewer is connected. One who has
+//! logged in sees only what RBAC lets them list.
 
 mod checks;
 mod explain;
+mod viewer;
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::Router;
-use axum::extract::State;
-use axum::http::header;
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, header};
+use axum::middleware::{Next, from_fn};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
-use futures::{Stream, StreamExt};
+use axum::{Extension, Router};
+use futures::{Stream, StreamExt, stream};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_stream::wrappers::WatchStream;
 use tokio_util::sync::CancellationToken;
 
+use self::viewer::{Hub, Viewer};
 use super::probes::SnapshotFn;
 
 /// Minimum time between snapshots of the actors.
@@ -88,8 +92,25 @@ pub(crate) fn router(
         .route("/dashboard/overview", get(overview))
         .route("/dashboard/events", get(events))
         .with_state(dashboard)
-        .route("/dashboard/checks", checks::route(check))
-        .route("/dashboard/explain", explain::route(hub))
+        .route(
+            "/dashboard/checks",
+            checks::route(check).layer(from_fn(only_with_all_rights)),
+        )
+        .route("/dashboard/explain", explain::route(hub.clone()))
+        .layer(Extension(Hub(hub)))
+}
+
+async fn only_with_all_rights(
+    mut viewer: Viewer,
+    request: Request,
+    next: Next,
+) -> Result<Response, StatusCode> {
+    viewer
+        .sees_all()
+        .await?
+        .then_some(())
+        .ok_or(StatusCode::FORBIDDEN)?;
+    Ok(next.run(request).await)
 }
 
 fn asset(kind: &'static str, text: &'static str) -> MethodRouter<Dashboard> {
@@ -103,20 +124,33 @@ fn asset(kind: &'static str, text: &'static str) -> MethodRouter<Dashboard> {
     get(move || async move { (headers, text) })
 }
 
-async fn overview(State(dashboard): State<Dashboard>) -> Response {
-    let text = (dashboard.snapshot)().await.to_string();
-    ([(header::CONTENT_TYPE, "application/json")], text).into_response()
+async fn overview(
+    State(dashboard): State<Dashboard>,
+    mut viewer: Viewer,
+) -> Result<Response, StatusCode> {
+    let text = viewer
+        .narrow((dashboard.snapshot)().await.to_string().into())
+        .await?;
+    Ok((
+        [(header::CONTENT_TYPE, "application/json")],
+        text.to_string(),
+    )
+        .into_response())
 }
 
 async fn events(
     State(dashboard): State<Dashboard>,
+    viewer: Viewer,
 ) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
     let states = dashboard.subscribe();
     let ended = dashboard.shutdown.cancelled_owned();
-    let events = WatchStream::new(states)
-        .filter(|state| std::future::ready(!state.is_empty()))
-        .map(|state| Ok(Event::default().data(&*state)))
-        .take_until(ended);
+    let states = WatchStream::new(states).filter(|state| std::future::ready(!state.is_empty()));
+    // The stream ends if the login does.
+    let events = stream::unfold((states, viewer), |(mut states, mut viewer)| async move {
+        let state = viewer.narrow(states.next().await?).await.ok()?;
+        Some((Ok(Event::default().data(&*state)), (states, viewer)))
+    });
+    let events = events.take_until(ended);
     Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE))
 }
 

@@ -33,9 +33,9 @@ use self::agent_settings::agent_settings;
 use self::rule_settings::rules_deps;
 use self::spoke_api::Cluster;
 use self::work_drivers::{events_driver, hub_works, with_limits};
-use super::StartError;
 use super::context::Context;
 use super::events::Links;
+use super::{StartError, keys};
 use crate::settings::Settings;
 
 /// The running agents, with their work clients and spokes.
@@ -60,6 +60,10 @@ impl Agents {
     ) -> Result<(), StartError> {
         let rules = rules_deps(settings, links)?;
         let links = links.filter(|_| settings.agents_use_events());
+        let keys = links
+            .map(|_| keys::follow(settings, context))
+            .transpose()?
+            .unwrap_or_default();
         // Without a bus or credentials of their own, all agents share one work client.
         let mut shared: Option<(WorkClient, Client)> = None;
         for cluster in &settings.clusters {
@@ -75,7 +79,10 @@ impl Agents {
             self.members.extend(membership.member.map(Member::start));
             let (works, hub) = if let Some(links) = links {
                 let driver = events_driver(links, &cluster.name)?;
-                let (works, session) = WorkClient::builder(driver).build_parts().await?;
+                let (works, session) = WorkClient::builder(driver)
+                    .encryption(keys.clone())
+                    .build_parts()
+                    .await?;
                 if let Some(session) = session {
                     let receiver =
                         WorkReceiver::start(session, context.io.clone(), &context.registry);

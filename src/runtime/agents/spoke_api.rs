@@ -102,12 +102,21 @@ impl Cluster {
         let client = throttled(client, agent.spoke_qps, agent.spoke_burst.get());
         // Install in the background, so that an unreachable cluster does not block startup. The
         // agent retries on its own.
-        tokio::spawn(crds::ensure(
+        let ensure = crds::ensure(
             client.clone(),
             required_crds(settings),
             format!("cluster {}", cluster.name),
             shutdown.clone(),
-        ));
+        );
+        let (own, name) = (client.clone(), cluster.name.clone());
+        tokio::spawn(
+            shutdown
+                .clone()
+                .run_until_cancelled_owned(Box::pin(async move {
+                    ensure.await;
+                    crate::runtime::policies::protect_records(&own, &name).await;
+                })),
+        );
         Ok(Self {
             name: cluster.name.clone(),
             api: Api::Real(client),

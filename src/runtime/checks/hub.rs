@@ -35,6 +35,8 @@ const RIGHTS: &[Right] = &[
         "controllerrevisions",
         "get list create patch delete",
     ),
+    ("", "secrets", "get list watch create delete"),
+    ("", "namespaces", "list watch"),
     ("", "events", "create patch"),
 ];
 

@@ -18,6 +18,7 @@ pub(in crate::runtime) fn grpc_bus(
     let options = options(&config.settings.grpc)?;
     let url = options.url.clone();
     let bus = Grpc::new(options, cluster, &config.form().data_type())?;
+    let bus = bus.with_driver_file(config.settings.grpc.config_file.clone());
     Ok((Arc::new(bus), url))
 }
 

@@ -19,6 +19,7 @@ pub(super) fn mqtt_bus(
     let bus = Mqtt::new(options)?
         .with_alpn(mqtt.alpn.clone())
         .with_password_file(password_file)
+        .with_driver_file(mqtt.config_file.clone())
         .with_max_sent_bytes(max_bytes.unwrap_or(usize::MAX));
     Ok(Arc::new(bus))
 }

@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_with_an_executor_are_checked_when_they_become_works() {
+    fn the_executor_of_a_template_is_left_to_another_hook() {
         let template = with_executor("sa")["spec"].clone();
         let set = json!({"spec": {"manifestWorkTemplate": template}});
         assert_eq!(admit("manifestworkreplicasets", &set, None), Ok(()));

@@ -12,7 +12,7 @@ use super::storage::storage;
 use super::store_guard::StoreGuard;
 use crate::runtime::context::Context;
 use crate::runtime::revocation::Revocations;
-use crate::runtime::{HubError, StartError, kube_client};
+use crate::runtime::{HubError, StartError, keys, kube_client};
 use crate::settings::{HubApi, Settings};
 
 /// The hub's API and the resources that keep it running.
@@ -57,18 +57,19 @@ impl Api {
             let (client, own) = (kubernetes(settings).await?, None);
             return Ok(Self { client, own, trust });
         };
+        let keys = keys::follow(settings, context)?;
         let guard = StoreGuard::new(&storage, settings)?;
         if let Some(guard) = &guard {
             trust = guard.trust.clone();
         }
         if settings.hub.api == HubApi::Embedded {
-            let own = OwnServer::hub(storage, guard, settings, revocations, context);
+            let own = OwnServer::hub((storage, keys), guard, settings, revocations, context);
             let own = Box::pin(own).await?;
             let (client, own) = (own.api.client(), Some(own));
             return Ok(Self { client, own, trust });
         }
         let cluster = kubernetes(settings).await?;
-        let own = Box::pin(OwnServer::works(storage, guard, settings, context)).await?;
+        let own = Box::pin(OwnServer::works((storage, keys), guard, settings, context)).await?;
         let works = WorkClient::builder(Driver::Loopback(own.api.client())).other_kinds(cluster);
         let (client, own) = (Box::pin(works.build()).await?.client(), Some(own));
         Ok(Self { client, own, trust })

@@ -2,15 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use muster_apiserver::{AuditLog, AuditPolicy, Oidc, ServeOptions, UserInfo, parse_token_file};
+use muster_apiserver::{
+    AuditLog, AuditPolicy, Handler, Oidc, ServeOptions, UserInfo, parse_token_file,
+};
 use muster_pki::jwt::KeySet;
 use tokio::sync::watch;
+use tracing::warn;
 
 use super::{audit_file, oidc_keys};
 use crate::runtime::HubError;
 use crate::runtime::context::Context;
+use crate::runtime::file_changes::wait_for_change;
 use crate::settings::Auth;
 
 /// The contents of the files that the section names.
@@ -59,6 +63,22 @@ pub(in crate::runtime) fn read_auth_files(auth: &Auth) -> Result<AuthFiles, HubE
         files.policy = parse("auth.audit_policy_file", path, AuditPolicy::parse)?;
     }
     Ok(files)
+}
+
+/// Keeps a listener's tokens those of a file, and the hub's `own`.
+pub(super) async fn follow_tokens(
+    path: PathBuf,
+    own: BTreeMap<String, UserInfo>,
+    listener: Handler,
+) {
+    loop {
+        let changed = wait_for_change(&[path.display().to_string()]);
+        match parse("auth.token_file", &path, parse_token_file) {
+            Ok(listed) => listener.set_tokens(listed.into_iter().chain(own.clone()).collect()),
+            Err(error) => warn!(%error, "failed to read the tokens, keeping the previous ones"),
+        }
+        changed.await;
+    }
 }
 
 /// Returns the options, and starts the tasks behind them.

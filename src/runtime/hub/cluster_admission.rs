@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReviewSpec};
 use k8s_openapi::api::core::v1::Namespace;
 use muster_apiserver::{Admission, AdmissionRequest, Denial, Forbidden, Mirror, Operation};
 use muster_fleet::cluster_sets::{CLUSTER_SET_LABEL, DEFAULT};
@@ -10,6 +9,8 @@ use muster_registration::names::cluster_of;
 use muster_registration::own_edits;
 use muster_registration::rbac::{CLUSTER_GROUP, REGISTER_GROUP};
 use serde_json::Value;
+
+use super::team_admission::may;
 
 /// Keeps tokens and agents, which may write their ManagedCluster, from accepting it, moving it to
 /// another cluster set, or changing what else decides its works.
@@ -33,9 +34,7 @@ impl ClusterAdmission {
         let (new, reserved) = (request.object, &self.reserved_labels);
         let Some(old) = request.old else {
             let key = own_edits::reserved_label(new, reserved)?;
-            let accept = ("managedclusters", "accept");
-            let may_accept = may(request, "update", REGISTER_GROUP, accept, request.name);
-            return (!may_accept).then(|| format!("the label {key}"));
+            return (!may_accept(request)).then(|| format!("the label {key}"));
         };
         cluster_of(&request.user.username)?;
         own_edits::forbidden_field(old, new, reserved)
@@ -76,15 +75,7 @@ impl Admission for ClusterAdmission {
             let name = request.name;
             return Err(Forbidden(format!("cluster namespace {name:?} is terminating")).into());
         }
-        if accepts
-            && !may(
-                request,
-                "update",
-                REGISTER_GROUP,
-                ("managedclusters", "accept"),
-                request.name,
-            )
-        {
+        if accepts && !may_accept(request) {
             return Err(Forbidden(format!(
                 "user {user:?} cannot update the HubAcceptsClient field"
             ))
@@ -98,8 +89,8 @@ impl Admission for ClusterAdmission {
             if !may(
                 request,
                 "create",
-                CLUSTER_GROUP,
-                ("managedclustersets", "join"),
+                (CLUSTER_GROUP, "managedclustersets/join"),
+                None,
                 set,
             ) {
                 return Err(Forbidden(format!(
@@ -123,25 +114,12 @@ impl Admission for ClusterAdmission {
     }
 }
 
-fn may(
-    request: &AdmissionRequest<'_>,
-    verb: &str,
-    group: &str,
-    (resource, subresource): (&str, &str),
-    name: &str,
-) -> bool {
-    let review = SubjectAccessReviewSpec {
-        user: Some(request.user.username.clone()),
-        groups: Some(request.user.groups.clone()),
-        resource_attributes: Some(ResourceAttributes {
-            verb: Some(verb.to_owned()),
-            group: Some(group.to_owned()),
-            resource: Some(resource.to_owned()),
-            subresource: Some(subresource.to_owned()),
-            name: Some(name.to_owned()),
-            ..ResourceAttributes::default()
-        }),
-        ..SubjectAccessReviewSpec::default()
-    };
-    request.authorizer.review(&review).allowed
+fn may_accept(request: &AdmissionRequest<'_>) -> bool {
+    may(
+        request,
+        "update",
+        (REGISTER_GROUP, "managedclusters/accept"),
+        None,
+        request.name,
+    )
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use actix::Addr;
 use kube::Client;
 use muster_hub::{
-    Departures, FinishedWorks, HubDeps, HubSettings, PlacementResolver, ReplicaSets, WorkSource,
+    Departures, FinishedWorks, HubDeps, HubSettings, PlacementResolver, ReplicaSets, Teams,
+    WorkSource,
 };
 use muster_membership::{Registrar, RegistrarDeps};
 use muster_runtime::events::{Recorder, Reporter};
@@ -84,6 +85,11 @@ impl Plan {
                     checks_health: settings.hub.health_check
                         == muster_api::set_options::HealthCheck::WellKnown,
                     removal: settings.hub.removal_rules(),
+                    teams: Teams {
+                        executors: true,
+                        bindings: settings.hub.resolves_placements(),
+                        is_strict: settings.hub.require_bindings,
+                    },
                     ..HubSettings::default()
                 },
             },

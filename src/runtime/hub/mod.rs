@@ -20,6 +20,7 @@ mod set_admission;
 mod source_link;
 mod storage;
 mod store_guard;
+mod team_admission;
 mod work_reader;
 
 use std::time::Duration;

@@ -1,14 +1,16 @@
 //! The API server in a hub's process. It has all the hub's objects, or only its works.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Namespace;
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_FINALIZER;
+use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_apiserver::{
-    ApiServer, ApiServerBuilder, Authorization, GarbageCollection, Mirror, Revocation,
-    ServeOptions, Serving, Storage,
+    ApiServer, ApiServerBuilder, Authorization, GarbageCollection, Keyring, Revocation,
+    ServeOptions, Serving, Storage, UserInfo,
 };
 use muster_runtime::supervision::Health;
 use muster_workclient::{work_definition, work_store};
@@ -20,6 +22,7 @@ use super::kubeconfig_writer::{RuntimeKubeconfig, write_kubeconfig};
 use super::peers::{self, PeerError};
 use super::storage::create_data_dir;
 use super::store_guard::StoreGuard;
+use super::team_admission::{Mirrors, TeamAdmission};
 use super::{auth, ca_bundle, memory, work_reader};
 use crate::runtime::context::Context;
 use crate::runtime::limits::connection_limits;
@@ -38,14 +41,14 @@ pub(super) struct OwnServer {
     pub(super) serving: Box<Serving>,
     /// The kubeconfig for other commands if there is no data directory.
     _kubeconfig: Option<RuntimeKubeconfig>,
-    /// Read by [`ClusterAdmission`]. `None` in a store for works.
-    namespaces: Option<Arc<Mirror>>,
+    /// Read by admission. `None` in a store for works.
+    mirrors: Option<Arc<Mirrors>>,
 }
 
 impl OwnServer {
     /// Starts the API of an embedded hub.
     pub(super) async fn hub(
-        storage: Storage,
+        (storage, keys): (Storage, Keyring),
         guard: Option<StoreGuard>,
         settings: &Settings,
         revocations: Revocations,
@@ -54,12 +57,17 @@ impl OwnServer {
         let auth = auth::serve_options(&settings.auth, context)?;
         let reserved = settings.registration.reserved_labels.clone();
         let cluster_admission = Arc::new(ClusterAdmission::new(reserved));
-        let mut builder = configure(ApiServer::builder().storage(storage), settings)?
-            // Works are in other namespaces than their set, so they have no owner reference.
-            .garbage_collection(GarbageCollection {
-                orphan_after: vec![MANIFEST_WORK_REPLICA_SET_FINALIZER.to_owned()],
-            })
-            .admission(cluster_admission.clone());
+        let team_admission = Arc::new(TeamAdmission::default());
+        let mut builder = configure(
+            ApiServer::builder().storage(storage).encryption(keys),
+            settings,
+        )?
+        // Works are in other namespaces than their set, so they have no owner reference.
+        .garbage_collection(GarbageCollection {
+            orphan_after: vec![MANIFEST_WORK_REPLICA_SET_FINALIZER.to_owned()],
+        })
+        .admission(cluster_admission.clone())
+        .admission(team_admission.clone());
         let mut crds = muster_api::crds::hub();
         if settings.mqtt.single_manifests {
             let works = work_definition();
@@ -73,6 +81,9 @@ impl OwnServer {
         revocations.attach(api.mirror::<ManagedCluster>()?);
         let namespaces = Arc::new(api.mirror::<Namespace>()?);
         cluster_admission.attach(&namespaces);
+        let sets = api.mirror::<ManifestWorkReplicaSet>()?;
+        let mirrors = Arc::new(Mirrors { namespaces, sets });
+        team_admission.attach(&mirrors);
         if settings.broker.use_hub_ca {
             let health = context.health.stream("broker/managedclusters");
             context.spawn(revocations.clone().follow(api.client(), health));
@@ -83,8 +94,9 @@ impl OwnServer {
             }))),
             ..auth
         };
-        let mut server = Self::serve(api, guard, options, settings, context).await?;
-        server.namespaces = Some(namespaces);
+        let mut server =
+            Self::serve(api, guard, options, BTreeMap::new(), settings, context).await?;
+        server.mirrors = Some(mirrors);
         server.prepare_alone(settings).await;
         info!(address = %server.serving.addr(), "serving the embedded hub API");
         Ok(server)
@@ -92,17 +104,19 @@ impl OwnServer {
 
     /// Starts the store for the works of a hub on Kubernetes.
     pub(super) async fn works(
-        storage: Storage,
+        (storage, keys): (Storage, Keyring),
         guard: Option<StoreGuard>,
         settings: &Settings,
         context: &Context,
     ) -> Result<Self, HubError> {
-        let mut options = auth::serve_options(&settings.auth, context)?;
-        let api = configure(work_store(storage), settings)?.build().await?;
+        let options = auth::serve_options(&settings.auth, context)?;
+        let api = configure(work_store(storage).encryption(keys), settings)?
+            .build()
+            .await?;
         let dir = settings.hub.data_dir.clone().unwrap_or_default();
         let (token, reader) = work_reader::login(&dir)?;
-        options.tokens.insert(token.clone(), reader);
-        let server = Self::serve(api, guard, options, settings, context).await?;
+        let own_tokens = [(token.clone(), reader)].into();
+        let server = Self::serve(api, guard, options, own_tokens, settings, context).await?;
         let kubeconfig = work_reader::kubeconfig(server.serving.kubeconfig(), &token);
         write_kubeconfig(&works_kubeconfig_file(&dir), &kubeconfig)
             .map_err(|source| HubError::WriteKubeconfig { path: dir, source })?;
@@ -114,7 +128,8 @@ impl OwnServer {
     async fn serve(
         api: ApiServer,
         guard: Option<StoreGuard>,
-        options: ServeOptions,
+        mut options: ServeOptions,
+        own_tokens: BTreeMap<String, UserInfo>,
         settings: &Settings,
         context: &Context,
     ) -> Result<Self, HubError> {
@@ -122,6 +137,7 @@ impl OwnServer {
             guard.start(&api, context)?;
         }
         let data_dir = settings.hub.data_dir.clone();
+        options.tokens.extend(own_tokens.clone());
         let options = ServeOptions {
             listen: settings.hub.listen,
             names: settings.hub.names.clone(),
@@ -130,6 +146,9 @@ impl OwnServer {
             ..options
         };
         let serving = api.serve(options).await?;
+        if let Some(file) = settings.auth.token_file.clone() {
+            context.spawn(auth::follow_tokens(file, own_tokens, serving.handler()));
+        }
         let mut runtime_file = None;
         if let Some(path) = data_dir {
             write_kubeconfig(&kubeconfig_file(&path), &serving.kubeconfig())
@@ -149,14 +168,14 @@ impl OwnServer {
             api,
             serving: Box::new(serving),
             _kubeconfig: runtime_file,
-            namespaces: None,
+            mirrors: None,
         })
     }
 
     /// Writes the objects that the server's clients need.
     async fn prepare(&self) -> kube::Result<()> {
         let client = self.api.uncounted_client();
-        match self.namespaces {
+        match self.mirrors {
             Some(_) => ca_bundle::publish(client, self.serving.ca_bundle()).await,
             None => work_reader::grant(client).await,
         }

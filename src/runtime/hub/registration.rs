@@ -20,6 +20,16 @@ pub(super) fn prepare(
 ) -> impl Future<Output = ()> + Send + use<> {
     let crds = (settings.hub.api == HubApi::Kubeconfig && settings.hub.install_crds)
         .then(|| crds::of_hub(Some(settings)));
+    if crds.is_some() && settings.hub.resolves_placements() {
+        // The hub works without them, so a role that does not allow them must not hold it up.
+        let (sets, shutdown) = (muster_api::crds::cluster_sets(), context.shutdown.clone());
+        context.spawn(crds::ensure(
+            client.clone(),
+            sets,
+            "hub".to_owned(),
+            shutdown,
+        ));
+    }
     let clusters = if settings.hub.resolves_placements() {
         settings.clusters.clone()
     } else {

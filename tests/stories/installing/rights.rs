@@ -13,6 +13,7 @@ use muster_work::apply::spec_hash;
 use serde_json::{Value, json};
 
 use super::deploy::{apply, overlay};
+use crate::support::live::Live;
 use crate::support::own_process::OwnProcess;
 use crate::support::rights::{Request, Right};
 use crate::support::works::condition;
@@ -254,6 +255,26 @@ impl Site {
         let placement = format!("{CLUSTERS_API}/v1beta1/namespaces/default/placements/all");
         rest.delete(&placement).await?.ok()?;
         self.are_gone(&[&decision]).await
+    }
+
+    /// A set whose Secret gets a value by reference, and loses the reference.
+    async fn refer(&self) -> Result<()> {
+        let rest = self.server.cluster().rest();
+        let secrets = "/api/v1/namespaces/default/secrets";
+        let secret = json!({"apiVersion": "v1", "kind": "Secret",
+            "metadata": {"namespace": "default", "name": "db"}, "stringData": {"a": "b"}});
+        self.create(secrets, &secret).await?;
+        let mut set = set("1");
+        set["metadata"]["name"] = "db".into();
+        set["spec"] = json!({"placementRefs": [{"name": "none"}],
+            "secretRefs": [{"name": "db", "target": {"name": "db"}}],
+            "manifestWorkTemplate": {"workload": {"manifests": [secret]}}});
+        self.create(SETS, &set).await?;
+        let all = Live::new(rest.clone(), "/api/v1/namespaces/default", "secrets");
+        let count = |count| move |it: &Value| it["items"].as_array().map(Vec::len) == Some(count);
+        all.is("have a snapshot and a revision", count(3)).await?;
+        rest.delete(&format!("{SETS}/db")).await?.ok()?;
+        all.is("be the source alone", count(1)).await.map(drop)
     }
 
     /// A work that is being deleted in a cluster whose agent is away, until the cluster is given up.
@@ -601,6 +622,7 @@ async fn the_rights_are_enough_and_each_is_needed(servers: Arc<Servers>) -> Resu
     site.watch().await?;
     site.roll_out().await?;
     site.meet_others().await?;
+    site.refer().await?;
     site.execute().await?;
     site.check_health().await?;
     site.give_up().await?;

@@ -336,7 +336,8 @@ async fn an_unusable_file_is_reported_with_its_setting(servers: Arc<Servers>) ->
 
 async fn the_dashboard_asks_for_a_login_over_https(servers: Arc<Servers>) -> Result<()> {
     let dir = servers.new_dir(&unique_name("joining"))?;
-    std::fs::write(dir.join("tokens.csv"), "a,alice,1\nb,bob,2\n")?;
+    let (tokens, manifest) = (dir.join("tokens.csv"), dir.join("web.yaml"));
+    std::fs::write(&tokens, "a,alice,1\nb,bob,2\n")?;
     let settings = "auth.token_file = \"DIR/tokens.csv\"\ntelemetry.https_listen = \"127.0.0.1:0\"";
     let hub = Hub::start_in(dir, settings).await?;
     let rbac = "/apis/rbac.authorization.k8s.io/v1";
@@ -352,16 +353,19 @@ async fn the_dashboard_asks_for_a_login_over_https(servers: Arc<Servers>) -> Res
         .await?
         .created()?;
     let port = hub.process.port("probes over HTTPS").await?;
+    let browser = |token: Option<&str>| {
+        let mut config = kube::Config::new(format!("https://127.0.0.1:{port}").parse()?);
+        config.accept_invalid_certs = true;
+        config.auth_info.token = token.map(|token| token.to_owned().into());
+        anyhow::Ok(Rest::new(config.try_into()?))
+    };
     for (token, code) in [
         (None, 401),
         (Some("wrong"), 401),
         (Some("b"), 403),
         (Some("a"), 200),
     ] {
-        let mut config = kube::Config::new(format!("https://127.0.0.1:{port}").parse()?);
-        config.accept_invalid_certs = true;
-        config.auth_info.token = token.map(|token| token.to_owned().into());
-        let rest = Rest::new(config.try_into()?);
+        let rest = browser(token)?;
         for (path, code) in [
             ("/", code),
             ("/dashboard/overview", code),
@@ -371,7 +375,51 @@ async fn the_dashboard_asks_for_a_login_over_https(servers: Arc<Servers>) -> Res
             ensure!(rest.get(path).await?.code == code, "{token:?} {path}");
         }
     }
-    Ok(())
+
+    // Alice is in one of two teams.
+    let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: web}}";
+    std::fs::write(&manifest, map)?;
+    for (team, user) in [("red", "alice"), ("blue", "bob")] {
+        hub.run(
+            &format!("team create {team} --cluster-set a --no-executor --user {user}"),
+            0,
+            "written",
+        )
+        .await?;
+        hub.run(
+            &format!(
+                "apply web -n {team} -f {} --all-clusters",
+                manifest.display()
+            ),
+            0,
+            "created",
+        )
+        .await?;
+    }
+    let alice = browser(Some("a"))?;
+    eventually(LIMIT, "Alice to see her team's set", || async {
+        let overview = alice.get("/dashboard/overview").await?.ok()?.to_string();
+        ensure!(
+            overview.contains("red/web") && !overview.contains("blue"),
+            "{overview}"
+        );
+        Ok(())
+    })
+    .await?;
+    for (team, code) in [("red", 200), ("blue", 403)] {
+        let answer = alice
+            .get(&format!("/dashboard/explain?set={team}/web"))
+            .await?;
+        ensure!(answer.code == code, "{answer:?}");
+    }
+
+    muster_privatefiles::replace(&tokens, b"c,alice,1\n")?;
+    eventually(LIMIT, "the new token to replace the old", || async {
+        ensure!(user_of(&hub, "a").await? == 401);
+        ensure!(user_of(&hub, "c").await?["username"] == "alice");
+        Ok(())
+    })
+    .await
 }
 
 async fn the_signer_issues_only_client_certificates(servers: Arc<Servers>) -> Result<()> {

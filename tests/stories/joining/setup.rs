@@ -51,7 +51,9 @@ async fn a_hub_and_an_agent_from_init_run_under_systemd(servers: Arc<Servers>) -
     types("install -D muster /usr/local/bin/muster").await?;
     let hub = steps(&types("printf 'hub\\nmachine\\nmqtt\\nlocalhost\\n' | muster init").await?);
     let (start, token) = hub.rsplit_once('\n').context("no steps")?;
+    let (start, team) = start.rsplit_once('\n').context("no steps")?;
     types(&format!("{}\n{start}", own_ports("hub.toml"))).await?;
+    eventually(LIMIT, team, || types(team)).await?;
     let token = format!("{token} --auto-accept");
     let join = eventually(LIMIT, "a token", || types(&token)).await?;
     ensure!(

@@ -7,16 +7,18 @@ use serde_json::{Value, json};
 
 use super::fixture::{Site, set_of};
 use crate::support::bed::{EDGE, Setup};
-use crate::support::live::{Live, owners};
-use crate::support::{Servers, Story};
+use crate::support::live::{LIMIT, Live, owners};
+use crate::support::{Servers, Story, eventually};
 
 pub(super) fn stories() -> Vec<Story> {
-    on_each_bed![
+    let mut all = once![a_record_cannot_be_deleted_in_the_foreground];
+    all.extend(on_each_bed![
         objects_outlive_their_record,
         objects_outlive_the_crd_of_their_record,
         data_outlives_its_manifest_and_pruning_waits_for_health,
         a_rollback_deletes_no_data,
-    ]
+    ]);
+    all
 }
 
 const RECORDS: &str = "/apis/work.open-cluster-management.io/v1/appliedmanifestworks";
@@ -36,6 +38,33 @@ async fn gets_a_new_record(live: &Live, before: &Value) -> Result<()> {
         "{after}"
     );
     Ok(())
+}
+
+async fn a_record_cannot_be_deleted_in_the_foreground(servers: Arc<Servers>) -> Result<()> {
+    let site = Site::start(&servers, Setup::default()).await?;
+    let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
+        "metadata": {"namespace": EDGE, "name": site.namespace},
+        "spec": {"workload": {"manifests": [site.config_map("a", "1")]}}});
+    site.apply(&work).await?;
+    let map = site.live("api/v1", "configmaps", "a");
+    let before = map.appears().await?;
+    let name = record_of(&before).and_then(|it| it["name"].as_str());
+    let (rest, path) = (
+        site.bed.cluster().rest(),
+        format!("{RECORDS}/{}", name.context("no record")?),
+    );
+    eventually(LIMIT, "the policy to refuse", || async {
+        let options = json!({"propagationPolicy": "Foreground", "dryRun": ["All"]});
+        let answer = rest.delete_with(&path, &options).await?;
+        ensure!(
+            answer.code == 403 && answer.body.to_string().contains("on the hub"),
+            "{answer:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    rest.delete(&path).await?.ok()?;
+    gets_a_new_record(&map, &before).await
 }
 
 async fn objects_outlive_their_record(servers: Arc<Servers>, setup: Setup<'static>) -> Result<()> {
@@ -58,11 +87,17 @@ async fn objects_outlive_their_record(servers: Arc<Servers>, setup: Setup<'stati
         if is_down {
             site.bed.stop_agent(EDGE).await?;
         }
-        let (rest, options) = (
-            site.bed.cluster().rest(),
-            json!({"propagationPolicy": policy}),
-        );
-        rest.delete_with(&path, &options).await?.ok()?;
+        // The agent's admission policy refuses the option, and this finalizer has the same effect.
+        if policy == "Foreground" {
+            let finalizer = json!([{"op": "add", "path": "/metadata/finalizers/-", "value": "foregroundDeletion"}]);
+            site.bed
+                .cluster()
+                .rest()
+                .json_patch(&path, &finalizer)
+                .await?
+                .ok()?;
+        }
+        record.delete().await?;
         if is_down {
             site.bed.start_agent(EDGE).await?;
         }

@@ -20,6 +20,7 @@ pub(crate) fn stories() -> Vec<Story> {
     let mut stories = on_each_driver![
         a_restore_deletes_nothing_before_the_grace_period,
         a_restored_etcd_deletes_nothing_and_hides_no_edit,
+        a_new_epoch_tells_an_agent_of_a_restore_that_it_has_missed,
         a_dropped_database_is_left_alone_until_it_is_restored_or_confirmed,
     ];
     // With the `kube` driver, an agent has no disk, and does not trust a hub that has lost its own.
@@ -104,6 +105,16 @@ impl Site {
             &namespace,
             "manifestworks",
         ))
+    }
+
+    /// Changes the set `old` twice, so that its work looks newer than the one that the agent has.
+    async fn pass_the_lost_generation(&self) -> Result<()> {
+        for (text, generation) in [("between", 2), ("three", 3)] {
+            self.write(&["old"], text).await?;
+            let has_it = |it: &Value| it["items"][0]["metadata"]["generation"] == generation;
+            self.works().await?.is("change", has_it).await?;
+        }
+        Ok(())
     }
 
     fn map(&self, name: &str) -> Live {
@@ -225,12 +236,7 @@ async fn a_restore_deletes_nothing_before_the_grace_period(
         "{output}"
     );
     site.bed.start_hub().await?;
-    // The work gets the generation that the agent has for another spec.
-    site.write(&["old"], "three").await?;
-    site.works()
-        .await?
-        .is("change", |it| it["items"][0]["metadata"]["generation"] == 2)
-        .await?;
+    site.pass_the_lost_generation().await?;
     site.bed.start_agent(EDGE).await?;
     site.is_ready("old", "three").await?;
     site.announces("added").await?;
@@ -270,6 +276,34 @@ async fn a_restored_etcd_deletes_nothing_and_hides_no_edit(
     site.announces("added").await?;
     site.announces("new").await?;
     ensure!(before == [site.state("added").await?, site.state("new").await?]);
+    Ok(())
+}
+
+async fn a_new_epoch_tells_an_agent_of_a_restore_that_it_has_missed(
+    servers: Arc<Servers>,
+    driver: Driver,
+) -> Result<()> {
+    let setup = Setup {
+        hub: HubKind::Kubernetes,
+        ..driver.into()
+    };
+    let mut site = Site::start(&servers, setup).await?;
+    site.roll_out(&["old"], "one").await?;
+    site.bed.back_up_etcd().await?;
+    site.roll_out(&["old", "added"], "two").await?;
+    let before = site.state("added").await?;
+    site.bed.stop_agent(EDGE).await?;
+    site.bed.stop_hub().await?;
+
+    site.bed.restore_etcd().await?;
+    let printed = site.succeeds(&["store", "new-epoch"]).await?;
+    ensure!(printed.contains("marked 1 work"), "{printed}");
+    site.bed.start_hub().await?;
+    site.pass_the_lost_generation().await?;
+    site.bed.start_agent(EDGE).await?;
+    site.is_ready("old", "three").await?;
+    site.announces("added").await?;
+    ensure!(before == site.state("added").await?);
     Ok(())
 }
 

@@ -86,6 +86,9 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
         "Moving between stores",
         By("stores::moves"),
     ),
+    ("docs/stores.md", "After a restore", By("store_identity")),
+    ("docs/teams.md", "Create a team", By("teams::bounds")),
+    ("docs/secrets.md", "By reference", By("teams::secrets")),
     ("docs/grpc.md", "Set it up", By("joining, over gRPC")),
     ("docs/reliability.md", "Simulation", By("muster-simulation")),
     ("docs/reliability.md", "Fuzzing", By("fuzzing")),
@@ -619,7 +622,9 @@ async fn a_driver_file_of_ocm_brings_works(servers: Arc<Servers>) -> Result<()> 
     let file = file
         .replace(ca, "")
         .replace("broker.example.org:8883", &hub.broker);
-    std::fs::write(dir.join("mqtt.yaml"), file)?;
+    ensure!(file.contains("password: secret"), "{file}");
+    let expired = file.replace("password: secret", "password: expired");
+    std::fs::write(dir.join("mqtt.yaml"), expired)?;
     let flags = command
         .strip_prefix("muster agent ")
         .context("another one")?;
@@ -628,6 +633,8 @@ async fn a_driver_file_of_ocm_brings_works(servers: Arc<Servers>) -> Result<()> 
     let flags = flags.chain(["--set", "agent.leader_election=false"]);
     let flags: Vec<String> = flags.map(str::to_owned).collect();
     let agent = OwnProcess::agent(&[], &flags, |command| command.current_dir(&dir))?;
+    agent.says("no connection to the broker").await?;
+    std::fs::write(dir.join("mqtt.yaml"), file)?;
 
     let namespace =
         json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "edge-1"}});

@@ -1,8 +1,9 @@
 //! Recognizes a work from a hub that has lost what the cluster has.
 //!
 //! A record names the state of the work that last added objects to it. A later state with another
-//! UID or a lower generation is from another store, or from a backup. That it lacks an object is no
-//! order to delete that, so the object gets the grace period of an eviction.
+//! UID or a lower generation is from another store, or from a backup. So is one that was restored to
+//! a lower generation since. That it lacks an object is no order to delete that, so the object gets
+//! the grace period of an eviction.
 
 use jiff::{SignedDuration, Timestamp};
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
@@ -23,7 +24,7 @@ const LOST_ANNOTATION: &str = "muster.dev/lost-since";
 /// Returns whether a record has the objects of another work with this name.
 pub(super) fn is_of_another(record: &AppliedManifestWork, work: &Work) -> bool {
     let state = applied_work::annotation(record, WORK_STATE_ANNOTATION);
-    state.is_some_and(|state| state.splitn(3, ' ').nth(2) != Some(&work.uid))
+    state.is_some_and(|state| state.split(' ').nth(2) != Some(&work.uid))
 }
 
 /// Returns whether the hub no longer has the state of the work that a record names.
@@ -35,7 +36,11 @@ fn is_lost(record: &AppliedManifestWork, work: &Work, has_left: bool) -> bool {
         .split(' ')
         .next()
         .and_then(|it| it.parse::<i64>().ok());
+    let restored = work.restored.as_deref();
+    let restored = restored.filter(|it| state.splitn(4, ' ').nth(3) != Some(it));
+    let restored_to = restored.map(|it| it.split_once('@').and_then(|it| it.0.parse().ok()));
     is_of_another(record, work)
+        || restored_to.is_some_and(|to| generation > to)
         || generation > Some(work.generation)
         // Only the encoding of the spec may differ, which is not worth a write.
         || has_left && generation == Some(work.generation) && state != work.state()

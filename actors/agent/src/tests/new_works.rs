@@ -8,7 +8,7 @@ use super::*;
 
 #[actix::test]
 async fn a_new_work_takes_two_requests_and_one_for_each_manifest() {
-    let world = AgentFixture::start().await;
+    let world = AgentFixture::with(|settings| settings.poll_interval = NO_POLL).await;
     world
         .create_work("first", workload([config_map("first", json!({}))]))
         .await;
@@ -21,7 +21,9 @@ async fn a_new_work_takes_two_requests_and_one_for_each_manifest() {
     let mut requests = world.spoke_gate.requests();
     // The change detector lists and watches whole collections.
     requests.retain(|(method, path)| method != Method::GET || !path.ends_with("configmaps"));
-    let methods: Vec<_> = requests.iter().map(|(method, _)| method.as_str()).collect();
+    let mut methods: Vec<_> = requests.iter().map(|(method, _)| method.as_str()).collect();
+    // It can see an object before the pass has reported it, and then has it read afterwards.
+    while methods.pop_if(|method| *method == "GET").is_some() {}
     assert_eq!(methods, ["POST", "POST", "POST", "PATCH"], "{requests:?}");
     world.end().await;
 }

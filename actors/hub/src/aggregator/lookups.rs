@@ -27,18 +27,22 @@ const PRESENCE_INTERVAL: Duration = Duration::from_millis(100);
 const PRESENCE_INTERVAL_PER_CLUSTER: Duration = Duration::from_micros(50);
 
 /// Continues after a lookup.
-type Reconcile = fn(&mut ReplicaSetAggregator, &mut Context<ReplicaSetAggregator>);
+pub(super) type Reconcile = fn(&mut ReplicaSetAggregator, &mut Context<ReplicaSetAggregator>);
 
 impl ReplicaSetAggregator {
     /// Reads the parts of the set's template, unless they are known. Returns whether their first
     /// read is still under way.
     pub(super) fn load_parts(&mut self, then: Reconcile, ctx: &mut Context<Self>) -> bool {
-        let Some(blueprint) = self.blueprint().filter(|it| !it.is_loaded()).cloned() else {
+        let Some(blueprint) = self
+            .blueprint()
+            .filter(|it| !it.is_loaded() && it.variations().is_pinned())
+            .cloned()
+        else {
             return false;
         };
         if !std::mem::replace(&mut self.parts.is_busy, true) {
             let (client, source) = (self.deps.client.clone(), self.parts.source);
-            let request = parts::load(client, self.id.namespace.clone(), blueprint);
+            let request = parts::load(client, self.id.clone(), blueprint);
             let task = self.deps.io.run(request);
             let loaded = async move { task.await? }.into_actor(self);
             ctx.spawn(loaded.map(move |result, actor, ctx| {
@@ -46,6 +50,7 @@ impl ReplicaSetAggregator {
                     return; // the template has changed meanwhile
                 }
                 if let Err(error) = &result {
+                    actor.pinning.is_due |= matches!(error, WriteError::NoSnapshot(..));
                     let error = error.text();
                     warn!(replica_set = %actor.id, error, "failed to read the parts, retrying");
                     ctx.run_later(actor.parts.backoff.failed(), move |actor, ctx| {

@@ -18,8 +18,10 @@ mod history;
 mod lookups;
 mod parts;
 mod phase_gauge;
+mod pinning;
 mod reconcile;
 mod revisions;
+mod secrets;
 mod snapshot;
 mod state;
 mod status_builder;
@@ -129,7 +131,10 @@ impl Handler<SetUpdate> for ReplicaSetAggregator {
             }
             SetUpdate::Set(view, compiled) => self.set_changed(view, compiled),
             SetUpdate::Values(cluster) => self.values_changed(&cluster),
-            SetUpdate::Placement(name, facts) => self.set.set_placement(&name, facts),
+            SetUpdate::Placement(name, facts) => {
+                self.set.set_placement(&name, facts);
+                self.check_bindings(None);
+            }
             SetUpdate::Work(key, Some(facts)) if self.is_echo(&key, &facts) => return,
             SetUpdate::Work(key, facts) => self.work_changed(key, facts.map(|facts| *facts)),
             SetUpdate::OfflineClusters(clusters) => self.set.set_offline(clusters),
@@ -138,7 +143,12 @@ impl Handler<SetUpdate> for ReplicaSetAggregator {
                 self.update_pause();
             }
             SetUpdate::Dependencies(dependencies) => self.dependencies_changed(*dependencies),
-            SetUpdate::Synced => self.router_synced = true,
+            SetUpdate::Teams(teams) => self.teams_changed(teams),
+            SetUpdate::Secrets => self.pinning.is_due = true,
+            SetUpdate::Synced => {
+                self.router_synced = true;
+                self.check_bindings(None);
+            }
         }
         self.status_schedule.dirty = true;
         self.reconcile(ctx);

@@ -10,6 +10,7 @@ use muster_fleet::blueprint::Blueprint;
 use muster_fleet::replicaset::owner_label;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 
+use super::secrets;
 use crate::views::ObjectName;
 use crate::write_error::WriteError;
 
@@ -46,16 +47,16 @@ impl LoadedParts {
     }
 }
 
-/// Returns the blueprint with the content of its parts.
+/// Returns the blueprint with the content of its parts and Secrets.
 pub(super) async fn load(
     client: Client,
-    namespace: String,
+    id: ObjectName,
     blueprint: Arc<Blueprint>,
 ) -> Result<Arc<Blueprint>, WriteError> {
     if blueprint.is_loaded() {
         return Ok(blueprint);
     }
-    let api: Api<ControllerRevision> = Api::namespaced(client, &namespace);
+    let api: Api<ControllerRevision> = Api::namespaced(client.clone(), &id.namespace);
     let mut contents = Vec::new();
     for (index, name) in blueprint.variations().parts.iter().enumerate() {
         let part = api.get(name).await;
@@ -63,7 +64,9 @@ pub(super) async fn load(
         contents.push(part.data.0);
     }
     let loaded = blueprint.with_parts(contents).map_err(Box::new);
-    Ok(Arc::new(loaded.map_err(WriteError::InvalidPart)?))
+    let loaded = loaded.map_err(WriteError::InvalidPart)?;
+    let data = secrets::read(client, &id, loaded.variations()).await?;
+    Ok(Arc::new(loaded.with_secrets(data)))
 }
 
 /// Deletes the parts that are labelled as the set's, if `is_unused` accepts their names.

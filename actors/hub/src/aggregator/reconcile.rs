@@ -14,7 +14,7 @@ use muster_fleet::blueprint::{Blueprint, template_id};
 use muster_fleet::replicaset::{
     Course, DEFAULT_HISTORY_LIMIT, DesiredHistory, Failure, Outcome, RemovalCause, RevisionWrite,
     WorkAction, WorkKey, history_limit, last_good, owner_label, plan_revisions, revision_name,
-    unused_parts,
+    unused_parts, used_secrets,
 };
 use muster_inspect::events::reasons;
 use muster_work::event_draft::EventDraft;
@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use super::guard::Record;
-use super::revisions::{self, RequestState, RevisionOutcome, annotation};
+use super::revisions::{self, Cleanup, RequestState, RevisionOutcome, annotation};
 use super::state::{FinalizerState, ReplicaSetAggregator};
 use super::work_requests::{self, WorkRequest, WriteOutcome};
 use super::work_template::WorkTemplate;
@@ -54,7 +54,7 @@ impl ReplicaSetAggregator {
             self.write_finalizer(true, ctx);
             return;
         }
-        if self.load_parts(Self::reconcile, ctx) {
+        if self.pin_secrets(Self::reconcile, ctx) || self.load_parts(Self::reconcile, ctx) {
             return;
         }
         if !self.confirm_set(Self::reconcile, ctx) {
@@ -160,7 +160,7 @@ impl ReplicaSetAggregator {
     }
 
     fn write_work(&mut self, action: &WorkAction, ctx: &mut Context<Self>) {
-        let Some(blueprint) = self.blueprint() else {
+        let Some(blueprint) = &self.renderer else {
             return;
         };
         let template = WorkTemplate {
@@ -364,7 +364,7 @@ impl ReplicaSetAggregator {
             .filter(|it| it.error.is_none() && self.parts.error().is_none());
         let blueprint = valid
             .map(|it| Arc::clone(&it.config.blueprint))
-            .filter(|it| it.hash() != [0; 32]);
+            .filter(|it| it.hash() != [0; 32] && it.variations().is_pinned());
         let (Some(blueprint), Some(uid)) = (blueprint, view.metadata.uid.clone()) else {
             return;
         };
@@ -396,11 +396,14 @@ impl ReplicaSetAggregator {
         };
         let kind = match &write {
             RevisionWrite::Create { .. } => "create",
-            RevisionWrite::Update { .. } => "update",
+            RevisionWrite::Update { .. } | RevisionWrite::Conceal { .. } => "update",
             RevisionWrite::Delete { .. } => "delete",
         };
-        let unused = unused_parts(known, &write, &blueprint.variations().parts);
-        let request = revisions::send(client, id, uid, write, view, blueprint, unused);
+        let cleanup = Cleanup {
+            unused_parts: unused_parts(known, &write, &blueprint.variations().parts),
+            used_secrets: used_secrets(known, &write, blueprint.variations()),
+        };
+        let request = revisions::send(client, id, uid, write, view, blueprint, cleanup);
         self.spawn_revision_request(Some(kind), request, ctx);
     }
 
@@ -432,8 +435,10 @@ impl ReplicaSetAggregator {
             let (known, own) = (self.revisions.known.as_ref(), self.blueprint());
             let has_parts = known.is_none_or(|all| all.iter().any(|it| !it.parts.is_empty()))
                 || own.is_some_and(|it| !it.variations().parts.is_empty());
+            let has_secrets = known.is_some_and(|all| all.iter().any(|it| !it.secrets.is_empty()))
+                || own.is_some_and(|it| !it.variations().secret_refs.is_empty());
             let (client, id) = (self.deps.client.clone(), self.id.clone());
-            let deleted = revisions::delete_all(client, id, uid, has_parts);
+            let deleted = revisions::delete_all(client, id, uid, has_parts, has_secrets);
             self.spawn_revision_request(Some("delete"), deleted, ctx);
         }
         false

@@ -5,28 +5,26 @@
 //! own backoff. Revisions are not watched. They are listed at startup, after a failed write and
 //! with each sweep.
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions, Request};
-use kube::{Api, Client, Resource};
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::{Api, Client, Resource, ResourceExt};
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
-use muster_fleet::blueprint::{Blueprint, Variations};
+use muster_fleet::blueprint::Blueprint;
 use muster_fleet::replicaset::{
-    Revision, RevisionWrite, history_limit, is_controlled_by, owner_label, stored_template,
-    stored_variations,
+    Revision, RevisionWrite, conceal, history_limit, is_concealed, is_controlled_by, owner_label,
+    reveal, revision_name, stored_template, stored_variations,
 };
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use muster_workqueue::Retry;
-use serde::Serialize;
 use serde_json::json;
-use serde_json::value::RawValue;
 
-use super::parts;
+use super::{parts, secrets};
 use crate::views::{ObjectName, SetView};
 use crate::write_error::WriteError;
 
@@ -152,53 +150,28 @@ pub(super) async fn fetch(
     name: String,
     checks_health: bool,
 ) -> Result<RevisionOutcome, WriteError> {
-    let object = api(client.clone(), &id).get(&name).await?;
+    let mut object = api(client.clone(), &id).get(&name).await?;
+    if is_concealed(&object) {
+        let secrets: Api<Secret> = Api::namespaced(client.clone(), &id.namespace);
+        reveal(&mut object, &secrets.get(&name).await?)?;
+    }
     let template = serde_json::value::to_raw_value(&stored_template(&object))?;
     let variations = stored_variations(&object).unwrap_or_default();
     let blueprint = Blueprint::new(template.into(), variations, checks_health).map_err(Box::new)?;
     Ok(RevisionOutcome::Fetched(
         object.revision.unwrap_or_default(),
-        parts::load(client, id.namespace, Arc::new(blueprint)).await?,
+        parts::load(client, id, Arc::new(blueprint)).await?,
     ))
 }
 
-/// Encodes a new revision.
-fn encode(
+/// Returns a new revision.
+fn new_revision(
     view: &SetView,
     blueprint: &Blueprint,
     id: &ObjectName,
-    name: &str,
+    name: String,
     number: i64,
-) -> Result<Vec<u8>, WriteError> {
-    #[derive(Serialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Body<'a> {
-        api_version: Cow<'a, str>,
-        kind: Cow<'a, str>,
-        metadata: Meta<'a>,
-        data: Data<'a>,
-        revision: i64,
-    }
-    #[derive(Serialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Meta<'a> {
-        namespace: &'a str,
-        name: &'a str,
-        labels: BTreeMap<&'a str, String>,
-        annotations: BTreeMap<&'a str, &'a str>,
-        owner_references: [OwnerReference; 1],
-    }
-    #[derive(Serialize)]
-    struct Data<'a> {
-        spec: Spec<'a>,
-    }
-    #[derive(Serialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Spec<'a> {
-        manifest_work_template: &'a RawValue,
-        #[serde(flatten)]
-        variations: &'a Variations,
-    }
+) -> Result<ControllerRevision, WriteError> {
     let cause = annotation(view, names::CHANGE_CAUSE_ANNOTATION);
     let owner = OwnerReference {
         api_version: ManifestWorkReplicaSet::api_version(&()).into_owned(),
@@ -208,34 +181,58 @@ fn encode(
         controller: Some(true),
         ..OwnerReference::default()
     };
-    let body = Body {
-        api_version: ControllerRevision::api_version(&()),
-        kind: ControllerRevision::kind(&()),
-        metadata: Meta {
-            namespace: &id.namespace,
-            name,
-            labels: BTreeMap::from([(
-                names::REPLICA_SET_REVISION_LABEL,
-                owner_label(&id.namespace, &id.name),
-            )]),
+    let mut spec = json!(blueprint.variations());
+    spec["manifestWorkTemplate"] = serde_json::from_str(blueprint.template().get())?;
+    let label = owner_label(&id.namespace, &id.name);
+    Ok(ControllerRevision {
+        metadata: ObjectMeta {
+            name: Some(name),
+            labels: Some([(names::REPLICA_SET_REVISION_LABEL.to_owned(), label)].into()),
             annotations: cause
-                .map(|cause| (names::CHANGE_CAUSE_ANNOTATION, cause))
-                .into_iter()
-                .collect(),
-            owner_references: [owner],
+                .map(|it| [(names::CHANGE_CAUSE_ANNOTATION.to_owned(), it.to_owned())].into()),
+            owner_references: Some(vec![owner]),
+            ..ObjectMeta::default()
         },
-        data: Data {
-            spec: Spec {
-                manifest_work_template: blueprint.template(),
-                variations: blueprint.variations(),
-            },
-        },
-        revision: number,
-    };
-    Ok(serde_json::to_vec(&body)?)
+        data: RawExtension(json!({"spec": spec})),
+        revision: Some(number),
+    })
 }
 
-/// Encodes and sends one write, after deleting the parts that it leaves unused. Runs on a worker.
+/// Creates a revision, with the values of Secrets kept apart.
+async fn create(
+    client: Client,
+    id: &ObjectName,
+    set: &ObjectMeta,
+    mut object: ControllerRevision,
+) -> Result<ControllerRevision, WriteError> {
+    if let Some(secret) = conceal(&mut object, set) {
+        secrets::create(&Api::namespaced(client.clone(), &id.namespace), &secret).await?;
+    }
+    let (revisions, name) = (api(client, id), object.name_any());
+    match revisions.create(&PostParams::default(), &object).await {
+        // An earlier attempt may have succeeded after all.
+        Err(kube::Error::Api(status)) if status.is_already_exists() => {
+            let object = revisions.get(&name).await?;
+            if !is_controlled_by(&object, set.uid.as_deref().unwrap_or_default()) {
+                return Err(WriteError::RevisionNotOwned(format!(
+                    "{}/{name}",
+                    id.namespace
+                )));
+            }
+            Ok(object)
+        }
+        created => Ok(created?),
+    }
+}
+
+/// What the deletion of a revision makes unnecessary.
+pub(super) struct Cleanup {
+    pub(super) unused_parts: Vec<String>,
+    /// If set, the hub's other Secrets for this set are deleted.
+    pub(super) used_secrets: Option<Vec<String>>,
+}
+
+/// Encodes and sends one write, after deleting what it leaves unused. Runs on a worker.
 pub(super) async fn send(
     client: Client,
     id: ObjectName,
@@ -243,31 +240,41 @@ pub(super) async fn send(
     write: RevisionWrite,
     view: Arc<SetView>,
     blueprint: Arc<Blueprint>,
-    unused_parts: Vec<String>,
+    Cleanup {
+        unused_parts,
+        used_secrets,
+    }: Cleanup,
 ) -> Result<RevisionOutcome, WriteError> {
     let revisions = api(client.clone(), &id);
     if !unused_parts.is_empty() {
         parts::delete(&revisions, &id, |name| unused_parts.contains(name)).await?;
     }
+    if let Some(used) = used_secrets {
+        secrets::delete_unused(client.clone(), &id, &used).await?;
+    }
     match write {
         RevisionWrite::Create { name, number } => {
-            let body = encode(&view, &blueprint, &id, &name, number)?;
-            let url = ControllerRevision::url_path(&(), Some(&id.namespace));
-            let request = Request::new(url).create(&PostParams::default(), body)?;
-            let object = match client.request::<ControllerRevision>(request).await {
-                Ok(object) => object,
-                // An earlier attempt may have succeeded after all.
-                Err(kube::Error::Api(status)) if status.is_already_exists() => {
-                    let object = revisions.get(&name).await?;
-                    if !is_controlled_by(&object, &uid) {
-                        let name = format!("{}/{name}", id.namespace);
-                        return Err(WriteError::RevisionNotOwned(name));
-                    }
-                    object
-                }
-                Err(error) => return Err(error.into()),
-            };
+            let object = new_revision(&view, &blueprint, &id, name, number)?;
+            let object = Box::pin(create(client, &id, &view.metadata, object)).await?;
             Ok(RevisionOutcome::Written(Revision::read(&object)))
+        }
+        // The data of a revision is immutable. The copy comes first, so that a crash loses nothing.
+        RevisionWrite::Conceal { name } => {
+            let mut copy = revisions.get(&name).await?;
+            let old = std::mem::take(&mut copy.metadata);
+            copy.metadata = ObjectMeta {
+                name: Some(revision_name(&id.name, &name, &[0; 32])),
+                labels: old.labels,
+                annotations: old.annotations,
+                owner_references: old.owner_references,
+                ..ObjectMeta::default()
+            };
+            let created = old.creation_timestamp.map(|it| it.0.to_string());
+            copy.annotations_mut()
+                .extend(created.map(|it| (names::CREATED_ANNOTATION.to_owned(), it)));
+            Box::pin(create(client.clone(), &id, &view.metadata, copy)).await?;
+            delete(&revisions, &name, old.uid.unwrap_or_default()).await?;
+            list(client, id, uid).await
         }
         RevisionWrite::Update {
             name,
@@ -310,17 +317,21 @@ async fn delete(
     }
 }
 
-/// Deletes all revisions and parts of a set. A missing permission must not block the set's deletion.
+/// Deletes all revisions, parts and snapshots of a set. A missing permission must not block the set's deletion.
 pub(super) async fn delete_all(
     client: Client,
     id: ObjectName,
     uid: String,
     has_parts: bool,
+    has_secrets: bool,
 ) -> Result<RevisionOutcome, WriteError> {
-    let revisions = api(client, &id);
+    let revisions = api(client.clone(), &id);
     let mut deleted = delete_each(revisions.clone(), set_selector(&id), &uid).await;
     if has_parts && deleted.is_ok() {
         deleted = parts::delete(&revisions, &id, |_| true).await;
+    }
+    if has_secrets && deleted.is_ok() {
+        deleted = secrets::delete_unused(client, &id, &[]).await;
     }
     match deleted {
         Err(error) if error.retry() == Retry::Never => {

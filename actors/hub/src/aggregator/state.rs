@@ -16,6 +16,7 @@ use muster_fleet::replicaset::{
     Template, WorkFacts, WorkKey, approved_groups, approved_removal, pending_removal, retried,
 };
 use muster_fleet::rollout::Strategy;
+use muster_fleet::teams::executor;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Timer};
 use muster_workqueue::TokenBucket;
 use tokio::time::Instant;
@@ -26,8 +27,10 @@ use super::history::History;
 use super::parts::LoadedParts;
 use super::phase_gauge::PhaseGauge;
 use super::revisions::Revisions;
+use super::secrets::Pinning;
 use crate::HubDeps;
 use crate::set_messages::{Compiled, FromSet, ValuesByCluster};
+use crate::teams::TeamRules;
 use crate::views::{ObjectName, SetView};
 use crate::write_error::WriteError;
 
@@ -105,6 +108,10 @@ pub struct ReplicaSetAggregator {
     pub(super) compiled: Option<Arc<Compiled>>,
     pub(super) values: ValuesByCluster,
     pub(super) parts: LoadedParts,
+    pub(super) pinning: Pinning,
+    pub(super) teams: Arc<TeamRules>,
+    /// What renders the works: [`Self::blueprint`] with the executor of the namespace.
+    pub(super) renderer: Option<Arc<Blueprint>>,
     pub(super) guard: Guard,
     pub(super) history: History,
     /// Whether the router has sent the initial state.
@@ -164,6 +171,9 @@ impl ReplicaSetAggregator {
             compiled: None,
             values,
             parts: LoadedParts::default(),
+            pinning: Pinning::default(),
+            teams: Arc::default(),
+            renderer: None,
             guard: Guard::default(),
             history: History::default(),
             router_synced: false,
@@ -240,6 +250,7 @@ impl ReplicaSetAggregator {
                 .compiled
                 .as_ref()
                 .is_none_or(|old| !Arc::ptr_eq(old, &compiled));
+        self.pinning.is_due |= has_changed;
         let source = Some((hash, compiled.config.checks_health));
         if self.parts.source != source {
             self.parts = LoadedParts {
@@ -258,6 +269,7 @@ impl ReplicaSetAggregator {
         self.revisions.dirty = true;
         if has_changed {
             self.configure();
+            self.check_bindings(None);
         }
         self.update_pause();
     }
@@ -282,6 +294,8 @@ impl ReplicaSetAggregator {
         ) else {
             return;
         };
+        let blueprint = self.with_executor(blueprint);
+        self.renderer = Some(Arc::clone(&blueprint));
         let (config, annotations) = (&compiled.config, view.metadata.annotations.as_ref());
         self.set.set_policy(Policy {
             fails: config.on_failure.is_some(),
@@ -292,7 +306,12 @@ impl ReplicaSetAggregator {
         let cycle = self.set.dependencies().cycle.as_ref();
         let cycle = cycle.map(|sets| format!("dependsOn: a cycle: {}", sets.join(" → ")));
         let unread = self.parts.error().filter(|_| !blueprint.is_loaded());
-        let error = cycle.or_else(|| unread.map(WriteError::text));
+        let unpinned = self
+            .pinning
+            .error
+            .clone()
+            .filter(|_| !blueprint.variations().is_pinned());
+        let error = cycle.or(unpinned).or_else(|| unread.map(WriteError::text));
         let course = error.map_or_else(|| self.guard.course(&compiled), Course::Invalid);
         self.set.set_course(course);
         let rules = config.removal_rules(self.deps.settings.removal);
@@ -345,8 +364,10 @@ impl ReplicaSetAggregator {
     }
 
     pub(super) fn values_changed(&mut self, cluster: &ClusterName) {
+        self.check_bindings(Some(cluster));
         let inputs = self
-            .blueprint()
+            .renderer
+            .as_ref()
             .map(|it| it.inputs(self.values.borrow().get(cluster).map(Arc::as_ref)));
         if inputs.is_some_and(|inputs| self.set.set_cluster_inputs(cluster, inputs)) {
             for key in self.failing.remove_cluster(cluster) {
@@ -362,8 +383,53 @@ impl ReplicaSetAggregator {
             .as_ref()
             .and_then(|view| view.metadata.annotations.as_ref());
         let mut pause = Pause::read(annotations);
-        pause.clusters.extend(self.paused.iter().cloned());
+        pause
+            .clusters
+            .extend(self.paused.iter().chain(self.set.barred()).cloned());
         self.set.set_pause(pause);
+    }
+
+    pub(super) fn teams_changed(&mut self, teams: Arc<TeamRules>) {
+        let old = std::mem::replace(&mut self.teams, teams);
+        if old.executors.get(&self.id.namespace) != self.teams.executors.get(&self.id.namespace) {
+            self.configure();
+        }
+        self.check_bindings(None);
+    }
+
+    /// Returns a blueprint with the executor of the set's namespace, if that has one.
+    fn with_executor(&self, blueprint: Arc<Blueprint>) -> Arc<Blueprint> {
+        match self.teams.executors.get(&self.id.namespace) {
+            Some(label) => Arc::new(blueprint.with_executor(executor(label))),
+            None => blueprint,
+        }
+    }
+
+    /// Finds out whether the set may use one of its clusters, or each. This does not trust decisions,
+    /// which anyone with the right can write by hand.
+    pub(super) fn check_bindings(&mut self, only: Option<&ClusterName>) {
+        let TeamRules {
+            membership,
+            bindings,
+            ..
+        } = &*self.teams;
+        if !bindings.restricts() && self.set.barred().is_empty() || !self.router_synced {
+            return;
+        }
+        let clusters: Vec<_> =
+            only.map_or_else(|| self.set.clusters().collect(), |it| vec![it.clone()]);
+        let mut has_changed = false;
+        for cluster in &clusters {
+            let is_closed = match self.values.borrow().get(cluster) {
+                Some(it) => !bindings.allows(&self.id.namespace, &membership.sets_of(&it.labels)),
+                // A cluster that is unknown gets no work, and one that was deleted loses its own.
+                None => bindings.restricts() && self.set.is_selected(cluster),
+            };
+            has_changed |= self.set.set_barred(cluster, is_closed);
+        }
+        if has_changed {
+            self.update_pause();
+        }
     }
 
     /// Returns whether a watch event only repeats the status that the aggregator has written.
@@ -399,6 +465,7 @@ impl ReplicaSetAggregator {
             let was_alive = self.set.work(&key).is_some_and(|work| !work.deleting);
             self.set_check.is_due |= was_alive && !was_requested;
             self.set.remove_work(&key);
+            self.check_bindings(Some(&key.cluster));
             if self.in_flight.contains(&key) {
                 self.gone_in_flight.insert(key);
             }
@@ -408,18 +475,31 @@ impl ReplicaSetAggregator {
         // before the response to the create.
         let known = self.set.work(&key);
         if known.is_none_or(|known| !facts.is_before(known)) {
+            let (cluster, is_same) = (
+                key.cluster.clone(),
+                known.is_some_and(|it| it.deleting == facts.deleting),
+            );
             self.set.set_work(key, facts);
+            if !is_same {
+                self.check_bindings(Some(&cluster));
+            }
         }
     }
 
     /// Returns the desired status, including the aggregator's own write errors.
     pub(super) fn draft(&mut self) -> StatusDraft {
         let first = self.failing.errors().next();
+        let mut revisions = self.revisions.warnings(self.view.as_deref());
+        // Without snapshots, this error is the reason that the set is invalid.
+        let has_snapshots = self
+            .blueprint()
+            .is_some_and(|it| it.variations().is_pinned());
+        revisions.extend(self.pinning.error.clone().filter(|_| has_snapshots));
         self.set.set_hub_state(HubState {
             deleting: self.deleting(),
             refused: self.failing.errors().len(),
             first_refused: first.map(|(key, text)| (key.cluster.to_string(), text.to_owned())),
-            revisions: self.revisions.warnings(self.view.as_deref()),
+            revisions,
         });
         self.set.status()
     }

@@ -36,24 +36,18 @@ impl<K> Default for Cache<K> {
 }
 
 impl<K: ResourceExt> Cache<K> {
-    /// Returns whether the cache is complete, and more than a status may have changed.
-    pub(super) fn apply(&mut self, event: WatchEvent<K>) -> bool {
+    pub(super) fn apply(&mut self, event: WatchEvent<K>) {
         match event {
             WatchEvent::Listing => *self = Self::default(),
             WatchEvent::Listed => self.synced = true,
             WatchEvent::Item(object) | WatchEvent::Changed(object) => {
-                let inputs = |it: &K| (it.meta().generation, it.annotations().clone());
-                let new = inputs(&object);
-                let old = self
-                    .objects
+                self.objects
                     .insert(ObjectName::from_meta(object.meta()), object);
-                return self.synced && old.as_ref().map(inputs) != Some(new);
             }
             WatchEvent::Gone(object) => {
                 drop(self.objects.remove(&ObjectName::from_meta(object.meta())));
             }
         }
-        self.synced
     }
 }
 
@@ -105,10 +99,6 @@ pub(super) struct ClusterSets {
 }
 
 impl ClusterSets {
-    pub(super) fn membership(&self) -> Membership {
-        Membership::new(self.sets.objects.values())
-    }
-
     fn set(&self, name: &str) -> Option<&ManagedClusterSet> {
         self.sets.objects.get(&ObjectName {
             namespace: String::new(),

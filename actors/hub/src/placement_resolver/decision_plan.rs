@@ -14,8 +14,9 @@ use muster_api::placement::{
     PlacementStatus,
 };
 use muster_fleet::placement::{
-    ClusterFacts, Decided, Group, PlacementError, decision_chunks, decision_groups, select,
+    ClusterFacts, Decided, Group, PlacementError, decision_chunks, decision_groups, select_among,
 };
+use muster_fleet::teams::Bindings;
 use serde_json::json;
 
 use crate::views::ObjectName;
@@ -175,6 +176,7 @@ pub(super) async fn is_current(
 pub(super) fn decide(
     placement: &Placement,
     clusters: &BTreeMap<String, ClusterFacts>,
+    bindings: &Bindings,
     existing: &BTreeMap<String, PlacementDecision>,
     by_others: BTreeMap<String, u32>,
     now: Timestamp,
@@ -187,15 +189,20 @@ pub(super) fn decide(
         .flat_map(decided)
         .map(|decision| decision.cluster_name)
         .collect();
-    let groups = select(
+    let (namespace, mut barred) = (placement.namespace().unwrap_or_default(), 0);
+    let groups = select_among(
         &placement.spec,
         clusters,
         &Decided {
             own: previous.clone(),
             by_others,
         },
+        |cluster| bindings.allows(&namespace, &cluster.sets),
     )
-    .and_then(|selected| decision_groups(&placement.spec, clusters, selected));
+    .and_then(|(selected, others)| {
+        barred = others;
+        decision_groups(&placement.spec, clusters, selected)
+    });
     let before = placement.status.clone().unwrap_or_default();
     let mut plan = DecisionPlan::default();
     let (count, groups, error) = match groups {
@@ -211,7 +218,7 @@ pub(super) fn decide(
     let status = PlacementStatus {
         number_of_selected_clusters: count,
         decision_groups: groups,
-        conditions: placement_conditions(placement, &before, count, error.as_ref(), now),
+        conditions: placement_conditions(placement, &before, count, barred, error.as_ref(), now),
         last_score_update_time: before.last_score_update_time.clone(),
     };
     if placement.status.as_ref() != Some(&status) {
@@ -224,6 +231,7 @@ fn placement_conditions(
     placement: &Placement,
     before: &PlacementStatus,
     count: i32,
+    barred: usize,
     error: Option<&PlacementError>,
     now: Timestamp,
 ) -> Vec<Condition> {
@@ -269,10 +277,17 @@ fn placement_conditions(
             .filter(|old| old.status == status)
             .map_or(Time(now), |old| old.last_transition_time.clone()),
     };
-    vec![
+    let mut all = vec![
         condition(names::PLACEMENT_CONDITION_SATISFIED, satisfied),
         condition(names::PLACEMENT_CONDITION_MISCONFIGURED, misconfigured),
-    ]
+    ];
+    all.extend((barred > 0).then(|| {
+        let message = format!(
+            "{barred} of the matching clusters may not be used, because no ManagedClusterSetBinding admits this namespace"
+        );
+        condition(names::PLACEMENT_CONDITION_CLUSTERS_NOT_BOUND, (TRUE, "NoBinding", message))
+    }));
+    all
 }
 
 fn decision_object(

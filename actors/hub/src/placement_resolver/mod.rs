@@ -11,6 +11,7 @@ mod decision_plan;
 mod pause;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{
@@ -25,7 +26,6 @@ use muster_api::cluster::ManagedCluster;
 use muster_api::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
-use muster_fleet::cluster_sets::Membership;
 use muster_fleet::placement::{ClusterFacts, balances};
 use muster_runtime::supervision::{Backoff, BackoffPolicy, IoError, Registry, Snapshot, Stop};
 use muster_runtime::watching::{WatchEvent, watch};
@@ -38,8 +38,9 @@ use tracing::warn;
 use self::cluster_sets::ClusterSets;
 use self::decision_plan::{DecisionPlan, decide, is_current};
 use self::pause::Pause;
-use crate::HubDeps;
+use crate::teams::{TeamRules, watch_teams};
 use crate::views::ObjectName;
+use crate::{HubDeps, Teams};
 
 /// The mailbox carries only queries. Watch events arrive through streams.
 const MAILBOX_CAPACITY: usize = 16;
@@ -78,6 +79,7 @@ enum Event {
     Decision(WatchEvent<PlacementDecision>),
     Set(WatchEvent<ManagedClusterSet>),
     Binding(WatchEvent<ManagedClusterSetBinding>),
+    Teams(Arc<TeamRules>),
 }
 
 /// The resolver's snapshot.
@@ -95,13 +97,13 @@ pub struct PlacementResolver {
     deps: HubDeps,
     clusters: BTreeMap<String, ClusterFacts>,
     sets: ClusterSets,
-    membership: Membership,
+    teams: Arc<TeamRules>,
     placements: HashMap<ObjectName, Placement>,
     /// Decisions by placement and by name.
     decisions: HashMap<ObjectName, BTreeMap<String, PlacementDecision>>,
     placement_by_decision: HashMap<ObjectName, ObjectName>,
-    /// Whether clusters, placements and decisions have been listed, in that order.
-    synced: [bool; 3],
+    /// Whether clusters, placements, decisions and teams have been listed, in that order.
+    synced: [bool; 4],
     /// Placements to reconcile, oldest first.
     waiting: Coalescer<ObjectName, ()>,
     /// Placements that are being written.
@@ -123,11 +125,11 @@ impl PlacementResolver {
             deps,
             clusters: BTreeMap::new(),
             sets: ClusterSets::default(),
-            membership: Membership::default(),
+            teams: Arc::default(),
             placements: HashMap::new(),
             decisions: HashMap::new(),
             placement_by_decision: HashMap::new(),
-            synced: [false; 3],
+            synced: [false; 4],
             waiting: Coalescer::new(),
             in_flight: HashSet::new(),
             pauses: HashMap::new(),
@@ -138,13 +140,12 @@ impl PlacementResolver {
 
     fn synced(&self) -> bool {
         self.synced.iter().all(|synced| *synced)
-            && (self.sets.sets.synced || !self.deps.settings.cluster_sets)
     }
 
     fn cluster_changed(&mut self, cluster: ManagedCluster) {
         let (name, sets) = (
             cluster.name_any(),
-            self.membership.sets_of(cluster.labels()),
+            self.teams.membership.sets_of(cluster.labels()),
         );
         let facts = ClusterFacts::new(cluster, sets);
         if self.clusters.get(&name) != Some(&facts) {
@@ -153,24 +154,22 @@ impl PlacementResolver {
         }
     }
 
-    fn set_changed(&mut self, event: WatchEvent<ManagedClusterSet>) {
-        if self.sets.sets.apply(event) {
-            self.membership = self.sets.membership();
-            for cluster in self.clusters.values_mut() {
-                cluster.sets = self.membership.sets_of(&cluster.labels);
-            }
-            self.requeue_all();
+    fn teams_changed(&mut self, teams: Arc<TeamRules>) {
+        for cluster in self.clusters.values_mut() {
+            cluster.sets = teams.membership.sets_of(&cluster.labels);
         }
-        self.sets.dirty = true;
+        (self.teams, self.synced[3]) = (teams, true);
+        self.requeue_all();
     }
 
     fn reconcile_sets(&mut self, ctx: &mut Context<Self>) {
-        if !self.sets.dirty || self.sets.in_flight || !self.synced() || !self.sets.bindings.synced {
+        let is_synced = self.synced() && self.sets.sets.synced && self.sets.bindings.synced;
+        if !self.sets.dirty || self.sets.in_flight || !is_synced {
             return;
         }
         (self.sets.dirty, self.sets.in_flight) = (false, true);
         let (writes, client) = (
-            self.sets.plan(&self.membership, &self.clusters),
+            self.sets.plan(&self.teams.membership, &self.clusters),
             self.deps.client.clone(),
         );
         let task = self.deps.io.run(async move {
@@ -347,6 +346,7 @@ impl PlacementResolver {
                 decide(
                     placement,
                     &self.clusters,
+                    &self.teams.bindings,
                     existing,
                     self.uses(id, placement),
                     Timestamp::now(),
@@ -394,7 +394,14 @@ impl Actor for PlacementResolver {
         ctx.add_stream(
             watch(io, decisions, all(), stream("placementdecisions"), |d| d).map(Event::Decision),
         );
-        if self.deps.settings.cluster_sets {
+        let settings = &self.deps.settings;
+        let teams = Teams {
+            executors: false,
+            bindings: settings.teams.bindings || settings.cluster_sets,
+            ..settings.teams
+        };
+        ctx.add_stream(watch_teams(&self.deps, "resolver", teams).map(Event::Teams));
+        if settings.cluster_sets {
             let (sets, bindings) = (Api::all(client.clone()), Api::all(client.clone()));
             ctx.add_stream(
                 watch(io, sets, all(), stream("managedclustersets"), |s| s).map(Event::Set),
@@ -423,7 +430,11 @@ impl Supervised for PlacementResolver {
 impl StreamHandler<Event> for PlacementResolver {
     fn handle(&mut self, event: Event, ctx: &mut Self::Context) {
         match event {
-            Event::Set(event) => self.set_changed(event),
+            Event::Teams(teams) => self.teams_changed(teams),
+            Event::Set(event) => {
+                self.sets.sets.apply(event);
+                self.sets.dirty = true;
+            }
             Event::Binding(event) => {
                 self.sets.bindings.apply(event);
                 self.sets.dirty = true;

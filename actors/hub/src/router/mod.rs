@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, MessageResult,
-    ResponseActFuture, StreamHandler, Supervised, WrapFuture,
+    ResponseActFuture, SpawnHandle, StreamHandler, Supervised, WrapFuture,
 };
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -39,7 +39,7 @@ use self::offline_clusters::OfflineClusters;
 use self::placement_cache::PlacementCache;
 use self::placement_refs::PlacementRefs;
 use self::self_checks::check_in_turn;
-use self::watches::{AgentsChanged, Event, open_watches, presence_changes};
+use self::watches::{AgentsChanged, Event, open_watches, presence_changes, watch_secrets};
 use self::work_owners::WorkOwners;
 use crate::HubDeps;
 use crate::aggregator::ReplicaSetAggregator;
@@ -47,6 +47,7 @@ use crate::known_keys::KnownKeys;
 use crate::managed_clusters::{ClusterEvent, ClusterView};
 use crate::pending_deletions::{DeletionTracker, ListPendingDeletions};
 use crate::set_messages::{Compiled, FromSet, SetUpdate, UpdateKey};
+use crate::teams::TeamRules;
 use crate::views::{ObjectName, OwnedWork, SetView};
 
 /// The mailbox carries only queries and reports that their senders retry. Watch events arrive through their own bounded streams.
@@ -103,6 +104,10 @@ pub struct ReplicaSets {
     known_clusters: KnownKeys<ClusterName>,
     clusters: HashMap<ClusterName, ClusterView>,
     values: ValueStore,
+    /// `None` until they have been listed.
+    teams: Option<Arc<TeamRules>>,
+    /// Set once a set has referred to a Secret.
+    secrets_watch: Option<SpawnHandle>,
     /// The error that prevents reading ManagedClusters.
     cluster_error: Option<String>,
     /// Clusters to which writes are paused.
@@ -145,6 +150,8 @@ impl ReplicaSets {
             known_clusters: KnownKeys::default(),
             clusters: HashMap::new(),
             values: ValueStore::default(),
+            teams: None,
+            secrets_watch: None,
             cluster_error: None,
             paused: Arc::default(),
             offline: Arc::default(),
@@ -163,6 +170,7 @@ impl ReplicaSets {
             && self.placements.synced()
             && self.owners.synced
             && self.known_clusters.synced
+            && self.teams.is_some()
     }
 
     fn send(&mut self, set: &ObjectName, update: SetUpdate) {
@@ -223,6 +231,9 @@ impl ReplicaSets {
         let dependencies = self.dependencies.dependencies(set);
         if !dependencies.is_empty() {
             self.send(set, SetUpdate::Dependencies(Box::new(dependencies)));
+        }
+        if let Some(teams) = self.teams.clone() {
+            self.send(set, SetUpdate::Teams(teams));
         }
         self.send(set, SetUpdate::Set(view, compiled));
         for name in placements {
@@ -322,12 +333,33 @@ impl ReplicaSets {
             return;
         }
         // A set that has failed may be back at a revision that uses values.
-        let concerned = self.sets.iter().filter(|(_, set)| {
+        let has_bindings = self.teams.iter().any(|it| it.bindings.restricts());
+        let concerned = self.sets.iter().filter(|(id, set)| {
             set.compiled.config.blueprint.uses_values()
+                || has_bindings && !self.unsynced.contains(*id)
                 || Failure::read(set.view.metadata.annotations.as_ref()).is_some()
         });
         for set in concerned.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.send(&set, SetUpdate::Values(cluster.clone()));
+        }
+    }
+
+    /// Notifies the sets that refer to a Secret, or to any if a list has ended.
+    fn secret_changed(&mut self, secret: Option<&ObjectName>) {
+        let concerned = self.sets.iter().filter(|(id, set)| {
+            let mut all = set
+                .compiled
+                .config
+                .blueprint
+                .variations()
+                .secret_refs
+                .iter();
+            all.any(|reference| {
+                secret.is_none_or(|it| it.namespace == id.namespace && it.name == reference.name)
+            })
+        });
+        for set in concerned.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.send(&set, SetUpdate::Secrets);
         }
     }
 
@@ -578,6 +610,10 @@ impl StreamHandler<Event> for ReplicaSets {
             Event::Set(
                 WatchEvent::Item((set, compiled)) | WatchEvent::Changed((set, compiled)),
             ) => {
+                let references = &compiled.config.blueprint.variations().secret_refs;
+                if self.secrets_watch.is_none() && !references.is_empty() {
+                    self.secrets_watch = Some(ctx.add_stream(watch_secrets(&self.deps)));
+                }
                 self.set_changed(set, compiled, ctx);
             }
             Event::Set(WatchEvent::Gone((set, _))) => {
@@ -592,6 +628,13 @@ impl StreamHandler<Event> for ReplicaSets {
             Event::Placement(event) => self.placements.observe_placement(event),
             Event::Decision(event) => self.placements.observe_decision(event),
             Event::Cluster(event) => self.cluster_changed(event, ctx),
+            Event::Teams(teams) => {
+                self.broadcast(&SetUpdate::Teams(Arc::clone(&teams)));
+                self.teams = Some(teams);
+            }
+            Event::Secret(WatchEvent::Changed(secret)) => self.secret_changed(Some(&secret)),
+            Event::Secret(WatchEvent::Listed) => self.secret_changed(None),
+            Event::Secret(_) => {}
             Event::Work(WatchEvent::Listing) => self.owners.begin_list(),
             Event::Work(WatchEvent::Item(work) | WatchEvent::Changed(work)) => {
                 self.work_changed(work);

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use futures::stream::LocalBoxStream;
 use futures::{Stream, StreamExt};
+use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
-use kube::api::ObjectMeta;
+use kube::api::{ObjectMeta, PartialObjectMeta};
 use kube::runtime::watcher;
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
@@ -17,6 +18,7 @@ use tokio::sync::watch;
 
 use crate::managed_clusters::{ClusterEvent, watch_clusters};
 use crate::set_messages::Compiled;
+use crate::teams::{TeamRules, watch_teams};
 use crate::views::{ObjectName, OwnedWork, SetView, WorkReducer, WorkView};
 use crate::work_events::WorkEvents;
 use crate::{Agents, HubDeps};
@@ -33,6 +35,8 @@ pub(super) enum Event {
     Decision(WatchEvent<PlacementDecision>),
     Work(WatchEvent<Result<OwnedWork, WorkKey>>),
     Cluster(ClusterEvent),
+    Teams(Arc<TeamRules>),
+    Secret(WatchEvent<ObjectName>),
 }
 
 /// Compiles a set when its spec or annotations change, instead of on every status update.
@@ -73,8 +77,8 @@ impl Compiler {
     }
 }
 
-/// Starts watching sets, placements, decisions, works that belong to a set, and clusters.
-pub(super) fn open_watches(deps: &HubDeps) -> [LocalBoxStream<'static, Event>; 5] {
+/// Starts watching sets, placements, decisions, works that belong to a set, clusters and teams.
+pub(super) fn open_watches(deps: &HubDeps) -> [LocalBoxStream<'static, Event>; 6] {
     let HubDeps {
         client, io, health, ..
     } = deps;
@@ -124,7 +128,24 @@ pub(super) fn open_watches(deps: &HubDeps) -> [LocalBoxStream<'static, Event>; 5
         watch_clusters(deps, "hub/managedclusters")
             .map(Event::Cluster)
             .boxed_local(),
+        watch_teams(deps, "hub", deps.settings.teams)
+            .map(Event::Teams)
+            .boxed_local(),
     ]
+}
+
+/// Starts watching the names of all Secrets.
+pub(super) fn watch_secrets(deps: &HubDeps) -> LocalBoxStream<'static, Event> {
+    let secrets: Api<PartialObjectMeta<Secret>> = Api::all(deps.client.clone());
+    let (all, health) = (
+        watcher::Config::default(),
+        deps.health.optional_stream("hub/secrets"),
+    );
+    watch(&deps.io, secrets, all, health, |it| {
+        ObjectName::from_meta(&it.metadata)
+    })
+    .map(Event::Secret)
+    .boxed_local()
 }
 
 /// Agent presence changed. The new state is in [`HubDeps::agents`].

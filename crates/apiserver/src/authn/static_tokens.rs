@@ -1,7 +1,7 @@
 //! Fixed bearer tokens and their users.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use crate::authz::UserInfo;
 
@@ -20,7 +20,12 @@ pub struct TokenFileError {
 /// Fails if a line has too few fields or repeats a token.
 pub fn parse_token_file(text: &str) -> Result<BTreeMap<String, UserInfo>, TokenFileError> {
     let mut tokens = BTreeMap::new();
-    for (text, line) in text.lines().map(str::trim).zip(1..) {
+    for (text, line) in text
+        .trim_start_matches('\u{feff}')
+        .lines()
+        .map(str::trim)
+        .zip(1..)
+    {
         if text.is_empty() || text.starts_with('#') {
             continue;
         }
@@ -53,20 +58,19 @@ pub fn parse_token_file(text: &str) -> Result<BTreeMap<String, UserInfo>, TokenF
 }
 
 /// The tokens that one listener accepts.
-pub(crate) struct Tokens(Vec<(String, Arc<UserInfo>)>);
+#[derive(Default)]
+pub(crate) struct Tokens(RwLock<Vec<(String, Arc<UserInfo>)>>);
 
 impl Tokens {
-    pub(crate) fn new(admin: &str, listed: BTreeMap<String, UserInfo>) -> Self {
+    pub(crate) fn set(&self, admin: &str, listed: BTreeMap<String, UserInfo>) {
         let all = std::iter::once((admin.to_owned(), UserInfo::admin())).chain(listed);
-        Self(
-            all.map(|(token, user)| (token, Arc::new(user.authenticated())))
-                .collect(),
-        )
+        let all = all.map(|(token, user)| (token, Arc::new(user.authenticated())));
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = all.collect();
     }
 
     pub(crate) fn user(&self, token: &str) -> Option<Arc<UserInfo>> {
-        let found = self
-            .0
+        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let found = all
             .iter()
             .find(|(known, _)| same(token.as_bytes(), known.as_bytes()));
         found.map(|(_, user)| user.clone())

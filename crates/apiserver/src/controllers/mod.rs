@@ -8,12 +8,14 @@ mod namespace;
 pub(crate) mod signer;
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
 use crate::model::api_error::ApiResult;
+use crate::model::unreadable;
 use crate::resources::builtin::NAMESPACES;
 use crate::store::ObjectId;
 use crate::verbs::state::ServerState;
@@ -54,7 +56,9 @@ pub(crate) fn spawn(server: &Arc<ServerState>, options: GarbageCollection) {
                         }
                         continue;
                     };
-                    if let Err(error) = reconcile(&server, &options, &id, &removed).await {
+                    let outcome =
+                        unreadable::guard(pin!(reconcile(&server, &options, &id, &removed))).await;
+                    if let Err(error) = outcome {
                         tracing::debug!(?id, error = error.message, "failed to collect, retrying");
                         failed.entry(id).or_default().extend(removed);
                     }

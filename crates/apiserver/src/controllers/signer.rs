@@ -14,6 +14,7 @@ use crate::authn::bootstrap_token;
 use crate::authn::identity::Identity;
 use crate::model::api_error::ApiResult;
 use crate::model::object::{self, Json};
+use crate::model::unreadable;
 use crate::resources::builtin::SECRETS;
 use crate::store::{ObjectId, Scope, Stored};
 use crate::verbs::certificates::{CLIENT_SIGNER, REQUESTS, parse_request};
@@ -138,7 +139,8 @@ impl Signer {
         let scope = Scope::Namespace(bootstrap_token::NAMESPACE.into());
         for secret in self.server.store.list(SECRETS, &scope).0 {
             if secret.field("type") == bootstrap_token::SECRET_TYPE
-                && bootstrap_token::has_expired(&secret.value(), Timestamp::now())
+                && unreadable::catch(|| secret.value())
+                    .is_ok_and(|it| bootstrap_token::has_expired(&it, Timestamp::now()))
             {
                 report(internal::delete(&self.server, SECRETS, secret, None).await);
             }

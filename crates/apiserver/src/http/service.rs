@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::net::IpAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -20,6 +20,7 @@ use crate::authz::attributes::Attributes;
 use crate::authz::{self, UserInfo};
 use crate::model::api_error::{ApiError, ApiResult};
 use crate::model::budget::{Budget, Lease};
+use crate::model::unreadable;
 use crate::model::warnings::Warnings;
 use crate::resources::registry::{ResourceDef, Types, api_version};
 use crate::store::WriteError;
@@ -102,13 +103,21 @@ where
             let (warnings, budget) = (Warnings::default(), service.budget());
             let remote = service.remote.as_ref();
             let mut record = remote.and_then(|remote| remote.record(&service.user, &parts));
-            let mut body = std::pin::pin!(body);
-            let handling =
-                service.handle(&parts, body.as_mut(), &budget, &warnings, record.as_mut());
-            let handled = if remote.is_some() {
-                tokio::time::timeout(REQUEST_TIMEOUT, handling).await
-            } else {
-                Ok(handling.await)
+            let mut body = pin!(body);
+            let handled = {
+                let handling = pin!(service.handle(
+                    &parts,
+                    body.as_mut(),
+                    &budget,
+                    &warnings,
+                    record.as_mut()
+                ));
+                let handling = unreadable::guard(handling);
+                if remote.is_some() {
+                    tokio::time::timeout(REQUEST_TIMEOUT, handling).await
+                } else {
+                    Ok(handling.await)
+                }
             };
             if remote.is_some() && matches!(handled, Ok(Err(_))) {
                 discard(&parts, body).await;
@@ -445,5 +454,52 @@ mod tests {
         let longer = http_body_util::Full::new(Bytes::from(vec![b' '; MAX_BODY_BYTES + 1]));
         let refused = collect(longer, memory).await.unwrap_err();
         assert_eq!(refused.code, StatusCode::PAYLOAD_TOO_LARGE);
+    }
+
+    #[cfg(feature = "file-store")]
+    #[tokio::test]
+    async fn an_unreadable_page_file_fails_requests_until_it_recovers() {
+        use std::os::unix::fs::FileExt as _;
+
+        use k8s_openapi::api::core::v1::ConfigMap;
+        use kube::api::{ListParams, PostParams};
+
+        let dir = tempfile::tempdir().unwrap();
+        let storage = crate::Storage::Redb(dir.path().join("state.redb"));
+        let server = crate::ApiServer::builder()
+            .storage(storage)
+            .build()
+            .await
+            .unwrap();
+        let maps = kube::Api::<ConfigMap>::default_namespaced(server.client());
+        let create = async |name: String| {
+            let mut map = ConfigMap::default();
+            map.metadata.name = Some(name);
+            map.data = Some([("a".to_owned(), "x".repeat(1_000_000))].into());
+            maps.create(&PostParams::default(), &map).await.unwrap();
+        };
+        for number in 0..12 {
+            create(format!("map-{number}")).await;
+        }
+        let (file, failure) = (
+            server.inner.store.page_file(),
+            server.page_file_failure().unwrap(),
+        );
+        let mut saved = vec![0; usize::try_from(file.metadata().unwrap().len()).unwrap()];
+        file.read_exact_at(&mut saved, 0).unwrap();
+        file.set_len(0).unwrap();
+
+        let Err(kube::Error::Api(status)) = maps.get("map-10").await else {
+            unreachable!("the body is gone");
+        };
+        assert_eq!(status.code, 503, "{status}");
+        assert!(maps.list(&ListParams::default()).await.is_err());
+        assert!(failure.borrow().is_some());
+        maps.get("map-0").await.unwrap();
+
+        file.write_all_at(&saved, 0).unwrap();
+        maps.get("map-10").await.unwrap();
+        assert!(failure.borrow().is_none());
+        create("later".to_owned()).await;
     }
 }

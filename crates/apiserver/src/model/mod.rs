@@ -9,5 +9,6 @@ pub(crate) mod object;
 pub(crate) mod path;
 pub(crate) mod selector;
 pub(crate) mod shares;
+pub(crate) mod unreadable;
 pub(crate) mod validation;
 pub(crate) mod warnings;

@@ -14,6 +14,7 @@ use super::storage::Storage;
 use crate::authz::admission::Admission;
 use crate::authz::{Authorization, UserInfo};
 use crate::controllers::GarbageCollection;
+use crate::encryption::Keyring;
 use crate::http::service::ApiService;
 use crate::resources::registry::{Registry, resource_key};
 use crate::store::Limits;
@@ -37,6 +38,7 @@ const WATCH_QUEUES: WatchQueues = WatchQueues {
 #[must_use]
 pub struct ApiServerBuilder {
     storage: Storage,
+    keys: Keyring,
     admission: Vec<Arc<dyn Admission>>,
     authorization: Authorization,
     anonymous: bool,
@@ -53,6 +55,13 @@ impl ApiServerBuilder {
     /// Sets the storage backend. The default is [`Storage::Memory`].
     pub fn storage(mut self, storage: Storage) -> Self {
         self.storage = storage;
+        self
+    }
+
+    /// Encrypts a database file or PostgreSQL. Objects that are stored in plain text or with a later
+    /// key are converted to the first, now and whenever that changes.
+    pub fn encryption(mut self, keys: Keyring) -> Self {
+        self.keys = keys;
         self
     }
 
@@ -156,7 +165,7 @@ impl ApiServerBuilder {
             object_bytes: self.memory.objects,
             history_bytes: self.memory.history,
         };
-        let store = self.storage.open(limits)?;
+        let store = self.storage.open(limits, &self.keys)?;
         for def in &registry.types().all {
             store.reindex(&def.key, &def.selectable);
         }
@@ -208,6 +217,7 @@ impl ApiServer {
     pub fn builder() -> ApiServerBuilder {
         ApiServerBuilder {
             storage: Storage::Memory,
+            keys: Keyring::default(),
             admission: Vec::new(),
             authorization: Authorization::default(),
             anonymous: true,

@@ -123,6 +123,14 @@ impl std::fmt::Debug for Handler {
 }
 
 impl Handler {
+    /// Replaces the listener's [additional tokens](ServeOptions::tokens).
+    pub fn set_tokens(&self, tokens: BTreeMap<String, UserInfo>) {
+        let authenticator = &self.0.credentials.authenticator;
+        authenticator
+            .tokens
+            .set(&authenticator.identity.token, tokens);
+    }
+
     /// Authenticates and answers a request. The visitor's certificate counts as verified.
     pub async fn handle(
         self,
@@ -257,10 +265,11 @@ impl ApiServer {
             tokio::spawn(stop.clone().run_until_cancelled_owned(signer.run()));
         }
         let authenticator = Arc::new(Authenticator {
-            tokens: Tokens::new(&identity.token, options.tokens),
+            tokens: Tokens::default(),
             identity: identity.clone(),
             oidc: options.oidc,
         });
+        authenticator.tokens.set(&identity.token, options.tokens);
         self.inner.add_authenticator(&authenticator);
         let shared = Arc::new(Shared {
             server: self.clone(),

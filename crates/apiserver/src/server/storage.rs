@@ -4,6 +4,7 @@ use std::io::BufRead;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::encryption::Keyring;
 #[cfg(feature = "postgres")]
 use crate::store::postgres::{self, Postgres};
 use crate::store::{Limits, OpenError, Store, Stored, durable};
@@ -43,12 +44,12 @@ impl Storage {
         }
     }
 
-    pub(super) fn open(&self, limits: Limits) -> Result<Store, OpenError> {
+    pub(super) fn open(&self, limits: Limits, keys: &Keyring) -> Result<Store, OpenError> {
         match self {
             Self::Memory => Ok(Store::in_memory(limits)),
-            Self::Redb(path) => Store::durable(limits, path),
+            Self::Redb(path) => Store::durable(limits, path, keys),
             #[cfg(feature = "postgres")]
-            Self::Postgres(database) => Ok(Store::shared(limits, database.clone())),
+            Self::Postgres(database) => Ok(Store::shared(limits, database.with_keys(keys))),
             #[cfg(any(test, feature = "simulated-disk"))]
             Self::Simulated(disk) => Store::simulated(limits, disk),
         }
@@ -62,21 +63,37 @@ impl Storage {
     ///
     /// Fails if the backup is damaged or truncated, or if the storage has objects or cannot be
     /// written.
-    #[cfg_attr(
-        not(feature = "postgres"),
-        allow(clippy::unused_async, reason = "one interface")
-    )]
     pub async fn restore(
         &self,
         backup: Backup<impl BufRead>,
         keep: impl Fn(&BackupEntry) -> bool,
+    ) -> Result<usize, RestoreError> {
+        let keys = Keyring::default();
+        self.restore_with(backup, &keys, |entry| Some(entry).filter(&keep))
+            .await
+    }
+
+    /// Like [`Self::restore`], into a storage that `keys` encrypt. `edit` may change or drop each entry.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::restore`].
+    #[cfg_attr(
+        not(feature = "postgres"),
+        allow(clippy::unused_async, reason = "one interface")
+    )]
+    pub async fn restore_with(
+        &self,
+        backup: Backup<impl BufRead>,
+        keys: &Keyring,
+        edit: impl Fn(BackupEntry) -> Option<BackupEntry>,
     ) -> Result<usize, RestoreError> {
         // Two restores of one backup must not hand out the same revisions, even if its own
         // is ahead of the clock, as it is for a while after a restore.
         let now = jiff::Timestamp::now().as_microsecond().unsigned_abs();
         let revision = backup.revision.saturating_add(now % (1 << 32)).max(now);
         let mut count = 0;
-        let kept = backup.filter(|entry| entry.as_ref().map_or(true, &keep));
+        let kept = backup.filter_map(|entry| entry.map(&edit).transpose());
         let objects = kept.map(|entry| {
             let BackupEntry {
                 resource,
@@ -95,9 +112,11 @@ impl Storage {
             Self::Simulated(disk) => {
                 durable::create_simulated(disk, revision, objects.collect::<Result<_, _>>()?)?;
             }
-            Self::Redb(path) => durable::create(path, revision, objects)?,
+            Self::Redb(path) => durable::create(path, revision, keys, objects)?,
             #[cfg(feature = "postgres")]
-            Self::Postgres(database) => postgres::create(database, objects).await?,
+            Self::Postgres(database) => {
+                postgres::create(&database.with_keys(keys), objects).await?
+            }
         }
         Ok(count)
     }

@@ -35,6 +35,7 @@ use std::sync::Arc;
 use muster_apimachinery::labels::Selector;
 use tokio::sync::{Notify, watch};
 
+use crate::encryption::Keyring;
 use cache::{Cache, State, Watcher};
 use change::Write;
 use driver::Driver;
@@ -95,8 +96,12 @@ impl Store {
     }
 
     /// Opens a store backed by a database file. Selectable fields need a [`Self::reindex`].
-    pub(crate) fn durable(limits: Limits, path: &std::path::Path) -> Result<Self, OpenError> {
-        let (cache, writer) = durable::start(limits, path)?;
+    pub(crate) fn durable(
+        limits: Limits,
+        path: &std::path::Path,
+        keys: &Keyring,
+    ) -> Result<Self, OpenError> {
+        let (cache, writer) = durable::start(limits, path, keys)?;
         Ok(Self {
             cache,
             driver: Some(writer),
@@ -124,7 +129,7 @@ impl Store {
     #[cfg(feature = "postgres")]
     pub(crate) fn shared(limits: Limits, database: postgres::Postgres) -> Self {
         let cache = Cache::new(limits, 0);
-        cache.lock().packer = packer::Packer::paging_to(database.page_dir.clone());
+        cache.lock().packer = packer::Packer::paging_to(database.page_dir.clone(), &database.keys);
         let driver = postgres::spawn(database, cache.clone());
         Self {
             cache,
@@ -149,6 +154,14 @@ impl Store {
     /// Follows why the page file is failing, if there is one.
     pub(crate) fn page_failure(&self) -> Option<watch::Receiver<Option<String>>> {
         self.cache.lock().packer.failure()
+    }
+
+    /// Returns a handle to the page file, with all that waited for it.
+    #[cfg(all(test, feature = "file-store"))]
+    pub(crate) fn page_file(&self) -> std::fs::File {
+        let pages = self.cache.lock().packer.file.clone();
+        let file = pages.and_then(|it| it.written().try_clone().ok());
+        file.expect("the store has a page file")
     }
 
     /// The revision of the last committed write.

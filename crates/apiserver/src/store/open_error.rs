@@ -13,7 +13,7 @@ pub enum OpenError {
         /// The database error.
         why: String,
     },
-    /// The file belongs to another program or has a newer format.
+    /// The file belongs to another program, has a newer format, or needs another key.
     #[error("failed to open storage {}: {why}", path.display())]
     Foreign {
         /// The file.

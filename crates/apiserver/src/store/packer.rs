@@ -8,6 +8,7 @@ use muster_apimachinery::interner::Interner;
 use super::compressor::{COMPRESSED_SIZES, Compressed, Compressor};
 use super::page_file::PageFile;
 use super::stored::{Shared, Stored};
+use crate::encryption::Keyring;
 
 /// A store up to this size, in bytes, stays in memory.
 const RESIDENT_BYTES: usize = 8 << 20;
@@ -16,16 +17,16 @@ const RESIDENT_BYTES: usize = 8 << 20;
 #[derive(Default)]
 pub(super) struct Packer {
     compressor: Compressor,
-    file: Option<Arc<PageFile>>,
+    pub(super) file: Option<Arc<PageFile>>,
     names: Interner<str>,
     shared: Interner<Shared>,
 }
 
 impl Packer {
     /// Returns a packer whose page file will be in `dir`.
-    pub(super) fn paging_to(dir: PathBuf) -> Self {
+    pub(super) fn paging_to(dir: PathBuf, keys: &Keyring) -> Self {
         Self {
-            file: Some(Arc::new(PageFile::new(dir))),
+            file: Some(Arc::new(PageFile::new(dir, keys))),
             ..Self::default()
         }
     }
@@ -120,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_packed_object_reads_like_the_original() {
-        let mut packer = Packer::paging_to(std::env::temp_dir());
+        let mut packer = Packer::paging_to(std::env::temp_dir(), &Keyring::default());
         let original = work("b", "web", 0);
         assert!(
             packer

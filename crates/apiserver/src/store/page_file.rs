@@ -1,7 +1,8 @@
 //! A temporary file that holds the bodies of objects, so that only their index takes memory.
 //!
 //! The kernel caches what is read often. A body never changes, and its room is reused only after
-//! the last list or watch has let go of it. Nothing here outlasts the process.
+//! the last list or watch has let go of it. Nothing here outlasts the process, so an
+//! encrypted store gives this file a random key.
 //!
 //! Bodies are stored under the store's lock, so a thread of its own waits for the disk.
 
@@ -13,7 +14,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::watch;
+
+use crate::encryption::{Cipher, Keyring};
 
 /// Extents start at multiples of this, so the file can have 256 GiB.
 const UNIT_BYTES: usize = 64;
@@ -46,6 +50,7 @@ pub(super) struct PageFile(Arc<Pages>);
 #[derive(Debug)]
 struct Pages {
     dir: PathBuf,
+    cipher: Cipher,
     /// Created when it is first needed. It has no name, and only its owner could open it.
     file: OnceLock<File>,
     space: Mutex<Space>,
@@ -132,9 +137,11 @@ impl Drop for PageFile {
 }
 
 impl PageFile {
-    pub(super) fn new(dir: PathBuf) -> Self {
+    pub(super) fn new(dir: PathBuf, keys: &Keyring) -> Self {
+        let cipher = keys.is_used().then(|| Cipher::new(&rand::random()));
         Self(Arc::new(Pages {
             dir,
+            cipher: cipher.unwrap_or_default(),
             file: OnceLock::new(),
             space: Mutex::default(),
             changed: Condvar::new(),
@@ -173,6 +180,11 @@ impl PageFile {
 
     /// Stores a body without waiting for the disk. Fails if too much waits already.
     pub(super) fn write(&self, body: &[u8]) -> io::Result<Extent> {
+        let cipher = &self.0.cipher;
+        let sealed = cipher
+            .id()
+            .map(|_| cipher.seal(Bytes::copy_from_slice(body)));
+        let body = sealed.as_deref().unwrap_or(body);
         let (space, room) = (&mut *self.space(), room(body.len()));
         let len = u32::try_from(body.len()).map_err(io::Error::other)?;
         if let Some(unit) = space.free.get(&room).and_then(|free| free.last().copied()) {
@@ -199,6 +211,21 @@ impl PageFile {
     }
 
     pub(super) fn read(&self, extent: Extent) -> io::Result<Vec<u8>> {
+        let body = self
+            .read_raw(extent)
+            .and_then(|body| match self.0.cipher.id() {
+                Some(_) => Ok(self
+                    .0
+                    .cipher
+                    .open(&body)
+                    .map_err(io::Error::other)?
+                    .into_owned()),
+                None => Ok(body),
+            });
+        body.inspect_err(|error| self.0.report(Some(error)))
+    }
+
+    fn read_raw(&self, extent: Extent) -> io::Result<Vec<u8>> {
         let space = self.space();
         let queued = space
             .queue
@@ -214,12 +241,24 @@ impl PageFile {
         if let Some(body) = found {
             return Ok(body.to_vec());
         }
+        let is_written = space.queue.is_empty();
         drop(space);
         let file = self.0.file.get().ok_or(io::ErrorKind::NotFound)?;
         let mut body = vec![0; extent.len()];
-        file.read_exact_at(&mut body, extent.start() as u64)
-            .inspect_err(|error| self.0.report(Some(error)))?;
+        file.read_exact_at(&mut body, extent.start() as u64)?;
+        if is_written {
+            self.0.report(None);
+        }
         Ok(body)
+    }
+
+    /// Returns the file once all bodies but the tail are in it.
+    #[cfg(test)]
+    pub(super) fn written(&self) -> &File {
+        while !self.space().queue.is_empty() {
+            std::thread::yield_now();
+        }
+        self.0.file.get().expect("a body was written")
     }
 
     /// Makes an extent's room available. It must not be read afterwards.
@@ -248,7 +287,7 @@ mod tests {
     #[test]
     fn bodies_survive_the_reuse_of_other_extents_and_the_file_stays_small() {
         let (pages, mut random) = (
-            PageFile::new(std::env::temp_dir()),
+            PageFile::new(std::env::temp_dir(), &Keyring::default()),
             StdRng::seed_from_u64(1),
         );
         let mut held: Vec<(Extent, Vec<u8>)> = Vec::new();
@@ -265,11 +304,29 @@ mod tests {
         assert!((TAIL_BYTES..200 * 2000 * 3).contains(&written), "{written}");
     }
 
+    #[test]
+    fn the_file_of_an_encrypted_store_has_no_plain_text() {
+        for (keys, is_plain) in [
+            (Keyring::default(), true),
+            (Keyring::parse("none").unwrap(), false),
+        ] {
+            let (pages, body) = (
+                PageFile::new(std::env::temp_dir(), &keys),
+                vec![7; TAIL_BYTES],
+            );
+            let extents = [(); 2].map(|()| pages.write(&body).unwrap());
+            let mut raw = [0; 100];
+            pages.written().read_exact_at(&mut raw, 100).unwrap();
+            assert_eq!(raw == [7; 100], is_plain);
+            assert!(extents.iter().all(|it| pages.read(*it).unwrap() == body));
+        }
+    }
+
     #[tokio::test]
     async fn a_failing_disk_is_reported_loses_no_body_and_recovers() {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path().join("absent");
-        let pages = PageFile::new(dir.clone());
+        let pages = PageFile::new(dir.clone(), &Keyring::default());
         let (body, mut failure) = (vec![7; TAIL_BYTES], pages.failure());
         let extents: Vec<_> = std::iter::from_fn(|| pages.write(&body).ok()).collect();
         assert_eq!(extents.len(), MAX_QUEUED_BYTES / TAIL_BYTES + 1);

@@ -14,6 +14,7 @@ use super::page_file::{Extent, PageFile};
 use super::partial::{Omitted, Partial};
 use crate::model::budget::{Budget, Lease};
 use crate::model::object::{Json, MANAGED_FIELDS};
+use crate::model::unreadable;
 
 /// The memory that an object takes beside its JSON and labels, including its entry in the store.
 const OVERHEAD_BYTES: usize = 512;
@@ -365,11 +366,7 @@ impl Stored {
         Some(self.with_body(key, Body::Paged(paged)))
     }
 
-    /// The object as JSON.
-    ///
-    /// # Panics
-    ///
-    /// Panics if the page file cannot be read, which is as fatal to the request as failing swap.
+    /// The object as JSON. If the page file fails, this ends the [request](unreadable).
     pub(crate) fn bytes(&self) -> Bytes {
         let unpack = |block: &[u8], dictionary: &[u8]| {
             let json = lz4_flex::block::decompress_with_dict(block, self.json_len(), dictionary);
@@ -384,7 +381,7 @@ impl Stored {
                 let body = shared
                     .file
                     .read(*extent)
-                    .expect("the page file is readable");
+                    .unwrap_or_else(|error| unreadable::raise(error));
                 match &shared.dictionary {
                     Some(dictionary) => unpack(&body, dictionary),
                     None => body.into(),

@@ -9,6 +9,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use crate::model::api_error::{ApiError, ApiResult};
+use crate::model::unreadable;
 
 /// The request bytes per share of the memory budget. Parsing and copying can expand an object a
 /// hundredfold.
@@ -48,7 +49,7 @@ impl BlockingPool {
         let runtime = Handle::current();
         let (_cancel, request) = muster_watchdog::cancellable(move || {
             let _room = room;
-            runtime.block_on(request())
+            runtime.block_on(unreadable::guard(std::pin::pin!(request())))
         });
         match tokio::task::spawn_blocking(request).await {
             Ok(answer) => answer,

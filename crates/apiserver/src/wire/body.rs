@@ -9,6 +9,8 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use http_body::{Body, Frame, SizeHint};
 
+use crate::model::unreadable;
+
 /// The body of a response.
 pub(crate) enum ApiBody {
     Whole(Option<Bytes>),
@@ -46,7 +48,9 @@ impl Body for ApiBody {
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match &mut *self {
             Self::Whole(bytes) => Poll::Ready(bytes.take().map(|b| Ok(Frame::data(b)))),
-            Self::Stream { chunks, .. } => chunks.poll_next_unpin(cx).map_ok(Frame::data),
+            Self::Stream { chunks, .. } => unreadable::catch(|| chunks.poll_next_unpin(cx))
+                .unwrap_or_else(|error| Poll::Ready(Some(Err(error))))
+                .map_ok(Frame::data),
         }
     }
 

@@ -12,6 +12,7 @@ mod content;
 mod crud;
 mod custom;
 mod durable;
+mod encryption;
 mod garbage;
 mod https;
 mod rbac;

@@ -27,7 +27,7 @@ pub use hash::status_hash;
 pub use validation::{MAX_MANIFEST_BYTES, ManifestsError, check_manifests, check_size};
 
 use crate::event::extension::{
-    CLUSTER_NAME, DELETION_TIMESTAMP, LOG_TRACING, METADATA, ORIGINAL_SOURCE, RESOURCE_ID,
+    CLUSTER_NAME, DELETION_TIMESTAMP, EPOCH, LOG_TRACING, METADATA, ORIGINAL_SOURCE, RESOURCE_ID,
     RESOURCE_VERSION, SEQUENCE_ID, SPEC_DIGEST, STATUS_HASH, TRACE_PARENT, TRACE_STATE,
 };
 use crate::event_type::TypeParts;
@@ -39,7 +39,8 @@ use crate::{Action, DataType, Event, EventType, ExtensionError, Stamp, SubResour
 pub const DIGEST_ANNOTATION: &str = "muster.dev/spec-digest";
 
 /// The annotations that spec and status events of every form carry, and their extensions.
-const CARRIED: [(&str, &str); 3] = [
+const CARRIED: [(&str, &str); 4] = [
+    (muster_api::constants::EPOCH_ANNOTATION, EPOCH),
     (DIGEST_ANNOTATION, SPEC_DIGEST),
     ("muster.dev/traceparent", TRACE_PARENT),
     ("muster.dev/tracestate", TRACE_STATE),

@@ -88,6 +88,14 @@ impl Bundle {
         })
     }
 
+    /// Leaves out the target namespace, unless it was in the input.
+    pub fn omit_namespace(&mut self) {
+        if std::mem::take(&mut self.adds_namespace) {
+            (self.manifests)
+                .retain(|(_, it)| it.kind() != "Namespace" || it.name() != self.namespace);
+        }
+    }
+
     /// Returns the number of its objects.
     pub const fn objects(&self) -> usize {
         self.manifests.len()

@@ -9,6 +9,7 @@ mod changes;
 mod error;
 mod objects;
 mod order;
+mod secrets;
 mod split;
 #[cfg(test)]
 mod tests;
@@ -17,3 +18,4 @@ pub use self::bundle::Bundle;
 pub use self::changes::{CANARY, Changes, Clusters, Edit};
 pub use self::error::{ApplicationError, MAX_APPLICATION_BYTES, MAX_PARTS};
 pub use self::objects::{Objects, PLACEMENT_OF_LABEL, target_namespace};
+pub use self::secrets::secret_prefix;

@@ -1,6 +1,7 @@
 //! The objects on the hub that stand for an application.
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
+use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use muster_api::constants::{
     MANAGED_CLUSTER_TAINT_UNAVAILABLE, MANAGED_CLUSTER_TAINT_UNREACHABLE, PART_OF_LABEL,
@@ -12,12 +13,12 @@ use muster_api::replicaset::{
 use muster_api::rollout::{RolloutStrategy, RolloutType};
 use muster_api::set_options::{ANNOTATION_PREFIX, OnFailure, SetOptions};
 use muster_api::work::{Manifest, ManifestConfigOption, ManifestWorkSpec};
-use ring::digest::SHA256;
 use serde_json::{Value, from_value, json};
 
 use super::bundle::Bundle;
 use super::changes::{CANARY, Changes, Clusters, Edit};
 use super::error::ApplicationError;
+use super::secrets::{Extraction, digest};
 use super::split::split;
 use crate::replicaset::{owner_label, placement_label};
 use crate::rollout::{Gates, Strategy};
@@ -43,6 +44,8 @@ pub struct Objects {
     pub placements: Vec<Placement>,
     /// The manifests that are not in the template.
     pub parts: Vec<ControllerRevision>,
+    /// The Secrets that the set refers to.
+    pub secrets: Vec<Secret>,
     /// The set.
     pub set: ManifestWorkReplicaSet,
 }
@@ -97,7 +100,26 @@ impl Objects {
         let template = &mut set.spec.manifest_work_template;
         template.workload.manifests.clear();
         configure(template, bundle, earlier_namespace.as_deref())?;
-        let mut works = split(bundle, serde_json::to_vec(template)?.len())?.into_iter();
+        let mut works = split(bundle, serde_json::to_vec(template)?.len())?;
+        let mut extraction = Extraction {
+            set: &name,
+            namespace: namespace.as_deref(),
+            owner: &owner,
+            options: &options,
+            references: Vec::new(),
+            secrets: Vec::new(),
+        };
+        works
+            .iter_mut()
+            .flatten()
+            .try_for_each(|it| extraction.add(it))?;
+        let Extraction {
+            references,
+            secrets,
+            ..
+        } = extraction;
+        options.secret_refs = (!references.is_empty()).then_some(references);
+        let mut works = works.into_iter();
         template.workload.manifests = works.next().unwrap_or_default();
         let parts = works.map(|manifests| part(&name, namespace.as_deref(), &owner, &manifests));
         let parts: Vec<_> = parts.collect::<Result<_, _>>()?;
@@ -111,8 +133,20 @@ impl Objects {
         Ok(Self {
             placements: Vec::from_iter(placement),
             parts,
+            secrets,
             set,
         })
+    }
+
+    /// Gives the Secret at a position of [`Self::secrets`] another name. Call it before
+    /// [`Self::annotate`].
+    pub fn rename_secret(&mut self, index: usize, name: &str) {
+        let old = self.secrets[index].metadata.name.replace(name.to_owned());
+        for reference in self.set.spec.options.secret_refs.iter_mut().flatten() {
+            if Some(&reference.name) == old.as_ref() {
+                name.clone_into(&mut reference.name);
+            }
+        }
     }
 
     /// Turns the options that `kept` lacks into annotations, for a CRD that prunes them.
@@ -126,7 +160,7 @@ impl Objects {
             let text = value
                 .as_str()
                 .map_or_else(|| value.to_string(), str::to_owned);
-            if field == "parts" {
+            if field == "parts" || field == "secretRefs" {
                 // An annotation does not count as a new generation, so the status of the previous
                 // parts would pass for that of these.
                 let mark = json!({"resourceIdentifier":
@@ -166,10 +200,6 @@ fn owner(set: &ManifestWorkReplicaSet) -> String {
 
 fn fields(options: &SetOptions) -> serde_json::Map<String, Value> {
     from_value(json!(options)).unwrap_or_default()
-}
-
-fn digest(text: &str) -> String {
-    hex::encode(&ring::digest::digest(&SHA256, text.as_ref()).as_ref()[..8])
 }
 
 fn with_safe_defaults(options: &SetOptions) -> serde_json::Result<SetOptions> {

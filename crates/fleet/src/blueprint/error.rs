@@ -13,6 +13,8 @@ pub const MAX_LOOKUPS: usize = 256;
 pub(super) const MAX_PATCHED_BYTES: usize = 1 << 20;
 /// The most parts of a set, besides its template.
 pub const MAX_PARTS: usize = 160;
+/// The most references to Secrets.
+pub const MAX_SECRET_REFS: usize = 256;
 
 /// A template that can be rendered for no cluster. The message starts with the field.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +40,17 @@ pub enum BlueprintError {
     /// The part at this position is not a list of manifests.
     #[error("parts[{0}]: expected a ControllerRevision with a list in data.manifests")]
     Part(usize),
+    /// There are too many references.
+    #[error("secretRefs: more than {MAX_SECRET_REFS}")]
+    SecretRefs,
+    /// The name at this position is not that of a Secret.
+    #[error("secretRefs[{0}].name: expected the name of a Secret")]
+    SecretName(usize),
+    /// The reference at this position would have no effect.
+    #[error(
+        "secretRefs[{0}].target: expected one Secret of this name among the manifests, found {1}"
+    )]
+    SecretTarget(usize, usize),
     /// A limit is exceeded.
     #[error(
         "overrides: more than {MAX_OVERRIDES}, or more than {MAX_LOOKUPS} requirements and variables"

@@ -1,7 +1,7 @@
 //! Turns the template of a replica set into the spec of one cluster's work.
 //!
 //! ```text
-//! template ─► overrides that select the cluster ─► variables ─► defaults, health request ─► spec
+//! template ─► overrides that select the cluster ─► variables ─► Secrets, executor, defaults ─► spec
 //! ```
 //!
 //! Each step runs once, so a label whose value looks like a variable stays as it is. Each part of
@@ -9,6 +9,7 @@
 
 mod error;
 mod patch;
+mod secrets;
 mod stamp;
 mod stored;
 #[cfg(test)]
@@ -16,10 +17,10 @@ mod tests;
 mod values;
 mod variables;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
-use muster_api::set_options::Override;
+use muster_api::set_options::{Override, SecretRef};
 use muster_api::work::UpdateStrategy;
 use muster_work::apply::{raw_spec_hash, value_hash};
 use muster_work::health;
@@ -27,9 +28,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-pub use self::error::{BlueprintError, MAX_LOOKUPS, MAX_OVERRIDES, MAX_PARTS, RenderError};
+pub use self::error::{
+    BlueprintError, MAX_LOOKUPS, MAX_OVERRIDES, MAX_PARTS, MAX_SECRET_REFS, RenderError,
+};
 use self::patch::Patch;
 pub use self::patch::Patcher;
+pub(crate) use self::secrets::{is_name, is_target};
 pub use self::stamp::{Stamp, template_id};
 pub use self::values::ClusterValues;
 use self::variables::Source;
@@ -51,9 +55,21 @@ pub struct Variations {
     /// The names of the parts. Each stands for its content, which cannot change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<String>,
+    /// The Secrets whose data goes into manifests.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub secret_refs: Vec<SecretRef>,
+    /// For each of those Secrets, the name of the snapshot with its value, once there is one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub secret_snapshots: BTreeMap<String, String>,
 }
 
 impl Variations {
+    /// Returns whether each referenced Secret has a snapshot. Until then, this is no revision.
+    pub fn is_pinned(&self) -> bool {
+        let mut references = self.secret_refs.iter();
+        references.all(|it| self.secret_snapshots.contains_key(&it.name))
+    }
+
     /// Returns the hash of a revision. Without variations, it is that of its template.
     pub fn revision_hash(&self, template: [u8; 32]) -> [u8; 32] {
         if *self == Self::default() {
@@ -88,9 +104,15 @@ pub struct Blueprint {
     variations: Variations,
     checks_health: bool,
     hash: [u8; 32],
-    patches: Vec<Patch>,
+    patches: Arc<[Patch]>,
     /// The labels and claims that variables refer to.
-    sources: BTreeSet<Source>,
+    sources: Arc<BTreeSet<Source>>,
+    /// The part and the position of the target of each reference, once the parts are known.
+    secret_targets: Vec<(usize, usize)>,
+    /// The data for each reference. Empty until [`Blueprint::with_secrets`] has supplied it.
+    secret_data: Vec<Value>,
+    /// Replaces the template's executor.
+    executor: Option<Value>,
 }
 
 impl Blueprint {
@@ -102,8 +124,45 @@ impl Blueprint {
             parts: Vec::new(),
             variations: Variations::default(),
             checks_health: false,
-            patches: Vec::new(),
-            sources: BTreeSet::new(),
+            patches: Arc::default(),
+            sources: Arc::default(),
+            secret_targets: Vec::new(),
+            secret_data: Vec::new(),
+            executor: None,
+        }
+    }
+
+    /// Returns a copy that has rendered nothing yet.
+    fn copy(&self) -> Self {
+        let copy = |it: &Unrendered| Arc::clone(&it.spec).into();
+        Self {
+            template: copy(&self.template),
+            parts: self.parts.iter().map(copy).collect(),
+            variations: self.variations.clone(),
+            patches: Arc::clone(&self.patches),
+            sources: Arc::clone(&self.sources),
+            secret_targets: self.secret_targets.clone(),
+            secret_data: self.secret_data.clone(),
+            executor: self.executor.clone(),
+            ..*self
+        }
+    }
+
+    /// Returns the blueprint with the `data` of the Secret of each reference.
+    #[must_use]
+    pub fn with_secrets(&self, secret_data: Vec<Value>) -> Self {
+        Self {
+            secret_data,
+            ..self.copy()
+        }
+    }
+
+    /// Returns the blueprint for works that have this `executor`, whatever the template says.
+    #[must_use]
+    pub fn with_executor(&self, executor: Value) -> Self {
+        Self {
+            executor: Some(executor),
+            ..self.copy()
         }
     }
 
@@ -145,15 +204,11 @@ impl Blueprint {
             spec.insert("workload".to_owned(), workload);
             parts.push(Arc::<RawValue>::from(serde_json::value::to_raw_value(&spec)?).into());
         }
-        let this = Self {
-            template: Arc::clone(self.template()).into(),
+        Self {
             parts,
-            variations: self.variations.clone(),
-            patches: Vec::new(),
-            sources: BTreeSet::new(),
-            ..*self
-        };
-        this.compiled()
+            ..self.copy()
+        }
+        .compiled()
     }
 
     fn compiled(mut self) -> Result<Self, BlueprintError> {
@@ -164,17 +219,24 @@ impl Blueprint {
         if self.variations.parts.len() > MAX_PARTS {
             return Err(BlueprintError::Parts);
         }
-        if self.varies() {
+        let references = &self.variations.secret_refs;
+        secrets::check(references)?;
+        if self.varies() || !references.is_empty() {
             let all = [&self.template].into_iter().chain(&self.parts);
             let specs = all.map(|it| serde_json::from_str(it.spec.get()));
             let specs: Vec<Value> = specs.collect::<Result<_, _>>()?;
-            let compile = |(index, entry)| Patch::compile(index, entry, &specs, self.is_loaded());
+            let compile = |(index, entry)| Patch::compile(index, entry, &specs, self.has_parts());
             let patches = overrides.iter().enumerate().map(compile);
             self.patches = patches.collect::<Result<_, _>>()?;
+            if self.has_parts() {
+                self.secret_targets = secrets::locate(references, &specs)?;
+            }
             if self.variations.substitute {
+                let mut sources = BTreeSet::new();
                 for text in self.patches.iter().map(|it| it.body.clone()).chain(specs) {
-                    variables::collect(text, &mut self.sources)?;
+                    variables::collect(text, &mut sources)?;
                 }
+                self.sources = Arc::new(sources);
             }
         }
         let requirements: usize = self.patches.iter().map(|it| it.selector.len()).sum();
@@ -184,8 +246,12 @@ impl Blueprint {
         Ok(self)
     }
 
-    /// Returns whether it has the content of all its parts.
+    /// Returns whether it has the content of all its parts and Secrets.
     pub const fn is_loaded(&self) -> bool {
+        self.has_parts() && self.secret_data.len() == self.variations.secret_refs.len()
+    }
+
+    const fn has_parts(&self) -> bool {
         self.parts.len() == self.variations.parts.len()
     }
 
@@ -208,11 +274,11 @@ impl Blueprint {
     pub fn uses_values(&self) -> bool {
         !self.sources.is_empty()
             || self.patches.iter().any(|it| !it.selector.is_empty())
-            || self.variations.substitute && !self.is_loaded()
+            || self.variations.substitute && !self.has_parts()
     }
 
     fn is_plain(&self) -> bool {
-        !self.checks_health && self.variations == Variations::default()
+        !self.checks_health && self.executor.is_none() && self.variations == Variations::default()
     }
 
     /// Returns whether clusters may get different specs.
@@ -235,7 +301,9 @@ impl Blueprint {
             let values: Vec<_> = self.sources.iter().map(|it| it.value(cluster)).collect();
             (selected, values)
         });
-        stamp::short(&value_hash(&(self.checks_health, used))).max(1)
+        let hash = value_hash(&(self.checks_health, used));
+        let with_executor = self.executor.as_ref().map(|it| value_hash(&(hash, it)));
+        stamp::short(&with_executor.unwrap_or(hash)).max(1)
     }
 
     /// Returns the spec for a cluster, and the stamp for its work unless that spec is the template.
@@ -272,6 +340,7 @@ impl Blueprint {
         let Some(source) = [&self.template].into_iter().chain(&self.parts).nth(part) else {
             let mut spec: serde_json::Map<_, _> = serde_json::from_str(self.template().get())?;
             spec.retain(|field, _| field != "workload");
+            spec.extend(self.executor.clone().map(|it| ("executor".to_owned(), it)));
             return self.stamped(&spec.into(), cluster);
         };
         let (spec, hash) = if let Some(shared) = source.shared.get() {
@@ -312,7 +381,7 @@ impl Blueprint {
         patcher: Patcher,
     ) -> Result<Value, RenderError> {
         let mut spec = Value::Object(serde_json::from_str(spec.get())?);
-        for patch in &self.patches {
+        for patch in self.patches.iter() {
             if let Some((_, ordinal)) = patch.target.filter(|(within, _)| *within == part)
                 && patch.selector.matches(&cluster.labels)
             {
@@ -321,6 +390,15 @@ impl Blueprint {
         }
         if self.variations.substitute {
             variables::substitute(&mut spec, name, cluster)?;
+        }
+        // After the steps whose errors can quote what they work on.
+        for ((within, ordinal), data) in self.secret_targets.iter().zip(&self.secret_data) {
+            if *within == part {
+                secrets::fill(&mut spec["workload"]["manifests"][ordinal], data);
+            }
+        }
+        if let Some(executor) = &self.executor {
+            spec["executor"] = executor.clone();
         }
         let default = self.variations.update_strategy.as_ref().map(|strategy| {
             let all = json!({"group": "*", "resource": "*", "namespace": "*", "name": "*"});

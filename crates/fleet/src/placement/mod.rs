@@ -47,6 +47,20 @@ pub fn select(
     clusters: &BTreeMap<String, ClusterFacts>,
     decided: &Decided,
 ) -> Result<Vec<String>, PlacementError> {
+    select_among(spec, clusters, decided, |_| true).map(|(names, _)| names)
+}
+
+/// Like [`select`], among the clusters that pass `is_allowed`. Also counts those that qualify otherwise.
+///
+/// # Errors
+///
+/// Fails like [`select`].
+pub fn select_among(
+    spec: &PlacementSpec,
+    clusters: &BTreeMap<String, ClusterFacts>,
+    decided: &Decided,
+    is_allowed: impl Fn(&ClusterFacts) -> bool,
+) -> Result<(Vec<String>, usize), PlacementError> {
     let predicates = spec
         .predicates
         .iter()
@@ -105,6 +119,7 @@ pub fn select(
         })
         .collect();
     expressions.finish()?;
+    let barred = chosen.extract_if(.., |it| !is_allowed(it.cluster)).count();
     if let Some(policy) = &spec.prioritizer_policy {
         scores::score(policy, &mut chosen, decided)?;
     }
@@ -118,7 +133,7 @@ pub fn select(
         .map_or(&[][..], |it| &it.spread_constraints);
     let mut names = spread::pick(constraints, &chosen, limit)?;
     names.sort();
-    Ok(names)
+    Ok((names, barred))
 }
 
 /// Clusters that a rollout can update together.

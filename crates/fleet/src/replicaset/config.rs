@@ -17,7 +17,7 @@ use serde_json::value::RawValue;
 
 use super::dependencies::MAX_DEPENDENCIES;
 use super::removal::RemovalRules;
-use crate::blueprint::{Blueprint, BlueprintError, Variations};
+use crate::blueprint::{Blueprint, BlueprintError, Variations, is_name};
 use crate::rollout::{GateError, Gates};
 
 /// An invalid option. The message starts with its field or annotation.
@@ -201,7 +201,14 @@ fn options(set: &ManifestWorkReplicaSet) -> Result<SetOptions, AnnotationError> 
 }
 
 fn variations(options: &SetOptions) -> Variations {
+    let secret_refs = options.secret_refs.clone().unwrap_or_default();
+    let mut secret_snapshots = options.secret_snapshots.clone().unwrap_or_default();
+    secret_snapshots.retain(|secret, snapshot| {
+        is_name(snapshot) && secret_refs.iter().any(|it| it.name == *secret)
+    });
     Variations {
+        secret_refs,
+        secret_snapshots,
         substitute: options.substitute.unwrap_or_default(),
         overrides: options.overrides.clone().unwrap_or_default(),
         update_strategy: options.update_strategy.clone(),

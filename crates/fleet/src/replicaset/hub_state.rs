@@ -28,9 +28,9 @@ impl HubState {
     }
 
     /// Formats the errors, if any, for the status message.
-    pub(super) fn text(&self) -> Option<String> {
+    pub(super) fn text(&self, barred: Option<String>) -> Option<String> {
         let mut all = Vec::from_iter(self.refusals());
-        all.extend(self.revisions.iter().cloned());
+        all.extend(self.revisions.iter().cloned().chain(barred));
         (!all.is_empty()).then(|| all.join("; "))
     }
 }

@@ -52,7 +52,8 @@ impl ReplicaSet {
 
     /// Notices whether a cluster has a live work that is not wanted.
     pub(super) fn observe_leaving(&mut self, cluster: &ClusterName) {
-        let is_leaving = (self.is_being_deleted() || !self.is_selected(cluster))
+        let is_wanted = self.is_selected(cluster) || self.barred.contains(cluster);
+        let is_leaving = (self.is_being_deleted() || !is_wanted)
             && (self.live_works_in(cluster).next().is_some()
                 || self.parts.firsts_in(cluster).next().is_some());
         self.removal.observe(cluster, is_leaving);

@@ -18,7 +18,9 @@
 
 mod accounting;
 mod actions;
+mod barred;
 mod cluster_phase;
+mod concealed;
 mod config;
 mod counts;
 mod course;
@@ -43,6 +45,7 @@ mod revisions;
 mod rollout_summary;
 mod scheduling;
 mod set_health;
+mod snapshots;
 mod state;
 mod status_draft;
 mod sums;
@@ -50,6 +53,7 @@ mod work_key;
 
 pub use actions::WorkAction;
 pub use cluster_phase::{ClusterPhase, ClusterStatus};
+pub use concealed::{WrongSecret, conceal, reveal};
 pub use config::{ConfigError, SetConfig, revision_hash};
 pub use course::{Course, Policy};
 pub use dependencies::{Dependencies, MAX_DEPENDENCIES, Neighbour, Presence, find_cycle};
@@ -68,10 +72,11 @@ pub use progress::{NO_ROLLBACK_TARGET, Progress, pending_removal, progress_line}
 pub use removal::{RemovalCause, RemovalRules};
 pub use revisions::{
     DEFAULT_HISTORY_LIMIT, DesiredHistory, HistoryLimitError, Outcome, Revision, RevisionWrite,
-    Undo, UndoError, history_limit, is_controlled_by, last_good, plan_revisions, stored_template,
-    stored_variations, undo, unused_parts,
+    Undo, UndoError, history_limit, is_concealed, is_controlled_by, last_good, masked_spec,
+    plan_revisions, stored_template, stored_variations, undo, unused_parts, used_secrets,
 };
 pub use set_health::{STALLED_AFTER, SetHealth};
+pub use snapshots::{Pins, is_snapshot, snapshot};
 pub use state::ReplicaSet;
 pub use status_draft::{ConditionDraft, StatusDraft, SummaryDraft};
 pub use sums::{FeedbackSums, ResourceSum, ValueSum};

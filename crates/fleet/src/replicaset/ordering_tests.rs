@@ -263,3 +263,18 @@ fn parts_and_dependencies_are_limited() {
         );
     }
 }
+
+#[test]
+fn references_are_limited() {
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}});
+    let template = json!({"workload": {"manifests": [secret]}});
+    let compile = |number| {
+        let references = vec![json!({"name": "a", "target": {"name": "a"}}); number];
+        let options = serde_json::from_value(json!({"secretRefs": references})).unwrap();
+        let template = serde_json::value::to_raw_value(&template).unwrap();
+        SetConfig::new(template.into(), options, &[], false)
+    };
+    compile(256).unwrap();
+    let error = compile(257).unwrap_err().to_string();
+    assert!(error.starts_with("secretRefs: more than 256"), "{error}");
+}

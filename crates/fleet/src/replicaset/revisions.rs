@@ -13,6 +13,7 @@
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use muster_api::constants as names;
 use muster_work::apply::canonical_spec_hash;
+use muster_work::secrets::mask;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -40,6 +41,10 @@ pub struct Revision {
     pub outcome: Option<Outcome>,
     /// The names of its parts.
     pub parts: Vec<String>,
+    /// The names of the Secrets that the hub keeps for it.
+    pub secrets: Vec<String>,
+    /// Whether the ControllerRevision shows values of Secrets, as those of earlier releases do.
+    pub has_values: bool,
 }
 
 /// How the rollout of a revision ended.
@@ -57,15 +62,34 @@ impl Revision {
         let meta = &object.metadata;
         let annotations = meta.annotations.as_ref();
         let template = stored_template(object);
+        let variations = stored_variations(object).unwrap_or_default();
+        let own = meta.name.clone().filter(|_| is_concealed(object));
+        let noted = || {
+            hex::decode(object.data.0["hash"].as_str()?)
+                .ok()?
+                .try_into()
+                .ok()
+        };
         Self {
+            secrets: variations
+                .secret_snapshots
+                .into_values()
+                .chain(own)
+                .collect(),
+            has_values: template.is_some() && masked_spec(object) != object.data.0["spec"],
             name: meta.name.clone().unwrap_or_default(),
             uid: meta.uid.clone().unwrap_or_default(),
             version: meta.resource_version.clone().unwrap_or_default(),
             number: object.revision.unwrap_or_default(),
-            parts: stored_variations(object).unwrap_or_default().parts,
-            template: template.and_then(|template| {
-                Some(stored_variations(object)?.revision_hash(canonical_spec_hash(template).ok()?))
-            }),
+            parts: variations.parts,
+            template: template
+                .and_then(|template| {
+                    Some(
+                        stored_variations(object)?
+                            .revision_hash(canonical_spec_hash(template).ok()?),
+                    )
+                })
+                .or_else(noted),
             outcome: annotations
                 .and_then(|all| all.get(names::OUTCOME_ANNOTATION))
                 .and_then(|text| serde_json::from_value(text.as_str().into()).ok()),
@@ -82,14 +106,32 @@ impl Revision {
     }
 }
 
-/// Returns the template stored in a ControllerRevision.
+/// Returns whether the content of a revision is in a Secret.
+pub fn is_concealed(revision: &ControllerRevision) -> bool {
+    revision.data.0["masked"].is_object()
+}
+
+/// Returns the `spec` of a revision without the values of Secrets.
+pub fn masked_spec(revision: &ControllerRevision) -> Value {
+    let key = if is_concealed(revision) {
+        "masked"
+    } else {
+        "spec"
+    };
+    let mut spec = revision.data.0[key].clone();
+    mask(&mut spec);
+    spec
+}
+
+/// Returns the template stored in a ControllerRevision, unless it is [concealed](is_concealed).
 pub fn stored_template(object: &ControllerRevision) -> Option<&Value> {
     object.data.0.pointer("/spec/manifestWorkTemplate")
 }
 
 /// Returns the variations stored in a ControllerRevision, unless they are invalid.
 pub fn stored_variations(object: &ControllerRevision) -> Option<Variations> {
-    Variations::deserialize(&object.data.0["spec"]).ok()
+    let data = &object.data.0;
+    Variations::deserialize(data.get("masked").unwrap_or(&data["spec"])).ok()
 }
 
 /// Returns the revision that a failed template goes back to: the newest that has succeeded, or else
@@ -174,6 +216,11 @@ pub enum RevisionWrite {
         /// The outcome.
         outcome: Option<Outcome>,
     },
+    /// Replace a revision that shows values of Secrets.
+    Conceal {
+        /// The name.
+        name: String,
+    },
     /// Delete a revision.
     Delete {
         /// The name.
@@ -250,7 +297,34 @@ pub fn plan_revisions(known: &[Revision], desired: &DesiredHistory<'_>) -> Vec<R
         name: revision.name.clone(),
         uid: revision.uid.clone(),
     }));
+    if writes.is_empty() {
+        let exposed = known.iter().filter(|it| it.has_values);
+        writes.extend(exposed.map(|it| RevisionWrite::Conceal {
+            name: it.name.clone(),
+        }));
+    }
     writes
+}
+
+/// Returns the Secrets that a revision or the `current` template needs after a write. Returns `None`
+/// if the write leaves none unused.
+pub fn used_secrets(
+    known: &[Revision],
+    write: &RevisionWrite,
+    current: &Variations,
+) -> Option<Vec<String>> {
+    let RevisionWrite::Delete { name, .. } = write else {
+        return None;
+    };
+    let (deleted, kept): (Vec<_>, Vec<_>) = known.iter().partition(|it| it.name == *name);
+    let used = kept
+        .iter()
+        .flat_map(|it| &it.secrets)
+        .chain(current.secret_snapshots.values());
+    deleted
+        .iter()
+        .any(|it| !it.secrets.is_empty())
+        .then(|| used.cloned().collect())
 }
 
 /// Returns the parts that neither a revision nor the `current` template needs after a write.
@@ -352,6 +426,8 @@ mod tests {
             cause: None,
             outcome: None,
             parts: Vec::new(),
+            secrets: Vec::new(),
+            has_values: false,
         }
     }
 
@@ -597,6 +673,7 @@ mod tests {
     /// Applies a write as the API server would.
     fn apply_write(known: &mut Vec<Revision>, write: &RevisionWrite, template: u8) {
         match write {
+            RevisionWrite::Conceal { .. } => unreachable!("no revision has values"),
             RevisionWrite::Create { name, number } => {
                 assert!(known.iter().all(|revision| revision.name != *name));
                 known.push(revision(template, *number));

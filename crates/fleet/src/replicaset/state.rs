@@ -101,6 +101,8 @@ pub struct ReplicaSet {
     /// Clusters with offline agents, and when each went offline.
     pub(super) offline: Arc<BTreeMap<ClusterName, Timestamp>>,
     pub(super) pause: Pause,
+    /// The clusters that the set's namespace may not use.
+    pub(super) barred: BTreeSet<ClusterName>,
     /// Set when the rollouts must be rebuilt.
     pub(super) replan: Option<Replan>,
     /// Time of the last tick.
@@ -178,6 +180,7 @@ impl ReplicaSet {
             hub_state: HubState::default(),
             offline: Arc::default(),
             pause: Pause::default(),
+            barred: BTreeSet::new(),
             replan: None,
             now: Timestamp::UNIX_EPOCH,
             dirty: BTreeSet::new(),

@@ -108,6 +108,7 @@ impl ReplicaSet {
         fresh.dependencies = self.dependencies.clone();
         fresh.unrendered = self.unrendered.clone();
         fresh.set_offline(Arc::clone(&self.offline));
+        fresh.barred.clone_from(&self.barred);
         fresh.set_hub_state(self.hub_state.clone());
         fresh.set_pause(self.pause.clone());
         // Started clusters and success times cannot be derived from the works, so copy them.
@@ -182,7 +183,7 @@ impl ReplicaSet {
             unknown,
             rollout: self.rollout_summary(),
             problems: &self.problems,
-            hub_errors: self.hub_state.text(),
+            hub_errors: self.hub_state.text(self.barred_text()),
             deletion,
         };
         let mut message = builder.message();

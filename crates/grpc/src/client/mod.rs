@@ -10,6 +10,8 @@ mod link;
 mod options;
 mod session;
 
+use std::path::{Path, PathBuf};
+
 use muster_cloudevents::DataType;
 use muster_cloudevents::bus::{self, Bus, BusEvent, Connection, Publisher, RECEIVE_WINDOW};
 use muster_watchdog::Task;
@@ -43,6 +45,7 @@ use crate::proto::SubscriptionRequest;
 pub struct Grpc {
     dialer: Dialer,
     request: SubscriptionRequest,
+    driver_file: Option<PathBuf>,
 }
 
 impl Grpc {
@@ -63,7 +66,16 @@ impl Grpc {
                 cluster_name: cluster.to_owned(),
                 data_type: data_type.to_string(),
             },
+            driver_file: None,
         })
+    }
+
+    /// Reads the token and the certificates from this [driver file](GrpcOptions::read) for each
+    /// connection.
+    #[must_use]
+    pub fn with_driver_file(mut self, file: Option<PathBuf>) -> Self {
+        self.driver_file = file;
+        self
     }
 }
 
@@ -71,12 +83,15 @@ impl Bus for Grpc {
     fn open(&self, _: bus::Session) -> Connection {
         let (sender, events) = mpsc::channel(RECEIVE_WINDOW);
         let (link, current) = watch::channel(None);
-        let running = Box::pin(reconnect(Session {
-            dialer: self.dialer.clone(),
-            request: self.request.clone(),
-            link,
-            events: sender.clone(),
-        }));
+        let running = Box::pin(reconnect(
+            Session {
+                dialer: self.dialer.clone(),
+                request: self.request.clone(),
+                link,
+                events: sender.clone(),
+            },
+            self.driver_file.clone(),
+        ));
         let task = Task::new("GrpcConnection", self.request.cluster_name.as_str());
         tokio::spawn(task.watch(async move {
             tokio::select! {
@@ -89,13 +104,26 @@ impl Bus for Grpc {
     }
 }
 
-async fn reconnect(mut session: Session) {
+/// Returns a dialer with the credentials that a driver file has now, if they differ. A file that is
+/// invalid or names another server has none.
+fn with_new_login(old: &GrpcOptions, file: &Path) -> Option<Dialer> {
+    let new = GrpcOptions::read(&std::fs::read_to_string(file).ok()?).ok()?;
+    let is_same_server = new.url == old.url && new.tls.is_some() == old.tls.is_some();
+    (is_same_server && new != *old).then(|| Dialer::new(new).ok())?
+}
+
+async fn reconnect(mut session: Session, driver_file: Option<PathBuf>) {
     let options = session.dialer.options().clone();
     let mut backoff = Backoff::new(BackoffPolicy::new(
         options.initial_backoff,
         options.max_backoff,
     ));
     loop {
+        if let Some(file) = &driver_file
+            && let Some(dialer) = with_new_login(session.dialer.options(), file)
+        {
+            session.dialer = dialer;
+        }
         let started = Instant::now();
         let Err(end) = session.run().await;
         let was_subscribed = session.link.send_replace(None).is_some();

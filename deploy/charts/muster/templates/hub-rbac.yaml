@@ -29,6 +29,12 @@ rules:
     resources: [controllerrevisions]
     verbs: [get, list, create, patch, delete]
   - apiGroups: [""]
+    resources: [secrets]
+    verbs: [get, list, watch, create, delete]
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [list, watch]
+  - apiGroups: [""]
     resources: [events]
     verbs: [create, patch]
 ---
@@ -52,6 +58,8 @@ rules:
       - managedclusters.cluster.open-cluster-management.io
       - placements.cluster.open-cluster-management.io
       - placementdecisions.cluster.open-cluster-management.io
+      - managedclustersets.cluster.open-cluster-management.io
+      - managedclustersetbindings.cluster.open-cluster-management.io
     verbs: [get]
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
@@ -74,6 +82,9 @@ rules:
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [placementdecisions/status, placements/status]
     verbs: [patch]
+  - apiGroups: [cluster.open-cluster-management.io]
+    resources: [managedclustersets, managedclustersetbindings]
+    verbs: [list, watch]
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [managedclusters]
     verbs: [create, patch]

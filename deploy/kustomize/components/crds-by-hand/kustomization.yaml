@@ -2,6 +2,7 @@
 #
 #   muster crds hub | kubectl apply --server-side -f -      # on the hub
 #   muster crds spoke | kubectl apply --server-side -f -    # on a managed cluster
+#   kubectl apply -f deploy/policies/spoke.yaml             # there too
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
@@ -34,9 +35,14 @@ patches:
                 env:
                   - name: MUSTER__HUB__INSTALL_CRDS
                     value: "false"
-  # Keep rule 0: the agent still checks that its CRD exists.
+  # The agent still checks that its CRD and its policy exist.
   - target: {kind: ClusterRole, name: muster-agent-crds}
     patch: |
+      - op: test
+        path: /rules/1/verbs
+        value: [create]
+      - op: remove
+        path: /rules/1
       - op: test
         path: /rules/1/verbs
         value: [create]

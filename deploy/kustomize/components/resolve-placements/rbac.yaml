@@ -1,4 +1,4 @@
-# Each rule names the code that needs it. The base role covers the reads.
+# Each rule names the code that needs it. The base role covers the other reads.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -11,6 +11,10 @@ rules:
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [placementdecisions/status, placements/status]
     verbs: [patch]
+  # Which namespace may use which cluster: actors/hub/src/teams.rs.
+  - apiGroups: [cluster.open-cluster-management.io]
+    resources: [managedclustersets, managedclustersetbindings]
+    verbs: [list, watch]
   # Registers the configured clusters and their namespaces: actors/hub/src/registration.rs,
   # register_cluster.
   - apiGroups: [cluster.open-cluster-management.io]

@@ -5,7 +5,7 @@ mod write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use muster_api::set_options::SetOptions;
 use muster_yaml::documents::Document;
 use serde_json::json;
@@ -16,9 +16,9 @@ use super::proposal::{FileArgs, Proposal, SetFlags};
 use super::set::{SetArgs, Target};
 use super::{confirm, rollout};
 use crate::cli::error::{CommandError, finish};
-use crate::cli::output::{self, Output, print_line};
+use crate::cli::output::{Format, print_line, print_objects};
 use crate::cli::value_parsers::duration;
-use crate::runtime;
+use crate::{print, runtime};
 
 #[derive(Debug, Args)]
 #[command(mut_arg("files", |it| it.required(true)))]
@@ -50,12 +50,6 @@ pub(in crate::cli) struct ApplyArgs {
     set: SetArgs,
 }
 
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Format {
-    Yaml,
-    Json,
-}
-
 impl ApplyArgs {
     pub(super) fn run(self) -> ExitCode {
         finish(self.files.read().and_then(|documents| match self.output {
@@ -65,7 +59,14 @@ impl ApplyArgs {
     }
 
     fn print(&self, documents: Vec<Document>, format: Format) -> Result<(), CommandError> {
-        let proposal = Proposal::new(self.set.without_hub(), None, None, documents, &self.flags)?;
+        let proposal = Proposal::new(
+            self.set.without_hub(),
+            None,
+            None,
+            documents,
+            &self.flags,
+            None,
+        )?;
         let mut objects = proposal.objects;
         objects.mark_for_git_ops();
         if self.as_annotations {
@@ -74,16 +75,15 @@ impl ApplyArgs {
         }
         let placements = objects.placements.iter().map(|it| json!(it));
         let parts = objects.parts.iter().map(|it| json!(it));
-        let mut all = placements.chain(parts).chain([json!(objects.set)]);
-        match format {
-            Format::Yaml => all.try_for_each(|object| {
-                let yaml = output::document(&object, "the set", Output::Yaml)?;
-                print_line(format_args!("---\n{yaml}"))
-            }),
-            Format::Json => print_line(
-                json!({"apiVersion": "v1", "kind": "List", "items": all.collect::<Vec<_>>()}),
-            ),
+        let secrets = objects.secrets.iter().map(|it| json!(it));
+        if !objects.secrets.is_empty() {
+            print::note("the output has Secrets; encrypt or leave them out before you commit it");
         }
+        let all = placements
+            .chain(parts)
+            .chain(secrets)
+            .chain([json!(objects.set)]);
+        print_objects(all.collect(), format)
     }
 
     async fn apply(self, documents: Vec<Document>) -> Result<(), CommandError> {
@@ -97,8 +97,8 @@ impl ApplyArgs {
         if proposal.existing.is_some()
             && let Some(terminal) = confirm::Terminal::open(self.yes)
         {
-            let plan = Plan::read(&target, &proposal.objects, &[]).await?;
-            terminal.confirm(&target, &plan).await?;
+            let plan = Plan::read(&target, &proposal.objects, &[]).await;
+            terminal.confirm(&target, plan).await?;
         }
         let verb = interruptible(write::write(&target, &proposal)).await?;
         let (size, works) = (proposal.size, proposal.objects.parts.len() + 1);

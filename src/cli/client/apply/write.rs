@@ -1,4 +1,4 @@
-//! Writes an application to the hub: its parts, its placement, and last the set.
+//! Writes an application to the hub: its parts, its Secrets, its placement, and last the set.
 
 use std::time::Duration;
 
@@ -61,6 +61,7 @@ pub(super) async fn write(
 ) -> Result<&'static str, CommandError> {
     let (objects, existing) = (&proposal.objects, proposal.existing.as_ref());
     write_parts(target, &objects.parts).await?;
+    proposal.write_secrets(target, existing).await?;
     let mut is_changed = false;
     for placement in &objects.placements {
         let written = write_placement(target, placement, existing).await?;
@@ -74,8 +75,10 @@ pub(super) async fn write(
         for placement in &objects.placements {
             write_placement(target, placement, Some(&set)).await?;
         }
+        proposal.write_secrets(target, Some(&set)).await?;
         return Ok("created");
     };
+    proposal.delete_earlier_secrets(target).await?;
     is_changed |= set.metadata.generation != old.metadata.generation
         || objects.set.annotations() != old.annotations();
     Ok(if is_changed {

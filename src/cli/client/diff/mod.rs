@@ -114,6 +114,7 @@ impl DiffCommand {
                 set: target.get().await?,
                 placements: Vec::new(),
                 parts: Vec::new(),
+                secrets: Vec::new(),
             },
             None if self.names_kind => {
                 let files = files.names();

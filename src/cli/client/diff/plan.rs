@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use k8s_openapi::ByteString;
 use k8s_openapi::api::apps::v1::ControllerRevision;
+use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
 use muster_api::cluster::ManagedCluster;
@@ -11,10 +13,10 @@ use muster_api::conditions;
 use muster_api::constants as names;
 use muster_api::work::RawManifestWork;
 use muster_fleet::application::Objects;
-use muster_fleet::blueprint::{ClusterValues, Patcher};
+use muster_fleet::blueprint::{ClusterValues, Patcher, Variations};
 use muster_fleet::replicaset::SetConfig;
-use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
 use super::selection::selected;
 use super::sides::{Sides, Work};
@@ -46,6 +48,8 @@ impl Plan {
             .blueprint
             .with_parts(contents(target, objects, parts).await?);
         let blueprint = blueprint.map_err(|error| target.refused(error))?;
+        let blueprint =
+            blueprint.with_secrets(secret_data(target, objects, blueprint.variations()).await?);
         let known = match known(target).await {
             Err(error) if blueprint.uses_values() => return Err(error),
             known => known.unwrap_or_default(),
@@ -150,4 +154,40 @@ async fn contents(
         contents.push(part.data.0);
     }
     Ok(contents)
+}
+
+/// Returns the data of each referenced Secret: from `objects`, or else what the hub would use.
+async fn secret_data(
+    target: &Target,
+    objects: &Objects,
+    variations: &Variations,
+) -> Result<Vec<Value>, CommandError> {
+    let mut all = Vec::new();
+    for reference in &variations.secret_refs {
+        let secret = if let Some(own) = objects
+            .secrets
+            .iter()
+            .find(|it| it.name_any() == reference.name)
+        {
+            own.clone()
+        } else {
+            let name = variations
+                .secret_snapshots
+                .get(&reference.name)
+                .unwrap_or(&reference.name);
+            let stored = target.api::<Secret>().get(name).await;
+            stored.map_err(failed_to(format!("read Secret {name}")))?
+        };
+        let (mut data, texts) = (
+            secret.data.unwrap_or_default(),
+            secret.string_data.unwrap_or_default(),
+        );
+        data.extend(
+            texts
+                .into_iter()
+                .map(|(key, text)| (key, ByteString(text.into_bytes()))),
+        );
+        all.push(json!(data));
+    }
+    Ok(all)
 }

@@ -12,6 +12,9 @@ use crate::cli::error::CommandError;
 use crate::cli::value_parsers::ValueError;
 use crate::print;
 
+/// A new hub requires bindings. This opens all clusters to the namespace `default`.
+pub(super) const OWN_TEAM: &str = "muster team create default --cluster-set global --no-executor";
+
 const MAX_ANSWER_BYTES: u64 = 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

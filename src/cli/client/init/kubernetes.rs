@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::answers::{Answers, Plan};
+use super::answers::{Answers, OWN_TEAM, Plan};
 
 macro_rules! kustomize_files {
     ($($path:literal,)*) => {
@@ -95,8 +95,9 @@ pub(super) fn plan(answers: &Answers) -> Plan {
             "{create_secret} muster-hub-kubeconfig --from-file=kubeconfig=bootstrap.kubeconfig"
         ));
     }
+    let mut patches = Vec::from_iter(answers.cluster.is_none().then(strict_patch));
     if let Some(broker) = &answers.broker {
-        kustomization["patches"] = mqtt_patches(role, broker);
+        patches.extend(mqtt_patches(role, broker));
         steps.push(format!(
             "{create_secret} muster-mqtt --from-literal=username=USER --from-file=password=FILE"
         ));
@@ -104,12 +105,24 @@ pub(super) fn plan(answers: &Answers) -> Plan {
     steps.push(format!(
         "kubectl -n muster-{role} rollout status deployment/muster-{role}"
     ));
+    steps.extend(answers.cluster.is_none().then(|| OWN_TEAM.to_owned()));
+    if !patches.is_empty() {
+        kustomization["patches"] = patches.into();
+    }
     files.push(("kustomization.yaml".to_owned(), yaml(&kustomization)));
     Plan { files, steps }
 }
 
+/// Makes the hub require bindings.
+fn strict_patch() -> Value {
+    let container = json!({"name": "muster", "env": [{"name": "MUSTER__HUB__REQUIRE_BINDINGS", "value": "true"}]});
+    let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "muster-hub"},
+        "spec": {"template": {"spec": {"containers": [container]}}}});
+    json!({"target": {"kind": "Deployment", "name": "muster-hub"}, "patch": yaml(&deployment)})
+}
+
 /// Points the Deployment at a broker, with the login in the Secret `muster-mqtt`, and opens its port.
-fn mqtt_patches(role: &str, broker: &str) -> Value {
+fn mqtt_patches(role: &str, broker: &str) -> [Value; 2] {
     let name = format!("muster-{role}");
     let container = json!({"name": "muster",
         "env": [
@@ -128,10 +141,10 @@ fn mqtt_patches(role: &str, broker: &str) -> Value {
         .and_then(|port| port.parse::<u16>().ok());
     let egress =
         json!([{"op": "add", "path": "/spec/egress/-", "value": {"ports": [{"port": port}]}}]);
-    json!([
-        {"target": {"kind": "Deployment", "name": name}, "patch": yaml(&deployment)},
-        {"target": {"kind": "NetworkPolicy"}, "patch": yaml(&egress)},
-    ])
+    [
+        json!({"target": {"kind": "Deployment", "name": name}, "patch": yaml(&deployment)}),
+        json!({"target": {"kind": "NetworkPolicy"}, "patch": yaml(&egress)}),
+    ]
 }
 
 /// JSON is valid YAML, too.

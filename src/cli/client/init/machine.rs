@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::answers::{Answers, Plan};
+use super::answers::{Answers, OWN_TEAM, Plan};
 use crate::cli::join::settings_file;
 use crate::settings::{Cluster, ClusterAccess};
 
@@ -13,6 +13,8 @@ const AGENT_DIR: &str = "/var/lib/muster-agent";
 pub(super) fn plan(answers: &Answers) -> Plan {
     let Some(name) = &answers.cluster else {
         let mut plan = service("hub", hub_settings(answers), hub_unit());
+        plan.steps
+            .push(format!("{OWN_TEAM} --config /etc/muster/hub.toml"));
         plan.steps
             .push("muster token create --config /etc/muster/hub.toml".to_owned());
         return plan;
@@ -65,7 +67,8 @@ fn hub_settings(answers: &Answers) -> String {
     };
     format!(
         "# Start the hub with `muster hub --config` and this file.\n\n[hub]\nlisten = \"0.0.0.0:6443\"\n\
-         names = [\"{host}\"]\ndata_dir = \"/var/lib/muster-hub\"\n{broker}"
+         names = [\"{host}\"]\ndata_dir = \"/var/lib/muster-hub\"\n\
+         require_bindings = true\n{broker}"
     )
 }
 

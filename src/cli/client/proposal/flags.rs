@@ -33,6 +33,9 @@ pub(in crate::cli) struct SetFlags {
     /// Namespace on the clusters for objects without one. It is created if it is missing.
     #[arg(long, value_name = "NAMESPACE", value_parser = namespace)]
     pub(super) target_namespace: Option<String>,
+    /// Leave the target namespace to others. This is the default for the namespace of a team's executor.
+    #[arg(long)]
+    pub(super) no_create_namespace: bool,
     /// Deliver to the clusters of this Placement (repeatable).
     #[arg(long = "placement", value_name = "NAME", value_parser = placement)]
     placements: Vec<String>,

@@ -1,9 +1,12 @@
 //! The set that the files and flags of `muster apply` or `muster diff` describe.
 
 mod flags;
+mod secrets;
 
+use k8s_openapi::api::core::v1::Namespace;
 use kube::api::Api;
 use kube::{Resource, ResourceExt};
+use muster_api::constants::EXECUTOR_LABEL;
 use muster_api::placement::Placement;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_fleet::application::{Bundle, Objects, target_namespace};
@@ -54,11 +57,13 @@ fn of_kind<'a, K: Resource<DynamicType = ()>>(
 
 fn typed<K: DeserializeOwned>(document: &Document) -> Result<K, CommandError> {
     // Manifests are kept as text, which only a parser of text can provide.
-    serde_json::from_str(&document.object.to_string())
-        .map_err(|error| CommandError::usage(format_args!("{document}: {error}")))
+    serde_json::from_str(&document.object.to_string()).map_err(|error| match document.kind() {
+        "Secret" => CommandError::usage(format_args!("{document}: it is not a valid Secret")),
+        _ => CommandError::usage(format_args!("{document}: {error}")),
+    })
 }
 
-/// Returns a set from the input, with the placements and parts that are next to it.
+/// Returns a set from the input, with the placements, parts and Secrets that are next to it.
 pub(super) fn of_set(
     set: &Document,
     documents: &[Document],
@@ -74,6 +79,7 @@ pub(super) fn of_set(
         set: typed(set)?,
         placements: all(documents, namespace)?,
         parts: all(documents, namespace)?,
+        secrets: all(documents, namespace)?,
     })
 }
 
@@ -91,22 +97,32 @@ impl Proposal {
         let name = Objects::placement_name(&target.name);
         let placement = fetch::get(&placements, &name).await;
         let placement = placement.map_err(failed_to(format!("read placement {name}")))?;
-        Self::new(
+        let own = Api::<Namespace>::all(client.clone())
+            .get_metadata(namespace)
+            .await
+            .ok();
+        let executor = own.as_ref().and_then(|it| it.labels().get(EXECUTOR_LABEL));
+        let mut proposal = Self::new(
             (namespace, &target.name),
             existing,
             placement,
             documents,
             flags,
-        )
+            executor.and_then(|it| it.split('.').next()),
+        )?;
+        proposal.name_secrets(target).await?;
+        Ok(proposal)
     }
 
-    /// Like [`Self::read`], with the set and the placement of its name as given.
+    /// Like [`Self::read`], with the set and the placement of its name as given. `home` is the
+    /// namespace of its executor.
     pub(super) fn new(
         (namespace, name): (&str, &str),
         existing: Option<ManifestWorkReplicaSet>,
         placement: Option<Placement>,
         documents: Vec<Document>,
         flags: &SetFlags,
+        home: Option<&str>,
     ) -> Result<Self, CommandError> {
         if let Some(set) = find_set(&documents, namespace, name) {
             return Err(CommandError::usage(format_args!(
@@ -117,8 +133,14 @@ impl Proposal {
         set.metadata.namespace = Some(namespace.to_owned());
         set.metadata.name = Some(name.to_owned());
         let target = flags.target_namespace.as_deref();
-        let target = target.or(target_namespace(&set)).unwrap_or("default");
-        let bundle = Bundle::new(documents, target).map_err(CommandError::usage)?;
+        let target = target
+            .or(target_namespace(&set))
+            .or(home)
+            .unwrap_or("default");
+        let mut bundle = Bundle::new(documents, target).map_err(CommandError::usage)?;
+        if flags.no_create_namespace || home == Some(target) {
+            bundle.omit_namespace();
+        }
         for hook in &bundle.left_out {
             print::note(format_args!("left out the Helm hook {hook}"));
         }

@@ -47,6 +47,9 @@ pub(in crate::cli) struct HistoryArgs {
     /// Print the template of this revision as YAML.
     #[arg(long, value_name = "N", value_parser = revision_number)]
     pub(super) revision: Option<i64>,
+    /// Print the values of the template's Secrets instead of hiding them.
+    #[arg(long, requires = "revision")]
+    pub(super) show_secrets: bool,
 }
 
 /// `muster rollout undo`.

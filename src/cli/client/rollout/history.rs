@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
+use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
 use muster_api::conditions;
@@ -9,8 +10,8 @@ use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_fleet::replicaset::{
-    Outcome, Revision, Undo, is_controlled_by, is_paused, last_good, owner_label, stored_template,
-    stored_variations, undo,
+    Outcome, Revision, Undo, is_concealed, is_controlled_by, is_paused, last_good, masked_spec,
+    owner_label, reveal, stored_template, stored_variations, undo,
 };
 use serde_json::{Value, json};
 
@@ -45,6 +46,20 @@ async fn revisions(
     Ok(all)
 }
 
+/// Returns a revision with the values of its Secrets.
+async fn revealed(
+    target: &Target,
+    object: &ControllerRevision,
+) -> Result<ControllerRevision, CommandError> {
+    let mut object = object.clone();
+    if is_concealed(&object) {
+        let secret = target.api::<Secret>().get(&object.name_any()).await;
+        let secret = secret.map_err(|source| target.failed("read a revision of", source))?;
+        reveal(&mut object, &secret).map_err(|error| target.refused(error))?;
+    }
+    Ok(object)
+}
+
 pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
     let target = Target::open(&args.set).await?;
     let set = target.get().await?;
@@ -56,8 +71,12 @@ pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
                 "revision {number} of {target}"
             )));
         };
-        let template = stored_template(object).unwrap_or(&Value::Null);
-        let yaml = muster_yaml::from_json(&template.to_string());
+        let spec = if args.show_secrets {
+            revealed(&target, object).await?.data.0["spec"].take()
+        } else {
+            masked_spec(object)
+        };
+        let yaml = muster_yaml::from_json(&spec["manifestWorkTemplate"].to_string());
         let yaml = yaml.map_err(|source| CommandError::Yaml {
             what: format!("revision {number} of {target}"),
             source,
@@ -72,8 +91,13 @@ pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
     let restored = last_good(&known, &template).filter(|_| has_gone_back(&set));
     let template = restored.and_then(|it| it.template).unwrap_or(template);
     let rows = found.iter().map(|(revision, object)| {
-        let created = object.metadata.creation_timestamp.as_ref();
-        row(revision, created.map(|time| time.0), &template)
+        let noted = object.annotations().get(names::CREATED_ANNOTATION);
+        let created = object.creation_timestamp().map(|time| time.0);
+        row(
+            revision,
+            noted.and_then(|it| it.parse().ok()).or(created),
+            &template,
+        )
     });
     print_line(table(
         ["REVISION", "CREATED", "CURRENT", "CHANGE-CAUSE"],
@@ -130,7 +154,11 @@ pub(super) async fn roll_back(args: &UndoArgs) -> Result<(), CommandError> {
             }
         };
         let object = found.iter().find(|(known, _)| known.name == to.name);
-        let object = object.map(|(_, object)| object);
+        let object = match object {
+            Some((_, object)) => Some(revealed(&target, object).await?),
+            None => None,
+        };
+        let object = object.as_ref();
         let template = object.and_then(stored_template).unwrap_or(&Value::Null);
         let mut operations = replace(set, to, template);
         let variations = object.and_then(stored_variations).unwrap_or_default();
@@ -168,7 +196,14 @@ fn replace(set: &ManifestWorkReplicaSet, to: &Revision, template: &Value) -> Vec
 pub(super) fn restore(set: &ManifestWorkReplicaSet, variations: &Value) -> Vec<Value> {
     let (spec, annotations) = (json!(set.spec.options), set.metadata.annotations.as_ref());
     let mut operations = Vec::new();
-    for field in ["substitute", "overrides", "updateStrategy", "parts"] {
+    for field in [
+        "substitute",
+        "overrides",
+        "updateStrategy",
+        "parts",
+        "secretRefs",
+        "secretSnapshots",
+    ] {
         let key = format!("{ANNOTATION_PREFIX}{field}");
         let (in_spec, in_annotation) = (format!("/spec/{field}"), annotation_path(&key));
         if annotations.is_some_and(|all| all.contains_key(&key)) {
@@ -201,6 +236,8 @@ mod tests {
             version: "1".to_owned(),
             outcome: None,
             parts: Vec::new(),
+            secrets: Vec::new(),
+            has_values: false,
             number: 3,
             template: Some([1; 32]),
             cause: cause.map(ToOwned::to_owned),

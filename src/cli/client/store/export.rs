@@ -1,22 +1,25 @@
 //! Writes a hub's objects to a file.
 
 use std::collections::BTreeSet;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, Write};
 use std::path::Path;
 
 use futures::AsyncBufReadExt;
+use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{DynamicObject, ListParams};
-use kube::{Api, Client};
-use muster_apiserver::{BACKUP_PATH, BackupEntry, BackupWriter};
+use kube::{Api, Client, ResourceExt};
+use muster_api::constants::EXECUTOR_LABEL;
+use muster_apiserver::{BACKUP_PATH, BackupEntry, BackupWriter, Keyring};
 use serde_json::json;
 
-use super::kinds::{is_foreign, kinds, resource};
+use super::kinds::{Ours, kinds, resource};
 use crate::cli::client::pagination::list_each;
 use crate::cli::error::{CommandError, failed_to};
 use crate::print;
+use crate::runtime::policies;
 
 /// Replaces `path` only once the whole backup is on disk.
-pub(super) async fn export(hub: &Client, path: &Path) -> Result<(), CommandError> {
+pub(super) async fn export(hub: &Client, path: &Path, keys: &Keyring) -> Result<(), CommandError> {
     let failed = |source| CommandError::Backup {
         file: path.to_owned(),
         source,
@@ -24,14 +27,18 @@ pub(super) async fn export(hub: &Client, path: &Path) -> Result<(), CommandError
     if path.metadata().is_ok_and(|found| !found.is_file()) {
         return Err(failed(io::Error::other("it is not a regular file")));
     }
-    let version = hub.apiserver_version().await;
-    let version = version.map_err(failed_to("reach the hub"))?.git_version;
+    let is_embedded = policies::is_embedded(hub)
+        .await
+        .map_err(failed_to("reach the hub"))?;
     let draft = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path)).map_err(failed)?;
-    if version.contains("+muster") {
-        download(hub, draft.as_file(), failed).await?;
+    let mut output = keys.encrypt(draft.as_file()).map_err(failed)?;
+    if is_embedded {
+        download(hub, &mut output, failed).await?;
     } else {
-        collect(hub, BufWriter::new(draft.as_file()), failed).await?;
+        collect(hub, &mut output, failed).await?;
     }
+    output.flush().map_err(failed)?;
+    drop(output);
     draft.as_file().sync_all().map_err(failed)?;
     draft.persist(path).map_err(|error| failed(error.into()))?;
     Ok(())
@@ -63,9 +70,10 @@ async fn collect(
 ) -> Result<(), CommandError> {
     let mut backup = BackupWriter::new(output).map_err(&failed)?;
     let (mut namespaces, mut written) = (BTreeSet::new(), Ok(()));
+    let mut ours = Ours::default();
     for kind in kinds() {
         let add = |object: DynamicObject| {
-            if is_foreign(&kind, &object) {
+            if !ours.has(&kind, &object) {
                 return;
             }
             let meta = &object.metadata;
@@ -100,12 +108,22 @@ async fn collect(
                     kind.plural
                 ));
             }
+            Err(kube::Error::Api(status)) if status.code == 403 && kind.plural == "secrets" => {
+                print::note(
+                    "skipped the Secrets of sets and revisions, which this user may not list",
+                );
+            }
             listed => listed.map_err(failed_to(format!("list {}", kind.plural)))?,
         }
     }
     written.map_err(&failed)?;
+    let tied = ListParams::default().labels(EXECUTOR_LABEL);
+    let tied = Api::<Namespace>::all(hub.clone())
+        .list_metadata(&tied)
+        .await;
+    let tied = tied.map_err(failed_to("list the namespaces of teams"))?;
     for name in namespaces {
-        let object = json!({
+        let mut object = json!({
             "apiVersion": "v1", "kind": "Namespace",
             "metadata": {
                 "name": name, "labels": {"kubernetes.io/metadata.name": name},
@@ -113,6 +131,9 @@ async fn collect(
             },
             "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"},
         });
+        if let Some(team) = tied.iter().find(|it| it.name_any() == name) {
+            object["metadata"]["labels"][EXECUTOR_LABEL] = json!(team.labels().get(EXECUTOR_LABEL));
+        }
         let resource = "namespaces".to_owned();
         backup
             .add(BackupEntry { resource, object })

@@ -1,17 +1,19 @@
 //! Loads a backup into the stores that a hub's settings name.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor};
 use std::path::Path;
 
+use muster_api::constants::{EPOCH_ANNOTATION, EXECUTOR_LABEL};
 use muster_apiserver::{Backup, BackupEntry, RestoreError, Storage};
 use muster_yaml::documents;
 
+use super::epoch::Epoch;
 use super::kinds::{kinds, resource};
 use super::recreate::Recreation;
-use crate::runtime::{self, crds};
+use crate::runtime::{self, crds, keys};
 use crate::settings::{HubApi, Settings};
 
 const WORKS: &str = "manifestworks.work.open-cluster-management.io";
@@ -20,19 +22,35 @@ const SETS: &str = "manifestworkreplicasets.work.open-cluster-management.io";
 /// Returns a report of what went where.
 pub(super) async fn import(
     file: &Path,
+    key_file: Option<&Path>,
     settings: &Settings,
 ) -> Result<String, Box<dyn std::error::Error + Send + Sync>> {
-    let open = || Backup::open(read_text(file)?);
+    let of_store = keys::read(settings.encryption.key_file.as_deref())?;
+    let of_backup = key_file.map_or_else(|| Ok(of_store.clone()), |it| keys::read(Some(it)))?;
+    let open = || Backup::open(of_backup.decrypt(read_text(file)?)?);
     let is_embedded = settings.hub.api == HubApi::Embedded;
     let (storage, mut report) = (runtime::storage(settings)?, String::new());
     if !is_embedded {
         // Kubernetes has no transactions, so look for damage first.
-        let total = open()?.try_fold(0, |total, entry| entry.map(|_| total + 1))?;
+        let (mut total, mut executors) = (0, HashMap::new());
+        for entry in open()? {
+            let BackupEntry { resource, object } = entry?;
+            let (name, label) = (
+                &object["metadata"]["name"],
+                &object["metadata"]["labels"][EXECUTOR_LABEL],
+            );
+            let tied = name
+                .as_str()
+                .zip(label.as_str())
+                .filter(|_| resource == "namespaces");
+            executors.extend(tied.map(|(name, label)| (name.to_owned(), label.to_owned())));
+            total += 1;
+        }
         let client = muster_kubeclient::client(runtime::hub_config(settings).await?)?;
         if settings.hub.install_crds {
             crds::create_missing(&client, &crds::of_hub(Some(settings))).await?;
         }
-        let mut recreation = Recreation::new(client);
+        let mut recreation = Recreation::new(client, executors);
         for kind in kinds() {
             let resource = resource(&kind);
             if storage.is_none() || resource != WORKS {
@@ -51,10 +69,19 @@ pub(super) async fn import(
     if let (Some(storage), Some(dir)) = (storage, &settings.hub.data_dir) {
         let backup = open()?;
         runtime::create_data_dir(dir)?;
-        let keep = |entry: &BackupEntry| is_embedded || entry.resource == WORKS;
+        let epoch = Epoch::new();
+        let edit = |mut entry: BackupEntry| {
+            let (is_work, metadata) = (entry.resource == WORKS, &mut entry.object["metadata"]);
+            if is_work && (metadata["annotations"].is_object() || metadata["annotations"].is_null())
+            {
+                metadata["annotations"][EPOCH_ANNOTATION] =
+                    epoch.mark(metadata["generation"].as_i64()).into();
+            }
+            (is_embedded || is_work).then_some(entry)
+        };
         // A hub that is running notes the restored sets next.
         let last_sets = runtime::last_sets(dir);
-        let count = storage.restore(backup, keep).await?;
+        let count = storage.restore_with(backup, &of_store, edit).await?;
         runtime::confirm_store(dir)?;
         match storage {
             Storage::Redb(_) => writeln!(report, "restored {count} objects to {}", dir.display())?,

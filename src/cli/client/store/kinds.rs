@@ -1,17 +1,21 @@
 //! The kinds that move to and from a Kubernetes cluster.
 
+use std::collections::HashSet;
+
 use k8s_openapi::api::apps::v1::ControllerRevision;
+use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::api::{ApiResource, DynamicObject};
 use muster_api::cluster::ManagedCluster;
 use muster_api::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
-use muster_api::constants::{PART_OF_LABEL, REPLICA_SET_REVISION_LABEL};
+use muster_api::constants::{PART_OF_LABEL, REPLICA_SET_REVISION_LABEL, SNAPSHOT_OF_LABEL};
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set_options::SetOptions;
 use muster_api::work::ManifestWork;
 
 /// Returns the kinds, each after those that can own it.
-pub(super) fn kinds() -> [ApiResource; 8] {
+pub(super) fn kinds() -> [ApiResource; 9] {
     [
         ApiResource::erase::<ManagedClusterSet>(&()),
         ApiResource::erase::<ManagedCluster>(&()),
@@ -19,21 +23,49 @@ pub(super) fn kinds() -> [ApiResource; 8] {
         ApiResource::erase::<Placement>(&()),
         ApiResource::erase::<PlacementDecision>(&()),
         ApiResource::erase::<ManifestWorkReplicaSet>(&()),
+        ApiResource::erase::<Secret>(&()),
         ApiResource::erase::<ControllerRevision>(&()),
         ApiResource::erase::<ManifestWork>(&()),
     ]
 }
 
-/// Returns whether an object is a ControllerRevision that is neither a set's revision nor its part.
-pub(super) fn is_foreign(kind: &ApiResource, object: &DynamicObject) -> bool {
-    let is_ours = |label: &&str| object.labels().contains_key(*label);
-    kind.plural == "controllerrevisions"
-        && ![REPLICA_SET_REVISION_LABEL, PART_OF_LABEL]
-            .iter()
-            .any(is_ours)
+/// Tells the ControllerRevisions and Secrets of sets from others. It must see the sets first.
+#[derive(Debug, Default)]
+pub(super) struct Ours {
+    referenced: HashSet<(Option<String>, String)>,
+}
+
+impl Ours {
+    pub(super) fn has(&mut self, kind: &ApiResource, object: &DynamicObject) -> bool {
+        let has = |label: &str| object.labels().contains_key(label);
+        match &*kind.plural {
+            "controllerrevisions" => has(REPLICA_SET_REVISION_LABEL) || has(PART_OF_LABEL),
+            "secrets" => {
+                has(SNAPSHOT_OF_LABEL)
+                    || self
+                        .referenced
+                        .contains(&(object.namespace(), object.name_any()))
+            }
+            "manifestworkreplicasets" => {
+                let options: SetOptions =
+                    serde::Deserialize::deserialize(&object.data["spec"]).unwrap_or_default();
+                let options = options.with_annotations(object.metadata.annotations.as_ref());
+                let references = options.unwrap_or_default().secret_refs.unwrap_or_default();
+                self.referenced.extend(
+                    references
+                        .into_iter()
+                        .map(|it| (object.namespace(), it.name)),
+                );
+                true
+            }
+            _ => true,
+        }
+    }
 }
 
 /// Returns the name of a kind in a backup.
 pub(super) fn resource(kind: &ApiResource) -> String {
     format!("{}.{}", kind.plural, kind.group)
+        .trim_end_matches('.')
+        .to_owned()
 }

@@ -1,5 +1,6 @@
 //! `muster store`, and its short forms `muster backup` and `muster restore`.
 
+mod epoch;
 mod export;
 #[cfg(feature = "hub")]
 mod import;
@@ -14,8 +15,8 @@ use clap::{Args, Subcommand};
 
 use crate::cli::access::HubArgs;
 use crate::cli::config_args::ConfigArgs;
-use crate::cli::error::finish;
-use crate::runtime;
+use crate::cli::error::{CommandError, finish};
+use crate::runtime::{self, keys};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum StoreCommand {
@@ -25,12 +26,17 @@ pub(in crate::cli) enum StoreCommand {
     Import(ImportArgs),
     /// Let the hub go on with an empty or another store. Agents then evict the works that it lacks.
     Confirm(ConfirmArgs),
+    /// Mark all works as restored, after a restore of etcd or PostgreSQL and before any other change.
+    NewEpoch(epoch::NewEpochArgs),
 }
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ExportArgs {
     /// File to write. It can contain Secrets, so only its owner can read it.
     file: PathBuf,
+    /// Encrypt it with the first key in this file. Defaults to encryption.key_file of the hub's settings.
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     #[command(flatten)]
     hub: HubArgs,
 }
@@ -38,7 +44,10 @@ pub(in crate::cli) struct ExportArgs {
 impl ExportArgs {
     pub(super) fn run(self) -> ExitCode {
         finish(runtime::block_on(async {
-            Box::pin(export::export(&self.hub.client().await?, &self.file)).await
+            let of_hub = self.hub.settings()?.and_then(|it| it.encryption.key_file);
+            let keys =
+                keys::read(self.key_file.or(of_hub).as_deref()).map_err(CommandError::usage)?;
+            Box::pin(export::export(&self.hub.client().await?, &self.file, &keys)).await
         }))
     }
 }
@@ -47,6 +56,9 @@ impl ExportArgs {
 pub(in crate::cli) struct ImportArgs {
     /// File that `muster store export` has written.
     file: PathBuf,
+    /// Decrypt it with the keys in this file. Defaults to encryption.key_file.
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     #[command(flatten)]
     config: ConfigArgs,
 }
@@ -64,9 +76,13 @@ impl ImportArgs {
         if settings.hub.api == HubApi::Embedded && settings.hub.data_dir.is_none() {
             return fail(USAGE_ERROR, &"hub.data_dir is not set");
         }
-        match runtime::block_on(Box::pin(import::import(&self.file, &settings))) {
+        match runtime::block_on(Box::pin(import::import(
+            &self.file,
+            self.key_file.as_deref(),
+            &settings,
+        ))) {
             Ok(report) => crate::cli::output::show(report),
-            Err(source) => finish(Err(crate::cli::error::CommandError::Import {
+            Err(source) => finish(Err(CommandError::Import {
                 file: self.file,
                 source,
             })),

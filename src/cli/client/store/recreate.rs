@@ -12,7 +12,7 @@ use muster_membership::create_if_absent;
 use muster_workclient::api_text;
 use serde_json::{Value, json};
 
-use super::kinds::is_foreign;
+use super::kinds::Ours;
 
 /// The objects that are written at a time.
 const CONCURRENCY: usize = 16;
@@ -44,15 +44,20 @@ pub(super) struct Recreation {
     /// The new UID for each old one.
     uids: HashMap<String, String>,
     created: usize,
+    ours: Ours,
+    /// The executor label of each namespace that has one.
+    executors: HashMap<String, String>,
 }
 
 impl Recreation {
-    pub(super) fn new(client: Client) -> Self {
+    pub(super) fn new(client: Client, executors: HashMap<String, String>) -> Self {
         Self {
             client,
             namespaces: HashSet::new(),
             uids: HashMap::new(),
             created: 0,
+            ours: Ours::default(),
+            executors,
         }
     }
 
@@ -75,7 +80,7 @@ impl Recreation {
         let mut batch = Vec::new();
         for entry in entries {
             let object: DynamicObject = serde_json::from_value(entry?.object)?;
-            if is_foreign(kind, &object) || object.metadata.deletion_timestamp.is_some() {
+            if !self.ours.has(kind, &object) || object.metadata.deletion_timestamp.is_some() {
                 continue;
             }
             let cluster = (kind.plural == "managedclusters").then(|| object.name_any());
@@ -101,6 +106,10 @@ impl Recreation {
     async fn ensure_namespace(&mut self, name: String) -> Result<(), RecreateError> {
         if self.namespaces.insert(name.clone()) {
             let (mut namespace, what) = (Namespace::default(), format!("namespace {name}"));
+            let executor = self.executors.get(&name).cloned();
+            namespace
+                .labels_mut()
+                .extend(executor.map(|it| (muster_api::constants::EXECUTOR_LABEL.to_owned(), it)));
             namespace.metadata.name = Some(name);
             let created = create_if_absent(&Api::all(self.client.clone()), &namespace).await;
             created.map_err(failed(what))?;

@@ -2,13 +2,17 @@
 //! moves them into the database, where an object that changed many times is written once.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use redb::{Database, DatabaseError, TableDefinition};
 
+use super::draft::{draft, sync_directory};
 use super::journal::{Epoch, Journal};
+use super::rekey::{self, Replaced};
 use super::rows::RowWriter;
 use super::tables;
+use crate::encryption::Cipher;
 use crate::store::change::{Change, ObjectId};
 use crate::store::compressor::Compressor;
 use crate::store::stored::Stored;
@@ -25,6 +29,8 @@ pub(in crate::store) struct Disk {
     database: Option<Database>,
     journal: Journal,
     compressor: Compressor,
+    /// The key of both files.
+    pub(super) cipher: Cipher,
     /// The objects whose row in the database is out of date. `None` stands for a deletion.
     pub(super) unsaved: BTreeMap<ObjectId, Option<Arc<Stored>>>,
     /// The revision of the last commit, even if that failed, so that none is used twice.
@@ -32,11 +38,12 @@ pub(in crate::store) struct Disk {
 }
 
 impl Disk {
-    pub(super) fn new(database: Database, journal: Journal, revision: u64) -> Self {
+    pub(super) fn new(database: Database, journal: Journal, revision: u64, cipher: Cipher) -> Self {
         Self {
             database: Some(database),
             journal,
             compressor: Compressor::default(),
+            cipher,
             unsaved: BTreeMap::new(),
             revision,
         }
@@ -48,7 +55,7 @@ impl Disk {
             self.unsaved.insert(change.id(), change.stored().cloned());
             self.revision = change.object.revision;
         }
-        let result = match self.journal.append(self.revision, changes) {
+        let result = match self.journal.append(self.revision, changes, &self.cipher) {
             Ok(true) => Ok(()),
             Ok(false) => self.checkpoint(Some(rand::random())),
             Err(error) => Err(error.into()),
@@ -70,12 +77,12 @@ impl Disk {
             self.journal.allocate()?;
         }
         let write = tables::begin_write(self.database()?)?;
-        let mut rows = RowWriter::open(&write, &mut self.compressor)?;
+        let mut rows = RowWriter::open(&write, &mut self.compressor, &self.cipher)?;
         for (id, object) in &self.unsaved {
             rows.set(&id.resource, &id.key, object.as_deref())?;
         }
         let has_dictionaries = rows.finish()?;
-        tables::write_meta(&write, self.revision, next, has_dictionaries)?;
+        tables::write_meta(&write, self.revision, next, has_dictionaries, &self.cipher)?;
         write.commit()?;
         self.unsaved.clear();
         self.journal.begin(next);
@@ -112,6 +119,22 @@ impl Disk {
         self.checkpoint(None)?;
         self.database()?.compact()?;
         Ok(())
+    }
+
+    /// Replaces the database at `path` with a copy under another key. A crash leaves one of them.
+    pub(super) fn rekey(&mut self, path: &Path, cipher: Cipher) -> Result<(), redb::Error> {
+        let path = path.canonicalize()?;
+        self.checkpoint(None)?;
+        self.journal.erase()?;
+        let (copy, name) = draft(&path)?;
+        let old = self.database.as_ref().ok_or(redb::Error::PreviousIo)?;
+        rekey::copy((old, &self.cipher), (&copy, &cipher), self.revision)?;
+        let replaced = Replaced::open(&path)?;
+        name.persist(&path).map_err(|error| error.error)?;
+        (self.database, self.cipher) = (Some(copy), cipher);
+        // No write may be acknowledged while a crash could bring the old file back.
+        sync_directory(&path).inspect_err(|_| self.database = None)?;
+        Ok(replaced.erase()?)
     }
 
     /// Leaves a database that is complete without its journal.

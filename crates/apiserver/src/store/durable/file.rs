@@ -12,9 +12,11 @@ use redb::backends::FileBackend;
 use redb::{Database, ReadableDatabase, ReadableTable, StorageBackend};
 
 use super::disk::Disk;
+use super::draft::{CACHE_BYTES, draft, sync_directory};
 use super::journal::{Epoch, Journal, ReplayError};
 use super::rows::{RowReader, RowWriter};
-use super::tables::{self, COMPLETE, HAS_DICTIONARIES, META, NEEDS_JOURNAL, OBJECTS};
+use super::tables::{self, COMPLETE, ENCRYPTED, HAS_DICTIONARIES, META, NEEDS_JOURNAL, OBJECTS};
+use crate::encryption::{Cipher, Keyring};
 use crate::store::cache::Objects;
 use crate::store::change::ObjectId;
 use crate::store::compressor::{Compressed, Compressor};
@@ -25,16 +27,17 @@ use crate::store::stored::{ObjectKey, Stored};
 /// Rows that are passed to the indexing thread at a time.
 const BATCH_ROWS: usize = 256;
 
-/// redb's page cache. Reads never reach the file, so it only has to hold the pages of a commit.
-const CACHE_BYTES: usize = 4 << 20;
-
 pub(in crate::store) struct Opened {
     pub(in crate::store) disk: Disk,
     pub(in crate::store) objects: Objects,
 }
 
 /// Opens the file, or creates it if there is none. Never replaces an existing file.
-pub(in crate::store) fn open(path: &Path, packer: &mut Packer) -> Result<Opened, OpenError> {
+pub(in crate::store) fn open(
+    path: &Path,
+    packer: &mut Packer,
+    keys: &Keyring,
+) -> Result<Opened, OpenError> {
     match std::fs::metadata(path) {
         Ok(found) if found.len() == 0 => {
             return Err(OpenError::Damaged {
@@ -44,20 +47,22 @@ pub(in crate::store) fn open(path: &Path, packer: &mut Packer) -> Result<Opened,
         }
         Ok(_) => muster_privatefiles::narrow(path).map_err(|e| OpenError::io(path, e))?,
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
-            create::<OpenError>(path, 1, std::iter::empty())?;
+            create::<OpenError>(path, 1, keys, std::iter::empty())?;
         }
         Err(e) => return Err(OpenError::io(path, e)),
     }
     // redb panics on some kinds of damage.
-    std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| open_existing(path, packer)))
-        .unwrap_or_else(|_| Err(OpenError::damaged(path, "it has an invalid page")))
+    std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+        open_existing(path, packer, keys)
+    }))
+    .unwrap_or_else(|_| Err(OpenError::damaged(path, "it has an invalid page")))
 }
 
 pub(in crate::store) fn reopen(path: &Path) -> Result<Database, redb::DatabaseError> {
     Database::builder().set_cache_size(CACHE_BYTES).open(path)
 }
 
-fn open_existing(path: &Path, packer: &mut Packer) -> Result<Opened, OpenError> {
+fn open_existing(path: &Path, packer: &mut Packer, keys: &Keyring) -> Result<Opened, OpenError> {
     let mut database = match reopen(path) {
         Ok(database) => database,
         Err(redb::DatabaseError::DatabaseAlreadyOpen) => {
@@ -74,7 +79,7 @@ fn open_existing(path: &Path, packer: &mut Packer) -> Result<Opened, OpenError> 
     database
         .check_integrity()
         .map_err(|e| OpenError::damaged(path, e))?;
-    load(database, path, packer, || open_journal(path))
+    load(database, path, packer, keys, || open_journal(path))
 }
 
 fn journal_path(database: &Path) -> PathBuf {
@@ -98,21 +103,11 @@ fn open_journal(database: &Path) -> Result<Journal, OpenError> {
     Ok(Journal::new(file))
 }
 
-pub(in crate::store) fn directory(file: &Path) -> &Path {
-    file.parent()
-        .filter(|dir| !dir.as_os_str().is_empty())
-        .unwrap_or(Path::new("."))
-}
-
-/// Makes the name of a new file durable. Otherwise a power failure could lose the whole file.
-fn sync_directory(file: &Path) -> std::io::Result<()> {
-    File::open(directory(file))?.sync_all()
-}
-
 /// Creates the file with these objects. It appears atomically, and never replaces another.
 pub(crate) fn create<E: From<OpenError>>(
     path: &Path,
     revision: u64,
+    keys: &Keyring,
     objects: impl Iterator<Item = Result<(Arc<str>, Stored), E>>,
 ) -> Result<(), E> {
     if path.exists() {
@@ -123,18 +118,11 @@ pub(crate) fn create<E: From<OpenError>>(
         .into());
     }
     muster_privatefiles::create_parents(path).map_err(|e| OpenError::io(path, e))?;
-    // Only its owner can read a temporary file.
-    let (file, draft) = tempfile::NamedTempFile::new_in(directory(path))
-        .map_err(|e| OpenError::io(path, e))?
-        .into_parts();
-    let file = FileBackend::new(file).map_err(|e| OpenError::io(path, e))?;
-    let database = Database::builder()
-        .set_cache_size(CACHE_BYTES)
-        .create_with_backend(file)
-        .map_err(|e| OpenError::io(path, e))?;
+    let (database, draft) = draft(path).map_err(|e| OpenError::io(path, e))?;
     let mut invalid = Ok(());
     let objects = objects.map_while(|object| object.map_err(|e| invalid = Err(e)).ok());
-    initialise(&database, revision, objects).map_err(|e| OpenError::io(path, e))?;
+    initialise(&database, revision, &keys.current(), objects)
+        .map_err(|e| OpenError::io(path, e))?;
     invalid?;
     drop(database);
     draft
@@ -146,16 +134,17 @@ pub(crate) fn create<E: From<OpenError>>(
 pub(super) fn initialise(
     database: &Database,
     revision: u64,
+    cipher: &Cipher,
     objects: impl Iterator<Item = (Arc<str>, Stored)>,
 ) -> Result<(), redb::Error> {
     let write = tables::begin_write(database)?;
     let mut compressor = Compressor::default();
-    let mut rows = RowWriter::open(&write, &mut compressor)?;
+    let mut rows = RowWriter::open(&write, &mut compressor, cipher)?;
     for (resource, object) in objects {
         rows.set(&resource, &object.key, Some(&object))?;
     }
     let has_dictionaries = rows.finish()?;
-    tables::write_meta(&write, revision, None, has_dictionaries)?;
+    tables::write_meta(&write, revision, None, has_dictionaries, cipher)?;
     write.commit()?;
     Ok(())
 }
@@ -165,11 +154,19 @@ pub(super) fn load(
     database: Database,
     path: &Path,
     packer: &mut Packer,
+    keys: &Keyring,
     open_journal: impl FnOnce() -> Result<Journal, OpenError>,
 ) -> Result<Opened, OpenError> {
-    let (revision, epoch) = read_meta(&database, path)?;
+    let (revision, epoch, cipher) = read_meta(&database, path, keys)?;
     let mut journal = open_journal()?;
     let commits = match epoch.map(|epoch| journal.replay(epoch)) {
+        // It may be left from another database, and have plain text.
+        None if cipher.id().is_some() => {
+            journal
+                .erase()
+                .map_err(|e| OpenError::io(&journal_path(path), e))?;
+            Vec::new()
+        }
         None => Vec::new(),
         Some(Ok(commits)) => commits,
         Some(Err(ReplayError::Io(e))) => return Err(OpenError::io(&journal_path(path), e)),
@@ -179,12 +176,18 @@ pub(super) fn load(
             return Err(OpenError::damaged(path, why));
         }
     };
-    let mut objects = read_objects(&database, path, packer)?;
-    let mut disk = Disk::new(database, journal, revision);
+    let mut objects = read_objects(&database, path, packer, cipher.clone())?;
+    let mut disk = Disk::new(database, journal, revision, cipher);
     for commit in commits {
         disk.revision = commit.revision;
         for (id, json) in commit.objects {
-            let object = (!json.is_empty()).then(|| parse(&id, json, path));
+            let object = (!json.is_empty()).then(|| {
+                let json = disk
+                    .cipher
+                    .open(&json)
+                    .map_err(|e| OpenError::damaged(path, e))?;
+                parse(&id, json.into_owned().into(), path)
+            });
             disk.unsaved.insert(id, object.transpose()?);
         }
     }
@@ -198,8 +201,12 @@ pub(super) fn load(
     Ok(Opened { disk, objects })
 }
 
-/// Returns the revision, and the epoch of the journal if that is needed.
-fn read_meta(database: &Database, path: &Path) -> Result<(u64, Option<Epoch>), OpenError> {
+/// Returns the revision, the epoch of the journal if that is needed, and the key.
+fn read_meta(
+    database: &Database,
+    path: &Path,
+    keys: &Keyring,
+) -> Result<(u64, Option<Epoch>, Cipher), OpenError> {
     let foreign = |why: String| OpenError::Foreign {
         path: path.to_owned(),
         why,
@@ -220,16 +227,19 @@ fn read_meta(database: &Database, path: &Path) -> Result<(u64, Option<Epoch>), O
             .map(|v| v.value())
             .ok_or_else(|| OpenError::damaged(path, format!("{key} is missing")))
     };
-    let epoch = match number("format")? {
+    let format = number("format")?;
+    let epoch = match format {
         COMPLETE => None,
-        NEEDS_JOURNAL | HAS_DICTIONARIES => Epoch::new(number("epoch")?),
+        NEEDS_JOURNAL | HAS_DICTIONARIES | ENCRYPTED => Epoch::new(number("epoch")?),
         other => {
             return Err(foreign(format!(
-                "its format {other} is newer than {HAS_DICTIONARIES}"
+                "its format {other} is newer than {ENCRYPTED}"
             )));
         }
     };
-    Ok((number("revision")?, epoch))
+    let key = (format == ENCRYPTED).then(|| number("key")).transpose()?;
+    let cipher = keys.find(key).map_err(|e| foreign(e.to_string()))?;
+    Ok((number("revision")?, epoch, cipher))
 }
 
 /// A row on its way from the reading thread to the indexing one.
@@ -246,10 +256,11 @@ fn read_objects(
     database: &Database,
     path: &Path,
     packer: &mut Packer,
+    cipher: Cipher,
 ) -> Result<Objects, OpenError> {
     std::thread::scope(|scope| {
         let (sender, batches) = crossbeam_channel::bounded(4);
-        let reader = scope.spawn(move || read_rows(database, path, &sender));
+        let reader = scope.spawn(move || read_rows(database, path, cipher, &sender));
         let mut sorted: HashMap<Arc<str>, Vec<_>> = HashMap::new();
         let mut held = 0;
         for Row {
@@ -283,10 +294,11 @@ fn read_objects(
 fn read_rows(
     database: &Database,
     path: &Path,
+    cipher: Cipher,
     batches: &Sender<Vec<Row>>,
 ) -> Result<(), redb::Error> {
     let read = database.begin_read()?;
-    let (table, reader) = (read.open_table(OBJECTS)?, RowReader::open(&read)?);
+    let (table, reader) = (read.open_table(OBJECTS)?, RowReader::open(&read, cipher)?);
     let mut rows = table.iter()?.map(|row| {
         let (key, row) = row?;
         let (resource, namespace, name) = key.value();

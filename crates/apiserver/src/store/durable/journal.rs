@@ -15,6 +15,7 @@ use std::io;
 use bytes::{Buf, BufMut, Bytes};
 use redb::StorageBackend;
 
+use crate::encryption::Cipher;
 use crate::store::change::{Change, ObjectId};
 use crate::store::stored::ObjectKey;
 
@@ -101,16 +102,28 @@ impl Journal {
         (self.epoch, self.end) = (epoch, 0);
     }
 
+    /// Overwrites all frames. The database must not need them.
+    pub(super) fn erase(&self) -> io::Result<()> {
+        let size = usize::try_from(self.file.len()?).map_err(io::Error::other)?;
+        self.file.write(0, &vec![0; size.min(JOURNAL_BYTES)])?;
+        self.file.sync_data()
+    }
+
     /// Returns whether the file may hold commits that the database lacks.
     pub(super) fn is_active(&self) -> bool {
         self.epoch.is_some()
     }
 
     /// Makes a commit durable. Returns `false` if there is no room for it.
-    pub(super) fn append(&mut self, revision: u64, changes: &[Change]) -> io::Result<bool> {
+    pub(super) fn append(
+        &mut self,
+        revision: u64,
+        changes: &[Change],
+        cipher: &Cipher,
+    ) -> io::Result<bool> {
         let objects = changes
             .iter()
-            .map(|change| change.stored().map(|it| it.bytes()));
+            .map(|change| change.stored().map(|it| cipher.seal(it.bytes())));
         let json: Vec<_> = objects.map(Option::unwrap_or_default).collect();
         let fields = || changes.iter().zip(&json).flat_map(fields_of);
         let length = 8 + fields().map(|field| 4 + field.len()).sum::<usize>();

@@ -1,8 +1,10 @@
 //! Persists the store in a redb file and a journal, with one writer thread and group commit.
 
 mod disk;
+mod draft;
 mod file;
 mod journal;
+mod rekey;
 mod rows;
 #[cfg(any(test, feature = "simulated-disk"))]
 pub(super) mod simulated;
@@ -13,7 +15,7 @@ mod tables;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError};
 use futures::future::BoxFuture;
@@ -26,8 +28,11 @@ use super::change::{Change, Record, Reply, Write, WriteError};
 use super::driver::{Commit, Driver};
 use super::open_error::OpenError;
 use super::packer::Packer;
+use crate::encryption::Keyring;
+use crate::model::unreadable;
 use disk::Disk;
-use file::{directory, open, reopen};
+use draft::directory;
+use file::{open, reopen};
 use stall::StallMonitor;
 
 pub(crate) use file::create;
@@ -45,6 +50,10 @@ const BATCH_WRITES: usize = 1024;
 /// The file is compacted when the objects shrink to a quarter of a peak of at least this size.
 const MIN_COMPACTION_BYTES: usize = 8 << 20;
 
+/// How often an idle writer checks for a new key, and how long it waits after failing to use it.
+const KEY_INTERVAL: Duration = Duration::from_secs(1);
+const KEY_RETRY: Duration = Duration::from_secs(60);
+
 /// Delays between attempts to recover from a failed commit.
 const RETRY: BackoffPolicy =
     BackoffPolicy::new(Duration::from_millis(100), Duration::from_secs(10));
@@ -53,14 +62,32 @@ const RETRY: BackoffPolicy =
 pub(super) fn start(
     limits: Limits,
     path: &Path,
+    keys: &Keyring,
 ) -> Result<(Arc<Cache>, Box<dyn Driver>), OpenError> {
-    let mut packer = Packer::paging_to(directory(path).to_owned());
-    let opened = open(path, &mut packer)?;
+    let mut packer = Packer::paging_to(directory(path).to_owned(), keys);
+    let mut opened = open(path, &mut packer, keys)?;
+    use_first_key(&mut opened.disk, path, keys)
+        .map_err(|error| OpenError::io(path, format!("failed to change its key: {error}")))?;
     let cache = Cache::new(limits, opened.disk.revision);
     cache.lock().packer = packer;
     cache.lock().replace(opened.disk.revision, opened.objects);
-    let writer = spawn_writer(opened.disk, path.to_owned(), cache.clone(), reopen);
+    let writer = spawn_writer(
+        opened.disk,
+        path.to_owned(),
+        cache.clone(),
+        keys.clone(),
+        reopen,
+    );
     Ok((cache, Box::new(writer)))
+}
+
+fn use_first_key(disk: &mut Disk, path: &Path, keys: &Keyring) -> Result<(), redb::Error> {
+    let cipher = keys.current();
+    if cipher.id() != disk.cipher.id() {
+        disk.rekey(path, cipher)?;
+        tracing::info!(path = %path.display(), ?keys, "all stored objects use the first key");
+    }
+    Ok(())
 }
 
 /// A handle to the writer thread.
@@ -113,12 +140,13 @@ pub(super) fn spawn_writer(
     disk: Disk,
     path: PathBuf,
     cache: Arc<Cache>,
+    keys: Keyring,
     reopen: impl Fn(&Path) -> Result<Database, redb::DatabaseError> + Send + 'static,
 ) -> DurableHandle {
     let (writer, handle) = Writer::new(path, cache);
     std::thread::Builder::new()
         .name("apiserver-store".to_owned())
-        .spawn(move || writer.run(disk, reopen))
+        .spawn(move || writer.run(disk, &keys, reopen))
         .expect("the system can start one more thread");
     handle
 }
@@ -161,10 +189,32 @@ impl Writer {
         clippy::disallowed_methods,
         reason = "the writer is a thread of its own"
     )]
-    fn run(&self, mut disk: Disk, reopen: impl Fn(&Path) -> Result<Database, redb::DatabaseError>) {
+    fn run(
+        &self,
+        mut disk: Disk,
+        keys: &Keyring,
+        reopen: impl Fn(&Path) -> Result<Database, redb::DatabaseError>,
+    ) {
         let monitor = StallMonitor::start(self.failure.clone());
         let mut peak_bytes = self.cache.lock().object_bytes;
-        while let Ok(first) = self.records.recv() {
+        let idle = if keys.is_used() {
+            KEY_INTERVAL
+        } else {
+            Duration::MAX
+        };
+        let mut rekey_at = Instant::now();
+        loop {
+            if rekey_at <= Instant::now()
+                && let Err(error) = use_first_key(&mut disk, &self.path, keys)
+            {
+                tracing::error!(path = %self.path.display(), %error, "failed to change the key, retrying");
+                rekey_at = Instant::now() + KEY_RETRY;
+            }
+            let first = match self.records.recv_timeout(idle) {
+                Ok(first) => first,
+                Err(RecvTimeoutError::Timeout) => continue,
+                Err(RecvTimeoutError::Disconnected) => break,
+            };
             let commit = |changes: &[Change]| monitor.watch(|| disk.commit(changes));
             let Err(failed) = self.commit(first, commit) else {
                 self.compact_if_shrunk(&mut disk, &mut peak_bytes);
@@ -217,7 +267,9 @@ impl Writer {
         failed: &Failed,
         reopen: impl FnOnce(&Path) -> Result<Database, redb::DatabaseError>,
     ) -> bool {
-        if let Err(error) = disk.recover(|| reopen(&self.path), failed.bytes) {
+        // The earlier versions of the failed writes may be in the page file, on the same disk.
+        let outcome = unreadable::catch(|| disk.recover(|| reopen(&self.path), failed.bytes));
+        if let Err(error) = outcome.unwrap_or_else(|error| Err(error.into())) {
             self.report(&error);
             return false;
         }

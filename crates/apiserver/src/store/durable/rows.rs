@@ -5,7 +5,8 @@
 //! ```
 //!
 //! A dictionary is named by its SHA-256. Its number of rows changes in the same transaction as the
-//! rows themselves, so it leaves the database with the last of them.
+//! rows themselves, so it leaves the database with the last of them. An encrypted database encrypts
+//! each of them whole.
 
 use std::collections::HashMap;
 
@@ -15,7 +16,8 @@ use redb::{
 };
 use ring::digest::{SHA256, digest};
 
-use super::tables::{DICTIONARIES, DictionaryId, OBJECTS, RowKey};
+use super::tables::{DICTIONARIES, DictionaryId, OBJECTS, RowKey, decrypt};
+use crate::encryption::Cipher;
 use crate::resources::builtin::SECRETS;
 use crate::store::compressor::{Compressed, Compressor};
 use crate::store::stored::{ObjectKey, Stored};
@@ -28,6 +30,7 @@ pub(super) struct RowWriter<'a> {
     write: &'a WriteTransaction,
     objects: Table<'a, RowKey, &'static [u8]>,
     compressor: &'a mut Compressor,
+    cipher: &'a Cipher,
     /// The dictionaries of the rows that were written, by address, because they are large.
     used: HashMap<usize, (DictionaryId, Bytes)>,
     /// How many rows each dictionary has gained.
@@ -38,11 +41,13 @@ impl<'a> RowWriter<'a> {
     pub(super) fn open(
         write: &'a WriteTransaction,
         compressor: &'a mut Compressor,
+        cipher: &'a Cipher,
     ) -> Result<Self, redb::Error> {
         Ok(Self {
             write,
             objects: write.open_table(OBJECTS)?,
             compressor,
+            cipher,
             used: HashMap::new(),
             gained: HashMap::new(),
         })
@@ -57,10 +62,12 @@ impl<'a> RowWriter<'a> {
     ) -> Result<(), redb::Error> {
         let key = (resource, &*key.namespace, &*key.name);
         let old = match object.map(|object| self.encode(resource, object)) {
-            Some(row) => self.objects.insert(key, &*row)?,
+            Some(row) => self.objects.insert(key, &*self.cipher.seal(row))?,
             None => self.objects.remove(key)?,
         };
-        if let Some((id, ..)) = old.as_ref().and_then(|row| split(row.value())) {
+        if let Some(row) = old
+            && let Some((id, ..)) = split(&decrypt(self.cipher, row.value())?)
+        {
             *self.gained.entry(id).or_default() -= 1;
         }
         Ok(())
@@ -98,7 +105,7 @@ impl<'a> RowWriter<'a> {
                 let (rows, json) = entry.value();
                 (rows, Bytes::copy_from_slice(json))
             });
-            let new = || used.remove(id).map(|json| (0, json));
+            let new = || used.remove(id).map(|json| (0, self.cipher.seal(json)));
             match stored.or_else(new) {
                 Some((rows, json)) if rows + gained > 0 => {
                     table.insert(id, (rows + gained, &*json))?
@@ -118,25 +125,30 @@ fn split(row: &[u8]) -> Option<(DictionaryId, usize, &[u8])> {
 }
 
 /// Decodes the rows of one database.
-pub(super) struct RowReader(HashMap<DictionaryId, Bytes>);
+pub(super) struct RowReader(HashMap<DictionaryId, Bytes>, Cipher);
 
 impl RowReader {
-    pub(super) fn open(read: &ReadTransaction) -> Result<Self, redb::Error> {
+    pub(super) fn open(read: &ReadTransaction, cipher: Cipher) -> Result<Self, redb::Error> {
         let table = match read.open_table(DICTIONARIES) {
-            Err(TableError::TableDoesNotExist(_)) => return Ok(Self(HashMap::new())),
+            Err(TableError::TableDoesNotExist(_)) => return Ok(Self(HashMap::new(), cipher)),
             table => table?,
         };
         let dictionaries = table.iter()?.map(|entry| {
             let (id, dictionary) = entry?;
-            Ok((*id.value(), Bytes::copy_from_slice(dictionary.value().1)))
+            let json = decrypt(&cipher, dictionary.value().1)?.into_owned();
+            Ok((*id.value(), json.into()))
         });
-        dictionaries.collect::<Result<_, _>>().map(Self)
+        Ok(Self(
+            dictionaries.collect::<Result<_, redb::Error>>()?,
+            cipher,
+        ))
     }
 
     /// Returns the JSON of a row, and its compressed form if it has one.
     pub(super) fn decode(&self, row: &[u8]) -> Result<(Bytes, Option<Compressed>), redb::Error> {
-        let Some((id, length, block)) = split(row) else {
-            return Ok((Bytes::copy_from_slice(row), None));
+        let row = decrypt(&self.1, row)?;
+        let Some((id, length, block)) = split(&row) else {
+            return Ok((row.into_owned().into(), None));
         };
         let missing = || redb::Error::Corrupted("a dictionary is missing".to_owned());
         let dictionary = self.0.get(&id).ok_or_else(missing)?.clone();
@@ -177,10 +189,10 @@ mod tests {
     fn the_database_has_exactly_the_dictionaries_that_its_rows_need() {
         let (database, mut random) = (database(), StdRng::seed_from_u64(1));
         let (mut compressor, mut expected) = (Compressor::default(), BTreeMap::new());
-        let mut counts = BTreeSet::new();
+        let (mut counts, cipher) = (BTreeSet::new(), Cipher::new(&[1; 32]));
         for round in 0..200 {
             let (write, mut next) = (database.begin_write().unwrap(), expected.clone());
-            let mut rows = RowWriter::open(&write, &mut compressor).unwrap();
+            let mut rows = RowWriter::open(&write, &mut compressor, &cipher).unwrap();
             let keeps = if round % 50 < 40 { 0.8 } else { 0.0 };
             for _ in 0..8 {
                 let object = object(random.random_range(..10), round / 3);
@@ -200,7 +212,10 @@ mod tests {
             expected = next;
 
             let read = database.begin_read().unwrap();
-            let (reader, table) = (RowReader::open(&read).unwrap(), read.open_table(OBJECTS));
+            let (reader, table) = (
+                RowReader::open(&read, cipher.clone()).unwrap(),
+                read.open_table(OBJECTS),
+            );
             let (mut found, mut needed) = (Vec::new(), BTreeSet::new());
             for row in table.unwrap().iter().unwrap() {
                 let (json, compressed) = reader.decode(row.unwrap().1.value()).unwrap();
@@ -219,8 +234,8 @@ mod tests {
     fn secrets_are_not_compressed() {
         for (resource, is_compressed) in [("configmaps", true), (SECRETS, false)] {
             let (database, mut compressor) = (database(), Compressor::default());
-            let write = database.begin_write().unwrap();
-            let mut rows = RowWriter::open(&write, &mut compressor).unwrap();
+            let (write, cipher) = (database.begin_write().unwrap(), Cipher::default());
+            let mut rows = RowWriter::open(&write, &mut compressor, &cipher).unwrap();
             for object in [object(1, 1), object(2, 1)] {
                 rows.set(resource, &object.key, Some(&object)).unwrap();
             }
@@ -230,7 +245,7 @@ mod tests {
 
     #[test]
     fn a_damaged_row_is_an_error() {
-        let reader = RowReader([([1; 32], Bytes::new())].into());
+        let reader = RowReader([([1; 32], Bytes::new())].into(), Cipher::default());
         for (id, expected) in [(2, "a dictionary is missing"), (1, "DB corrupted")] {
             let row = [&[COMPRESSED][..], &[id; 32], &[9, 0], &[0xff; 3]].concat();
             let error = reader.decode(&row).unwrap_err().to_string();

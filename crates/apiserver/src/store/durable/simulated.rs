@@ -16,6 +16,7 @@ use super::file::{Opened, initialise, load};
 use super::journal::Journal;
 use super::simulated_disk::{File, SimulatedDisk};
 use super::{DurableHandle, Failed, RETRY, Writer};
+use crate::encryption::{Cipher, Keyring};
 use crate::store::OpenError;
 use crate::store::cache::{Cache, State};
 use crate::store::change::{Write, WriteError};
@@ -33,15 +34,19 @@ pub(in crate::store) fn open(device: &SimulatedDisk) -> Result<Opened, OpenError
         let is_new = file.len()? == 0;
         let mut database = open_database(&file)?;
         if is_new {
-            initialise(&database, 1, std::iter::empty())?;
+            initialise(&database, 1, &Cipher::default(), std::iter::empty())?;
         }
         database.check_integrity()?;
         Ok::<_, redb::Error>(database)
     };
     let database = checked().map_err(|error| OpenError::damaged(path, error))?;
-    load(database, path, &mut Packer::default(), || {
-        Ok(Journal::new(journal))
-    })
+    load(
+        database,
+        path,
+        &mut Packer::default(),
+        &Keyring::default(),
+        || Ok(Journal::new(journal)),
+    )
 }
 
 /// Fills a new disk with these objects.
@@ -51,7 +56,14 @@ pub(crate) fn create(
     objects: Vec<(Arc<str>, Stored)>,
 ) -> Result<(), OpenError> {
     let [file, _] = device.files();
-    let filled = || initialise(&open_database(&file)?, revision, objects.into_iter());
+    let filled = || {
+        initialise(
+            &open_database(&file)?,
+            revision,
+            &Cipher::default(),
+            objects.into_iter(),
+        )
+    };
     filled().map_err(|error| OpenError::io(Path::new(NAME), error))
 }
 

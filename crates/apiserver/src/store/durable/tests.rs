@@ -11,6 +11,7 @@ use serde_json::json;
 use super::file::{Opened, initialise, load};
 use super::journal::{JOURNAL_BYTES, Journal};
 use super::*;
+use crate::encryption::Cipher;
 use crate::store::change::Change;
 use crate::store::packer::Packer;
 use crate::store::{Expect, ObjectKey, Scope, Store, Stored};
@@ -39,9 +40,13 @@ impl Drive {
             ..self.clone()
         };
         let path = Path::new("hub.redb");
-        load(self.open().unwrap(), path, &mut Packer::default(), || {
-            Ok(Journal::new(journal))
-        })
+        load(
+            self.open().unwrap(),
+            path,
+            &mut Packer::default(),
+            &Keyring::default(),
+            || Ok(Journal::new(journal)),
+        )
     }
 
     /// Returns the files as a crash would leave them.
@@ -99,7 +104,13 @@ impl StorageBackend for Drive {
 }
 
 fn empty_disk(drive: &Drive) -> Disk {
-    initialise(&drive.open().unwrap(), 1, std::iter::empty()).unwrap();
+    initialise(
+        &drive.open().unwrap(),
+        1,
+        &Cipher::default(),
+        std::iter::empty(),
+    )
+    .unwrap();
     drive.load().unwrap().disk
 }
 
@@ -109,6 +120,7 @@ fn store_on(disk: Drive) -> Store {
         empty_disk(&disk),
         PathBuf::from("hub.redb"),
         cache.clone(),
+        Keyring::default(),
         move |_| disk.open(),
     );
     Store {

@@ -62,6 +62,9 @@ pub enum PostgresError {
         /// The cause.
         source: tokio_postgres::Error,
     },
+    /// A row cannot be decrypted.
+    #[error(transparent)]
+    Key(#[from] crate::encryption::KeyError),
     /// A row does not hold an object.
     #[error("revision {revision}: {why}")]
     Damaged {

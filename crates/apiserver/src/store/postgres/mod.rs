@@ -9,6 +9,7 @@ mod hosts;
 mod identity;
 mod options;
 mod parameters;
+mod rekey;
 mod replica;
 mod schema;
 mod session;

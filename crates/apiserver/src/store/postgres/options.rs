@@ -15,6 +15,7 @@ use super::error::PostgresError;
 use super::hosts;
 use super::parameters::{self, Parameters};
 use super::tls::{Check, Verifier};
+use crate::encryption::Keyring;
 
 /// The values that muster accepts for the parameters that it reads itself.
 const ALLOWED: &[(&str, &[&str])] = &[
@@ -50,6 +51,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 pub struct Postgres {
     config: Box<Config>,
     parameters: Parameters,
+    pub(crate) keys: Keyring,
     /// The file with the password. It is read for every connection.
     pub password_file: Option<PathBuf>,
     /// The CAs that verify the server, instead of the system's. It is read for every connection.
@@ -102,6 +104,7 @@ impl Postgres {
         Ok(Self {
             config: Box::new(config),
             parameters,
+            keys: Keyring::default(),
             password_file: None,
             ca_file: None,
             timeout: Duration::from_secs(10),
@@ -118,6 +121,13 @@ impl Postgres {
     /// Fails if the password file or the CA file is unusable.
     pub fn check(&self) -> Result<(), PostgresError> {
         self.login().map(drop)
+    }
+
+    pub(crate) fn with_keys(&self, keys: &Keyring) -> Self {
+        Self {
+            keys: keys.clone(),
+            ..self.clone()
+        }
     }
 
     /// Reads the files.

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::error::PostgresError;
 use super::identity;
 use super::options::Postgres;
+use super::rekey::Rekey;
 use super::session::{LOG_ROWS, Session};
 use crate::resources::builtin::NAMESPACES;
 use crate::store::cache::Cache;
@@ -69,6 +70,7 @@ pub(super) struct Replica {
     requests: mpsc::Receiver<Request>,
     failure: watch::Sender<Option<String>>,
     batch: Batch,
+    rekey: Rekey,
     /// The highest revision that clients may have seen. The cache can be behind it after a failover.
     highest: u64,
 }
@@ -81,6 +83,7 @@ impl Replica {
         failure: watch::Sender<Option<String>>,
     ) -> Self {
         Self {
+            rekey: Rekey::new(&database.keys),
             database,
             cache,
             requests,
@@ -163,6 +166,13 @@ impl Replica {
                     }
                 }
             }
+            let mut wake_at = poll_at.min(compact_at);
+            if !is_failing {
+                match Box::pin(self.rekey.step(&session)).await {
+                    Ok(true) => wake_at = Instant::now(),
+                    outcome => outcome.map(drop).or_else(|error| self.tolerate(error))?,
+                }
+            }
             let known = self.cache.lock().revision;
             tokio::select! {
                 request = self.requests.recv() => self.batch.add(request),
@@ -172,7 +182,7 @@ impl Replica {
                         continue;
                     }
                 }
-                () = sleep_until(poll_at.min(compact_at)) => {}
+                () = sleep_until(wake_at) => {}
             }
             while !self.batch.is_full()
                 && let Ok(request) = self.requests.try_recv()

@@ -14,6 +14,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::error::PostgresError;
 use super::options::Postgres;
 use super::{hosts, identity, schema};
+use crate::encryption::Keyring;
+use crate::resources::builtin::NAMESPACES;
 use crate::store::cache::Objects;
 use crate::store::change::{Expect, ObjectId, Write};
 use crate::store::packer::Packer;
@@ -62,12 +64,12 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    fn of(row: &Row) -> Result<Self, PostgresError> {
+    fn of(row: &Row, keys: &Keyring) -> Result<Self, PostgresError> {
         Ok(Self {
             revision: row.try_get::<_, i64>(0)?.cast_unsigned(),
             resource: row.try_get::<_, &str>(1)?.into(),
             removed: row.try_get(2)?,
-            json: Bytes::copy_from_slice(row.try_get(3)?),
+            json: keys.open(row.try_get(3)?)?.into(),
         })
     }
 
@@ -98,10 +100,11 @@ pub(super) struct Committed {
 
 /// A connection to a database with the current schema.
 pub(super) struct Session {
-    client: Client,
+    pub(super) client: Client,
+    pub(super) keys: Keyring,
     commit: Statement,
     follow: Statement,
-    timeout: Duration,
+    pub(super) timeout: Duration,
     /// The last revision that any server has announced. It closes with the connection.
     pub(super) announced: watch::Receiver<u64>,
     _connection: AbortOnDropHandle<()>,
@@ -142,6 +145,7 @@ impl Session {
             commit: within(timeout, client.prepare(COMMIT)).await?,
             follow: within(timeout, client.prepare(FOLLOW)).await?,
             client,
+            keys: database.keys.clone(),
             timeout,
             announced,
             _connection: connection,
@@ -162,7 +166,12 @@ impl Session {
         fn column<'a, T>(writes: &[&'a Write], cell: impl Fn(&'a Write) -> T) -> Vec<T> {
             writes.iter().copied().map(cell).collect()
         }
-        let objects = column(writes, |write| write.draft.bytes());
+        let cipher = self.keys.current();
+        let objects = column(writes, |write| match &*write.id.resource {
+            // One of them is the store's identity, which is checked before any key.
+            NAMESPACES => write.draft.bytes(),
+            _ => cipher.seal(write.draft.bytes()),
+        });
         let expected = column(writes, |write| match write.expect {
             Expect::Absent => 0,
             Expect::AbsentInActiveNamespace => -1,
@@ -252,7 +261,9 @@ impl Session {
     ) -> Result<Option<Entry>, PostgresError> {
         tokio::task::consume_budget().await;
         let row = within(self.timeout, rows.try_next()).await?;
-        row.as_ref().map(Entry::of).transpose()
+        row.as_ref()
+            .map(|row| Entry::of(row, &self.keys))
+            .transpose()
     }
 
     /// Drops some old versions. Returns whether there may be more.
@@ -286,7 +297,7 @@ impl Session {
     }
 }
 
-async fn within<T, E: Into<PostgresError>>(
+pub(super) async fn within<T, E: Into<PostgresError>>(
     timeout: Duration,
     request: impl Future<Output = Result<T, E>>,
 ) -> Result<T, PostgresError> {

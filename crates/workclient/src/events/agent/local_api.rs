@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kube::Client;
 use muster_api::ClusterName;
-use muster_apiserver::{ApiServer, Storage};
+use muster_apiserver::{ApiServer, Keyring, Storage};
 use muster_cloudevents::bus::Bus;
 use muster_cloudevents::client::ClientOptions;
 use muster_cloudevents::work::{Form, WorkCodec};
@@ -66,7 +66,7 @@ impl AgentWorks {
     ///
     /// Fails if the cluster name is invalid in a topic or the file is unusable.
     pub async fn start(events: AgentEvents, bus: &dyn Bus) -> Result<Self, EventsError> {
-        let (mut works, session) = Self::open(events, bus).await?;
+        let (mut works, session) = Self::open(events, bus, Keyring::default()).await?;
         works.spawn(session);
         Ok(works)
     }
@@ -82,6 +82,7 @@ impl AgentWorks {
     pub(crate) async fn open(
         events: AgentEvents,
         bus: &dyn Bus,
+        keys: Keyring,
     ) -> Result<(Self, AgentSession), EventsError> {
         let codec = WorkCodec(events.form);
         let agent = Agent::new(events.agent, &*events.cluster, events.dialect, codec)?;
@@ -91,6 +92,7 @@ impl AgentWorks {
         };
         let is_on_disk = events.storage != Storage::Memory;
         let server = agent_store(events.storage)
+            .encryption(keys)
             .watch_history(WATCH_HISTORY)
             .build()
             .await?;

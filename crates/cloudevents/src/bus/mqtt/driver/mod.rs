@@ -71,6 +71,7 @@ impl Mqtt {
                 base: options,
                 alpn: Vec::new(),
                 password_file: None,
+                driver_file: None,
                 max_sent_bytes: usize::MAX,
             }),
         })
@@ -87,6 +88,14 @@ impl Mqtt {
     #[must_use]
     pub fn with_password_file(mut self, file: Option<PathBuf>) -> Self {
         Arc::make_mut(&mut self.options).password_file = file;
+        self
+    }
+
+    /// Reads the login and the certificates from this [driver file](super::DriverConfig) for each
+    /// connection.
+    #[must_use]
+    pub fn with_driver_file(mut self, file: Option<PathBuf>) -> Self {
+        Arc::make_mut(&mut self.options).driver_file = file;
         self
     }
 
@@ -125,7 +134,7 @@ struct Driver {
 }
 
 impl Driver {
-    async fn run(self) {
+    async fn run(mut self) {
         let mut tls = self.options.tls.clone().map(TlsSource::new);
         let policy = BackoffPolicy::new(self.options.initial_backoff, self.options.max_backoff);
         let mut backoff = Backoff::new(policy);
@@ -135,6 +144,10 @@ impl Driver {
         // each other never reach it.
         let stable_after = 3 * self.options.max_backoff;
         loop {
+            if let Some(options) = self.options.with_new_login() {
+                tls = options.tls.clone().map(TlsSource::new);
+                self.options = Arc::new(options);
+            }
             let started = Instant::now();
             let ended = session::run(
                 &self.options,

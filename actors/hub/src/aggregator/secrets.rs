@@ -1,0 +1,141 @@
+//! Takes snapshots of the Secrets that a set refers to, and reads and deletes the Secrets that the hub
+//! keeps for revisions. See [`muster_fleet::replicaset::Pins`].
+
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
+use kube::{Api, Client, ResourceExt};
+use muster_api::constants::SNAPSHOT_OF_LABEL;
+use muster_fleet::blueprint::{Blueprint, Variations};
+use muster_fleet::replicaset::{Pins, is_snapshot, owner_label, snapshot};
+use muster_runtime::supervision::{Backoff, BackoffPolicy};
+use serde_json::{Value, json};
+
+use crate::views::{ObjectName, SetView};
+use crate::write_error::WriteError;
+
+/// The state of the requests that keep a set's snapshots up to date.
+#[derive(Debug)]
+pub(super) struct Pinning {
+    pub(super) is_due: bool,
+    /// Set while a request or its backoff is under way.
+    pub(super) is_busy: bool,
+    pub(super) error: Option<String>,
+    pub(super) backoff: Backoff,
+}
+
+impl Default for Pinning {
+    fn default() -> Self {
+        Self {
+            is_due: false,
+            is_busy: false,
+            error: None,
+            backoff: Backoff::new(BackoffPolicy::REQUEST),
+        }
+    }
+}
+
+/// Creates the snapshots of changed Secrets, and names them in the set.
+pub(super) async fn pin(
+    client: Client,
+    set: Arc<SetView>,
+    blueprint: Arc<Blueprint>,
+) -> Result<(), WriteError> {
+    let namespace = set.namespace().unwrap_or_default();
+    let api: Api<Secret> = Api::namespaced(client.clone(), &namespace);
+    let (references, old) = (
+        &blueprint.variations().secret_refs,
+        Pins::read(&set.metadata),
+    );
+    let mut present = Vec::new();
+    for (index, reference) in references.iter().enumerate() {
+        let source = api
+            .get_opt(&reference.name)
+            .await
+            .map_err(WriteError::secret(index))?;
+        present.push((
+            &*reference.name,
+            source.map(|it| snapshot(&set.metadata, &it)),
+        ));
+    }
+    let new = old.next(
+        present
+            .iter()
+            .map(|(name, it)| (*name, it.as_ref().map(ResourceExt::name_any))),
+    );
+    for (index, (name, snapshot)) in present.iter().enumerate() {
+        match (snapshot, new.get(name)) {
+            (_, None) => return Err(WriteError::NoSecret(index, (*name).to_owned())),
+            (Some(snapshot), Some(pinned)) if snapshot.name_any() == *pinned => {
+                create(&api, snapshot)
+                    .await
+                    .map_err(WriteError::secret(index))?;
+            }
+            _ => {}
+        }
+    }
+    if new != old {
+        let patch = json!({"metadata": {"resourceVersion": set.resource_version(), "annotations": new.patch()}});
+        let sets: Api<SetView> = Api::namespaced(client, &namespace);
+        sets.patch_metadata(
+            &set.name_any(),
+            &PatchParams::default(),
+            &Patch::Merge(patch),
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+/// The name stands for the content, so a Secret that exists is right.
+pub(super) async fn create(api: &Api<Secret>, secret: &Secret) -> kube::Result<()> {
+    match api.create(&PostParams::default(), secret).await {
+        Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
+        created => created.map(drop),
+    }
+}
+
+/// Returns the data of the snapshot of each reference.
+pub(super) async fn read(
+    client: Client,
+    id: &ObjectName,
+    variations: &Variations,
+) -> Result<Vec<Value>, WriteError> {
+    let (api, mut all) = (Api::<Secret>::namespaced(client, &id.namespace), Vec::new());
+    let owner = owner_label(&id.namespace, &id.name);
+    for (index, reference) in variations.secret_refs.iter().enumerate() {
+        let missing = || WriteError::NoSnapshot(index, reference.name.clone());
+        let name = variations
+            .secret_snapshots
+            .get(&reference.name)
+            .ok_or_else(missing)?;
+        let found = api.get_opt(name).await.map_err(WriteError::secret(index))?;
+        let found = found.filter(|it| is_snapshot(it, &owner, &reference.name));
+        all.push(json!(found.ok_or_else(missing)?.data));
+    }
+    Ok(all)
+}
+
+/// Deletes the Secrets that the hub keeps for a set, except those that are `used`.
+pub(super) async fn delete_unused(
+    client: Client,
+    id: &ObjectName,
+    used: &[String],
+) -> Result<(), WriteError> {
+    let api: Api<Secret> = Api::namespaced(client, &id.namespace);
+    let owner = owner_label(&id.namespace, &id.name);
+    let selector = ListParams::default().labels(&format!("{SNAPSHOT_OF_LABEL}={owner}"));
+    let kept = api.list_metadata(&selector).await?;
+    for name in kept
+        .iter()
+        .map(ResourceExt::name_any)
+        .filter(|it| !used.contains(it))
+    {
+        match api.delete(&name, &DeleteParams::default()).await {
+            Err(kube::Error::Api(status)) if status.is_not_found() => {}
+            other => drop(other?),
+        }
+    }
+    Ok(())
+}

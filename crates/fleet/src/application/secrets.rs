@@ -1,0 +1,98 @@
+//! Moves the values of an application's Secrets out of its manifests, into Secrets on the hub.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use muster_api::constants::{DATA_FROM_ANNOTATION, SECRET_OF_LABEL};
+use muster_api::set_options::{SecretRef, SecretTarget, SetOptions};
+use muster_api::work::Manifest;
+use muster_work::manifest::Gvk;
+use muster_work::secrets::{UNRESOLVED, is_secret, without_data};
+use ring::digest::SHA256;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::blueprint::is_target;
+
+/// Collects the references of one set.
+pub(super) struct Extraction<'a> {
+    pub(super) set: &'a str,
+    pub(super) namespace: Option<&'a str>,
+    pub(super) owner: &'a str,
+    /// The options of the set, with its earlier references.
+    pub(super) options: &'a SetOptions,
+    pub(super) references: Vec<SecretRef>,
+    pub(super) secrets: Vec<Secret>,
+}
+
+/// Returns how the names of the Secrets start that `muster apply` writes for a set.
+pub fn secret_prefix(set: &str) -> String {
+    let stem = set.get(..200).unwrap_or(set).trim_end_matches(['.', '-']);
+    format!("{stem}-applied-")
+}
+
+/// Returns a short digest, for a name.
+pub(super) fn digest(text: &str) -> String {
+    hex::encode(&ring::digest::digest(&SHA256, text.as_ref()).as_ref()[..8])
+}
+
+impl Extraction<'_> {
+    /// Replaces the values in a manifest with a reference, if it is a Secret.
+    pub(super) fn add(&mut self, manifest: &mut Manifest) -> serde_json::Result<()> {
+        if !manifest.as_json().contains("\"Secret\"") {
+            return Ok(());
+        }
+        let mut object: Value = serde_json::from_str(manifest.as_json())?;
+        if !is_secret(Gvk::of(&object)) {
+            return Ok(());
+        }
+        let metadata = &object["metadata"];
+        let target = SecretTarget::deserialize(metadata)?;
+        let (prefix, data) = (secret_prefix(self.set), self.values(&object));
+        let name = if let Some(name) = metadata["annotations"][DATA_FROM_ANNOTATION].as_str() {
+            name.to_owned()
+        } else if data.as_ref().is_some_and(|it| !it.is_empty()) {
+            let name = prefix + &digest(&format!("{}\0{target:?}", self.set));
+            let mut secret = Secret {
+                data,
+                ..Secret::default()
+            };
+            secret.metadata.name = Some(name.clone());
+            secret.metadata.namespace = self.namespace.map(str::to_owned);
+            secret.metadata.labels =
+                Some([(SECRET_OF_LABEL.to_owned(), self.owner.to_owned())].into());
+            self.secrets.push(secret);
+            object = without_data(&object);
+            object["data"] = UNRESOLVED.into();
+            *manifest = Manifest::from_value(&object)?;
+            name
+        } else {
+            // A reference that was added by hand stays.
+            let earlier = self.options.secret_refs.iter().flatten();
+            let kept = earlier
+                .filter(|it| !it.name.starts_with(&prefix) && is_target(&it.target, &object));
+            self.references.extend(kept.cloned());
+            return Ok(());
+        };
+        self.references.push(SecretRef { name, target });
+        Ok(())
+    }
+
+    /// Returns `None` if the values must stay in the manifest: overrides or variables change them, or
+    /// they are invalid, which the cluster will say.
+    fn values(&self, secret: &Value) -> Option<BTreeMap<String, ByteString>> {
+        let mut overrides = self.options.overrides.iter().flatten();
+        if overrides
+            .any(|it| it.target.kind == "Secret" && secret["metadata"]["name"] == *it.target.name)
+            || self.options.substitute == Some(true) && secret.to_string().contains("${")
+        {
+            return None;
+        }
+        let secret = Secret::deserialize(secret).ok()?;
+        let mut data = secret.data.unwrap_or_default();
+        let texts = secret.string_data.into_iter().flatten();
+        data.extend(texts.map(|(key, text)| (key, ByteString(text.into_bytes()))));
+        Some(data)
+    }
+}

@@ -1,0 +1,198 @@
+//! What the sets and placements of a namespace may use: which clusters, and with whose rights.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_api::constants::{
+    DEFAULT_EXECUTOR, EXECUTOR_LABEL, KEEP_ANNOTATION, MANAGED_CLUSTER_TAINT_UNAVAILABLE,
+    MANAGED_CLUSTER_TAINT_UNREACHABLE, WORK_GROUP_NAME,
+};
+use serde_json::{Value, json};
+
+/// The namespace of the sets that create the teams' executors on their clusters.
+pub const EXECUTORS_NAMESPACE: &str = "muster-teams";
+const CLUSTER_GROUP: &str = "cluster.open-cluster-management.io";
+const RBAC: &str = "rbac.authorization.k8s.io/v1";
+
+/// The ManagedClusterSetBindings of a hub.
+#[derive(Debug, Default)]
+pub struct Bindings {
+    /// The namespaces of each cluster set that has any.
+    namespaces: BTreeMap<String, BTreeSet<String>>,
+    is_strict: bool,
+}
+
+impl Bindings {
+    /// Takes the namespace and the cluster set of each binding. With `is_strict`, a cluster whose
+    /// sets have no binding is closed to all namespaces, instead of open.
+    pub fn new(all: impl IntoIterator<Item = (String, String)>, is_strict: bool) -> Self {
+        let mut namespaces = BTreeMap::<_, BTreeSet<_>>::new();
+        for (namespace, set) in all {
+            namespaces.entry(set).or_default().insert(namespace);
+        }
+        Self {
+            namespaces,
+            is_strict,
+        }
+    }
+
+    /// Returns whether any cluster may be closed to any namespace.
+    pub fn restricts(&self) -> bool {
+        self.is_strict || !self.namespaces.is_empty()
+    }
+
+    /// Returns whether a namespace may use a cluster that is in these sets.
+    pub fn allows(&self, namespace: &str, sets: &[String]) -> bool {
+        let mut bound = sets
+            .iter()
+            .filter_map(|set| self.namespaces.get(set))
+            .peekable();
+        if bound.peek().is_none() {
+            return !self.is_strict;
+        }
+        bound.any(|namespaces| namespaces.contains(namespace))
+    }
+}
+
+/// Returns the `executor` of a work for a value of [`EXECUTOR_LABEL`].
+pub fn executor(label: &str) -> Value {
+    let (namespace, name) = label.split_once('.').unwrap_or((label, DEFAULT_EXECUTOR));
+    json!({"subject": {"type": "ServiceAccount",
+        "serviceAccount": {"namespace": namespace, "name": name}}})
+}
+
+/// Whose rights the works of a team have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Executor {
+    /// Those of the agents.
+    None,
+    /// Those of an administrator of one namespace, which has the team's name. A set creates it.
+    Own,
+    /// Those of the service account with this value of [`EXECUTOR_LABEL`].
+    Existing(String),
+}
+
+/// A team, for `muster team create`.
+#[derive(Debug)]
+pub struct Team<'a> {
+    /// The name of its namespace.
+    pub name: &'a str,
+    /// The cluster sets that it may use.
+    pub cluster_sets: &'a [String],
+    /// The kind and name of each RBAC subject.
+    pub members: Vec<(&'static str, String)>,
+    /// Its rights on the clusters.
+    pub executor: Executor,
+}
+
+impl Team<'_> {
+    /// Returns its objects on the hub. The members get their rights last.
+    pub fn objects(&self) -> Vec<Value> {
+        let mut own = namespace(self.name);
+        let mut all = Vec::new();
+        match &self.executor {
+            Executor::None => {}
+            Executor::Existing(label) => own["metadata"]["labels"] = json!({EXECUTOR_LABEL: label}),
+            Executor::Own => {
+                own["metadata"]["labels"] = json!({EXECUTOR_LABEL: self.name});
+                all.push(namespace(EXECUTORS_NAMESPACE));
+                all.extend(self.bindings(EXECUTORS_NAMESPACE));
+                all.extend(self.executor_set());
+            }
+        }
+        all.push(own);
+        all.extend(self.bindings(self.name));
+        all.extend(self.rights());
+        all
+    }
+
+    fn bindings(&self, namespace: &str) -> impl Iterator<Item = Value> {
+        self.cluster_sets.iter().map(move |set| {
+            json!({"apiVersion": format!("{CLUSTER_GROUP}/v1beta2"), "kind": "ManagedClusterSetBinding",
+                "metadata": {"namespace": namespace, "name": set}, "spec": {"clusterSet": set}})
+        })
+    }
+
+    fn executor_set(&self) -> [Value; 2] {
+        let mut home = namespace(self.name);
+        home["metadata"]["annotations"] = json!({KEEP_ANNOTATION: "true"});
+        let named = json!({"namespace": self.name, "name": DEFAULT_EXECUTOR});
+        let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": named});
+        let binding = json!({"apiVersion": RBAC, "kind": "RoleBinding", "metadata": named,
+            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "admin"},
+            "subjects": [{"kind": "ServiceAccount", "namespace": self.name, "name": DEFAULT_EXECUTOR}]});
+        let metadata = json!({"namespace": EXECUTORS_NAMESPACE, "name": self.name});
+        let tolerations = [
+            MANAGED_CLUSTER_TAINT_UNAVAILABLE,
+            MANAGED_CLUSTER_TAINT_UNREACHABLE,
+        ]
+        .map(|key| json!({"key": key, "operator": "Exists"}));
+        [
+            json!({"apiVersion": format!("{CLUSTER_GROUP}/v1beta1"), "kind": "Placement", "metadata": metadata,
+                "spec": {"clusterSets": self.cluster_sets, "tolerations": tolerations}}),
+            json!({"apiVersion": format!("{WORK_GROUP_NAME}/v1alpha1"), "kind": "ManifestWorkReplicaSet",
+                "metadata": metadata, "spec": {"placementRefs": [{"name": self.name}],
+                    "manifestWorkTemplate": {"workload": {"manifests": [home, account, binding]}}}}),
+        ]
+    }
+
+    fn rights(&self) -> [Value; 2] {
+        const READ: &[&str] = &["get", "list", "watch"];
+        const WRITE: &[&str] = &[
+            "get", "list", "watch", "create", "update", "patch", "delete",
+        ];
+        let rules = [
+            (WORK_GROUP_NAME, "manifestworkreplicasets", WRITE),
+            (CLUSTER_GROUP, "placements", WRITE),
+            (CLUSTER_GROUP, "placementdecisions", READ),
+            (CLUSTER_GROUP, "managedclustersetbindings", READ),
+            ("apps", "controllerrevisions", WRITE),
+            ("", "secrets", WRITE),
+            ("", "events", READ),
+            ("", "namespaces", &["get"]),
+        ];
+        let rules = rules.map(|(group, resource, verbs)| {
+            json!({"apiGroups": [group], "resources": [resource], "verbs": verbs})
+        });
+        let group = "rbac.authorization.k8s.io";
+        let subjects = self.members.iter();
+        let subjects =
+            subjects.map(|(kind, name)| json!({"apiGroup": group, "kind": kind, "name": name}));
+        let metadata = json!({"namespace": self.name, "name": "muster-team"});
+        [
+            json!({"apiVersion": RBAC, "kind": "Role", "metadata": metadata, "rules": rules}),
+            json!({"apiVersion": RBAC, "kind": "RoleBinding", "metadata": metadata,
+                "roleRef": {"apiGroup": group, "kind": "Role", "name": "muster-team"},
+                "subjects": subjects.collect::<Vec<_>>()}),
+        ]
+    }
+}
+
+fn namespace(name: &str) -> Value {
+    json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bound_cluster_is_closed_to_other_namespaces() {
+        // Bindings, the cluster's sets, and whether team a may use it without and with strictness.
+        for (bindings, sets, expected) in [
+            (&[][..], "global red", [true, false]),
+            (&[("b", "blue")], "global red", [true, false]),
+            (&[("b", "red")], "global red", [false, false]),
+            (&[("b", "red"), ("a", "blue")], "global red", [false, false]),
+            (&[("b", "red"), ("a", "red")], "global red", [true, true]),
+            (&[("b", "red"), ("a", "global")], "global red", [true, true]),
+            (&[("b", "global")], "global red", [false, false]),
+        ] {
+            let sets: Vec<_> = sets.split(' ').map(str::to_owned).collect();
+            let allows = [false, true].map(|is_strict| {
+                let all = bindings.iter().map(|(a, b)| ((*a).into(), (*b).into()));
+                Bindings::new(all, is_strict).allows("a", &sets)
+            });
+            assert_eq!(allows, expected, "{bindings:?}");
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Marks works as restored. An agent then knows that the generations after the mark may not be those
+//! that it has seen, however high they get.
+
+use std::process::ExitCode;
+
+use clap::Args;
+use futures::{StreamExt, TryStreamExt, stream};
+use kube::api::{ListParams, PartialObjectMeta, Patch, PatchParams};
+use kube::{Api, ResourceExt};
+use muster_api::constants::EPOCH_ANNOTATION;
+use muster_api::work::ManifestWork;
+use serde_json::json;
+
+use crate::cli::access::HubArgs;
+use crate::cli::client::pagination::list_each;
+use crate::cli::client::set::CONCURRENT_WRITES;
+use crate::cli::error::{CommandError, failed_to, finish};
+use crate::cli::output::print_line;
+use crate::runtime;
+
+/// One restore.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Epoch(u64);
+
+impl Epoch {
+    pub(super) fn new() -> Self {
+        Self(rand::random())
+    }
+
+    /// Returns the value of [`EPOCH_ANNOTATION`] for a work that was restored to a generation.
+    pub(super) fn mark(self, generation: Option<i64>) -> String {
+        format!("{}@{:x}", generation.unwrap_or_default(), self.0)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct NewEpochArgs {
+    #[command(flatten)]
+    hub: HubArgs,
+}
+
+impl NewEpochArgs {
+    pub(in crate::cli) fn run(self) -> ExitCode {
+        finish(runtime::block_on(Box::pin(self.mark_all())))
+    }
+
+    async fn mark_all(self) -> Result<(), CommandError> {
+        let (client, epoch, mut works) = (self.hub.client().await?, Epoch::new(), Vec::new());
+        let api = Api::<PartialObjectMeta<ManifestWork>>::all(client.clone());
+        let each = |it: PartialObjectMeta<_>| {
+            works.push((it.namespace(), it.name_any(), it.metadata.generation))
+        };
+        list_each(&api, &ListParams::default(), each)
+            .await
+            .map_err(failed_to("list ManifestWorks"))?;
+        let writes = stream::iter(&works).map(async |(cluster, name, generation)| {
+            let cluster = cluster.as_deref().unwrap_or_default();
+            let api = Api::<ManifestWork>::namespaced(client.clone(), cluster);
+            let patch = Patch::Merge(
+                json!({"metadata": {"annotations": {EPOCH_ANNOTATION: epoch.mark(*generation)}}}),
+            );
+            match api
+                .patch_metadata(name, &PatchParams::default(), &patch)
+                .await
+            {
+                Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
+                patched => patched
+                    .map(drop)
+                    .map_err(failed_to(format!("mark work {cluster}/{name}"))),
+            }
+        });
+        writes
+            .buffer_unordered(CONCURRENT_WRITES)
+            .try_collect::<()>()
+            .await?;
+        print_line(format_args!("marked {} works as restored", works.len()))
+    }
+}

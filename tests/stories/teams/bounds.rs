@@ -1,0 +1,160 @@
+//! A team's sets reach only its clusters, and only with its rights.
+
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use super::fixture::{Site, on_each_hub, path, reports, set};
+use crate::support::bed::{EDGE, HubKind};
+use crate::support::docs::{Shell, section};
+use crate::support::{Servers, Story};
+
+pub(super) fn stories() -> Vec<Story> {
+    on_each_hub![
+        the_page_on_teams_can_be_followed,
+        a_binding_closes_a_cluster_to_others_and_deletes_nothing,
+    ]
+}
+
+const SETS: &str = "manifestworkreplicasets";
+
+fn map(name: &str, text: &str) -> Value {
+    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"text": text}})
+}
+
+async fn the_page_on_teams_can_be_followed(servers: Arc<Servers>, hub: HubKind) -> Result<()> {
+    let site = Site::on(&servers, hub, "hub.require_bindings = true").await?;
+    let (team, dir) = (&site.namespace, site.bed.dir());
+    site.kubeconfig("ann")?;
+    std::fs::write(dir.join("web.yaml"), map("web", "one").to_string())?;
+    let shell = Shell::new(dir, &servers.kubectl()?, site.bed.hub_file())?;
+    let shell = shell.with("shop", team).with("edge-1", EDGE);
+    shell
+        .run(&section("docs/teams.md", "Create a team")?.lines())
+        .await?;
+    site.on_edge("configmaps", "web")
+        .has_data(json!({"text": "one"}))
+        .await?;
+
+    let root = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding",
+        "metadata": {"name": team}, "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": [{"kind": "User", "name": "ann"}]});
+    let apply = format!("apply root -n {team} -f - --all-clusters --target-namespace {team}");
+    site.runs("ann", 0, &apply, &root.to_string()).await?;
+    reports(&site.on_hub(team, SETS, "root"), "not allowed").await?;
+    let bindings = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
+    site.bed.live(bindings, team).is_absent().await?;
+
+    let apply = "apply web -f - --all-clusters";
+    site.bed
+        .exits(0, apply, &map("web", "two").to_string())
+        .await?;
+    reports(
+        &site.on_hub("default", "placements", "web"),
+        "ClustersNotBound",
+    )
+    .await?;
+
+    for name in ["web", "root"] {
+        site.runs("ann", 0, &format!("delete {name} -n {team}"), "")
+            .await?;
+    }
+    site.on_edge("configmaps", "web").disappears().await
+}
+
+async fn a_binding_closes_a_cluster_to_others_and_deletes_nothing(
+    servers: Arc<Servers>,
+    hub: HubKind,
+) -> Result<()> {
+    let site = Site::on(&servers, hub, "").await?;
+    site.bed.register("far").await?;
+    site.move_cluster(EDGE, "blue").await?;
+    let apply = async |name: &str, text: &str| {
+        let line = format!(
+            "apply {name} -f - --all-clusters --target-namespace {}",
+            site.namespace
+        );
+        site.bed.exits(0, &line, &map(name, text).to_string()).await
+    };
+    apply("old", "one").await?;
+    let old = site.on_edge("configmaps", "old");
+    let before = old.has_data(json!({"text": "one"})).await?;
+
+    site.bed
+        .exits(0, "team create blue --cluster-set blue --no-executor", "")
+        .await?;
+    let barred = "no updates for 1 cluster, first edge";
+    reports(&site.on_hub("default", SETS, "old"), barred).await?;
+    apply("old", "two").await?;
+    apply("new", "two").await?;
+    let placement = reports(
+        &site.on_hub("default", "placements", "new"),
+        "ClustersNotBound",
+    )
+    .await?;
+    ensure!(
+        placement["status"]["numberOfSelectedClusters"] == 1,
+        "{placement}"
+    );
+
+    let mut manifest = map("forged", "two");
+    manifest["metadata"]["namespace"] = json!(site.namespace);
+    forge(&site, &manifest).await?;
+    reports(&site.on_hub("default", SETS, "forged"), barred).await?;
+    let works = |cluster| site.all(cluster, "manifestworks");
+    let have_two = |it: &Value| {
+        it["items"].as_array().is_some_and(|all| {
+            all.len() == 3
+                && all
+                    .iter()
+                    .all(|it| it["spec"].to_string().contains("\"two\""))
+        })
+    };
+    works("far").is("be updated", have_two).await?;
+    let kept = works(EDGE).get().await?;
+    ensure!(kept["items"].as_array().map(Vec::len) == Some(1), "{kept}");
+    ensure!(kept["items"][0]["metadata"]["generation"] == 1, "{kept}");
+
+    site.bed
+        .exits(
+            0,
+            "team create default --cluster-set blue --no-executor",
+            "",
+        )
+        .await?;
+    let after = old.has_data(json!({"text": "two"})).await?;
+    ensure!(after["metadata"]["uid"] == before["metadata"]["uid"]);
+    site.on_edge("configmaps", "new").appears().await.map(drop)
+}
+
+/// Writes a set, and a decision for both clusters. Its placement is invalid, so that decision stays.
+async fn forge(site: &Site, manifest: &Value) -> Result<()> {
+    const GROUP: &str = "cluster.open-cluster-management.io";
+    let (api, placement) = (
+        format!("{GROUP}/v1beta1"),
+        site.on_hub("default", "placements", "forged"),
+    );
+    let invalid = json!({"requiredClusterSelector": {"celSelector": {"celExpressions": ["("]}}});
+    placement
+        .create(
+            &json!({"apiVersion": api, "kind": "Placement", "metadata": {"name": "forged"},
+        "spec": {"predicates": [invalid]}}),
+        )
+        .await?;
+    let decision = site.on_hub("default", "placementdecisions", "forged");
+    let labels = json!({format!("{GROUP}/placement"): "forged", format!("{GROUP}/decision-group-index"): "0"});
+    decision
+        .create(&json!({"apiVersion": api, "kind": "PlacementDecision",
+        "metadata": {"name": "forged", "labels": labels}}))
+        .await?;
+    let clusters = [EDGE, "far"].map(|name| json!({"clusterName": name, "reason": ""}));
+    decision.set_status(json!({"decisions": clusters})).await?;
+    let spec = json!({"placementRefs": [{"name": "forged"}],
+        "manifestWorkTemplate": {"workload": {"manifests": [manifest]}}});
+    site.rest
+        .post(&path("default", SETS), &set("forged", &spec))
+        .await?
+        .created()
+        .map(drop)
+}

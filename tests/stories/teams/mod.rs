@@ -1,0 +1,19 @@
+//! Several teams on one hub, and Secrets that stay secret.
+
+mod bounds;
+mod encryption;
+mod fixture;
+mod rights;
+mod secrets;
+
+use crate::support::Story;
+
+pub(crate) fn stories() -> Vec<Story> {
+    let all = [
+        secrets::stories(),
+        encryption::stories(),
+        bounds::stories(),
+        rights::stories(),
+    ];
+    all.into_iter().flatten().collect()
+}
