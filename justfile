@@ -40,9 +40,9 @@ package *args:
 book:
     .ci/book
 
-# Run the benchmarks of the given goals, such as P4, or all of them.
-bench *goals:
-    benches/run {{goals}}
+# Run the given benchmarks, or all of them.
+bench *names:
+    benches/run {{names}}
 
 # Regenerate deploy/crds from the API types.
 crds:

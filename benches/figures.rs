@@ -1,37 +1,41 @@
-//! The benches: `figures BENCH [GOAL…]` runs one and prints its figures, all or those of the goals.
+//! The benches: `figures BENCH` runs one and prints its figures.
 //!
 //! Use `benches/run` to run them. Each bench has its own file.
 
-mod api_server;
-mod builds;
-mod encryption;
-mod event_hub;
-mod event_resync;
-mod event_rollout;
-mod event_throughput;
-mod feedback_burst;
-mod feedback_latency;
-mod grpc;
-mod guarded_rollout;
-mod idle_agent;
-mod irrelevant_changes;
-mod joining;
-mod large_set;
-mod many_agents;
-mod many_sets;
-mod many_sockets;
-mod outage;
-mod real_agent;
+mod agent {
+    pub(crate) mod feedback_latency;
+    pub(crate) mod idle_agent;
+    pub(crate) mod real_agent;
+    pub(crate) mod spec_delivery;
+}
+mod hub {
+    pub(crate) mod guarded_rollout;
+    pub(crate) mod joining;
+    pub(crate) mod large_set;
+    pub(crate) mod many_sets;
+    pub(crate) mod outage;
+    pub(crate) mod rollout;
+    pub(crate) mod scale;
+}
+mod program {
+    pub(crate) mod builds;
+    pub(crate) mod startup;
+}
+mod storage {
+    pub(crate) mod api_server;
+    pub(crate) mod encryption;
+    pub(crate) mod stores;
+}
+mod transports {
+    pub(crate) mod event_hub;
+    pub(crate) mod event_resync;
+    pub(crate) mod grpc;
+}
+mod watch_rules {
+    pub(crate) mod rule_sinks;
+    pub(crate) mod rules;
+}
 mod results;
-mod rollout;
-mod rule_sinks;
-mod rules;
-mod scale;
-mod spec_delivery;
-mod startup;
-mod status_event;
-mod status_latency;
-mod stores;
 mod support;
 #[path = "../tests/support/mod.rs"]
 #[allow(
@@ -41,7 +45,6 @@ mod support;
     reason = "made for the stories; a bench needs the servers alone"
 )]
 mod tests_support;
-mod watched_objects;
 
 use anyhow::{Result, bail};
 
@@ -53,46 +56,33 @@ fn main() -> Result<()> {
     // cargo adds `--bench`.
     let bench = std::env::args().skip(1).find(|arg| !arg.starts_with('-'));
     match bench.as_deref() {
-        Some("api_server") => api_server::run(),
-        Some("builds") => builds::run(),
-        Some("event_hub") => event_hub::run(),
-        Some("event_resync") => event_resync::run(),
-        Some("event_rollout") => event_rollout::run(),
-        Some("event_throughput") => event_throughput::run(),
-        Some("feedback_burst") => feedback_burst::run(),
-        Some("feedback_latency") => feedback_latency::run(),
-        Some("grpc") => grpc::run(),
-        Some("guarded_rollout") => guarded_rollout::run(),
-        Some("idle_agent") => idle_agent::run(),
-        Some("irrelevant_changes") => irrelevant_changes::run(),
-        Some("joining") => joining::run(),
-        Some("large_set") => large_set::run(),
-        Some("many_agents") => many_agents::run(),
-        Some("many_sockets") => many_sockets::run(),
-        Some("real_agent") => real_agent::run(),
-        Some("rollout") => rollout::run(),
-        Some("rule_sinks") => rule_sinks::run(),
-        Some("rules") => rules::run(),
-        Some("many_sets") => many_sets::run(),
-        Some("outage") => outage::run(),
-        Some("scale") => scale::run(),
-        Some("spec_delivery") => spec_delivery::run(),
-        Some("startup") => startup::run(),
-        Some("status_event") => {
-            status_event::run();
-            Ok(())
-        }
-        Some("status_latency") => status_latency::run(),
-        Some("encryption") => encryption::run(),
-        Some("stores") => stores::run(),
-        Some("watched_objects") => watched_objects::run(),
+        Some("feedback_latency") => agent::feedback_latency::run(),
+        Some("idle_agent") => agent::idle_agent::run(),
+        Some("real_agent") => agent::real_agent::run(),
+        Some("spec_delivery") => agent::spec_delivery::run(),
+        Some("guarded_rollout") => hub::guarded_rollout::run(),
+        Some("joining") => hub::joining::run(),
+        Some("large_set") => hub::large_set::run(),
+        Some("many_sets") => hub::many_sets::run(),
+        Some("outage") => hub::outage::run(),
+        Some("rollout") => hub::rollout::run(),
+        Some("scale") => hub::scale::run(),
+        Some("builds") => program::builds::run(),
+        Some("startup") => program::startup::run(),
+        Some("api_server") => storage::api_server::run(),
+        Some("encryption") => storage::encryption::run(),
+        Some("stores") => storage::stores::run(),
+        Some("event_hub") => transports::event_hub::run(),
+        Some("event_resync") => transports::event_resync::run(),
+        Some("grpc") => transports::grpc::run(),
+        Some("rule_sinks") => watch_rules::rule_sinks::run(),
+        Some("rules") => watch_rules::rules::run(),
         Some("results") => results::run(),
         // The child processes of benches.
-        Some(many_sockets::BROKER) => many_sockets::run_broker(),
-        Some(grpc::HUB) => grpc::run_hub(),
-        Some(stores::STORE) => stores::run_store(),
-        Some(large_set::HUB) => large_set::run_hub(),
-        Some(scale::HUB) => scale::run_hub(),
+        Some(transports::grpc::HUB) => transports::grpc::run_hub(),
+        Some(storage::stores::STORE) => storage::stores::run_store(),
+        Some(hub::large_set::HUB) => hub::large_set::run_hub(),
+        Some(hub::scale::HUB) => hub::scale::run_hub(),
         Some(support::agent::ARGUMENT) => support::agent::run(),
         Some(support::api_process::ARGUMENT) => support::api_process::run(),
         Some(support::event_side::ARGUMENT) => support::event_side::run(),

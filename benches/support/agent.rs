@@ -37,12 +37,10 @@ pub const EVENTS_FILE: &str = "events.log";
 /// The CPU time that a slowed agent wastes on each usage query.
 const WASTED_PER_QUERY: usize = 16 << 20;
 
-/// The snapshot counters that can be queried: passes, works that skip their polls, and events of
-/// subscribed objects.
+/// The snapshot counters that can be queried: passes, and works that skip their polls.
 const PASSES: &str = "passes";
 const SETTLED: &str = "settled";
-const OBSERVATIONS: &str = "wanted";
-const COUNTS: [&str; 3] = [PASSES, SETTLED, OBSERVATIONS];
+const COUNTS: [&str; 2] = [PASSES, SETTLED];
 
 /// Timeout for the snapshot of a busy work.
 const REPORT_LIMIT: Duration = Duration::from_secs(5);
@@ -248,11 +246,6 @@ impl Agent {
     /// Returns the number of works that skip their polls.
     pub async fn settled(&mut self) -> Result<u64> {
         self.0.command(SETTLED).await
-    }
-
-    /// Returns the number of events for subscribed objects.
-    pub async fn observations(&mut self) -> Result<u64> {
-        self.0.command(OBSERVATIONS).await
     }
 
     /// Sets its poll interval.

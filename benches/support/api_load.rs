@@ -1,7 +1,6 @@
 //! The requests of the API bench. Responses are not decoded, because the client shares the CPUs.
 
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -13,8 +12,7 @@ use kube::Client;
 use kube::client::Body;
 use memchr::memmem;
 use serde_json::json;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 
 use super::machine::millis;
@@ -273,38 +271,4 @@ impl Load {
             .find_map(|line| line.strip_prefix("process_resident_memory_bytes "));
         Ok(value.context("no memory metric")?.parse()?)
     }
-}
-
-/// Like [`Load::watch`] without a request, TLS, HTTP or a server: what the disk and the kernel
-/// take.
-pub async fn watch_floor(dir: &std::path::Path, watchers: usize) -> Result<f64> {
-    const EVENT: [u8; 1600] = [b'x'; 1600];
-    let (file, listener) = (
-        tempfile::tempfile_in(dir)?,
-        TcpListener::bind("127.0.0.1:0").await?,
-    );
-    let (mut readers, mut writers, mut times) = (Vec::new(), Vec::new(), Vec::new());
-    for _ in 0..watchers {
-        readers.push((TcpStream::connect(listener.local_addr()?).await?, EVENT));
-        let (writer, _) = listener.accept().await?;
-        writer.set_nodelay(true)?;
-        writers.push(writer);
-    }
-    for _ in 0..CHANGES {
-        let begin = Instant::now();
-        file.write_all_at(&EVENT, 0)?;
-        file.sync_data()?;
-        let writing = tokio::spawn(async move {
-            for writer in &mut writers {
-                writer.write_all(&EVENT).await?;
-            }
-            anyhow::Ok(writers)
-        });
-        for (reader, buffer) in &mut readers {
-            reader.read_exact(buffer).await?;
-        }
-        times.push(millis(begin.elapsed()));
-        writers = writing.await??;
-    }
-    Ok(percentile(&times, 0.99))
 }

@@ -1,7 +1,7 @@
-//! Bare MQTT messages, QoS 1, through the same driver as works: the floor of everything over a broker.
+//! A baseline: bare MQTT messages, QoS 1, through the same driver as works.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -22,8 +22,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// One publisher, and subscribers that discard messages.
 pub struct Bare {
-    /// Sends messages without waiting for the subscribers.
-    pub publisher: Publisher,
+    publisher: Publisher,
     /// Its end is the end of the connection.
     _events: mpsc::Receiver<BusEvent>,
     topics: Vec<String>,
@@ -35,19 +34,11 @@ pub struct Bare {
 #[derive(Default)]
 struct Received {
     missing: AtomicUsize,
-    /// What the subscribers do with a message before they discard it.
-    read: Mutex<Option<fn(&Message)>>,
     all: Notify,
 }
 
 impl Received {
-    fn read(&self) -> MutexGuard<'_, Option<fn(&Message)>> {
-        self.read.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn add(&self, message: &Message) {
-        let read = *self.read();
-        read.inspect(|read| read(message));
+    fn add(&self) {
         if self.missing.fetch_sub(1, Ordering::SeqCst) == 1 {
             self.all.notify_one();
         }
@@ -69,19 +60,6 @@ async fn open(broker: &str, client_id: &str, filters: Vec<String>) -> Result<Con
 impl Bare {
     /// Connects to a broker, with this many listeners.
     pub async fn start(broker: &str, listeners: usize) -> Result<Self> {
-        Self::on_topics(broker, listeners, |id, number| {
-            Ok(format!("{id}/clusters/c{number}/events"))
-        })
-        .await
-    }
-
-    /// Like [`Self::start`], with the topic that `topic_of` returns for this instance's ID and each
-    /// listener's number.
-    pub async fn on_topics(
-        broker: &str,
-        listeners: usize,
-        topic_of: impl Fn(&str, usize) -> Result<String>,
-    ) -> Result<Self> {
         // Several of them may share a broker.
         static STARTED: AtomicUsize = AtomicUsize::new(0);
         let id = format!("bare{}", STARTED.fetch_add(1, Ordering::Relaxed));
@@ -89,15 +67,15 @@ impl Bare {
         let mut topics = Vec::new();
         let mut tasks = JoinSet::new();
         for number in 0..listeners {
-            let topic = topic_of(&id, number)?;
+            let topic = format!("{id}/clusters/c{number}/events");
             let client_id = format!("{id}-listener-{number}");
             let mut connection = open(broker, &client_id, vec![topic.clone()]).await?;
             topics.push(topic);
             let delivered = Arc::clone(&delivered);
             tasks.spawn(async move {
                 while let Some(event) = connection.events.recv().await {
-                    if let BusEvent::Message(delivery) = event {
-                        delivered.add(&delivery.message);
+                    if matches!(event, BusEvent::Message(_)) {
+                        delivered.add();
                     }
                 }
             });
@@ -112,14 +90,8 @@ impl Bare {
         })
     }
 
-    /// Makes [`Self::received`] wait for this many messages, from any publisher.
-    pub fn expect(&self, count: usize, read: Option<fn(&Message)>) {
-        *self.delivered.read() = read;
-        self.delivered.missing.store(count, Ordering::SeqCst);
-    }
-
     /// Waits until the listeners have the expected messages.
-    pub async fn received(&self) -> Result<()> {
+    async fn received(&self) -> Result<()> {
         let delivered = tokio::time::timeout(WAIT_TIMEOUT, self.delivered.all.notified());
         delivered.await.with_context(|| {
             let missing = self.delivered.missing.load(Ordering::SeqCst);
@@ -130,23 +102,13 @@ impl Bare {
     /// Publishes to the subscribers in turn. Returns the seconds until all messages are
     /// acknowledged and received.
     pub async fn send(&self, message: &Message, count: usize) -> Result<f64> {
-        self.exchange(|| message.clone(), None, count).await
-    }
-
-    /// Like [`Self::send`], for messages that take work to make and to read.
-    pub async fn exchange(
-        &self,
-        make: impl Fn() -> Message,
-        read: Option<fn(&Message)>,
-        count: usize,
-    ) -> Result<f64> {
         ensure!(count > 0, "nothing to send");
-        self.expect(count, read);
+        self.delivered.missing.store(count, Ordering::SeqCst);
         let begin = Instant::now();
         let publish = |topic: &String| {
             let outgoing = Outgoing {
                 topic: topic.clone(),
-                message: make(),
+                message: message.clone(),
             };
             self.publisher.publish(outgoing)
         };

@@ -8,31 +8,26 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use actix::Addr;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use futures::{StreamExt, TryStreamExt, stream};
-use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
-use kube::api::{ListParams, Patch, PatchParams, PostParams, Request, WatchParams};
+use k8s_openapi::api::core::v1::Namespace;
+use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWork, RawManifestWork};
 use muster_apiserver::Storage;
-use muster_cloudevents::bus::{Bus, Loopback};
 use muster_hub::WorkSource;
 use muster_runtime::supervision::Snapshot;
-use muster_workclient::events::{AgentWorks, EventLink, SourceMessage, SourceSession};
-use serde::de::IgnoredAny;
+use muster_workclient::events::{AgentWorks, EventLink};
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::bare_agent::watch_events;
-use super::bare_ping::BarePing;
 use super::events::{
     Counted, Meter, SOURCE, Traffic, agent_events, agent_of, mqtt, source_session,
 };
-use super::process::{self, Process, Usage};
+use super::process::{self, Process};
 use super::{fixtures, hub, machine, servers, slow};
 
 /// The program's argument that makes it a side.
@@ -62,8 +57,6 @@ pub struct State {
     pub reported: usize,
     /// The latest time from a `ping` on the hub until the work was here, and how many there were.
     pub ping: (Duration, usize),
-    /// The same for a bare patch at the same time, its watch event and a bare message.
-    pub bare_ping: (Duration, usize),
     /// Current resident memory.
     pub resident_kib: u64,
     /// Peak resident memory since the last reset.
@@ -99,7 +92,6 @@ pub fn run() -> Result<()> {
             ("fill", [file, works]) => fill(Path::new(file), works.parse()?).await,
             ("restart", [file, broker]) => restart(begun, file.into(), Some(broker)).await,
             ("list", [file]) => restart(begun, file.into(), None).await,
-            ("index", []) => index().await,
             other => bail!("no such side: {other:?}"),
         }
     })
@@ -179,7 +171,6 @@ async fn serve_commands(
     link: &EventLink,
     meter: &Meter,
     tally: &Tally,
-    bare: &BarePing,
     mut other: impl AsyncFnMut(&str) -> Result<()>,
 ) -> Result<()> {
     let mut commands = process::commands();
@@ -204,7 +195,6 @@ async fn serve_commands(
             done: tally.done.load(Ordering::SeqCst),
             reported: tally.reported.load(Ordering::SeqCst),
             ping: tally.ping().1,
-            bare_ping: bare.latest(),
             resident_kib: machine::resident_kib()?,
             peak_kib: machine::peak_kib()?,
         };
@@ -248,55 +238,12 @@ pub async fn hub_with_works(works: usize) -> Result<Client> {
     Ok(client)
 }
 
-/// Gives each of these works a status with this number, and waits until a watch has shown them all.
-/// Decodes neither the responses nor the events.
-pub async fn write_statuses(client: &Client, works: usize, number: usize) -> Result<()> {
-    let mut status = fixtures::event_status(1);
-    status["conditions"][0]["message"] = json!(number.to_string());
-    let patch = RawValue::from_string(json!({"status": status}).to_string())?;
-    let api: Api<ManifestWork> = Api::namespaced(client.clone(), CLUSTER);
-    let list = api.list_metadata(&ListParams::default().limit(1)).await?;
-    let version = list.metadata.resource_version.unwrap_or_default();
-    let request = Request::new(api.resource_url()).watch(&WatchParams::default(), &version)?;
-    let events = watch_events::<IgnoredAny>(client, request).await?;
-    let echoes = tokio::spawn(events.take(works).count());
-    let write = async |number| -> Result<()> {
-        let (name, params) = (work_name(number), PatchParams::default());
-        let request = Request::new(api.resource_url());
-        let request = request.patch_subresource("status", &name, &params, &Patch::Merge(&patch))?;
-        let client = client.clone();
-        tokio::spawn(async move { client.request_text(request).await }).await??;
-        Ok(())
-    };
-    stream::iter((0..works).map(write))
-        .buffer_unordered(CONCURRENCY)
-        .try_collect::<()>()
-        .await?;
-    ensure!(echoes.await? == works, "the watch has ended");
-    Ok(())
-}
-
-/// Creates the ConfigMap [`PING`], and sends a bare message whenever a watch shows it changed.
-async fn relay_pings(client: Client, bare: &BarePing) -> Result<Api<ConfigMap>> {
-    let api: Api<ConfigMap> = Api::namespaced(client, CLUSTER);
-    let map = serde_json::from_value(json!({"metadata": {"name": PING}}))?;
-    api.create(&PostParams::default(), &map).await?;
-    let maps = watcher(api.clone(), watcher::Config::default()).default_backoff();
-    bare.send_each(maps.applied_objects().filter_map(async |map| {
-        let nanos = map.ok()?.annotations().get(PING)?.parse().ok()?;
-        Some(Duration::from_nanos(nanos))
-    }));
-    Ok(api)
-}
-
 async fn hub(broker: &str, works: usize) -> Result<()> {
     let client = hub_with_works(works).await?;
     let api: Api<ManifestWork> = Api::namespaced(client.clone(), CLUSTER);
     let (meter, tally) = (Arc::new(Meter::default()), Arc::new(Tally::default()));
     let mut session = source_session(client.clone())?;
     let (counted, at) = (Arc::clone(&tally), Arc::clone(&meter));
-    let bare = BarePing::start(broker, false)?;
-    let bare_pings = relay_pings(client.clone(), &bare).await?;
     let mut events = watch(client).inspect(move |step| {
         if let watcher::Event::InitApply(work) | watcher::Event::Apply(work) = step {
             counted.seen(work, &at);
@@ -307,15 +254,12 @@ async fn hub(broker: &str, works: usize) -> Result<()> {
     let link = session.join(&bus);
     tokio::spawn(session.run(events));
     let mut image = 0;
-    serve_commands(&link, &meter, &tally, &bare, async |command| {
+    serve_commands(&link, &meter, &tally, async |command| {
         if command == "ping" {
             let now = machine::monotonic().as_nanos().to_string();
             let patch = Patch::Merge(json!({"metadata": {"annotations": {PING: now}}}));
             let (name, params) = (work_name(0), PatchParams::default());
-            tokio::try_join!(
-                api.patch(&name, &params, &patch),
-                bare_pings.patch(PING, &params, &patch)
-            )?;
+            api.patch(&name, &params, &patch).await?;
             return Ok(());
         }
         let count: usize = command
@@ -350,8 +294,7 @@ async fn agent(broker: &str) -> Result<()> {
     let works = AgentWorks::start(agent_events(CLUSTER), &bus).await?;
     let api = Api::namespaced(works.client(), CLUSTER);
     tokio::spawn(apply(api.clone(), Arc::clone(&tally), Arc::clone(&meter)));
-    let bare = BarePing::start(broker, true)?;
-    serve_commands(works.link(), &meter, &tally, &bare, async |command| {
+    serve_commands(works.link(), &meter, &tally, async |command| {
         let number = command
             .strip_prefix("report ")
             .context("an agent reports")?;
@@ -507,59 +450,6 @@ async fn source_state(source: &Addr<WorkSource>, is_done: fn(&Value) -> bool) ->
     }
 }
 
-/// A hub's index of works that are in no API.
-pub struct Index {
-    session: SourceSession,
-    link: EventLink,
-    ballast: Vec<Vec<u8>>,
-}
-
-impl Index {
-    /// Starts an empty one.
-    pub async fn start() -> Result<Self> {
-        let mut session = source_session(servers::hub_api().await?.uncounted_client())?;
-        session.handle(SourceMessage::ListFinished);
-        Ok(Self {
-            link: session.join(&Loopback::new() as &dyn Bus),
-            session,
-            ballast: Vec::new(),
-        })
-    }
-
-    /// Adds this many works.
-    pub async fn add(&mut self, count: usize) -> Result<()> {
-        let known = self.session.works();
-        for number in known..known + count {
-            let work = settled(number)?.to_string();
-            let event = watcher::Event::Apply(serde_json::from_str(&work)?);
-            if let Some(message) = self.session.store().summarize(event) {
-                self.session.handle(message);
-            }
-            if slow::injected() {
-                self.ballast.push(vec![1_u8; 1 << 10]);
-            }
-        }
-        // Nothing of them can be sent.
-        while self.link.waiting() > 0 {
-            sleep(Duration::from_millis(5)).await;
-        }
-        Ok(())
-    }
-}
-
-/// Keeps an [`Index`]: `add COUNT` adds this many works.
-async fn index() -> Result<()> {
-    let mut index = Index::start().await?;
-    let mut commands = process::commands();
-    while let Some(command) = commands.recv().await {
-        index
-            .add(command.strip_prefix("add ").context("odd")?.parse()?)
-            .await?;
-        println!("{}", serde_json::to_string(&Usage::now()?)?);
-    }
-    Ok(())
-}
-
 /// A handle to the child process.
 pub struct EventSide(Process);
 
@@ -593,10 +483,5 @@ impl EventSide {
     /// The same when all works have been sent.
     pub async fn sent(&mut self) -> Result<Started> {
         self.0.command("sent").await
-    }
-
-    /// Adds this many works to an index.
-    pub async fn add(&mut self, works: usize) -> Result<Usage> {
-        self.0.command(&format!("add {works}")).await
     }
 }

@@ -6,14 +6,12 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::rounds::Ratio;
-use super::size::SMOKE_RUN;
 use super::{gates, slow};
 
 /// One measured number beside its baseline.
 #[derive(Debug, Clone, Serialize)]
 pub struct Figure {
     bench: String,
-    goal: &'static str,
     #[serde(rename = "figure")]
     name: String,
     value: f64,
@@ -22,44 +20,23 @@ pub struct Figure {
     baseline_is: Option<String>,
     /// How many times better than the baseline.
     ratio: Option<f64>,
-    /// `None` where the goal has no number for this figure.
-    met: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    floor: Option<Floor>,
     /// Whether it has passed its gate, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     gate: Option<bool>,
     params: Value,
 }
 
-/// What the unavoidable part of the work costs by itself, in the same run.
-#[derive(Debug, Clone, Serialize)]
-struct Floor {
-    value: f64,
-    is: &'static str,
-    /// The figure's target. It is out of reach if it is below the floor.
-    target: f64,
-}
-
 impl Figure {
-    /// A number without a baseline or a verdict.
-    pub fn new(
-        goal: &'static str,
-        name: impl Into<String>,
-        value: f64,
-        unit: &'static str,
-    ) -> Self {
+    /// A number without a baseline.
+    pub fn new(name: impl Into<String>, value: f64, unit: &'static str) -> Self {
         Self {
             bench: String::new(),
-            goal,
             name: name.into(),
             value: rounded(value),
             unit,
             baseline: None,
             baseline_is: None,
             ratio: None,
-            met: None,
-            floor: None,
             gate: None,
             params: json!({}),
         }
@@ -100,28 +77,6 @@ impl Figure {
         self
     }
 
-    /// Says whether the goal's own number is reached.
-    #[must_use]
-    pub fn met(mut self, met: bool) -> Self {
-        self.met = Some(met);
-        self
-    }
-
-    /// Like [`Self::met`], but gives no verdict in a smoke run, which is too small and too noisy
-    /// for this goal.
-    #[must_use]
-    pub fn met_in_full(self, met: bool) -> Self {
-        if SMOKE_RUN { self } else { self.met(met) }
-    }
-
-    /// Sets the floor, which tells whether `target` can be reached. Both have the figure's unit.
-    #[must_use]
-    pub fn floor(mut self, target: f64, floor: f64, is: &'static str) -> Self {
-        let [value, target] = [floor, target].map(rounded);
-        self.floor = value.is_finite().then_some(Floor { value, is, target });
-        self
-    }
-
     /// Adds the parameters of the measurement.
     #[must_use]
     pub fn params(mut self, more: Value) -> Self {
@@ -131,23 +86,16 @@ impl Figure {
         self
     }
 
-    fn row(&self) -> [String; 6] {
+    fn row(&self) -> [String; 4] {
         let baseline = match (self.baseline, &self.baseline_is) {
             (Some(baseline), Some(is)) => format!("{baseline} ({is})"),
             _ => "-".to_owned(),
         };
-        let met = match self.met {
-            Some(true) => "met",
-            Some(false) => "NOT met",
-            None => "-",
-        };
         [
-            self.goal.to_owned(),
             self.name.clone(),
             format!("{} {}", self.value, self.unit),
             self.ratio
                 .map_or_else(|| "-".to_owned(), |ratio| format!("{ratio}x")),
-            met.to_owned(),
             baseline,
         ]
     }
@@ -168,19 +116,16 @@ fn rounded(value: f64) -> f64 {
 #[derive(Debug)]
 pub struct Report {
     bench: String,
-    /// Goals asked for; empty for all.
-    goals: Vec<String>,
     common: Map<String, Value>,
     figures: Vec<Figure>,
 }
 
 impl Report {
-    /// Takes the goals from the command line, where they follow the name of the bench.
+    /// Takes the name of the bench from the command line.
     pub fn start() -> Self {
         // cargo adds `--bench`.
         let mut arguments = env::args().skip(1).filter(|arg| !arg.starts_with('-'));
         let bench = arguments.next().unwrap_or_default();
-        let goals = arguments.collect();
         let profile = if cfg!(debug_assertions) {
             "debug"
         } else {
@@ -196,17 +141,13 @@ impl Report {
         }
         Self {
             bench,
-            goals,
             common,
             figures: Vec::new(),
         }
     }
 
-    /// Takes a figure and prints its line, unless its goal was not asked for.
+    /// Takes a figure and prints its line.
     pub fn add(&mut self, figure: Figure) {
-        if !self.goals.is_empty() && !self.goals.iter().any(|goal| goal == figure.goal) {
-            return;
-        }
         let figure = Figure {
             bench: self.bench.clone(),
             gate: gates::passes(&figure.name, figure.value, figure.ratio),
@@ -223,20 +164,16 @@ impl Report {
 /// Prints the table.
 impl Drop for Report {
     fn drop(&mut self) {
-        let rows: Vec<[String; 6]> = self.figures.iter().map(Figure::row).collect();
+        let rows: Vec<[String; 4]> = self.figures.iter().map(Figure::row).collect();
         let width = |column: usize| {
             rows.iter()
                 .map(|row| row[column].chars().count())
                 .max()
                 .unwrap_or_default()
         };
-        let widths = [width(0), width(1), width(2), width(3), width(4)];
-        for [goal, name, value, ratio, met, baseline] in &rows {
-            let [of_goal, of_name, of_value, of_ratio, of_met] = widths;
-            eprintln!(
-                "{goal:of_goal$}  {name:of_name$}  {value:>of_value$}  {ratio:>of_ratio$}  \
-                 {met:of_met$}  {baseline}"
-            );
+        let [of_name, of_value, of_ratio] = [0, 1, 2].map(width);
+        for [name, value, ratio, baseline] in &rows {
+            eprintln!("{name:of_name$}  {value:>of_value$}  {ratio:>of_ratio$}  {baseline}");
         }
     }
 }

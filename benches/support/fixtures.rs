@@ -222,3 +222,6 @@ pub fn status_patch_with(ready: i64) -> Value {
 
 /// The agent's cluster.
 pub const CLUSTER: &str = "c1";
+
+/// The value that works report.
+pub const VALUE: &str = "ReadyReplicas";

@@ -1,19 +1,18 @@
 //! A hub with its actors and one replica set over N clusters, in this process.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
 use anyhow::{Context, Result, ensure};
 use futures::StreamExt;
-use kube::api::{ListParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams};
+use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
 use muster_agent::{AgentDeps, AgentSettings};
 use muster_api::conditions;
 use muster_api::placement::Placement;
-use muster_api::replicaset::{AggregatedValue, ManifestWorkReplicaSet};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
 use muster_apiserver::ApiServer;
 use muster_hub::{
@@ -21,11 +20,8 @@ use muster_hub::{
 };
 use muster_runtime::supervision::{Health, Io, Registry, stop};
 use serde_json::{Value, json};
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use tokio::time::Instant;
 
 use super::events::{mqtt, source_session};
-use super::open_loop::Seen;
 use super::servers::{hub_api, until};
 
 /// Name of the replica set, in namespace `default`.
@@ -229,42 +225,4 @@ pub async fn change_template(client: &Client, name: &str, template: &Value) -> R
     let patch = Patch::Merge(json!({"spec": {"manifestWorkTemplate": template}}));
     sets.patch(name, &PatchParams::default(), &patch).await?;
     Ok(())
-}
-
-/// Watches the set's status. `show` maps each feedback value to a key and a number.
-pub async fn observe(
-    client: &Client,
-    show: fn(&AggregatedValue) -> Option<(usize, u64)>,
-) -> Result<UnboundedReceiver<Seen>> {
-    let sets: Api<ManifestWorkReplicaSet> = Api::namespaced(client.clone(), "default");
-    let version = sets
-        .list(&ListParams::default())
-        .await?
-        .metadata
-        .resource_version;
-    let version = version.context("a list has a version")?;
-    let mut events = sets.watch(&WatchParams::default(), &version).await?.boxed();
-    let (sender, receiver) = unbounded_channel();
-    tokio::spawn(async move {
-        let mut shown: HashMap<usize, u64> = HashMap::new();
-        while let Some(Ok(event)) = events.next().await {
-            let (WatchEvent::Added(set) | WatchEvent::Modified(set)) = event else {
-                continue;
-            };
-            let at = Instant::now();
-            let feedback = set.status.iter().flat_map(|status| &status.feedback);
-            for (key, number) in feedback.flat_map(|object| &object.values).filter_map(show) {
-                let seen = Seen {
-                    stage: 0,
-                    key,
-                    number,
-                    at,
-                };
-                if shown.insert(key, number) != Some(number) && sender.send(seen).is_err() {
-                    return;
-                }
-            }
-        }
-    });
-    Ok(receiver)
 }

@@ -1,4 +1,4 @@
-//! Clocks of CPU time, memory of this process, and the calibration of recorded numbers.
+//! Clocks of CPU time, memory of this process, and the speed of the machine.
 
 use std::hint::black_box;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -9,7 +9,6 @@ use rustix::time::{ClockId, clock_gettime};
 use serde_json::Value;
 
 use super::fixtures;
-use super::rounds::median;
 use super::size::SMOKE_RUN;
 
 fn clock(id: ClockId) -> Duration {
@@ -119,13 +118,9 @@ pub fn forget_peak() -> std::io::Result<()> {
     std::fs::write("/proc/self/clear_refs", "5")
 }
 
-/// CPU time in µs of the calibration when the peers were measured: `serde_json` into a `Value`
-/// from the 1,650 bytes of a work's spec.
-const CALIBRATION_RECORDED: f64 = 6.5;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How much slower than the machine of the recorded numbers this one is now. A recorded CPU time
-/// of a peer is to be multiplied by it.
+/// The speed of the machine: how long `serde_json` takes to decode the 1,650 bytes of a work's spec.
 #[derive(Debug, Clone, Copy)]
 pub struct Calibration {
     /// The calibration now, in µs.
@@ -133,15 +128,6 @@ pub struct Calibration {
 }
 
 impl Calibration {
-    /// Measures it: the median of 15 batches.
-    pub fn measure() -> Self {
-        let spec = fixtures::spec_1650();
-        let batches: Vec<f64> = (0..15).map(|_| Self::batch(&spec, 400)).collect();
-        Self {
-            now: median(&batches),
-        }
-    }
-
     /// Measures it on a thread for as long as `work` runs, since a shared machine changes its speed.
     /// Also returns the CPU time of that thread.
     pub async fn during(work: impl Future<Output = Result<()>>) -> Result<(Self, Duration)> {
@@ -168,15 +154,5 @@ impl Calibration {
         cpu_each(count, || {
             drop(black_box(serde_json::from_slice::<Value>(black_box(spec))));
         })
-    }
-
-    /// Scales a recorded CPU time to this machine.
-    pub fn scaled(self, recorded: f64) -> f64 {
-        recorded * self.now / CALIBRATION_RECORDED
-    }
-
-    /// For a figure's parameters.
-    pub fn params(self) -> Value {
-        serde_json::json!({"calibration_us": self.now, "calibration_recorded_us": CALIBRATION_RECORDED})
     }
 }

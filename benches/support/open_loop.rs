@@ -39,20 +39,9 @@ pub struct Seen {
     pub at: Instant,
 }
 
-/// Makes one change per `gap` and returns each latency in milliseconds. A change that is not seen
+/// Makes one change per `gap` and returns the milliseconds to each stage. A change that is not seen
 /// before the timeout counts as that long.
-pub async fn run(
-    changes: Vec<Change>,
-    gap: Duration,
-    timeout_after: Duration,
-    seen: &mut UnboundedReceiver<Seen>,
-) -> Result<Vec<f64>> {
-    let [latencies] = run_through(changes, gap, timeout_after, seen).await?;
-    Ok(latencies)
-}
-
-/// The same where changes are seen at this many stages: the latencies to each.
-pub async fn run_through<const STAGES: usize>(
+pub async fn run<const STAGES: usize>(
     changes: Vec<Change>,
     gap: Duration,
     timeout_after: Duration,

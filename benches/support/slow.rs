@@ -1,5 +1,5 @@
 //! Checks the checker: `benches/run --slow` makes every bench slower in a known way, and the
-//! figures that have a goal must then miss it.
+//! quick form must then miss gates.
 
 use std::env;
 use std::sync::LazyLock;

@@ -16,7 +16,7 @@ use crate::support::{Servers, Story};
 pub(crate) fn stories() -> Vec<Story> {
     let stories = once![
         every_bench_has_its_figures,
-        no_figure_meets_its_goal_when_all_is_slow,
+        injected_regressions_trip_gates,
         a_gate_must_pass_in_one_of_three_attempts,
     ];
     let limited = stories.into_iter().map(|story| story.within(LIMIT));
@@ -41,7 +41,8 @@ fn lines() -> Result<[String; 4]> {
     let lines: [String; 4] = lines
         .try_into()
         .map_err(|lines| anyhow::anyhow!("other lines than this story knows: {lines:?}"))?;
-    let known = ["", " P4 P8", " --list", " --slow"].map(|args| format!("benches/run{args}"));
+    let known =
+        ["", " outage startup", " --list", " --slow"].map(|args| format!("benches/run{args}"));
     ensure!(lines == known, "{lines:?}");
     Ok(lines)
 }
@@ -68,9 +69,9 @@ fn figures(reported: &str) -> Result<Vec<Value>> {
     figures.with_context(|| reported.to_owned())
 }
 
-fn goals(figures: &[Value]) -> BTreeSet<&str> {
-    let goals = figures.iter().filter_map(|figure| figure["goal"].as_str());
-    goals.collect()
+fn benches(figures: &[Value]) -> BTreeSet<&str> {
+    let names = figures.iter().filter_map(|figure| figure["bench"].as_str());
+    names.collect()
 }
 
 async fn every_bench_has_its_figures(_: Arc<Servers>) -> Result<()> {
@@ -83,7 +84,7 @@ async fn every_bench_has_its_figures(_: Arc<Servers>) -> Result<()> {
     ensure!(listed.len() > 10, "{listed:?}");
 
     let reported = figures(&types(&all).await?)?;
-    ensure!(goals(&reported) == listed, "{:?}", goals(&reported));
+    ensure!(benches(&reported) == listed, "{:?}", benches(&reported));
     for figure in &reported {
         ensure!(
             figure["value"].is_number()
@@ -105,27 +106,27 @@ async fn every_bench_has_its_figures(_: Arc<Servers>) -> Result<()> {
     types("benches/run --check").await?;
     let reported = figures(&types(&some).await?)?;
     ensure!(
-        goals(&reported) == BTreeSet::from(["P4", "P8"]),
+        benches(&reported) == BTreeSet::from(["outage", "startup"]),
         "{:?}",
-        goals(&reported)
+        benches(&reported)
     );
     Ok(())
 }
 
-async fn no_figure_meets_its_goal_when_all_is_slow(_: Arc<Servers>) -> Result<()> {
+async fn injected_regressions_trip_gates(_: Arc<Servers>) -> Result<()> {
     let [.., slow] = lines()?;
     let mut reported = figures(&types(&slow).await?)?;
-    let gated = reported.iter().filter(|figure| figure["gate"] == false);
-    let gated = goals(&gated.cloned().collect::<Vec<_>>()).len();
-    ensure!(
-        gated >= 6,
-        "the delay has tripped the gates of only {gated} goals"
-    );
-    // The command itself has checked that no figure meets its goal.
-    reported.retain(|figure| figure["met"] == false);
-    let wanted = BTreeSet::from(["P1", "P3", "P4", "P8", "P13", "P14", "RULES"]);
-    let missed = goals(&reported);
-    ensure!(missed.is_superset(&wanted), "only of {missed:?}");
+    reported.retain(|figure| figure["gate"] == false);
+    let wanted = [
+        "event_hub",
+        "idle_agent",
+        "many_sets",
+        "outage",
+        "rollout",
+        "rules",
+    ];
+    let missed = benches(&reported);
+    ensure!(missed.is_superset(&wanted.into()), "only of {missed:?}");
     Ok(())
 }
 
@@ -143,7 +144,7 @@ cargo() {
   done
 }
 export -f cargo
-benches/run status_event
+benches/run outage
 "#;
 
 async fn a_gate_must_pass_in_one_of_three_attempts(_: Arc<Servers>) -> Result<()> {

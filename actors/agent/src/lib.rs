@@ -54,7 +54,6 @@ pub use manifest_work::{
 };
 pub use metrics::METRICS;
 #[doc(hidden)]
-pub use observe::WatchedGroup;
 pub use settings::AgentSettings;
 pub use work::Work;
 pub use work_receiver::{WorkReceiver, WorkReceiverState};

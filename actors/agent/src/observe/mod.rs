@@ -12,9 +12,7 @@ mod pending;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
-mod watched_group;
 
 pub(crate) use pace::Pace;
 pub(crate) use pending::PendingObservations;
 pub(crate) use subscriptions::{Reading, Subscriptions};
-pub use watched_group::WatchedGroup;

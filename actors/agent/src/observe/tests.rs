@@ -432,17 +432,6 @@ async fn a_replacement_informer_causes_work_only_for_real_changes() {
     assert_eq!(rig.change().await, Some((true, false)));
 }
 
-#[actix::test]
-async fn a_watched_group_counts_its_reports() {
-    let (sender, mut reports) = mpsc::unbounded_channel();
-    let on_report = move |count| sender.send(count).unwrap();
-    let subscriptions = WatchedGroup::spawn(supervisor(), [meta()], &[], on_report).await;
-    let mut informer = ObjectRouter::new(subscriptions.unwrap());
-    informer.applied(&failed(10));
-    informer.flush();
-    assert_eq!(reports.recv().await, Some(1));
-}
-
 #[test]
 fn values_from_the_type_are_reported_even_for_list_items() {
     use muster_informers::ObjectFilter;
