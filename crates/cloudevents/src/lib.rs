@@ -36,6 +36,7 @@ pub mod document;
 pub mod event;
 pub mod event_type;
 mod extensions;
+mod former_names;
 mod go_fields;
 pub mod memory;
 pub mod presence;

@@ -185,6 +185,14 @@ impl<E: std::error::Error> Dropped<E> {
 /// A generator of stamps: [`Stamp::now`], unless a test needs fixed values.
 pub type StampFn = fn() -> Stamp;
 
+/// The former name of [`StampFn`].
+#[deprecated(note = "use `StampFn`")]
+pub type Stamps = StampFn;
+
+/// The former name of [`StatusMeta`].
+#[deprecated(note = "use `StatusMeta`")]
+pub type StatusMark = StatusMeta;
+
 impl<E: std::error::Error> From<crate::presence::ReadError> for Dropped<E> {
     fn from(error: crate::presence::ReadError) -> Self {
         match error {
