@@ -14,7 +14,7 @@ use kube::{Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_fleet::replicaset::{Neighbour, PlacementRef, SetConfig, owner_label};
 use muster_inspect::explain::{FetchedSet, FetchedWork, Lookup};

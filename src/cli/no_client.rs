@@ -8,7 +8,7 @@ use clap::{Command, Subcommand};
 use crate::exit::{USAGE_ERROR, fail};
 use crate::features::Feature;
 
-const OTHER_NAMES: [&str; 20] = [
+const OTHER_NAMES: [&str; 21] = [
     "accept",
     "apply",
     "backup",

@@ -9,7 +9,8 @@ use comfy_table::{Table, presets};
 use kube::ResourceExt;
 use muster_api::conditions;
 use muster_api::constants as names;
-use muster_api::replicaset::{ManifestWorkReplicaSet, ReplicaSetPhase};
+use muster_api::replicaset::ReplicaSetPhase;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::{FieldValue, ManifestWork};
 use serde_json::Value;
 

@@ -63,7 +63,7 @@ pub(super) fn follow(settings: &Settings, context: &Context) -> Result<Keyring, 
             match text(&path).and_then(|text| own.update(&text).map_err(io::Error::other)) {
                 Ok(()) => info!(keys = ?own, "read the keys for encryption"),
                 Err(error) => {
-                    warn!(file, %error, "failed to read the keys, keeping the previous ones")
+                    warn!(file, %error, "failed to read the keys, keeping the previous ones");
                 }
             }
         }

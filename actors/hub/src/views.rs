@@ -12,10 +12,9 @@ use muster_api::constants as names;
 use muster_api::metadata::without_managed_fields;
 use muster_api::null_as_default;
 use muster_api::replicaset::{
-    CascadeDeletionPolicy, LocalPlacementReference, ManifestWorkReplicaSet,
-    ManifestWorkReplicaSetStatus,
+    CascadeDeletionPolicy, LocalPlacementReference, ManifestWorkReplicaSetStatus,
 };
-use muster_api::set_options::SetOptions;
+use muster_api::set::{ManifestWorkReplicaSet, SetOptions};
 use muster_api::work::{
     FieldValue, ManifestResourceMeta, ManifestWork, RawManifestWork, StatusFeedbackResult,
 };

@@ -14,7 +14,7 @@ use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use muster_api::constants as names;
 use muster_api::placement::Placement;
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
 use muster_fleet::replicaset::RemovalRules;
 use muster_hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};

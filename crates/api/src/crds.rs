@@ -9,9 +9,9 @@ use crate::cluster::ManagedCluster;
 use crate::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
 pub use crate::kinds::Kind;
 use crate::placement::{Placement, PlacementDecision};
-use crate::replicaset::ManifestWorkReplicaSet;
 use crate::rules::{ClusterWatchRule, WatchRule};
 use crate::schema;
+use crate::set::ManifestWorkReplicaSet;
 use crate::work::{AppliedManifestWork, ManifestWork};
 
 /// A CRD could not be written as YAML.

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde_json::{Value, json};
 
 use crate::schema::structural;
-use crate::{cluster, cluster_set, placement, replicaset, rules, work};
+use crate::{cluster, cluster_set, placement, replicaset, rules, set, work};
 
 /// A kind whose CRD [`definition`](crate::crds::definition) can build.
 pub trait Kind: CustomResourceExt {
@@ -53,9 +53,16 @@ impl Kind for work::AppliedManifestWork {
     }
 }
 
+#[allow(deprecated, reason = "its CRD must not prune the newer options")]
 impl Kind for replicaset::ManifestWorkReplicaSet {
     fn schema() -> Value {
-        with_spec::<replicaset::ManifestWorkReplicaSetSpec, replicaset::ManifestWorkReplicaSetStatus>(
+        set::ManifestWorkReplicaSet::schema()
+    }
+}
+
+impl Kind for set::ManifestWorkReplicaSet {
+    fn schema() -> Value {
+        with_spec::<set::ManifestWorkReplicaSetSpec, replicaset::ManifestWorkReplicaSetStatus>(
             "Gives every cluster that its placements select a ManifestWork made from a template, \
              keeps these works up to date as template and placements change, and sums up their \
              status.",

@@ -3,7 +3,7 @@
 //! | Module | API group and version | Kinds |
 //! |---|---|---|
 //! | [`work`] | `work.open-cluster-management.io/v1` | ManifestWork, AppliedManifestWork |
-//! | [`replicaset`] | `work.open-cluster-management.io/v1alpha1` | ManifestWorkReplicaSet |
+//! | [`set`], [`replicaset`], [`set_options`] | `work.open-cluster-management.io/v1alpha1` | ManifestWorkReplicaSet |
 //! | [`rollout`] | embedded in ManifestWorkReplicaSet | rollout strategies |
 //! | [`placement`] | `cluster.open-cluster-management.io/v1beta1` | Placement, PlacementDecision |
 //! | [`cluster`] | `cluster.open-cluster-management.io/v1` | ManagedCluster |
@@ -43,6 +43,8 @@
 )]
 
 #[macro_use]
+mod set_kind;
+#[macro_use]
 mod string_enum;
 
 pub mod agent_user;
@@ -59,6 +61,7 @@ pub mod replicaset;
 pub mod rollout;
 pub mod rules;
 mod schema;
+pub mod set;
 pub mod set_options;
 pub mod work;
 

@@ -1,16 +1,12 @@
 //! The fields that muster adds to the spec of a ManifestWorkReplicaSet.
 //!
 //! OCM's CRD prunes them. So each can also be given as the annotation `muster.dev/<field>`, with
-//! JSON for lists and objects.
-//!
-//! ```
-//! use muster_api::set_options::{OnFailure, SetOptions};
-//!
-//! let annotations = [("muster.dev/onFailure".to_owned(), "Rollback".to_owned())].into();
-//! let options = SetOptions::default().with_annotations(Some(&annotations))?;
-//! assert_eq!(options.on_failure, Some(OnFailure::Rollback));
-//! # Ok::<(), muster_api::set_options::AnnotationError>(())
-//! ```
+//! JSON for lists and objects. [`crate::set::SetOptions`] has them all.
+
+#![allow(
+    deprecated,
+    reason = "this module implements the deprecated `SetOptions`"
+)]
 
 use std::collections::BTreeMap;
 
@@ -21,84 +17,45 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::schema;
-use crate::work::UpdateStrategy;
 
 /// Precedes the name of a field in the key of its annotation.
 pub const ANNOTATION_PREFIX: &str = "muster.dev/";
 
-/// What a set asks for beyond OCM's behaviour. All absent means nothing.
+/// The first seven options of a set. A set that is read with this type and written back loses the
+/// others.
+#[deprecated(note = "use muster_api::set::SetOptions")]
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SetOptions {
-    /// When a cluster has succeeded: with Applied once its objects exist, with WellKnown once they
-    /// are healthy. The default is a setting of the hub. Not in upstream.
+    /// See [`crate::set::SetOptions::health_check`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health_check: Option<HealthCheck>,
 
-    /// What happens when more clusters fail than maxFailures allows. If unset, the rollout waits
-    /// for them to recover. Not in upstream.
+    /// See [`crate::set::SetOptions::on_failure`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_failure: Option<OnFailure>,
 
-    /// The order of a rollback. Defaults to Reverse. Not in upstream.
+    /// See [`crate::set::SetOptions::rollback_order`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_order: Option<RollbackOrder>,
 
-    /// Whether objects that exist and belong to no work are taken over. Defaults to Always. Not in
-    /// upstream.
+    /// See [`crate::set::SetOptions::adoption_policy`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adoption_policy: Option<AdoptionPolicy>,
 
-    /// Conditions for moving on from one decision group to the next. Not in upstream.
+    /// See [`crate::set::SetOptions::gates`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
     pub gates: Option<Vec<Gate>>,
 
-    /// Whether variables such as `${cluster.name}` in the template are replaced. Not in upstream.
+    /// See [`crate::set::SetOptions::substitute`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub substitute: Option<bool>,
 
-    /// Patches of the manifests for some of the clusters, applied in order. Not in upstream.
+    /// See [`crate::set::SetOptions::overrides`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
     pub overrides: Option<Vec<Override>>,
-
-    /// The update strategy of the manifests that have none in manifestConfigs. Not in upstream.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub update_strategy: Option<UpdateStrategy>,
-
-    /// With Helm, manifests with the annotation `helm.sh/hook` run in their order around the
-    /// others. Defaults to None. Not in upstream.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hooks: Option<Hooks>,
-
-    /// Further manifests, for applications that do not fit into one work: the names of
-    /// ControllerRevisions in this namespace whose data is `{"manifests": [...]}`. Each becomes a
-    /// work of its own, in order, after the template's. Not in upstream.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 160), extend("x-kubernetes-list-type" = "atomic"))]
-    pub parts: Option<Vec<String>>,
-
-    /// Names of sets in this namespace that must be healthy in a cluster before this set is
-    /// written there. Not in upstream.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
-    pub depends_on: Option<Vec<String>>,
-
-    /// When a removal from many clusters waits. The defaults are settings of the hub. Not in
-    /// upstream.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mass_removal: Option<MassRemoval>,
-
-    /// Secrets in this namespace whose data goes into Secrets among the manifests. A change of one
-    /// is a new revision. Not in upstream.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "atomic"))]
-    pub secret_refs: Option<Vec<SecretRef>>,
-
-    /// For each of those Secrets, the hub's copy of the value to roll out. It is only an annotation.
-    #[serde(skip)]
-    pub secret_snapshots: Option<BTreeMap<String, String>>,
 }
 
 /// Gives a Secret among the manifests the data of a Secret on the hub.
@@ -186,18 +143,11 @@ impl SetOptions {
             gates: or_annotation(self.gates, "gates", all)?,
             substitute: or_annotation(self.substitute, "substitute", all)?,
             overrides: or_annotation(self.overrides, "overrides", all)?,
-            update_strategy: or_annotation(self.update_strategy, "updateStrategy", all)?,
-            hooks: or_annotation(self.hooks, "hooks", all)?,
-            parts: or_annotation(self.parts, "parts", all)?,
-            depends_on: or_annotation(self.depends_on, "dependsOn", all)?,
-            mass_removal: or_annotation(self.mass_removal, "massRemoval", all)?,
-            secret_refs: or_annotation(self.secret_refs, "secretRefs", all)?,
-            secret_snapshots: or_annotation(self.secret_snapshots, "secretSnapshots", all)?,
         })
     }
 }
 
-fn or_annotation<T: DeserializeOwned>(
+pub(crate) fn or_annotation<T: DeserializeOwned>(
     value: Option<T>,
     field: &'static str,
     annotations: &BTreeMap<String, String>,
@@ -377,6 +327,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::set::SetOptions;
 
     fn annotated(fields: &Value) -> BTreeMap<String, String> {
         let text = |value: &Value| {

@@ -6,8 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use muster_api::replicaset::{AggregatedValue, ManifestWorkReplicaSet};
+use muster_api::replicaset::AggregatedValue;
 use muster_api::rules::{ClusterWatchRule, WatchRule, WatchRuleStatus};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::{constants as names, crds};
 use serde_json::{Value, json};
 
@@ -236,4 +237,13 @@ fn feedback_counts_are_bounded() {
     let crd = serde_json::to_value(crds::definition::<ManifestWorkReplicaSet>()).unwrap();
     let bound = crd.pointer("/spec/versions/0/schema/openAPIV3Schema/properties/status/properties/feedback/items/properties/values/items/properties/counts/maxItems");
     assert_eq!(bound, Some(&Value::from(AggregatedValue::MAX_COUNTS)));
+}
+
+#[test]
+#[allow(deprecated, reason = "the subject")]
+fn the_deprecated_set_has_the_current_definition() {
+    assert_eq!(
+        crds::definition::<muster_api::replicaset::ManifestWorkReplicaSet>(),
+        crds::definition::<ManifestWorkReplicaSet>()
+    );
 }

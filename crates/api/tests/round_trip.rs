@@ -9,9 +9,10 @@ use kube::core::ObjectList;
 use kube::core::watch::WatchEvent;
 use muster_api::cluster::ManagedCluster;
 use muster_api::placement::{Placement, PlacementDecision};
-use muster_api::replicaset::{ManifestWorkReplicaSet, ReplicaSetPhase};
+use muster_api::replicaset::ReplicaSetPhase;
 use muster_api::rollout::RolloutType;
 use muster_api::rules::{ClusterWatchRule, WatchOperation, WatchRule, WatchRuleSpec, WatchScope};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::{
     AppliedManifestWork, DeletePropagationPolicyType, FeedbackScrapeType, ManifestWork,
     ManifestWorkSpec, UpdateStrategyType,

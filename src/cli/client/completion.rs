@@ -12,7 +12,7 @@ use clap_complete::{ArgValueCompleter, CompleteEnv, CompletionCandidate, Shell, 
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, ResourceExt};
 use muster_api::cluster::ManagedCluster;
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
 use tokio::time::timeout;
 

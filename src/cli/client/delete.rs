@@ -9,7 +9,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
 use muster_api::constants::PAUSED_ANNOTATION;
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_fleet::replicaset::Progress;
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use clap::Args;
 use k8s_openapi::NamespaceResourceScope;
 use kube::Resource;
 use kube::api::Api;
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_fleet::replicaset::revision_hash;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Namespace;
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_FINALIZER;
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_apiserver::{
     ApiServer, ApiServerBuilder, Authorization, GarbageCollection, Keyring, Revocation,
     ServeOptions, Serving, Storage, UserInfo,

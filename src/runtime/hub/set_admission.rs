@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use muster_api::constants::APPROVAL_ANNOTATION_PREFIX;
-use muster_api::replicaset::ManifestWorkReplicaSet;
-use muster_api::set_options::{ANNOTATION_PREFIX, SetOptions};
+use muster_api::set::{ManifestWorkReplicaSet, SetOptions};
+use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_apiserver::AdmissionRequest;
 use muster_fleet::replicaset::{Approval, ConfigError, SetConfig};
 use serde::Deserialize;

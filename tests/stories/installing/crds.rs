@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, bail, ensure};
 use muster_api::cluster::ManagedCluster;
 use muster_api::placement::{Placement, PlacementDecision};
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::{AppliedManifestWork, ManifestWork};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use muster_api::constants::{ABANDONED, PAUSED_ANNOTATION};
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::replicaset::{revision_name, work_name};
 use muster_work::apply::spec_hash;
 use serde_json::{Value, json};

@@ -147,7 +147,8 @@ async fn a_database_is_converted_and_rotated(servers: Arc<Servers>) -> Result<()
     let keys = dir.path().join("keys");
     write_keys(&keys, &["a"])?;
     site.bed.stop_hub().await?;
-    site.bed.hub_settings += &format!("encryption.key_file = '{}'\n", keys.display());
+    let setting = format!("encryption.key_file = '{}'\n", keys.display());
+    site.bed.hub_settings += &setting;
     site.bed.start_hub().await?;
     for (times, version) in [(1, "2"), (2, "3")] {
         has_converted(&site, "hub", times).await?;

@@ -167,10 +167,10 @@ async fn grant(
     names: &[&str],
 ) -> Result<()> {
     let metadata = json!({"name": crate::support::unique_name(user)});
-    let rule = json!({"apiGroups": [group], "resources": [resource], "resourceNames": names,
+    let allowed = json!({"apiGroups": [group], "resources": [resource], "resourceNames": names,
         "verbs": verbs.split(' ').collect::<Vec<_>>()});
     let (role, api) = (
-        json!({"metadata": metadata, "rules": [rule]}),
+        json!({"metadata": metadata, "rules": [allowed]}),
         format!("/apis/{RBAC}/v1"),
     );
     site.rest

@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Api, Client, Resource, ResourceExt};
 use muster_api::constants as names;
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::blueprint::Blueprint;
 use muster_fleet::replicaset::{
     Revision, RevisionWrite, conceal, history_limit, is_concealed, is_controlled_by, owner_label,

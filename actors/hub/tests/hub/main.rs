@@ -29,9 +29,8 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::placement::{Placement, PlacementDecision};
-use muster_api::replicaset::{
-    ManifestWorkReplicaSet, ManifestWorkReplicaSetStatus, ReplicaSetPhase,
-};
+use muster_api::replicaset::{ManifestWorkReplicaSetStatus, ReplicaSetPhase};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
 use muster_api::{conditions, constants as names};
 use muster_hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};

@@ -115,7 +115,7 @@ impl Storage {
             Self::Redb(path) => durable::create(path, revision, keys, objects)?,
             #[cfg(feature = "postgres")]
             Self::Postgres(database) => {
-                postgres::create(&database.with_keys(keys), objects).await?
+                postgres::create(&database.with_keys(keys), objects).await?;
             }
         }
         Ok(count)

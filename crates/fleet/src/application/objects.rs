@@ -7,11 +7,10 @@ use muster_api::constants::{
     MANAGED_CLUSTER_TAINT_UNAVAILABLE, MANAGED_CLUSTER_TAINT_UNREACHABLE, PART_OF_LABEL,
 };
 use muster_api::placement::Placement;
-use muster_api::replicaset::{
-    CascadeDeletionPolicy, LocalPlacementReference, ManifestWorkReplicaSet,
-};
+use muster_api::replicaset::{CascadeDeletionPolicy, LocalPlacementReference};
 use muster_api::rollout::{RolloutStrategy, RolloutType};
-use muster_api::set_options::{ANNOTATION_PREFIX, OnFailure, SetOptions};
+use muster_api::set::{ManifestWorkReplicaSet, SetOptions};
+use muster_api::set_options::{ANNOTATION_PREFIX, OnFailure};
 use muster_api::work::{Manifest, ManifestConfigOption, ManifestWorkSpec};
 use serde_json::{Value, from_value, json};
 

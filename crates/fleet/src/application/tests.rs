@@ -1,8 +1,7 @@
 use kube::ResourceExt;
 use muster_api::LabelSelector;
-use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::rollout::RolloutType;
-use muster_api::set_options::SetOptions;
+use muster_api::set::{ManifestWorkReplicaSet, SetOptions};
 use muster_work::manifest::DEFAULT_MANIFEST_LIMIT_BYTES;
 use muster_yaml::documents::Document;
 use proptest::prelude::*;

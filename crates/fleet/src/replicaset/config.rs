@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::constants::{ADOPTION_POLICY_LABEL, HOOKS_LABEL};
-use muster_api::replicaset::{LocalPlacementReference, ManifestWorkReplicaSet};
+use muster_api::replicaset::LocalPlacementReference;
+use muster_api::set::{ManifestWorkReplicaSet, SetOptions};
 use muster_api::set_options::{
     AdoptionPolicy, AnnotationError, HealthCheck, Hooks, MassRemoval, OnFailure, RollbackOrder,
-    SetOptions,
 };
 use muster_api::work::UpdateStrategyType;
 use muster_apimachinery::go_duration;

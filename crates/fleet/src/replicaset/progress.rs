@@ -3,9 +3,8 @@
 use std::fmt::Write as _;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use muster_api::replicaset::{
-    ManifestWorkReplicaSet, ManifestWorkReplicaSetStatus, ReplicaSetPhase,
-};
+use muster_api::replicaset::{ManifestWorkReplicaSetStatus, ReplicaSetPhase};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::OnFailure;
 use muster_api::{conditions, constants as names};
 

@@ -9,7 +9,7 @@ use muster_api::cluster::ManagedCluster;
 use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::replicaset::{
     Decision, Dependencies, Neighbour, Pause, PlacementFacts, PlacementRef, Presence, Progress,
     ReplicaSet, Report, SetConfig, Template, WorkFacts, WorkKey, is_paused, pending_removal,

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use muster_api::set_options::SetOptions;
+use muster_api::set::SetOptions;
 use muster_yaml::documents::Document;
 use serde_json::json;
 

@@ -5,8 +5,8 @@ use kube::core::NamespaceResourceScope;
 use kube::{Resource, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
-use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::rules::{ClusterWatchRule, WatchRule};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_fleet::replicaset::owner_label;
 use muster_inspect::explain::{

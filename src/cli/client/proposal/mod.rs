@@ -8,7 +8,7 @@ use kube::api::Api;
 use kube::{Resource, ResourceExt};
 use muster_api::constants::EXECUTOR_LABEL;
 use muster_api::placement::Placement;
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::application::{Bundle, Objects, target_namespace};
 use muster_yaml::documents::Document;
 use serde::de::DeserializeOwned;

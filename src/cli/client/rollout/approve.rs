@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use kube::api::{Api, PostParams};
 use muster_api::constants::APPROVAL_ANNOTATION_PREFIX;
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::GateType;
 use muster_fleet::blueprint::template_id;
 use muster_fleet::replicaset::{Approval, SetConfig, approved_groups};

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::api::{Api, Patch, PatchParams};
 use muster_api::constants as names;
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_fleet::blueprint::template_id;
 use muster_fleet::replicaset::{Failure, Progress};

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use kube::api::{Api, ListParams};
 use muster_api::conditions;
 use muster_api::constants as names;
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_fleet::replicaset::{
     Outcome, Revision, Undo, is_concealed, is_controlled_by, is_paused, last_good, masked_spec,

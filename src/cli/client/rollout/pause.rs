@@ -6,7 +6,7 @@ use kube::api::Api;
 use muster_api::ClusterName;
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::replicaset::Pause;
 use serde_json::json;
 

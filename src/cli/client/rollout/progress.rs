@@ -5,9 +5,8 @@ use std::pin::pin;
 
 use futures::StreamExt;
 use kube::runtime::{WatchStreamExt, watcher};
-use muster_api::replicaset::{
-    ManifestWorkReplicaSet, ManifestWorkReplicaSetSummary, PlacementSummary, RolloutStatus,
-};
+use muster_api::replicaset::{ManifestWorkReplicaSetSummary, PlacementSummary, RolloutStatus};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::replicaset::{Progress, progress_line};
 use serde::Serialize;
 

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use kube::api::{Api, ObjectMeta, PostParams};
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::replicaset::{SetConfig, is_paused, revision_name};
 use serde_json::{Value, json};
 

@@ -48,7 +48,7 @@ impl NewEpochArgs {
         let (client, epoch, mut works) = (self.hub.client().await?, Epoch::new(), Vec::new());
         let api = Api::<PartialObjectMeta<ManifestWork>>::all(client.clone());
         let each = |it: PartialObjectMeta<_>| {
-            works.push((it.namespace(), it.name_any(), it.metadata.generation))
+            works.push((it.namespace(), it.name_any(), it.metadata.generation));
         };
         list_each(&api, &ListParams::default(), each)
             .await

@@ -10,8 +10,7 @@ use muster_api::cluster::ManagedCluster;
 use muster_api::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
 use muster_api::constants::{PART_OF_LABEL, REPLICA_SET_REVISION_LABEL, SNAPSHOT_OF_LABEL};
 use muster_api::placement::{Placement, PlacementDecision};
-use muster_api::replicaset::ManifestWorkReplicaSet;
-use muster_api::set_options::SetOptions;
+use muster_api::set::{ManifestWorkReplicaSet, SetOptions};
 use muster_api::work::ManifestWork;
 
 /// Returns the kinds, each after those that can own it.

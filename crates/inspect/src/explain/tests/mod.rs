@@ -6,7 +6,7 @@ mod work;
 
 use std::collections::BTreeMap;
 
-use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::replicaset::{owner_label, work_name};
 use serde_json::{Value, json};
 

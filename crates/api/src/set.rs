@@ -1,0 +1,141 @@
+//! `work.open-cluster-management.io/v1alpha1`: ManifestWorkReplicaSet.
+//!
+//! ```
+//! use muster_api::set::ManifestWorkReplicaSetSpec;
+//! use serde_json::json;
+//!
+//! let json = json!({"manifestWorkTemplate": {}, "placementRefs": [{"name": "edge"}]});
+//! let spec: ManifestWorkReplicaSetSpec = serde_json::from_value(json)?;
+//! assert_eq!(spec.placement_refs[0].rollout_strategy.type_.as_str(), "All");
+//! # Ok::<(), serde_json::Error>(())
+//! ```
+//!
+//! Each of muster's [options](crate::set_options) can also be an annotation:
+//!
+//! ```
+//! use muster_api::set::SetOptions;
+//! use muster_api::set_options::OnFailure;
+//!
+//! let annotations = [("muster.dev/onFailure".to_owned(), "Rollback".to_owned())].into();
+//! let options = SetOptions::default().with_annotations(Some(&annotations))?;
+//! assert_eq!(options.on_failure, Some(OnFailure::Rollback));
+//! # Ok::<(), muster_api::set_options::AnnotationError>(())
+//! ```
+
+use std::collections::BTreeMap;
+
+use crate::set_options::{
+    AdoptionPolicy, AnnotationError, Gate, HealthCheck, Hooks, MassRemoval, OnFailure, Override,
+    RollbackOrder, SecretRef, or_annotation,
+};
+use crate::work::UpdateStrategy;
+
+replica_set!();
+
+/// What a set asks for beyond OCM's behaviour. All absent means nothing.
+#[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct SetOptions {
+    /// When a cluster has succeeded: with Applied once its objects exist, with WellKnown once they
+    /// are healthy. The default is a setting of the hub. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health_check: Option<HealthCheck>,
+
+    /// What happens when more clusters fail than maxFailures allows. If unset, the rollout waits
+    /// for them to recover. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_failure: Option<OnFailure>,
+
+    /// The order of a rollback. Defaults to Reverse. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback_order: Option<RollbackOrder>,
+
+    /// Whether objects that exist and belong to no work are taken over. Defaults to Always. Not in
+    /// upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adoption_policy: Option<AdoptionPolicy>,
+
+    /// Conditions for moving on from one decision group to the next. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
+    pub gates: Option<Vec<Gate>>,
+
+    /// Whether variables such as `${cluster.name}` in the template are replaced. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub substitute: Option<bool>,
+
+    /// Patches of the manifests for some of the clusters, applied in order. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
+    pub overrides: Option<Vec<Override>>,
+
+    /// The update strategy of the manifests that have none in manifestConfigs. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub update_strategy: Option<UpdateStrategy>,
+
+    /// With Helm, manifests with the annotation `helm.sh/hook` run in their order around the
+    /// others. Defaults to None. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hooks: Option<Hooks>,
+
+    /// Further manifests, for applications that do not fit into one work: the names of
+    /// ControllerRevisions in this namespace whose data is `{"manifests": [...]}`. Each becomes a
+    /// work of its own, in order, after the template's. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 160), extend("x-kubernetes-list-type" = "atomic"))]
+    pub parts: Option<Vec<String>>,
+
+    /// Names of sets in this namespace that must be healthy in a cluster before this set is
+    /// written there. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
+    pub depends_on: Option<Vec<String>>,
+
+    /// When a removal from many clusters waits. The defaults are settings of the hub. Not in
+    /// upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mass_removal: Option<MassRemoval>,
+
+    /// Secrets in this namespace whose data goes into Secrets among the manifests. A change of one
+    /// is a new revision. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "atomic"))]
+    pub secret_refs: Option<Vec<SecretRef>>,
+
+    /// For each of those Secrets, the hub's copy of the value to roll out. It is only an annotation.
+    #[serde(skip)]
+    pub secret_snapshots: Option<BTreeMap<String, String>>,
+}
+
+impl SetOptions {
+    /// Fills the absent fields from a set's annotations.
+    ///
+    /// # Errors
+    ///
+    /// Fails if one of these annotations has the wrong type.
+    pub fn with_annotations(
+        self,
+        annotations: Option<&BTreeMap<String, String>>,
+    ) -> Result<Self, AnnotationError> {
+        let Some(all) = annotations else {
+            return Ok(self);
+        };
+        Ok(Self {
+            health_check: or_annotation(self.health_check, "healthCheck", all)?,
+            on_failure: or_annotation(self.on_failure, "onFailure", all)?,
+            rollback_order: or_annotation(self.rollback_order, "rollbackOrder", all)?,
+            adoption_policy: or_annotation(self.adoption_policy, "adoptionPolicy", all)?,
+            gates: or_annotation(self.gates, "gates", all)?,
+            substitute: or_annotation(self.substitute, "substitute", all)?,
+            overrides: or_annotation(self.overrides, "overrides", all)?,
+            update_strategy: or_annotation(self.update_strategy, "updateStrategy", all)?,
+            hooks: or_annotation(self.hooks, "hooks", all)?,
+            parts: or_annotation(self.parts, "parts", all)?,
+            depends_on: or_annotation(self.depends_on, "dependsOn", all)?,
+            mass_removal: or_annotation(self.mass_removal, "massRemoval", all)?,
+            secret_refs: or_annotation(self.secret_refs, "secretRefs", all)?,
+            secret_snapshots: or_annotation(self.secret_snapshots, "secretSnapshots", all)?,
+        })
+    }
+}
