@@ -64,7 +64,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: [book, deny, features, msrv, package, simulate]
+        script: [book, deny, features, msrv, package, semver, simulate]
         include:
           - script: deny
             args: --require-advisories
@@ -74,11 +74,12 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          fetch-depth: 0 # semver reads the releases
       - run: rustup toolchain install --no-self-update
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.script }}
-      - if: matrix.script == 'book' || matrix.script == 'deny'
+      - if: contains(fromJSON('["book", "deny", "semver"]'), matrix.script)
         uses: actions/cache@v4
         with:
           path: ~/.cache/muster/parts
