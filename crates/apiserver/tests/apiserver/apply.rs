@@ -133,7 +133,10 @@ async fn the_manager_of_other_writes_is_given_or_the_user_agent() {
     let body = applied(json!({"a": "2"})).to_string();
     let named = format!("{path}/a?fieldManager=me");
     let updated = send(&client, Method::PUT, &named, &body).await.unwrap();
-    assert_eq!(updated["metadata"]["managedFields"][0]["manager"], "me");
+    // Their order depends on whether a second has passed.
+    let mut managers = managers(&serde_json::from_value::<ConfigMap>(updated).unwrap());
+    managers.sort();
+    assert_eq!(managers, ["me Update", "tester Update"]);
 }
 
 #[tokio::test]
