@@ -1,6 +1,7 @@
 //! Follows mirrored objects without a client, which would copy and parse each of them in full.
 
 use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,6 +23,10 @@ pub enum MirrorEvent {
 
 /// A stored object, which is not decoded.
 pub struct MirroredObject(Arc<Stored>);
+
+// Its content never changes. Only the page file's channel for failures lacks these traits.
+impl UnwindSafe for MirroredObject {}
+impl RefUnwindSafe for MirroredObject {}
 
 impl MirroredObject {
     /// Returns the UID.
