@@ -10,6 +10,8 @@ mod source;
 
 pub use accept::{accepts_spec, accepts_status};
 pub use agent::{Agent, ToAgent};
+#[allow(deprecated, reason = "kept at its released path")]
+pub use source::StatusMark;
 pub use source::{Source, StatusMeta, ToSource};
 
 use crate::resync::{Resource, ResourceVersion};
@@ -188,10 +190,6 @@ pub type StampFn = fn() -> Stamp;
 /// The former name of [`StampFn`].
 #[deprecated(note = "use `StampFn`")]
 pub type Stamps = StampFn;
-
-/// The former name of [`StatusMeta`].
-#[deprecated(note = "use `StatusMeta`")]
-pub type StatusMark = StatusMeta;
 
 impl<E: std::error::Error> From<crate::presence::ReadError> for Dropped<E> {
     fn from(error: crate::presence::ReadError) -> Self {
