@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use actix::Actor;
 use anyhow::Result;
 use serde_json::json;
 

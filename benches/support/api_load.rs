@@ -12,7 +12,6 @@ use kube::Client;
 use kube::client::Body;
 use memchr::memmem;
 use serde_json::json;
-use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 
 use super::machine::millis;
