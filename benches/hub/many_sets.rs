@@ -103,6 +103,7 @@ async fn cpu_until_counted(
         Ok(())
     };
     futures::try_join!(step, counted)?;
-    slow::spin(Duration::from_micros(u64::try_from(sets * sets)?));
+    let micros = u64::try_from(sized(1, 4_000))? * u64::try_from(sets * sets)?;
+    slow::spin(Duration::from_micros(micros));
     Ok(machine::process_cpu().saturating_sub(before).as_secs_f64())
 }

@@ -61,7 +61,8 @@ async fn with_hub(clusters: usize) -> Result<Duration> {
         set.status.iter().any(|it| it.message.contains(&text))
     })
     .await?;
-    slow::spin(Duration::from_nanos(u64::try_from(100 * all * all)?));
+    let nanos = u64::try_from(sized(100, 500_000))? * u64::try_from(all * all)?;
+    slow::spin(Duration::from_nanos(nanos));
     let cpu = machine::process_cpu().saturating_sub(before);
     hub.stop().await?;
     Ok(cpu)
