@@ -1,19 +1,21 @@
 //! Valid inputs, and the mutations that derive from them.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use serde_json::Value;
 
-use crate::{bytes, json, run};
+use crate::{bytes, json};
 
 /// The inputs of a short run, unless a corpus sets fewer.
 const SHORT_RUN: usize = 3_000;
 
 /// Valid inputs of one target.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Corpus {
-    inputs: Vec<Vec<u8>>,
+    pub(crate) inputs: Vec<Vec<u8>>,
     is_json: bool,
     short_run: usize,
 }
@@ -60,7 +62,7 @@ impl Corpus {
         })
     }
 
-    fn mutate(&self, input: &mut Vec<u8>, random: &mut StdRng) {
+    pub(crate) fn mutate(&self, input: &mut Vec<u8>, random: &mut StdRng) {
         let other = self.inputs.choose(random).map_or(&[][..], Vec::as_slice);
         if self.is_json
             && random.random_bool(0.95)
@@ -78,13 +80,16 @@ impl Corpus {
     ///
     /// # Panics
     ///
-    /// Panics with a shrunk input if the target panics, or exceeds its time or memory.
-    pub fn fuzz(&self, target: impl FnMut(&[u8])) {
-        let plan = run::Plan::from_environment(self.inputs.len() + self.short_run);
-        plan.run(
-            self.inputs.iter().cloned().chain(self.mutations(plan.seed)),
-            target,
-        );
+    /// Panics with the input if the target panics.
+    pub fn fuzz(&self, mut target: impl FnMut(&[u8])) {
+        #[cfg(feature = "libfuzzer")]
+        crate::libfuzzer::run(self, &mut target);
+        let mutations = self.mutations(0).take(self.short_run);
+        for input in self.inputs.iter().cloned().chain(mutations) {
+            let returned = catch_unwind(AssertUnwindSafe(|| target(&input))).is_ok();
+            let input = String::from_utf8_lossy(&input);
+            assert!(returned, "the target panicked on the input {input:?}");
+        }
     }
 
     /// Like [`Self::fuzz`], with invalid UTF-8 replaced.
@@ -105,8 +110,8 @@ mod tests {
     use super::*;
 
     #[test]
-    #[should_panic(expected = r#"panicked on the input "é""#)]
-    fn a_planted_defect_is_found_and_shrunk() {
+    #[should_panic(expected = "é")]
+    fn a_planted_defect_is_found() {
         Corpus::text(["plain text"]).fuzz(|input| {
             assert!(!String::from_utf8_lossy(input).contains('é'));
         });

@@ -1,7 +1,7 @@
-//! Feeds mutations of a corpus to a target, in an ordinary test on stable Rust.
+//! Makes a test a fuzz target.
 //!
-//! By default, a target gets the same few thousand inputs on every run. `tests/fuzz` runs all tests
-//! whose name starts with `fuzz_` for longer and with a random seed. See `docs/reliability.md`.
+//! An ordinary run replays the corpus and the same few thousand mutations of it. `tests/fuzz` runs
+//! each test whose name starts with `fuzz_` under libFuzzer instead. See `docs/reliability.md`.
 //!
 //! ```
 //! muster_fuzz::Corpus::text(["1.5", "-2e3"]).fuzz(|input| {
@@ -11,16 +11,12 @@
 //! });
 //! ```
 
-#![allow(
-    clippy::panic,
-    clippy::missing_panics_doc,
-    reason = "a finding fails the test"
-)]
+#![allow(clippy::missing_panics_doc, reason = "a finding fails the test")]
 
 mod bytes;
 mod corpus;
 mod json;
-mod run;
-mod shrink;
+#[cfg(feature = "libfuzzer")]
+mod libfuzzer;
 
 pub use corpus::Corpus;

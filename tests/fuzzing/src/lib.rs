@@ -1,5 +1,6 @@
 //! Fuzz targets for the public parsers and evaluators. Private ones have theirs next to their code.
 
+#![cfg(test)]
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

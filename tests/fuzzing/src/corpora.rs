@@ -4,13 +4,15 @@ use std::path::Path;
 
 use serde_json::Value;
 
+const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+
 pub(crate) fn read(path: &str) -> String {
-    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
+    std::fs::read_to_string(Path::new(REPOSITORY).join(path)).unwrap()
 }
 
 /// Returns the files of a directory that have this extension, in the order of their names.
 pub(crate) fn files(dir: &str, extension: &str) -> Vec<String> {
-    let entries = Path::new(env!("CARGO_MANIFEST_DIR"))
+    let entries = Path::new(REPOSITORY)
         .join(dir)
         .read_dir()
         .unwrap();
