@@ -10,22 +10,16 @@
 //! | [`http`], [`telemetry`] | metrics, probes, logs |
 //! | [`reference`](mod@reference) | generated reference pages |
 
-#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))] // see `print`
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))] // see `muster_ctl::print`
 
 pub mod cli;
 #[cfg(feature = "demo")]
 pub mod demo;
-pub mod exit;
 pub mod features;
-mod fetch;
 pub mod http;
-#[cfg(any(feature = "client", feature = "demo"))]
-mod input;
-mod log_level;
-mod machine;
-mod print;
 pub mod reference;
 pub mod runtime;
-pub mod settings;
 pub mod telemetry;
-mod terminal;
+
+pub use muster_ctl::exit;
+pub use muster_settings as settings;

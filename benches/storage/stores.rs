@@ -16,7 +16,7 @@ use kube::api::{ListParams, Patch, PatchParams, PostParams, Request, WatchParams
 use kube::{Api, Client};
 use muster_api::work::RawManifestWork;
 use muster_apiserver::{Keyring, Postgres, Storage};
-use muster_runtime::listing::list_each;
+use muster_kubeclient::list_each;
 use muster_workclient::work_store;
 use serde_json::{Value, json};
 use tokio::time::Instant;

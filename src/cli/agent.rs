@@ -9,7 +9,7 @@ use clap::Args;
 use super::ocm_flags::{Mapping, OcmFlags};
 use super::{ConfigArgs, commands};
 use crate::runtime::Roles;
-use crate::settings::{
+use muster_settings::{
     Cluster, ClusterAccess, Driver, Problem, Settings, SettingsError, Sources, check_name,
     lookup_value,
 };
@@ -337,8 +337,8 @@ mod tests {
 
     use super::super::ocm_flags::FLAGS;
     use super::*;
-    use crate::settings::{TlsVersion, parse_duration};
     use clap::{CommandFactory, Parser};
+    use muster_settings::{TlsVersion, parse_duration};
 
     #[derive(Debug, Parser)]
     struct CommandLine {

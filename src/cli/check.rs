@@ -5,14 +5,14 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 
 use super::ConfigArgs;
-use super::access::HubArgs;
-use super::error::{CommandError, finish};
-use super::output::{Output, document, print_line};
 use crate::runtime::checks::{
     Report, check_agents, check_data_dir, check_hub, check_machine, check_route,
 };
 use crate::runtime::{self, Roles};
-use crate::settings::{Settings, Sources};
+use muster_ctl::access::HubArgs;
+use muster_ctl::error::{CommandError, finish};
+use muster_ctl::output::{Output, document, print_line};
+use muster_settings::{Settings, Sources};
 
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {

@@ -5,13 +5,13 @@ use std::process::ExitCode;
 use tokio::sync::watch;
 use tracing::{debug, error, info, warn};
 
-use super::output::show;
-use super::table::table;
-use crate::exit::{FAILED, USAGE_ERROR, fail};
 use crate::features::ENABLED;
 use crate::runtime::{Hangups, Reloader, Roles, RunError, Runtime, SettingsFile};
-use crate::settings::{ActiveSettings, Settings, SettingsError, Sources, effective};
 use crate::{reference, runtime, telemetry};
+use muster_ctl::exit::{FAILED, USAGE_ERROR, fail};
+use muster_ctl::output::show;
+use muster_ctl::table::table;
+use muster_settings::{ActiveSettings, Settings, SettingsError, Sources, effective};
 
 /// Runs `roles` until a stop signal arrives.
 pub(super) fn serve(sources: &Sources, roles: Roles) -> ExitCode {

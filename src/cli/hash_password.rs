@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use super::output::show;
-use crate::exit::{FAILED, USAGE_ERROR, fail};
+use muster_ctl::exit::{FAILED, USAGE_ERROR, fail};
+use muster_ctl::output::show;
 
 /// Hashes the first line of standard input, so that a terminal and a file give the same password.
 pub(super) fn run() -> ExitCode {

@@ -1,31 +1,16 @@
 //! The command-line interface.
 
-#![cfg_attr(
-    not(feature = "client"),
-    allow(
-        dead_code,
-        reason = "some errors and parsers only serve the client commands"
-    )
-)]
-
-mod access;
 mod agent;
 mod check;
 #[cfg_attr(not(feature = "client"), path = "no_client.rs")]
 mod client;
 mod commands;
-mod config_args;
-mod error;
 #[cfg(feature = "broker")]
 mod hash_password;
 mod join;
-mod names;
 #[cfg(all(test, feature = "client"))]
 mod no_client;
 mod ocm_flags;
-mod output;
-mod table;
-mod value_parsers;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -33,14 +18,14 @@ use std::time::Duration;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 
-use crate::exit::{USAGE_ERROR, fail};
 use crate::features::{ENABLED, Feature, MissingFeature};
 use crate::runtime::Roles;
 use client::ClientCommand;
-use value_parsers::duration;
+use muster_ctl::exit::{USAGE_ERROR, fail};
+use muster_ctl::value_parsers::duration;
 
 pub use agent::AgentArgs;
-pub use config_args::ConfigArgs;
+pub use muster_ctl::config_args::ConfigArgs;
 
 /// Delivers Kubernetes manifests to many clusters and musters their live status back.
 #[derive(Debug, Parser)]
@@ -183,7 +168,7 @@ impl Cli {
 
     /// Runs the command.
     pub fn run(self) -> ExitCode {
-        crate::machine::raise_open_file_limit();
+        muster_settings::machine::raise_open_file_limit();
         if let Err(error) = self.command.check_features(ENABLED) {
             return fail(USAGE_ERROR, &error);
         }

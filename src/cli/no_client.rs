@@ -5,8 +5,8 @@ use std::process::ExitCode;
 
 use clap::{Command, Subcommand};
 
-use crate::exit::{USAGE_ERROR, fail};
 use crate::features::Feature;
+use muster_ctl::exit::{USAGE_ERROR, fail};
 
 const OTHER_NAMES: [&str; 21] = [
     "accept",

@@ -9,7 +9,7 @@ use kube::{Api, Client, ResourceExt};
 use muster_yaml::documents::{self, Document};
 use serde_json::json;
 
-use crate::input::{self, InputError};
+use muster_ctl::input::{self, InputError};
 
 /// The built-in sample manifests.
 pub(super) const SAMPLE: &str = include_str!("sample.yaml");

@@ -18,10 +18,11 @@ use muster_api::work::ManifestWork;
 use tempfile::NamedTempFile;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::exit::{FAILED, INCOMPLETE, USAGE_ERROR, fail, print_failed, print_unfinished};
 use crate::runtime::{self, Roles, Runtime};
-use crate::settings::{Cluster, ClusterAccess, Settings, Sources};
-use crate::{print, reference, telemetry, terminal};
+use crate::{reference, telemetry};
+use muster_ctl::exit::{FAILED, INCOMPLETE, USAGE_ERROR, fail, print_failed, print_unfinished};
+use muster_ctl::{print, terminal};
+use muster_settings::{Cluster, ClusterAccess, Settings, Sources};
 use rollout_board::Board;
 
 /// Minimum time between redraws. Faster updates would be unreadable.
@@ -114,7 +115,7 @@ fn stop_timeout(clusters: u16) -> Duration {
 
 /// Builds the demo settings: no persistence, free ports, fast polls and quiet logs. Ignores the
 /// settings file and the environment (except `RUST_LOG`), so the demo behaves the same everywhere.
-fn settings(options: &DemoOptions) -> Result<Settings, crate::settings::SettingsError> {
+fn settings(options: &DemoOptions) -> Result<Settings, muster_settings::SettingsError> {
     let sources = [
         ("hub.listen", "127.0.0.1:0".to_owned()),
         ("telemetry.listen", "127.0.0.1:0".to_owned()),

@@ -12,7 +12,7 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::version::{TLS12, TLS13};
 use tracing::warn;
 
-use crate::settings::TlsVersion;
+use muster_settings::TlsVersion;
 
 /// Builds a TLS configuration with a new self-signed certificate.
 ///

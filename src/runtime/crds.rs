@@ -12,7 +12,7 @@ use muster_workclient::api_text;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::settings::{Settings, Store};
+use muster_settings::{Settings, Store};
 
 /// Timeout for a new CRD to become established. kube-apiserver takes about a second.
 const ESTABLISH_TIMEOUT: Duration = Duration::from_secs(30);

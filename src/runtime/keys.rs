@@ -8,7 +8,7 @@ use tracing::{info, warn};
 
 use super::context::Context;
 use super::file_changes::wait_for_change;
-use crate::settings::Settings;
+use muster_settings::Settings;
 
 const MAX_FILE_BYTES: u64 = 64 << 10;
 

@@ -21,7 +21,7 @@ use tracing::info;
 use super::Roles;
 use super::agents::{ClusterError, spoke_config};
 use super::context::Context;
-use crate::settings::{ClusterAccess, HubApi, LeaseTimes, Settings};
+use muster_settings::{ClusterAccess, HubApi, LeaseTimes, Settings};
 
 /// The file that holds a pod's namespace.
 const POD_NAMESPACE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
@@ -326,7 +326,7 @@ impl Lease {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::Sources;
+    use muster_settings::Sources;
 
     const KUBECONFIG: (&str, &str) = ("hub.api", "kubeconfig");
 

@@ -38,8 +38,8 @@ use super::hub::Hub;
 use super::lease::{self, Lease};
 use super::telemetry_server::TelemetryServer;
 use super::{Roles, StartError};
-use crate::settings::{Driver, Settings};
 use crate::telemetry::Telemetry;
+use muster_settings::{Driver, Settings};
 
 /// Stop timeout for each group of actors. Kubernetes gives a pod 30 seconds, so three groups at 8
 /// seconds leave a margin.

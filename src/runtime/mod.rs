@@ -27,7 +27,6 @@ mod file_changes;
 mod hub;
 pub(crate) mod keys;
 mod kube_client;
-mod kubeconfig_files;
 mod lease;
 mod lifecycle;
 mod limits;
@@ -37,7 +36,6 @@ mod page_login;
 pub(crate) mod policies;
 mod preflight;
 mod probe_thread;
-mod process;
 mod reload;
 mod required_features;
 mod revocation;
@@ -58,15 +56,20 @@ pub use hub::{
 };
 pub use keys::KeyFileError;
 pub use kube_client::kube_client;
-pub use kubeconfig_files::{
+pub use lifecycle::{RunError, Runtime};
+pub use muster_ctl::process::{EXIT_TIMEOUT, exit_after, stop_signal};
+pub use muster_settings::kubeconfig_files::{
     identity_dir, kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig,
     works_kubeconfig_file,
 };
-pub use lifecycle::{RunError, Runtime};
 pub use preflight::preflight;
-pub use process::{EXIT_TIMEOUT, block_on, exit_after, stop_signal};
 pub use reload::{Hangups, METRICS, Reloader, SettingsFile};
 pub use required_features::check_features;
 pub use roles::Roles;
 pub use start_error::{HubError, StartError};
 pub use storage_health::METRICS as STORAGE_METRICS;
+
+/// Runs `main` inside an actix system whose requests run on worker threads.
+pub fn block_on<T>(main: impl Future<Output = T>) -> T {
+    actix::System::with_tokio_rt(muster_ctl::process::workers).block_on(main)
+}

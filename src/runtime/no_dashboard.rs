@@ -7,7 +7,7 @@ use axum::routing::get;
 use super::Roles;
 use super::context::Context;
 use crate::features::Feature;
-use crate::settings::Settings;
+use muster_settings::Settings;
 
 /// Returns a route that explains why there is no dashboard.
 pub(super) fn routes(_: &Settings, _: Roles, _: &Context) -> Router {

@@ -11,7 +11,7 @@ use muster_runtime::lease::LeaseSettings;
 use super::context::Context;
 use super::events::Links;
 use crate::features::{Feature, MissingFeature};
-use crate::settings::{Auth, Settings};
+use muster_settings::{Auth, Settings};
 
 /// Cannot be constructed.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use super::Roles;
 use super::checks::{Report, check_agents, check_data_dir, check_hub};
 use super::context::Context;
 use crate::http::{SnapshotFn, dashboard};
-use crate::settings::Settings;
+use muster_settings::Settings;
 
 /// Timeout for an actor's snapshot. A slower actor is shown without its state.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1);

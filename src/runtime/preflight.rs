@@ -14,7 +14,7 @@ use super::events::{LinkError, Links};
 use super::hub::{hub_config, read_auth_files};
 use super::{HubError, Roles, check_features};
 use crate::features::ENABLED;
-use crate::settings::{
+use muster_settings::{
     ClusterAccess, Driver, HubApi, Settings, SettingsError, SinkKind, Sources, Unusable,
     reject_unusable,
 };
@@ -187,7 +187,7 @@ mod tests {
         let Err(error) = preflight(&sources, &settings, roles).await else {
             return Vec::new();
         };
-        let shown = |problem: &crate::settings::Problem| {
+        let shown = |problem: &muster_settings::Problem| {
             let text = problem.to_string();
             text[text.find("muster.toml").unwrap()..].to_owned()
         };

@@ -11,7 +11,7 @@ use muster_metrics::{Label, Metric};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
-use crate::settings::{ActiveSettings, Settings, SettingsError};
+use muster_settings::{ActiveSettings, Settings, SettingsError};
 
 const RELOADS: Metric =
     Metric::counter("muster_config_reloads_total", "Settings reloads.").labels(&[Label::one_of(
@@ -223,7 +223,7 @@ mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
 
     use super::*;
-    use crate::settings::Sources;
+    use muster_settings::Sources;
 
     /// A settings file in a temporary directory.
     struct Fixture {

@@ -2,7 +2,7 @@
 
 use super::Roles;
 use crate::features::Feature;
-use crate::settings::{
+use muster_settings::{
     ClusterAccess, Driver, Settings, SettingsError, SinkKind, Sources, Unusable, reject_unusable,
 };
 

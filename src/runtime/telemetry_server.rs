@@ -14,8 +14,8 @@ use super::limits::connection_limits;
 use super::probe_thread::ProbeThread;
 use super::{Roles, StartError, lease, overview, page_login};
 use crate::http::{self, Probes};
-use crate::settings::Settings;
 use crate::telemetry::Telemetry;
+use muster_settings::Settings;
 
 /// The default probe address in a pod, with the port that OCM's deployment uses.
 const HTTPS_IN_POD: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 8443);

@@ -15,8 +15,8 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
-use crate::log_level;
-use crate::settings::{LogFormat, Telemetry as Settings};
+use muster_settings::log_level;
+use muster_settings::{LogFormat, Telemetry as Settings};
 
 /// Buckets of all duration histograms, in seconds.
 ///
@@ -216,7 +216,7 @@ fn builder() -> Result<PrometheusBuilder, TelemetryError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log_level::is_log_filter;
+    use muster_settings::log_level::is_log_filter;
 
     #[test]
     fn durations_and_sizes_become_histograms_with_our_bounds() {
@@ -299,7 +299,7 @@ mod tests {
     /// The only test that installs process-wide state.
     #[test]
     fn process_has_one_logger_and_one_recorder() {
-        let mut settings = crate::settings::Settings::load(&crate::settings::Sources::default())
+        let mut settings = muster_settings::Settings::load(&muster_settings::Sources::default())
             .unwrap()
             .telemetry;
         settings.log_level = "kube=loud".to_owned();

@@ -16,7 +16,8 @@ use muster_api::replicaset::{
 };
 use muster_api::set::{ManifestWorkReplicaSet, SetOptions};
 use muster_api::work::{
-    FieldValue, ManifestResourceMeta, ManifestWork, RawManifestWork, StatusFeedbackResult,
+    FieldValue, ManifestResourceMeta, ManifestWork, ManifestWorkSpec, RawManifestWork,
+    StatusFeedbackResult,
 };
 use muster_apimachinery::interner::Interner;
 use muster_fleet::blueprint::Stamp;
@@ -26,7 +27,7 @@ use muster_fleet::rollout::WorkConditions;
 use muster_inspect::explain::{work_problem, work_wait};
 use muster_work::apply::raw_spec_hash;
 use muster_work::feedback::is_truncated;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::value::RawValue;
 use tracing::warn;
 
@@ -35,7 +36,7 @@ type SpecHash = [u8; 32];
 
 /// Delegates [`kube::Resource`] to the full type of the same kind.
 macro_rules! view_of {
-    ($view:ty, $full:ty $(, metadata_api: $only:expr)?) => {
+    ($view:ty, $full:ty) => {
         impl kube::Resource for $view {
             type DynamicType = ();
             type Scope = NamespaceResourceScope;
@@ -52,9 +53,6 @@ macro_rules! view_of {
             fn plural(dt: &()) -> Cow<'_, str> {
                 <$full as kube::Resource>::plural(dt)
             }
-            $(fn metadata_api() -> bool {
-                $only
-            })?
             fn meta(&self) -> &ObjectMeta {
                 &self.metadata
             }
@@ -97,14 +95,6 @@ impl From<RawManifestWork> for WorkView {
     }
 }
 
-/// A ManifestWork of which only the metadata is requested.
-#[derive(Debug, Clone, Deserialize)]
-pub(super) struct MetadataView {
-    #[serde(deserialize_with = "without_managed_fields")]
-    pub(super) metadata: ObjectMeta,
-}
-view_of!(MetadataView, ManifestWork, metadata_api: true);
-
 /// A work's status without the conditions of its manifests, which are most of it.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -129,53 +119,17 @@ struct ManifestView {
     status_feedback: StatusFeedbackResult,
 }
 
-/// The parts of a ManifestWork that govern its deletion. Skips manifests and feedback.
-#[derive(Debug, Clone, Deserialize)]
-pub(super) struct DeletionView {
-    #[serde(deserialize_with = "without_managed_fields")]
-    pub(super) metadata: ObjectMeta,
-    #[serde(default)]
-    spec: DeletionSpec,
-    #[serde(default, deserialize_with = "DeletionStatus::or_none")]
-    status: DeletionStatus,
-}
-view_of!(DeletionView, ManifestWork);
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct DeletionSpec {
-    delete_option: Option<DeleteOptionView>,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct DeleteOptionView {
-    ttl_seconds_after_finished: Option<i64>,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-struct DeletionStatus {
-    conditions: Option<Vec<Condition>>,
-}
-
-impl DeletionStatus {
-    /// A malformed status counts as none, or it would fail the whole list.
-    fn or_none<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let json = Box::<RawValue>::deserialize(deserializer)?;
-        Ok(serde_json::from_str(json.get()).unwrap_or_default())
-    }
-}
-
-impl DeletionView {
-    /// Returns `deleteOption.ttlSecondsAfterFinished`.
+impl WorkView {
+    /// Returns `deleteOption.ttlSecondsAfterFinished`, which matters only for a finished work.
     pub(super) fn ttl_seconds(&self) -> Option<i64> {
-        let option = self.spec.delete_option.as_ref()?;
-        option.ttl_seconds_after_finished
+        muster_api::conditions::find(self.conditions(), names::WORK_COMPLETE)?;
+        let spec: ManifestWorkSpec = serde_json::from_str(self.spec.as_ref()?.get()).ok()?;
+        spec.delete_option?.ttl_seconds_after_finished
     }
 
     /// Returns the conditions of the work.
     pub(super) fn conditions(&self) -> &[Condition] {
-        self.status.conditions.as_deref().unwrap_or_default()
+        &self.status.conditions
     }
 }
 
@@ -436,8 +390,6 @@ mod tests {
         let view: WorkView = serde_json::from_str(json).unwrap();
         assert_eq!(view.metadata.name.as_deref(), Some("a"));
         assert!(view.status.conditions.is_empty());
-        let view: DeletionView = serde_json::from_str(json).unwrap();
-        assert!(view.conditions().is_empty());
     }
 
     #[test]

@@ -12,9 +12,9 @@ use muster_api::constants::{
     MANAGED_CLUSTER_CONDITION_AVAILABLE, MANAGED_CLUSTER_CONDITION_CLOCK_SYNCED,
 };
 use muster_api::{Condition, conditions};
+use muster_kubeclient::list_each;
 use muster_registration::request::AgentRequest;
 use muster_registration::{cluster, liveness, names};
-use muster_runtime::listing::list_each;
 use serde::Serialize;
 
 /// One cluster. The fields from its lease are the agent's own claims.

@@ -15,7 +15,6 @@
 pub mod event_link;
 pub mod events;
 pub mod lease;
-pub mod listing;
 pub mod spans;
 pub mod supervision;
 pub mod watching;

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use clap::ValueEnum;
 
-use crate::cli::output::show;
-use crate::exit::{FAILED, fail};
+use muster_ctl::exit::{FAILED, fail};
+use muster_ctl::output::show;
 
 /// Which CRDs to print.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 
-use crate::cli::access::running_hub_kubeconfig;
-use crate::cli::error::finish;
-use crate::cli::output::show;
-use crate::exit::{FAILED, USAGE_ERROR, fail};
 use crate::runtime;
-use crate::settings::{Settings, Sources, Store};
+use muster_ctl::access::running_hub_kubeconfig;
+use muster_ctl::error::finish;
+use muster_ctl::exit::{FAILED, USAGE_ERROR, fail};
+use muster_ctl::output::show;
+use muster_settings::{Settings, Sources, Store};
 
 /// Prints the kubeconfig of the hub's own API server, or with `works` one that only reads works.
 pub(super) fn print(sources: &Sources, works: bool) -> ExitCode {

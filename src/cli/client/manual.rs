@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use clap::Command;
 use clap_mangen::Man;
 
-use crate::cli::output::show;
-use crate::exit::{FAILED, fail};
+use muster_ctl::exit::{FAILED, fail};
+use muster_ctl::output::show;
 
 /// Prints the main man page, or writes one page per command to `dir`.
 pub(super) fn man(command: Command, dir: Option<&Path>) -> ExitCode {

@@ -1,35 +1,24 @@
-//! The commands that operate a hub, with completions and man pages: the `client` feature.
+//! The `client` feature: the commands of `muster_ctl`, and those that set up a hub or its fleet.
 
-mod apply;
-mod completion;
-mod confirm;
 mod crds;
-mod delete;
-mod diff;
-mod explain;
 mod fleet;
-mod get;
 mod init;
-mod interrupt;
 mod kubeconfig;
 mod manual;
-mod pagination;
-mod proposal;
-mod rollout;
-mod set;
-mod status;
 mod store;
-mod wrap;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Command, Subcommand};
 
-pub(super) use self::completion::complete;
+pub(super) use muster_ctl::commands::completion::complete;
+use muster_ctl::commands::{apply, completion, delete, diff, explain, get, rollout, status};
+use muster_ctl::output;
+
 use self::crds::CrdSet;
 use self::store::StoreCommand;
-use super::{ConfigArgs, output};
+use super::ConfigArgs;
 use crate::features::Feature;
 use crate::reference;
 

@@ -16,11 +16,11 @@ use muster_runtime::supervision::{Backoff, BackoffPolicy};
 
 use self::settings_file::Works;
 use crate::cli::commands::serve;
-use crate::cli::error::{AccessError, CommandError, finish};
-use crate::cli::value_parsers::{ca_data, https_url, key_value};
-use crate::print;
 use crate::runtime::{self, Roles};
-use crate::settings::{Cluster, ClusterAccess, Proxy, Settings, Sources};
+use muster_ctl::error::{AccessError, CommandError, finish};
+use muster_ctl::print;
+use muster_ctl::value_parsers::{ca_data, https_url, key_value};
+use muster_settings::{Cluster, ClusterAccess, Proxy, Settings, Sources};
 
 const SETTINGS_FILE: &str = "agent.toml";
 /// A hub that stays unreachable for this many attempts, about ten seconds, is an error.

@@ -5,7 +5,7 @@ use std::path::Path;
 use muster_membership::CredentialStore;
 use serde_json::json;
 
-use crate::settings::{Cluster, ClusterAccess, Proxy};
+use muster_settings::{Cluster, ClusterAccess, Proxy};
 
 /// Where an agent gets its works.
 #[derive(Debug, Clone, Copy)]
@@ -88,7 +88,7 @@ pub(super) fn proxy_section(proxy: &Proxy) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::{Driver, Settings, Sources};
+    use muster_settings::{Driver, Settings, Sources};
 
     #[test]
     fn the_written_settings_load_as_they_were_given() {

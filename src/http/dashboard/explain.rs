@@ -15,7 +15,7 @@ use serde::Serialize;
 use tokio::sync::Semaphore;
 
 use super::viewer::Viewer;
-use crate::fetch::{self, FetchError, Notes};
+use muster_ctl::fetch::{self, FetchError, Notes};
 
 /// The most clusters of a placement in an answer.
 const MAX_CLUSTERS: usize = 100;

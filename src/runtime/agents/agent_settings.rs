@@ -5,7 +5,7 @@ use muster_watchrules::watch_plan::WatchLimits;
 use muster_work::feedback::FeedbackLimits;
 
 use crate::runtime::limits::to_usize;
-use crate::settings::Settings;
+use muster_settings::Settings;
 
 pub(super) fn agent_settings(settings: &Settings) -> AgentSettings {
     AgentSettings {
@@ -31,7 +31,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::settings::Sources;
+    use muster_settings::Sources;
 
     #[test]
     fn agent_settings_follow_the_process_settings() {

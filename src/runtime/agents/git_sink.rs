@@ -8,7 +8,7 @@ use muster_rules::SinkFactory;
 use muster_rules::sinks::GitSinks;
 
 use crate::runtime::events::{LinkError, read};
-use crate::settings::{GitSink, Settings};
+use muster_settings::{GitSink, Settings};
 
 /// Creates the factory for one sink. All sinks of a process share `branches`.
 pub(super) fn sink_factory(

@@ -9,7 +9,7 @@ use super::ClusterError;
 use super::work_drivers::kube_driver;
 use crate::runtime::StartError;
 use crate::runtime::context::Context;
-use crate::settings::{Cluster, Settings};
+use muster_settings::{Cluster, Settings};
 
 /// Returns how a cluster gets its credentials, unless it uses `hub.kubeconfig`.
 pub fn enrollment(settings: &Settings, cluster: &Cluster) -> Option<Enrollment> {

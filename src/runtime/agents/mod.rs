@@ -36,7 +36,7 @@ use self::work_drivers::{events_driver, hub_works, with_limits};
 use super::context::Context;
 use super::events::Links;
 use super::{StartError, keys};
-use crate::settings::Settings;
+use muster_settings::Settings;
 
 /// The running agents, with their work clients and spokes.
 #[derive(Debug, Default)]

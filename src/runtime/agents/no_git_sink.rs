@@ -5,7 +5,7 @@ use std::sync::Arc;
 use muster_rules::SinkFactory;
 
 use crate::features::{Feature, MissingFeature};
-use crate::settings::{GitSink, Settings};
+use muster_settings::{GitSink, Settings};
 
 /// Empty: there are no branches to share.
 #[derive(Debug, Default)]

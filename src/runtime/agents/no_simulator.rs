@@ -15,7 +15,7 @@ pub(super) struct SimulatedCluster(Infallible);
 impl SimulatedCluster {
     pub(super) fn with_crds(
         _: &str,
-        _: &crate::settings::Simulator,
+        _: &muster_settings::Simulator,
         _: Vec<CustomResourceDefinition>,
     ) -> Ready<Result<Self, MissingFeature>> {
         ready(Err(Feature::Demo.missing("clusters.simulated")))

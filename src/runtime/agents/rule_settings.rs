@@ -13,7 +13,7 @@ use muster_workclient::Bus;
 use super::git_sink::{self, Branches};
 use crate::runtime::events::{LinkError, Links};
 use crate::runtime::limits::to_usize;
-use crate::settings::{Restart, Settings, Sink, SinkKind};
+use muster_settings::{Restart, Settings, Sink, SinkKind};
 
 /// Timeout for API discovery, which takes two requests, or one per group.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -110,7 +110,7 @@ fn never_watch(resources: &[String]) -> Exclusions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::Sources;
+    use muster_settings::Sources;
 
     /// Loads the rule settings from a log sink plus the TOML in `more`.
     fn load_settings(more: &str) -> RuleSettings {

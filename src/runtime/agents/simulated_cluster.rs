@@ -9,7 +9,7 @@ use muster_simulator::{FailureRule, SimulatorOptions, WorkloadSimulator};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::settings::Simulator;
+use muster_settings::Simulator;
 
 /// The past events that a cluster keeps per resource. With the default, a process with hundreds of
 /// clusters would grow for hours.

@@ -8,7 +8,7 @@ use super::simulated_cluster::SimulatedCluster;
 use super::throttle::throttled;
 use crate::features::MissingFeature;
 use crate::runtime::{crds, kube_client};
-use crate::settings::{self, ClusterAccess, Settings};
+use muster_settings::{self as settings, ClusterAccess, Settings};
 
 /// The same user agent as OCM's. It becomes the field manager of the objects that the agent writes.
 const USER_AGENT: &str = muster_api::constants::DEFAULT_FIELD_MANAGER;

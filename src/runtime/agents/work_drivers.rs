@@ -9,7 +9,7 @@ use muster_workclient::{BuildError, Bus, Driver, HubConfig, LOOPBACK_HUB_ID, Sto
 
 use super::throttle::throttled;
 use crate::runtime::events::{LinkError, Links, grpc_bus};
-use crate::settings::{self, Settings};
+use muster_settings::{self as settings, Settings};
 
 /// Returns the driver for the API of a remote hub.
 pub(crate) fn kube_driver(settings: &Settings) -> Driver {

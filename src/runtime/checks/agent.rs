@@ -18,7 +18,7 @@ use super::report::Report;
 use super::server::{Right, Server};
 use crate::runtime::agents::work_drivers::kube_driver;
 use crate::runtime::agents::{enrollment, spoke_config};
-use crate::settings::{Cluster, Driver, Settings};
+use muster_settings::{Cluster, Driver, Settings};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const JOIN_HINT: &str = "run muster join with a new token";

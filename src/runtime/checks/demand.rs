@@ -6,13 +6,13 @@ use std::time::Duration;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use muster_api::work::RawManifestWork;
-use muster_runtime::listing::list_each;
+use muster_kubeclient::list_each;
 use muster_workclient::api_text::text;
 use serde_json::value::RawValue;
 use tokio::time::timeout;
 
 use super::report::{Report, some_of};
-use crate::settings::Broker;
+use muster_settings::Broker;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Part of the message of a manifest that is polled for lack of a watch.
@@ -137,7 +137,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::settings::{Settings, Sources};
+    use muster_settings::{Settings, Sources};
 
     #[test]
     fn each_exceeded_broker_limit_is_named() {

@@ -14,8 +14,8 @@ use super::demand::Demand;
 use super::report::{Report, some_of};
 use super::server::{Right, Server};
 use crate::runtime::crds;
-use crate::runtime::kubeconfig_files::identity_dir;
-use crate::settings::{Settings, Store};
+use muster_settings::kubeconfig_files::identity_dir;
+use muster_settings::{Settings, Store};
 
 /// Less free space in the data directory gets a warning.
 const MIN_FREE_MIB: u64 = 512;

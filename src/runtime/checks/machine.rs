@@ -5,8 +5,8 @@ use std::fmt::Display;
 use muster_net::client::Proxy;
 
 use super::report::Report;
-use crate::machine::memory_limit;
-use crate::settings::Settings;
+use muster_settings::Settings;
+use muster_settings::machine::memory_limit;
 
 /// A port takes a quarter of the open files, so fewer than this allow fewer than 1,024 connections.
 const FEW_FILES: usize = 4096;
@@ -25,7 +25,7 @@ pub(crate) fn check_machine(hub: Option<&Settings>, report: &mut Report) {
     let Some(limit) = memory_limit().map(|bytes| bytes >> 20) else {
         return report.ok("memory", "the cgroup has no limit");
     };
-    let own = hub.filter(|it| *it.own_store().1 != crate::settings::Store::Hub);
+    let own = hub.filter(|it| *it.own_store().1 != muster_settings::Store::Hub);
     let budgets = own.map_or(0, |Settings { hub, .. }| {
         let all = [
             hub.max_objects_mib,

@@ -9,7 +9,7 @@ use muster_cloudevents::{Dialect, Topics};
 
 use super::link_error::{LinkError, read};
 use super::source_id;
-use crate::settings::{Driver, EventDialect, Settings};
+use muster_settings::{Driver, EventDialect, Settings};
 
 /// The default source ID of a hub on its embedded broker.
 const SOURCE: &str = "hub";

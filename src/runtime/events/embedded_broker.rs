@@ -22,7 +22,7 @@ use crate::runtime::file_changes::wait_for_change;
 use crate::runtime::identity_dir;
 use crate::runtime::limits::to_usize;
 use crate::runtime::revocation::Revocations;
-use crate::settings;
+use muster_settings as settings;
 
 /// A running broker.
 #[derive(Debug)]

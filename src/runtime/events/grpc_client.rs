@@ -8,7 +8,7 @@ use muster_grpc::client::{Grpc, GrpcOptions, Token};
 
 use super::bus_config::{BusConfig, CERTIFICATE_CHECK_INTERVAL};
 use super::link_error::{LinkError, read};
-use crate::settings;
+use muster_settings as settings;
 
 /// Returns the bus of a cluster's agent, and the server's address as the settings spell it.
 pub(in crate::runtime) fn grpc_bus(

@@ -16,7 +16,7 @@ use super::grpc_client::grpc_bus;
 use super::link_error::{LinkError, read};
 use super::mqtt_client::mqtt_bus;
 use crate::runtime::revocation::Revocations;
-use crate::settings::{Driver, Settings};
+use muster_settings::{Driver, Settings};
 
 /// The bus configuration, and the embedded broker if there is one.
 #[derive(Debug)]

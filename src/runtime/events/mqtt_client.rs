@@ -5,7 +5,7 @@ use std::sync::Arc;
 use muster_cloudevents::bus::{Bus, Mqtt, MqttOptions};
 
 use super::link_error::LinkError;
-use crate::settings;
+use muster_settings as settings;
 
 pub(super) fn mqtt_bus(
     options: MqttOptions,

@@ -6,7 +6,7 @@ use muster_cloudevents::bus::{Bus, MqttOptions};
 
 use super::link_error::LinkError;
 use crate::features::Feature;
-use crate::settings::Mqtt;
+use muster_settings::Mqtt;
 
 pub(super) fn mqtt_bus(_: MqttOptions, _: &Mqtt) -> Result<Arc<dyn Bus>, LinkError> {
     Err(Feature::Mqtt.missing("a connection to a broker").into())

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use kube::config::Kubeconfig;
 use ring::digest::{Context, SHA256};
 
-use crate::settings::{HubApi, Settings};
+use muster_settings::{HubApi, Settings};
 
 /// The prefix of generated IDs, and the whole ID of a legacy hub.
 const NAME: &str = "hub";
@@ -166,7 +166,7 @@ mod tests {
     use crate::runtime::context::Context;
     use crate::runtime::events::Links;
     use crate::runtime::hub::Hub;
-    use crate::settings::Sources;
+    use muster_settings::Sources;
 
     fn settings(set: &[(&str, &str)]) -> Settings {
         let with = |sources: Sources, (key, value): &(&str, &str)| sources.with_flag(*key, *value);

@@ -7,7 +7,7 @@ use muster_workclient::{Driver, LOOPBACK_HUB_ID};
 
 use super::Links;
 use crate::runtime::agents::work_drivers::events_driver;
-use crate::settings::{Settings, Sources};
+use muster_settings::{Settings, Sources};
 
 pub(in crate::runtime) fn settings(set: &[(&str, &str)]) -> Settings {
     let with = |sources: Sources, (key, value): &(&str, &str)| sources.with_flag(*key, *value);

@@ -13,7 +13,7 @@ use super::store_guard::StoreGuard;
 use crate::runtime::context::Context;
 use crate::runtime::revocation::Revocations;
 use crate::runtime::{HubError, StartError, keys, kube_client};
-use crate::settings::{HubApi, Settings};
+use muster_settings::{HubApi, Settings};
 
 /// The hub's API and the resources that keep it running.
 pub(super) struct Api {

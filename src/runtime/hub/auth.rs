@@ -15,7 +15,7 @@ use super::{audit_file, oidc_keys};
 use crate::runtime::HubError;
 use crate::runtime::context::Context;
 use crate::runtime::file_changes::wait_for_change;
-use crate::settings::Auth;
+use muster_settings::Auth;
 
 /// The contents of the files that the section names.
 #[derive(Default)]

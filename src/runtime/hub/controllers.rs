@@ -16,7 +16,7 @@ use muster_runtime::supervision::stop;
 
 use super::source_link::Source;
 use crate::runtime::context::Context;
-use crate::settings::{HubApi, Settings};
+use muster_settings::{HubApi, Settings};
 
 /// Everything needed to start the controllers.
 pub(super) struct Plan {
@@ -42,7 +42,7 @@ impl fmt::Debug for Plan {
 
 impl Plan {
     /// Captures the current settings. The controllers use them even if they start later, which
-    /// [`ActiveSettings`](crate::settings::ActiveSettings) relies on.
+    /// [`ActiveSettings`](muster_settings::ActiveSettings) relies on.
     pub(super) fn new(
         client: Client,
         settings: &Settings,

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use kube::config::Kubeconfig;
 
-use crate::runtime::kubeconfig_files::{KUBECONFIG, check_private};
+use muster_settings::kubeconfig_files::{KUBECONFIG, check_private};
 
 /// A kubeconfig file that is removed on drop.
 #[derive(Debug)]

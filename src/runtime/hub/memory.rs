@@ -7,7 +7,7 @@ use muster_apiserver::{ApiServer, Memory};
 use muster_metrics::{Label, Metric};
 
 use crate::runtime::limits::to_usize;
-use crate::settings::Hub;
+use muster_settings::Hub;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 

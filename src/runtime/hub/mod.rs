@@ -45,7 +45,7 @@ use self::grpc::GrpcPort;
 use super::StartError;
 use super::context::Context;
 use super::events::Links;
-use crate::settings::{HubApi, Settings};
+use muster_settings::{HubApi, Settings};
 
 /// A running hub.
 #[derive(Debug)]

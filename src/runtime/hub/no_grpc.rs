@@ -12,7 +12,7 @@ use super::api::Api;
 use crate::features::{Feature, MissingFeature};
 use crate::runtime::context::Context;
 use crate::runtime::revocation::Revocations;
-use crate::settings::{Driver, Settings};
+use muster_settings::{Driver, Settings};
 
 /// Cannot be constructed.
 #[derive(Debug)]

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use crate::runtime::HubError;
-use crate::settings::Hub;
+use muster_settings::Hub;
 
 /// The most notifications that wait for a slow receiver.
 const QUEUE: usize = 1024;

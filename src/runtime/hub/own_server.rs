@@ -30,7 +30,7 @@ use crate::runtime::revocation::Revocations;
 use crate::runtime::{
     HubError, identity_dir, kubeconfig_file, runtime_kubeconfig, works_kubeconfig_file,
 };
-use crate::settings::Settings;
+use muster_settings::Settings;
 
 /// The interval at which a hub tries to join the others.
 const JOIN_INTERVAL: Duration = Duration::from_millis(500);

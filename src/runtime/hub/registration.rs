@@ -9,7 +9,7 @@ use tracing::warn;
 
 use crate::runtime::context::Context;
 use crate::runtime::crds;
-use crate::settings::{HubApi, Settings};
+use muster_settings::{HubApi, Settings};
 
 /// Installs CRDs and registers the clusters. Retries, because the API server may be unreachable at
 /// first. The process is not ready from this call until the future completes.

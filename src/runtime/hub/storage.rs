@@ -6,7 +6,7 @@ use muster_apiserver::Storage;
 
 use crate::runtime::HubError;
 use crate::runtime::events::source_id;
-use crate::settings::{HubApi, Settings, Store};
+use muster_settings::{HubApi, Settings, Store};
 
 /// Returns the storage that the settings name, or `None` if all objects are in Kubernetes.
 ///

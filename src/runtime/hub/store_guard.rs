@@ -16,7 +16,7 @@ use tracing::{error, info, warn};
 
 use crate::runtime::HubError;
 use crate::runtime::context::Context;
-use crate::settings::{HubApi, Settings};
+use muster_settings::{HubApi, Settings};
 
 /// The file with the store's identity. It is empty after a confirmation.
 pub(super) const IDENTITY_FILE: &str = "store-id";

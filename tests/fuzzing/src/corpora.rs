@@ -12,10 +12,7 @@ pub(crate) fn read(path: &str) -> String {
 
 /// Returns the files of a directory that have this extension, in the order of their names.
 pub(crate) fn files(dir: &str, extension: &str) -> Vec<String> {
-    let entries = Path::new(REPOSITORY)
-        .join(dir)
-        .read_dir()
-        .unwrap();
+    let entries = Path::new(REPOSITORY).join(dir).read_dir().unwrap();
     let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     paths.retain(|path| path.extension().is_some_and(|it| it == extension));
     paths.sort();

@@ -13,14 +13,16 @@ use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use kube::Api;
 use kube::api::ListParams;
+use kube::core::PartialObjectMeta;
 use muster_api::constants as names;
+use muster_api::work::ManifestWork;
 use muster_fleet::replicaset::{WorkFacts, WorkKey, owner_label};
-use muster_runtime::listing::list_each;
+use muster_kubeclient::list_each;
 use tracing::{debug, warn};
 
 use super::state::{Listing, ReplicaSetAggregator};
 use crate::metrics;
-use crate::views::{MetadataView, OwnedWork, WorkReducer, WorkView, parse_version, work_key};
+use crate::views::{OwnedWork, WorkReducer, WorkView, parse_version, work_key};
 use crate::write_error::WriteError;
 
 /// Maximum concurrent reads of stale works. After a restore from backup, all may be stale.
@@ -162,9 +164,12 @@ async fn fetch(client: kube::Client, key: WorkKey) -> kube::Result<Option<WorkFa
     Ok(owned.map(|owned| owned.facts))
 }
 
-async fn list_versions(works: Api<MetadataView>, selector: String) -> kube::Result<Versions> {
+async fn list_versions(
+    works: Api<PartialObjectMeta<ManifestWork>>,
+    selector: String,
+) -> kube::Result<Versions> {
     let (mut versions, params) = (Versions::new(), ListParams::default().labels(&selector));
-    list_each(&works, &params, |MetadataView { metadata }| {
+    list_each(&works, &params, |PartialObjectMeta { metadata, .. }| {
         versions.insert(work_key(&metadata), parse_version(&metadata));
     })
     .await?;

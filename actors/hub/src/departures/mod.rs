@@ -38,7 +38,7 @@ use crate::HubDeps;
 use crate::known_keys::KnownKeys;
 use crate::managed_clusters::{ClusterEvent, ClusterView, watch_clusters};
 use crate::pending_deletions::ListPendingDeletions;
-use crate::views::{DeletionView, ObjectName};
+use crate::views::{ObjectName, WorkView};
 
 /// The mailbox carries only queries. Watch events arrive through streams.
 const MAILBOX_CAPACITY: usize = 16;
@@ -307,10 +307,10 @@ impl Actor for Departures {
         ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
         let clusters = watch_clusters(&self.deps, "departures/managedclusters");
         ctx.add_stream(clusters.map(Event::Cluster));
-        let works: Api<DeletionView> = Api::all(self.deps.client.clone());
+        let works: Api<WorkView> = Api::all(self.deps.client.clone());
         let labelled = watcher::Config::default().labels(names::ABANDONED);
         let stream = self.deps.health.stream("departures/manifestworks");
-        let name = |work: DeletionView| {
+        let name = |work: WorkView| {
             let deleting = work.metadata.deletion_timestamp.is_some();
             let cause = AbandonReason::from_label(&work.metadata).filter(|_| deleting);
             (ObjectName::from_meta(&work.metadata), cause)

@@ -21,7 +21,7 @@ use serde_json::json;
 use tracing::{info, warn};
 
 use crate::metrics;
-use crate::views::{DeletionView, ObjectName};
+use crate::views::{ObjectName, WorkView};
 
 /// Works per page of a list.
 const PAGE_SIZE: u32 = 500;
@@ -55,7 +55,7 @@ pub(super) async fn run_round(round: Round) -> Vec<ClusterName> {
         }
     }
     for name in &round.labelled {
-        let works: Api<DeletionView> = Api::namespaced(round.client.clone(), &name.namespace);
+        let works: Api<WorkView> = Api::namespaced(round.client.clone(), &name.namespace);
         match works.get_opt(&name.name).await {
             Ok(Some(work)) => {
                 let departure = Departure::Abandoned(AbandonReason::Labelled);
@@ -103,7 +103,7 @@ impl Round {
 
     /// Processes all works of a cluster and returns their number.
     async fn process_cluster(&self, cluster: &str, departure: Departure) -> kube::Result<usize> {
-        let works: Api<DeletionView> = Api::namespaced(self.client.clone(), cluster);
+        let works: Api<WorkView> = Api::namespaced(self.client.clone(), cluster);
         let mut count = 0;
         let mut params = ListParams::default().limit(PAGE_SIZE);
         loop {
@@ -119,7 +119,7 @@ impl Round {
         }
     }
 
-    async fn process_work(&self, work: &DeletionView, departure: Departure) {
+    async fn process_work(&self, work: &WorkView, departure: Departure) {
         let now = Timestamp::now();
         let action = decide(
             &work.metadata,
@@ -145,14 +145,14 @@ impl Round {
     }
 
     /// Returns the API and name that address `work`.
-    fn api_for(&self, work: &DeletionView) -> (Api<DeletionView>, String) {
+    fn api_for(&self, work: &WorkView) -> (Api<WorkView>, String) {
         let ObjectName { namespace, name } = ObjectName::from_meta(&work.metadata);
         (Api::namespaced(self.client.clone(), &namespace), name)
     }
 
     async fn set_condition(
         &self,
-        work: &DeletionView,
+        work: &WorkView,
         departure: Departure,
         condition: Condition,
     ) -> kube::Result<()> {
@@ -190,7 +190,7 @@ impl Round {
         Ok(())
     }
 
-    async fn release(&self, work: &DeletionView) -> kube::Result<()> {
+    async fn release(&self, work: &WorkView) -> kube::Result<()> {
         let (works, name) = self.api_for(work);
         let finalizers = work.metadata.finalizers.iter().flatten();
         let others: Vec<&String> = finalizers
@@ -211,7 +211,7 @@ impl Round {
         Ok(())
     }
 
-    fn record_event(&self, work: &DeletionView, event: EventDraft) {
+    fn record_event(&self, work: &WorkView, event: EventDraft) {
         if let Some(events) = &self.events {
             let (version, kind) = (ManifestWork::api_version(&()), ManifestWork::kind(&()));
             events.record(reference(&version, &kind, &work.metadata), event);

@@ -36,7 +36,7 @@ use self::expiry_queue::{Expiry, ExpiryQueue};
 use crate::HubDeps;
 use crate::metrics;
 use crate::pending_deletions::{DeletionTracker, ListPendingDeletions};
-use crate::views::{DeletionView, ObjectName};
+use crate::views::{ObjectName, WorkView};
 use crate::work_events::WorkEvents;
 use crate::write_error::WriteError;
 
@@ -181,7 +181,7 @@ fn flatten(response: Result<Result<(), WriteError>, IoError>) -> Result<(), Writ
 /// Deletes the work if it is unchanged. Runs on a worker. The agent handles the work's objects
 /// according to its `propagationPolicy`.
 async fn delete(client: Client, name: Arc<ObjectName>, expiry: Expiry) -> Result<(), WriteError> {
-    let works: Api<DeletionView> = Api::namespaced(client, &name.namespace);
+    let works: Api<WorkView> = Api::namespaced(client, &name.namespace);
     let params = DeleteParams::default().preconditions(Preconditions {
         uid: Some(expiry.uid),
         resource_version: Some(expiry.resource_version),
@@ -191,7 +191,7 @@ async fn delete(client: Client, name: Arc<ObjectName>, expiry: Expiry) -> Result
 }
 
 /// Computes the expiry of a work. Runs on a worker.
-fn reduce_work(work: DeletionView) -> StandaloneWork {
+fn reduce_work(work: WorkView) -> StandaloneWork {
     let deletion_pending = is_unanswered(&work.metadata, work.conditions());
     let name = ObjectName::from_meta(&work.metadata);
     let due = expires_at(&work.metadata, work.ttl_seconds(), work.conditions());
@@ -221,7 +221,7 @@ impl FinishedWorks {
         let HubDeps {
             client, io, health, ..
         } = &self.deps;
-        let works: Api<DeletionView> = Api::all(client.clone());
+        let works: Api<WorkView> = Api::all(client.clone());
         let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
         let standalone = watcher::Config::default().labels(&format!("!{label}"));
         let stream = health.stream("finished/manifestworks");
@@ -231,8 +231,8 @@ impl FinishedWorks {
             works,
             standalone,
             stream,
-            move |seen: WatchEvent<DeletionView>| {
-                events.observe(&seen, DeletionView::conditions);
+            move |seen: WatchEvent<WorkView>| {
+                events.observe(&seen, WorkView::conditions);
                 seen.map(reduce_work)
             },
         ));

@@ -3,8 +3,8 @@
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use muster_api::Condition;
+use muster_kubeclient::list_each;
 use muster_registration::rbac::ADDON_GROUP;
-use muster_runtime::listing::list_each;
 use muster_work::conditions::set;
 use serde::Deserialize;
 use serde_json::json;

@@ -13,12 +13,12 @@ use muster_registration::request::AgentRequest;
 use serde_json::json;
 
 use super::cluster::get_cluster;
-use crate::cli::access::HubArgs;
-use crate::cli::client::completion;
-use crate::cli::error::{CommandError, failed_to, finish};
-use crate::cli::names::{cluster_name, request_name};
-use crate::cli::output::print_line;
 use crate::runtime;
+use muster_ctl::access::HubArgs;
+use muster_ctl::commands::completion;
+use muster_ctl::error::{CommandError, failed_to, finish};
+use muster_ctl::names::{cluster_name, request_name};
+use muster_ctl::output::print_line;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct AcceptArgs {

@@ -7,10 +7,10 @@ use clap::{Args, Subcommand};
 use muster_apiserver::Identity;
 use muster_membership::roster;
 
-use crate::cli::access::HubArgs;
-use crate::cli::error::{CommandError, failed_to, finish};
-use crate::cli::output::print_line;
 use crate::runtime;
+use muster_ctl::access::HubArgs;
+use muster_ctl::error::{CommandError, failed_to, finish};
+use muster_ctl::output::print_line;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum CaCommand {

@@ -3,8 +3,8 @@
 use kube::{Api, Client};
 use muster_api::cluster::ManagedCluster;
 
-use crate::cli::access::is_missing;
-use crate::cli::error::{CommandError, failed_to};
+use muster_ctl::access::is_missing;
+use muster_ctl::error::{CommandError, failed_to};
 
 pub(super) async fn get_cluster(
     client: &Client,

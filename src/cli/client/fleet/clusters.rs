@@ -7,11 +7,11 @@ use jiff::Timestamp;
 use muster_apiserver::age;
 use muster_membership::roster::{self, Entry};
 
-use crate::cli::access::HubArgs;
-use crate::cli::error::{failed_to, finish};
-use crate::cli::output::{Output, document, print_line};
-use crate::cli::table::table;
 use crate::runtime;
+use muster_ctl::access::HubArgs;
+use muster_ctl::error::{failed_to, finish};
+use muster_ctl::output::{Output, document, print_line};
+use muster_ctl::table::table;
 
 const HEADER: [&str; 7] = [
     "NAME",

@@ -15,14 +15,14 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::cluster::get_cluster;
-use crate::cli::access::HubArgs;
-use crate::cli::client::completion;
-use crate::cli::client::pagination::list_each;
-use crate::cli::error::{CommandError, failed_to, finish};
-use crate::cli::names::cluster_name;
-use crate::cli::output::print_line;
-use crate::cli::value_parsers::duration;
 use crate::runtime;
+use muster_ctl::access::HubArgs;
+use muster_ctl::commands::completion;
+use muster_ctl::error::{CommandError, failed_to, finish};
+use muster_ctl::names::cluster_name;
+use muster_ctl::output::print_line;
+use muster_ctl::value_parsers::duration;
+use muster_kubeclient::list_each;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

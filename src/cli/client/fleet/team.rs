@@ -8,11 +8,11 @@ use kube::{Client, ResourceExt};
 use muster_fleet::teams::{Executor, Team};
 use serde_json::Value;
 
-use crate::cli::access::HubArgs;
-use crate::cli::error::{CommandError, failed_to, finish};
-use crate::cli::names::{cluster_set_name, executor_name, team_name};
-use crate::cli::output::{Format, print_line, print_objects};
 use crate::runtime::{self, crds, policies};
+use muster_ctl::access::HubArgs;
+use muster_ctl::error::{CommandError, failed_to, finish};
+use muster_ctl::names::{cluster_set_name, executor_name, team_name};
+use muster_ctl::output::{Format, print_line, print_objects};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum TeamCommand {

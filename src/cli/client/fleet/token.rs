@@ -14,16 +14,16 @@ use muster_membership::create_if_absent;
 use muster_registration::rbac;
 use muster_registration::token::{self, Token};
 
-use crate::cli::access::{HubArgs, is_missing};
-use crate::cli::client::pagination::list_each;
-use crate::cli::error::{AccessError, CommandError, failed_to, finish};
 use crate::cli::join::bootstrap;
-use crate::cli::names::token_id;
-use crate::cli::output::{Output, document, print_line};
-use crate::cli::table::table;
-use crate::cli::value_parsers::{duration, https_url};
 use crate::runtime;
-use crate::settings::{Driver, HubApi};
+use muster_ctl::access::{HubArgs, is_missing};
+use muster_ctl::error::{AccessError, CommandError, failed_to, finish};
+use muster_ctl::names::token_id;
+use muster_ctl::output::{Output, document, print_line};
+use muster_ctl::table::table;
+use muster_ctl::value_parsers::{duration, https_url};
+use muster_kubeclient::list_each;
+use muster_settings::{Driver, HubApi};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum TokenCommand {

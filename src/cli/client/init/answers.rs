@@ -8,9 +8,9 @@ use clap::{Args, ValueEnum};
 use muster_apimachinery::validation::is_dns_label;
 use muster_registration::names::is_cluster_name;
 
-use crate::cli::error::CommandError;
-use crate::cli::value_parsers::ValueError;
-use crate::print;
+use muster_ctl::error::CommandError;
+use muster_ctl::print;
+use muster_ctl::value_parsers::ValueError;
 
 /// A new hub requires bindings. This opens all clusters to the namespace `default`.
 pub(super) const OWN_TEAM: &str = "muster team create default --cluster-set global --no-executor";

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::answers::{Answers, OWN_TEAM, Plan};
 use crate::cli::join::settings_file;
-use crate::settings::{Cluster, ClusterAccess};
+use muster_settings::{Cluster, ClusterAccess};
 
 /// Both units are made from this one, so they share its sandbox.
 const AGENT_UNIT: &str = include_str!("../../../../deploy/systemd/muster-agent.service");

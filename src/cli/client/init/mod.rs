@@ -10,8 +10,8 @@ use std::process::ExitCode;
 use clap::Args;
 
 use self::answers::{Answers, Flags, Platform};
-use crate::cli::error::{CommandError, finish};
-use crate::cli::output::print_line;
+use muster_ctl::error::{CommandError, finish};
+use muster_ctl::output::print_line;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct InitArgs {

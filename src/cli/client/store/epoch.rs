@@ -11,12 +11,12 @@ use muster_api::constants::EPOCH_ANNOTATION;
 use muster_api::work::ManifestWork;
 use serde_json::json;
 
-use crate::cli::access::HubArgs;
-use crate::cli::client::pagination::list_each;
-use crate::cli::client::set::CONCURRENT_WRITES;
-use crate::cli::error::{CommandError, failed_to, finish};
-use crate::cli::output::print_line;
 use crate::runtime;
+use muster_ctl::access::HubArgs;
+use muster_ctl::commands::set::CONCURRENT_WRITES;
+use muster_ctl::error::{CommandError, failed_to, finish};
+use muster_ctl::output::print_line;
+use muster_kubeclient::list_each;
 
 /// One restore.
 #[derive(Debug, Clone, Copy)]

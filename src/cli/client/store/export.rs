@@ -13,10 +13,10 @@ use muster_apiserver::{BACKUP_PATH, BackupEntry, BackupWriter, Keyring};
 use serde_json::json;
 
 use super::kinds::{Ours, kinds, resource};
-use crate::cli::client::pagination::list_each;
-use crate::cli::error::{CommandError, failed_to};
-use crate::print;
 use crate::runtime::policies;
+use muster_ctl::error::{CommandError, failed_to};
+use muster_ctl::print;
+use muster_kubeclient::list_each;
 
 /// Replaces `path` only once the whole backup is on disk.
 pub(super) async fn export(hub: &Client, path: &Path, keys: &Keyring) -> Result<(), CommandError> {

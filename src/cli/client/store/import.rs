@@ -14,7 +14,7 @@ use super::epoch::Epoch;
 use super::kinds::{kinds, resource};
 use super::recreate::Recreation;
 use crate::runtime::{self, crds, keys};
-use crate::settings::{HubApi, Settings};
+use muster_settings::{HubApi, Settings};
 
 const WORKS: &str = "manifestworks.work.open-cluster-management.io";
 const SETS: &str = "manifestworkreplicasets.work.open-cluster-management.io";

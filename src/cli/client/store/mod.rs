@@ -13,10 +13,10 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 
-use crate::cli::access::HubArgs;
-use crate::cli::config_args::ConfigArgs;
-use crate::cli::error::{CommandError, finish};
 use crate::runtime::{self, keys};
+use muster_ctl::access::HubArgs;
+use muster_ctl::config_args::ConfigArgs;
+use muster_ctl::error::{CommandError, finish};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum StoreCommand {
@@ -66,8 +66,8 @@ pub(in crate::cli) struct ImportArgs {
 #[cfg(feature = "hub")]
 impl ImportArgs {
     pub(super) fn run(self) -> ExitCode {
-        use crate::exit::{USAGE_ERROR, fail};
-        use crate::settings::{HubApi, Settings};
+        use muster_ctl::exit::{USAGE_ERROR, fail};
+        use muster_settings::{HubApi, Settings};
 
         let settings = match Settings::load(&self.config.sources()) {
             Ok(settings) => settings,
@@ -81,7 +81,7 @@ impl ImportArgs {
             self.key_file.as_deref(),
             &settings,
         ))) {
-            Ok(report) => crate::cli::output::show(report),
+            Ok(report) => muster_ctl::output::show(report),
             Err(source) => finish(Err(CommandError::Import {
                 file: self.file,
                 source,
@@ -99,9 +99,9 @@ pub(in crate::cli) struct ConfirmArgs {
 #[cfg(feature = "hub")]
 impl ConfirmArgs {
     pub(super) fn run(self) -> ExitCode {
-        use crate::exit::{USAGE_ERROR, fail};
+        use muster_ctl::exit::{USAGE_ERROR, fail};
 
-        let dir = match crate::settings::Settings::load(&self.config.sources()) {
+        let dir = match muster_settings::Settings::load(&self.config.sources()) {
             Ok(settings) => settings.hub.data_dir,
             Err(error) => return fail(USAGE_ERROR, &error),
         };
@@ -109,7 +109,7 @@ impl ConfirmArgs {
             return fail(USAGE_ERROR, &"hub.data_dir is not set");
         };
         match runtime::confirm_store(&dir) {
-            Ok(()) => crate::cli::output::show(
+            Ok(()) => muster_ctl::output::show(
                 "the hub will use the store that it finds; agents evict the works that it lacks \
                  after agent.eviction_grace\n",
             ),

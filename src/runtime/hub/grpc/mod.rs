@@ -24,7 +24,7 @@ use crate::runtime::HubError;
 use crate::runtime::context::Context;
 use crate::runtime::limits::to_usize;
 use crate::runtime::revocation::Revocations;
-use crate::settings::{Driver, EventDialect, HubApi, Settings};
+use muster_settings::{Driver, EventDialect, HubApi, Settings};
 
 /// A running gRPC server.
 #[derive(Debug)]

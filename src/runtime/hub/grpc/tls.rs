@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use crate::runtime::HubError;
 use crate::runtime::context::Context;
 use crate::runtime::file_changes::wait_for_change;
-use crate::settings::{Grpc, Settings};
+use muster_settings::{Grpc, Settings};
 
 type BoxError = Box<dyn Error + Send + Sync>;
 

@@ -1,0 +1,212 @@
+//! Writes an application to the hub: its parts, its Secrets, its placement, and last the set.
+
+use std::time::Duration;
+
+use k8s_openapi::api::apps::v1::ControllerRevision;
+use kube::api::{Api, Patch, PatchParams, PostParams};
+use kube::{Resource, ResourceExt};
+use muster_api::placement::{Placement, PlacementStatus};
+use muster_api::set::ManifestWorkReplicaSet;
+use muster_fleet::application::CANARY;
+use serde_json::{Value, json};
+
+use crate::access::is_missing;
+use crate::commands::proposal::Proposal;
+use crate::commands::set::Target;
+use crate::error::{CommandError, failed_to};
+use crate::{fetch, print};
+
+const MANAGER: &str = "muster-apply";
+/// How long the set waits for the decisions of its placement.
+const DECISION_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+fn post(dry_run: bool) -> PostParams {
+    PostParams {
+        dry_run,
+        field_manager: Some(MANAGER.to_owned()),
+    }
+}
+
+fn patch(dry_run: bool) -> PatchParams {
+    PatchParams {
+        dry_run,
+        field_manager: Some(MANAGER.to_owned()),
+        ..PatchParams::default()
+    }
+}
+
+/// Has the hub validate the set without storing it. Options that its CRD prunes become annotations.
+pub(super) async fn check(target: &Target, proposal: &mut Proposal) -> Result<(), CommandError> {
+    let existing = proposal.existing.as_ref();
+    if existing.is_some_and(|it| it.metadata.deletion_timestamp.is_some()) {
+        return Err(target.refused("it is being deleted; apply again once it is gone"));
+    }
+    let placements = target.api::<Placement>();
+    for name in proposal.new_references() {
+        let found = placements.get_metadata(name).await;
+        if found.is_err_and(|error| is_missing(&error, name)) {
+            return Err(target.access.missing(&format!("placement {name}")).await);
+        }
+    }
+    let stored = write_set(target, proposal, true).await?;
+    let annotated = proposal.objects.annotate(&stored.spec.options);
+    annotated.map_err(CommandError::usage)
+}
+
+/// Returns what has happened to the set, in kubectl's words.
+pub(super) async fn write(
+    target: &Target,
+    proposal: &Proposal,
+) -> Result<&'static str, CommandError> {
+    let (objects, existing) = (&proposal.objects, proposal.existing.as_ref());
+    write_parts(target, &objects.parts).await?;
+    proposal.write_secrets(target, existing).await?;
+    let mut is_changed = false;
+    for placement in &objects.placements {
+        let written = write_placement(target, placement, existing).await?;
+        is_changed |= written.metadata.generation != placement.metadata.generation;
+        await_decisions(target, &written).await;
+    }
+    let set = write_set(target, proposal, false).await?;
+    // Meanwhile the hub may have removed a part that an old revision had left behind.
+    write_parts(target, &objects.parts).await?;
+    let Some(old) = existing else {
+        for placement in &objects.placements {
+            write_placement(target, placement, Some(&set)).await?;
+        }
+        proposal.write_secrets(target, Some(&set)).await?;
+        return Ok("created");
+    };
+    proposal.delete_earlier_secrets(target).await?;
+    is_changed |= set.metadata.generation != old.metadata.generation
+        || objects.set.annotations() != old.annotations();
+    Ok(if is_changed {
+        "configured"
+    } else {
+        "unchanged"
+    })
+}
+
+/// The name of a part stands for its content, so one that exists is right.
+async fn write_parts(target: &Target, parts: &[ControllerRevision]) -> Result<(), CommandError> {
+    let api = target.api::<ControllerRevision>();
+    for part in parts {
+        let name = part.name_any();
+        if api.get_metadata(&name).await.is_ok() {
+            continue;
+        }
+        match api.create(&post(false), part).await {
+            Err(kube::Error::Api(status)) if status.is_already_exists() => {}
+            created => drop(created.map_err(failed_to(format!("create part {name}")))?),
+        }
+    }
+    Ok(())
+}
+
+/// Without an owner, it also drops the reference to an earlier set of the same name.
+async fn write_placement(
+    target: &Target,
+    placement: &Placement,
+    owner: Option<&ManifestWorkReplicaSet>,
+) -> Result<Placement, CommandError> {
+    let (api, name): (Api<Placement>, _) = (target.api(), placement.name_any());
+    let mut new = Placement::new(&name, placement.spec.clone());
+    new.labels_mut().clone_from(placement.labels());
+    new.owner_references_mut()
+        .extend(owner.and_then(|it| it.owner_ref(&())));
+    let operations = json!([{"op": "add", "path": "/spec", "value": new.spec},
+        {"op": "add", "path": "/metadata/ownerReferences", "value": new.owner_references()}]);
+    let written = match json_patch(&api, &name, operations, false).await {
+        Err(error) if is_missing(&error, &name) => api.create(&post(false), &new).await,
+        patched => patched,
+    };
+    written.map_err(failed_to(format!("write placement {name}")))
+}
+
+/// Keeps the new template from starting on the old decisions, which may lack the canary group.
+async fn await_decisions(target: &Target, placement: &Placement) {
+    let (api, name) = (target.api::<Placement>(), placement.name_any());
+    // OCM's scheduler reports no generation.
+    let is_current = |status: &PlacementStatus| {
+        let mut seen = status.conditions.iter().map(|it| it.observed_generation);
+        seen.any(|it| it.is_none() || it >= placement.metadata.generation)
+    };
+    let decided = tokio::time::timeout(DECISION_TIMEOUT, async {
+        loop {
+            let found = fetch::get(&api, &name).await.ok().flatten();
+            if let Some(status) = found.and_then(|it| it.status).filter(is_current) {
+                return status;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    });
+    let Ok(status) = decided.await else {
+        return print::note(format_args!("placement {name} has no decisions yet"));
+    };
+    let strategy = placement.spec.decision_strategy.iter();
+    let strategy = strategy.flat_map(|it| &it.group_strategy);
+    let mut wanted = strategy.flat_map(|it| &it.decision_groups);
+    let mut groups = status.decision_groups.iter();
+    if status.number_of_selected_clusters == 0 {
+        print::note(format_args!("placement {name} selects no cluster"));
+    } else if wanted.any(|it| it.group_name == CANARY)
+        && !groups.any(|it| it.decision_group_name == CANARY && it.clusters_count > 0)
+    {
+        print::note("--canary matches none of the selected clusters");
+    }
+}
+
+/// Fails if the spec has changed since it was read. The hub's frequent writes of the status and of
+/// its own annotations do not count.
+async fn write_set(
+    target: &Target,
+    proposal: &Proposal,
+    dry_run: bool,
+) -> Result<ManifestWorkReplicaSet, CommandError> {
+    let (api, new) = (target.sets(), &proposal.objects.set);
+    let Some(old) = &proposal.existing else {
+        let created = api.create(&post(dry_run), new).await;
+        return created.map_err(|source| target.failed("create", source));
+    };
+    let mut operations = vec![
+        json!({"op": "test", "path": "/metadata/uid", "value": old.metadata.uid}),
+        json!({"op": "test", "path": "/metadata/generation", "value": old.metadata.generation}),
+        json!({"op": "add", "path": "/spec", "value": new.spec}),
+    ];
+    let (before, after) = (old.annotations(), new.annotations());
+    if before.is_empty() {
+        operations.push(json!({"op": "add", "path": "/metadata/annotations", "value": {}}));
+    }
+    let path = |key: &str| format!("/metadata/annotations/{}", key.replace('/', "~1"));
+    for key in before.keys().filter(|key| !after.contains_key(*key)) {
+        operations.push(json!({"op": "remove", "path": path(key)}));
+    }
+    for (key, value) in after.iter().filter(|it| before.get(it.0) != Some(it.1)) {
+        operations.push(json!({"op": "add", "path": path(key), "value": value}));
+    }
+    let source = match json_patch(&api, &target.name, operations.into(), dry_run).await {
+        Ok(set) => return Ok(set),
+        Err(source) => source,
+    };
+    let now = target.get().await?.metadata;
+    if (&now.uid, now.generation) == (&old.metadata.uid, old.metadata.generation) {
+        Err(target.failed("change", source))
+    } else {
+        Err(target.refused("another client has changed it meanwhile; apply again"))
+    }
+}
+
+async fn json_patch<K>(
+    api: &Api<K>,
+    name: &str,
+    operations: Value,
+    dry_run: bool,
+) -> kube::Result<K>
+where
+    K: Clone + serde::de::DeserializeOwned + std::fmt::Debug,
+{
+    let operations = serde_json::from_value(operations).map_err(kube::Error::SerdeError)?;
+    api.patch(name, &patch(dry_run), &Patch::<()>::Json(operations))
+        .await
+}

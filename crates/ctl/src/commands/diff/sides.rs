@@ -1,0 +1,125 @@
+//! What one cluster has and would get. All works of a set count as one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use muster_fleet::blueprint::RenderError;
+use muster_work::preview::{Manifests, Preview};
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+/// Reads a spec or status. One that is absent or invalid is empty.
+pub(crate) fn parse<T: DeserializeOwned + Default>(raw: Option<&RawValue>) -> T {
+    raw.and_then(|raw| serde_json::from_str(raw.get()).ok())
+        .unwrap_or_default()
+}
+
+/// A work that the cluster has.
+pub(super) struct Work {
+    pub(super) name: String,
+    pub(super) spec: Arc<RawValue>,
+    pub(super) status: Option<Box<RawValue>>,
+}
+
+#[derive(Default)]
+pub(super) struct Sides {
+    /// By name, so the work with the template's own manifests is first.
+    pub(super) old: Vec<Work>,
+    /// The specs that it would get. There are none if no placement selects it.
+    pub(super) new: Vec<Arc<RawValue>>,
+    /// Why these could not be rendered.
+    pub(super) error: Option<RenderError>,
+    /// Whether the hub has lost its agent.
+    pub(super) is_offline: bool,
+}
+
+/// The manifests of both sides.
+pub(super) struct Contents {
+    pub(super) old: Manifests,
+    pub(super) new: Manifests,
+    /// Those of `old` that no new work has.
+    pub(super) gone: Manifests,
+}
+
+impl Sides {
+    pub(super) fn contents(&self) -> Contents {
+        let mut old = manifests(self.old.iter().map(|it| &it.spec));
+        // An object that moves between works is a stub in the one that it leaves.
+        let is_bare = |it: &Value| it.as_object().is_some_and(|it| it.len() <= 3);
+        let whole: BTreeSet<_> = old.iter().filter(|it| !is_bare(it)).map(identity).collect();
+        old.retain(|it| !is_bare(it) || !whole.contains(&identity(it)));
+        let new = manifests(&self.new);
+        let wanted: BTreeSet<_> = new.iter().map(identity).collect();
+        let gone = old.iter().filter(|it| !wanted.contains(&identity(it)));
+        let named = |all: Vec<Value>| Manifests::of(&json!({"workload": {"manifests": all}}));
+        Contents {
+            gone: named(gone.cloned().collect()),
+            old: named(old),
+            new: named(new),
+        }
+    }
+
+    /// Returns the options under which objects would leave, as a spec without manifests.
+    pub(super) fn spec_of_removal(&self) -> Value {
+        let first = self.new.first().or(self.old.first().map(|it| &it.spec));
+        let mut spec: serde_json::Map<_, _> = parse(first.map(|it| &**it));
+        spec.insert("workload".to_owned(), json!({}));
+        spec.into()
+    }
+
+    /// Compares the manifests, with the values that the first work has reported.
+    pub(super) fn estimate(&self, mut contents: Contents, why: &str) -> Preview {
+        if let Some(Work { spec, status, .. }) = self.old.first() {
+            let (spec, status) = (parse(Some(spec)), parse(status.as_deref()));
+            contents.old.update_from_feedback(&spec, &status);
+        }
+        Preview::estimate(&contents.old, &contents.new, Some(why))
+    }
+}
+
+fn manifests<'a>(specs: impl IntoIterator<Item = &'a Arc<RawValue>>) -> Vec<Value> {
+    let of_spec = |spec: &Arc<RawValue>| {
+        let mut spec: Value = parse(Some(spec));
+        match spec.pointer_mut("/workload/manifests").map(Value::take) {
+            Some(Value::Array(all)) => all,
+            _ => Vec::new(),
+        }
+    };
+    specs.into_iter().flat_map(of_spec).collect()
+}
+
+fn identity(manifest: &Value) -> [String; 3] {
+    ["/kind", "/metadata/namespace", "/metadata/name"].map(|pointer| {
+        let text = manifest.pointer(pointer).and_then(Value::as_str);
+        text.unwrap_or_default().to_owned()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_that_moves_between_works_has_not_changed() {
+        let whole =
+            |name| json!({"apiVersion": "v1", "kind": "K", "metadata": {"name": name}, "n": 1});
+        let stub = json!({"apiVersion": "v1", "kind": "K", "metadata": {"name": "a"}});
+        let spec = |manifests: Value| -> Arc<RawValue> {
+            let spec = json!({"workload": {"manifests": manifests}});
+            serde_json::value::to_raw_value(&spec).unwrap().into()
+        };
+        let old = [json!([whole("a"), whole("b")]), json!([whole("c"), stub])].map(|it| Work {
+            name: String::new(),
+            spec: spec(it),
+            status: None,
+        });
+        let sides = Sides {
+            old: old.into(),
+            new: [json!([whole("a")]), json!([whole("b")])].map(spec).into(),
+            ..Sides::default()
+        };
+        let changes = sides.estimate(sides.contents(), "").changes;
+        assert_eq!(json!(changes), json!({"K c": "delete"}));
+    }
+}

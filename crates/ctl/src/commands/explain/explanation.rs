@@ -1,0 +1,14 @@
+//! The result of `muster explain`, before it is rendered.
+
+use muster_inspect::explain::Node;
+
+use crate::commands::pagination::Notes;
+
+/// An explanation, with notes on anything that could not be read.
+#[derive(Debug)]
+pub(super) struct Explanation {
+    pub(super) tree: Node,
+    /// The set that owns the explained work.
+    pub(super) owner: Option<Node>,
+    pub(super) notes: Notes,
+}

@@ -1,0 +1,16 @@
+//! The commands that need only a hub's API.
+
+pub mod apply;
+pub mod completion;
+mod confirm;
+pub mod delete;
+pub mod diff;
+pub mod explain;
+pub mod get;
+mod interrupt;
+mod pagination;
+mod proposal;
+pub mod rollout;
+pub mod set;
+pub mod status;
+mod wrap;

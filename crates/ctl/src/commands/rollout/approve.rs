@@ -1,0 +1,72 @@
+//! `muster rollout approve`: opens a manual gate, and records who did and when.
+
+use jiff::Timestamp;
+use k8s_openapi::api::authentication::v1::SelfSubjectReview;
+use kube::api::{Api, PostParams};
+use muster_api::constants::APPROVAL_ANNOTATION_PREFIX;
+use muster_api::set::ManifestWorkReplicaSet;
+use muster_api::set_options::GateType;
+use muster_fleet::blueprint::template_id;
+use muster_fleet::replicaset::{Approval, SetConfig, approved_groups};
+
+use super::args::ApproveArgs;
+use super::update::{Change, annotate, update_set};
+use crate::commands::set::Target;
+use crate::error::CommandError;
+use crate::output::print_line;
+
+pub(super) async fn run(args: &ApproveArgs) -> Result<(), CommandError> {
+    let target = Target::open(&args.set).await?;
+    let user = user(&target).await;
+    let seen = target.get().await?;
+    let group = args.group.clone().or_else(|| waiting_at(&seen));
+    let group = group.ok_or_else(|| target.refused("no manual gate is waiting; set --group"))?;
+    let revision = target.revision(&seen)?;
+    let message = update_set(&target, async |set: &ManifestWorkReplicaSet| {
+        if target.revision(set)? != revision {
+            return Err(target.refused("the template has just changed; nothing was approved"));
+        }
+        let config = SetConfig::of(set).map_err(|error| target.refused(error))?;
+        if !config.gates.can_be_approved(&group) {
+            return Err(target.refused(format_args!("no manual gate names the group {group}")));
+        }
+        let template = &template_id(&revision);
+        if approved_groups(set.metadata.annotations.as_ref(), template).contains(&group) {
+            let message = format!("{target}: group {group} is already approved");
+            return Ok(Change {
+                patch: None,
+                message,
+            });
+        }
+        let time = format!("{:.0}", Timestamp::now());
+        let approval = Approval {
+            template,
+            signature: Some((&user, &time)),
+        };
+        let key = format!("{APPROVAL_ANNOTATION_PREFIX}{group}");
+        Ok(Change {
+            patch: Some(annotate(&key, &approval.to_string().into())),
+            message: format!("{target}: group {group} approved"),
+        })
+    })
+    .await?;
+    print_line(message)
+}
+
+/// Returns the group of the manual gate at which the current generation waits.
+fn waiting_at(set: &ManifestWorkReplicaSet) -> Option<String> {
+    let status = set.status.as_ref();
+    let status = status.filter(|it| it.observed_generation == set.metadata.generation)?;
+    let gate = status.rollout.as_ref()?.gate.as_ref()?;
+    (gate.type_ == GateType::Manual).then(|| gate.group.clone())
+}
+
+/// Asks the hub who the user is. Kubernetes answers that since 1.28.
+pub(super) async fn user(target: &Target) -> String {
+    let api: Api<SelfSubjectReview> = Api::all(target.access.client.clone());
+    let review = api
+        .create(&PostParams::default(), &SelfSubjectReview::default())
+        .await;
+    let name = review.ok().and_then(|it| it.status?.user_info?.username);
+    name.unwrap_or_else(|| "an unknown user".to_owned())
+}

@@ -1,0 +1,191 @@
+//! Reads a set and what belongs to it, for the commands and the dashboard.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use kube::api::{Api, ListParams};
+use kube::core::Status;
+use kube::{Client, ResourceExt};
+use muster_api::cluster::ManagedCluster;
+use muster_api::constants as names;
+use muster_api::placement::{Placement, PlacementDecision};
+use muster_api::set::ManifestWorkReplicaSet;
+use muster_api::work::RawManifestWork;
+use muster_fleet::replicaset::{Neighbour, PlacementRef, SetConfig, owner_label};
+use muster_inspect::explain::{FetchedSet, FetchedWork, Lookup};
+use muster_kubeclient::list_each;
+use serde::de::DeserializeOwned;
+
+/// Notes on omitted data, printed at the end of the output.
+pub type Notes = Vec<String>;
+
+/// A failed request.
+#[derive(Debug, thiserror::Error)]
+#[error("failed to read {what}: {source}")]
+pub struct FetchError {
+    pub what: String,
+    pub source: kube::Error,
+}
+
+/// Returns whether `error` means that the named object is missing, as opposed to its type.
+pub fn is_missing(error: &kube::Error, name: &str) -> bool {
+    let kube::Error::Api(status) = error else {
+        return false;
+    };
+    let named = status.details.as_ref().map(|details| details.name.as_str());
+    status.is_not_found() && named == Some(name)
+}
+
+/// Returns whether a list failed because it is forbidden or its type does not exist. The status
+/// code is all that the API server provides in these cases.
+pub fn is_forbidden_or_not_found(status: &Status) -> bool {
+    [403, 404].contains(&status.code)
+}
+
+/// Handles the result of an optional read. If the type is missing or access is forbidden, adds a
+/// note and returns `None`.
+pub fn optional<T>(
+    result: kube::Result<T>,
+    what: &str,
+    notes: &mut Notes,
+) -> Result<Option<T>, FetchError> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(kube::Error::Api(status)) if is_forbidden_or_not_found(&status) => {
+            notes.push(format!("{what} could not be read: {}", status.message));
+            Ok(None)
+        }
+        Err(source) => Err(FetchError {
+            what: what.to_owned(),
+            source,
+        }),
+    }
+}
+
+/// Reads an object. A hub's own account may only list.
+pub async fn get<K>(api: &Api<K>, name: &str) -> kube::Result<Option<K>>
+where
+    K: Clone + DeserializeOwned + std::fmt::Debug,
+{
+    match api.get(name).await {
+        Err(error) if is_missing(&error, name) => Ok(None),
+        Err(kube::Error::Api(status)) if status.code == 403 => {
+            let listed = api
+                .list(&ListParams::default().fields(&format!("metadata.name={name}")))
+                .await;
+            listed
+                .map(|mut it| it.items.pop())
+                .map_err(|_| kube::Error::Api(status))
+        }
+        result => result.map(Some),
+    }
+}
+
+/// Calls `each` with the works of a set.
+pub async fn works(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+    each: impl FnMut(RawManifestWork),
+) -> Result<(), FetchError> {
+    let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
+    let params = ListParams::default().labels(&format!("{label}={}", owner_label(namespace, name)));
+    let listed = list_each(&Api::all(client.clone()), &params, each).await;
+    let what = format!("the works of mwrs {namespace}/{name}");
+    listed.map_err(|source| FetchError { what, source })
+}
+
+/// Lists the decisions of a placement.
+pub async fn decisions(
+    client: &Client,
+    namespace: &str,
+    placement: &str,
+) -> kube::Result<Vec<PlacementDecision>> {
+    let params = ListParams::default().labels(&format!("{}={placement}", names::PLACEMENT_LABEL));
+    let (api, mut all) = (Api::namespaced(client.clone(), namespace), Vec::new());
+    list_each(&api, &params, |decision| all.push(decision)).await?;
+    Ok(all)
+}
+
+/// Reads all that explains a set, including where the sets that it depends on are healthy.
+pub async fn set(
+    client: &Client,
+    set: ManifestWorkReplicaSet,
+) -> Result<(FetchedSet, Notes), FetchError> {
+    let sets = Api::namespaced(client.clone(), &set.namespace().unwrap_or_default());
+    let needs = SetConfig::of(&set).map(|config| config.depends_on);
+    let (mut fetched, mut notes) = own_objects(client, set).await?;
+    for name in needs.unwrap_or_default() {
+        let found = optional(get(&sets, &name).await, &format!("mwrs {name}"), &mut notes)?;
+        let state = match found {
+            Some(Some(set)) => Neighbour::Known(own_objects(client, set).await?.0.presence()),
+            Some(None) => Neighbour::Missing,
+            None => Neighbour::Unknown,
+        };
+        fetched.needs.push((name, state));
+    }
+    Ok((fetched, notes))
+}
+
+/// Reads the placements of a set, their decisions, its works and their clusters.
+async fn own_objects(
+    client: &Client,
+    set: ManifestWorkReplicaSet,
+) -> Result<(FetchedSet, Notes), FetchError> {
+    let (namespace, mut notes) = (&set.namespace().unwrap_or_default(), Notes::new());
+    let api: Api<Placement> = Api::namespaced(client.clone(), namespace);
+    let (mut placements, mut decided) = (BTreeMap::new(), Some(Vec::new()));
+    for PlacementRef { name, .. } in PlacementRef::read_all(&set.spec.placement_refs) {
+        let found = match get(&api, &name).await {
+            Ok(found) => found.map_or(Lookup::Missing, Lookup::Found),
+            Err(error) => {
+                let message = match &error {
+                    kube::Error::Api(status) => status.message.clone(),
+                    other => other.to_string(),
+                };
+                optional(
+                    Err::<(), _>(error),
+                    &format!("placement {name}"),
+                    &mut notes,
+                )?;
+                Lookup::Failed(format!("it could not be read: {message}"))
+            }
+        };
+        let listed = decisions(client, namespace, &name).await;
+        let listed = optional(
+            listed,
+            &format!("decisions of placement {name}"),
+            &mut notes,
+        )?;
+        decided = decided.zip(listed).map(|(all, more)| [all, more].concat());
+        placements.insert(name, found);
+    }
+
+    let mut all = Vec::new();
+    works(client, namespace, &set.name_any(), |work| {
+        all.push(FetchedWork::read(work));
+    })
+    .await?;
+
+    let api: Api<ManagedCluster> = Api::all(client.clone());
+    let mut clusters = BTreeMap::new();
+    let listed = list_each(&api, &ListParams::default(), |mut cluster| {
+        cluster.metadata.managed_fields = None;
+        clusters.insert(cluster.name_any(), cluster);
+    })
+    .await;
+    optional(listed, "ManagedClusters", &mut notes)?;
+    let now = Timestamp::now();
+    Ok((
+        FetchedSet {
+            set,
+            placements,
+            decisions: decided,
+            works: all,
+            clusters,
+            needs: Vec::new(),
+            now,
+        },
+        notes,
+    ))
+}

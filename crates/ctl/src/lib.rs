@@ -1,0 +1,20 @@
+//! The client: [`commands`] that operate a hub, and what every command line of muster shares.
+
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))] // see `print`
+#![allow(missing_docs, reason = "clap would print a type's comment as its help")]
+
+pub mod access;
+#[cfg(feature = "commands")]
+pub mod commands;
+pub mod config_args;
+pub mod error;
+pub mod exit;
+pub mod fetch;
+pub mod input;
+pub mod names;
+pub mod output;
+pub mod print;
+pub mod process;
+pub mod table;
+pub mod terminal;
+pub mod value_parsers;

@@ -1,0 +1,73 @@
+//! Command output.
+
+use std::fmt::Display;
+use std::process::ExitCode;
+
+use clap::ValueEnum;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::error::CommandError;
+use crate::exit::print_failed;
+use crate::print;
+
+/// The values of `-o`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Output {
+    Wide,
+    Json,
+    Yaml,
+}
+
+/// The values of `-o` for objects that can be applied.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub enum Format {
+    Yaml,
+    Json,
+}
+
+/// Prints objects as a YAML stream, or as a JSON list.
+pub fn print_objects(objects: Vec<Value>, format: Format) -> Result<(), CommandError> {
+    match format {
+        Format::Yaml => objects.into_iter().try_for_each(|object| {
+            let yaml = document(&object, "an object", Output::Yaml)?;
+            print_line(format_args!("---\n{yaml}"))
+        }),
+        Format::Json => print_line(json!({"apiVersion": "v1", "kind": "List", "items": objects})),
+    }
+}
+
+/// Prints a line.
+pub fn print_line(text: impl Display) -> Result<(), CommandError> {
+    Ok(print::line(print::escaped(text))?)
+}
+
+/// Prints the complete output of a command and returns the exit code.
+pub fn show(bytes: impl AsRef<[u8]>) -> ExitCode {
+    match print::bytes(bytes) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => print_failed(&error),
+    }
+}
+
+/// Serializes a value without a trailing newline. JSON takes one line, so that a stream of
+/// documents is easy to split.
+pub fn document(
+    value: &impl Serialize,
+    what: &str,
+    output: Output,
+) -> Result<String, CommandError> {
+    let what = what.to_owned();
+    match output {
+        Output::Json => {
+            serde_json::to_string(value).map_err(|source| CommandError::Json { what, source })
+        }
+        Output::Yaml | Output::Wide => {
+            let json = serde_json::to_string(value);
+            match json.and_then(|json| muster_yaml::from_json(&json)) {
+                Ok(yaml) => Ok(yaml.trim_end().to_owned()),
+                Err(source) => Err(CommandError::Yaml { what, source }),
+            }
+        }
+    }
+}
