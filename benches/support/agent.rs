@@ -98,6 +98,7 @@ async fn serve_commands(
     }
     let registry = Registry::new();
     let mut deps = AgentDeps {
+        unthrottled: None,
         cluster: CLUSTER.into(),
         hub,
         hub_link: None,

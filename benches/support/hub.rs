@@ -107,6 +107,7 @@ impl Hub {
     /// Returns the dependencies of an agent in this process that reads its works from the hub's API.
     pub fn agent_deps(&self, index: usize, spoke: Client) -> AgentDeps {
         AgentDeps {
+            unthrottled: None,
             cluster: cluster(index).into(),
             hub: self.client.clone(),
             hub_link: None,

@@ -195,6 +195,7 @@ impl RuleAgent {
         let (client, registry) = (api.client(), Registry::new());
         let (ear, delivered) = unbounded_channel();
         let agent = muster_agent::start(AgentDeps {
+            unthrottled: None,
             cluster: CLUSTER.into(),
             hub: hub.client(),
             hub_link: None,

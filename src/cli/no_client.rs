@@ -8,7 +8,7 @@ use clap::{Command, Subcommand};
 use crate::features::Feature;
 use muster_ctl::exit::{USAGE_ERROR, fail};
 
-const OTHER_NAMES: [&str; 21] = [
+const OTHER_NAMES: [&str; 23] = [
     "accept",
     "apply",
     "backup",
@@ -19,10 +19,12 @@ const OTHER_NAMES: [&str; 21] = [
     "delete",
     "detach",
     "diff",
+    "events",
     "explain",
     "get",
     "init",
     "kubeconfig",
+    "logs",
     "man",
     "reference",
     "restore",

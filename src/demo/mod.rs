@@ -123,6 +123,7 @@ fn settings(options: &DemoOptions) -> Result<Settings, muster_settings::Settings
             "telemetry.log_level",
             std::env::var("RUST_LOG").unwrap_or_else(|_| "warn".to_owned()),
         ),
+        ("agent.queries", "all".to_owned()),
         ("feedback.poll_interval", "250ms".to_owned()),
         ("simulator.pace", format!("{}ms", options.pace.as_millis())),
     ]

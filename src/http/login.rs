@@ -59,7 +59,7 @@ pub(super) async fn guard(
 }
 
 /// Returns a bearer token, or the password of a browser's login.
-fn token(headers: &HeaderMap) -> Option<String> {
+pub(super) fn token(headers: &HeaderMap) -> Option<String> {
     let (scheme, value) = headers
         .get(header::AUTHORIZATION)?
         .to_str()

@@ -16,6 +16,8 @@ use crate::http::Ports;
 pub(super) struct Context {
     /// The API of this process's hub, once it has started.
     pub(super) hub: Arc<OnceLock<Client>>,
+    /// Where that API is, for the dashboard to call it as a user.
+    pub(super) hub_config: Arc<OnceLock<kube::Config>>,
     /// Set when an agent has chosen another hub.
     pub(super) hub_switched: watch::Sender<bool>,
     pub(super) io: Io,
@@ -40,6 +42,7 @@ impl Context {
     pub(super) fn new() -> Self {
         Self {
             hub: Arc::default(),
+            hub_config: Arc::default(),
             hub_switched: watch::Sender::default(),
             io: Io::current(),
             registry: Registry::new(),

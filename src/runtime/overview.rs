@@ -61,7 +61,10 @@ pub(super) fn routes(settings: &Settings, roles: Roles, context: &Context) -> Ro
     dashboard::router(
         overview,
         checks,
-        context.hub.clone(),
+        dashboard::Hub {
+            client: context.hub.clone(),
+            config: context.hub_config.clone(),
+        },
         context.shutdown.clone(),
     )
 }

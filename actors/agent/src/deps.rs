@@ -22,6 +22,8 @@ pub struct AgentDeps {
     pub agent_id: Option<String>,
     /// The managed cluster.
     pub spoke: kube::Client,
+    /// The hub and the spoke without their rate limits, if they have any. Queries use these.
+    pub unthrottled: Option<(kube::Client, kube::Client)>,
     /// The configuration of watch rules, if they are enabled.
     pub rules: Option<RulesDeps>,
     /// The initial settings. [`ChangeSettings`](crate::ChangeSettings) replaces them.

@@ -15,6 +15,7 @@
 //! | `eviction` | actor: removes a record without a work |
 //! | `access_watch` | actor: detects RBAC changes |
 //! | `pass` | reconcile, deletion and status, on the workers |
+//! | `queries` | answers to live queries |
 //! | `cache` | access reviews, record versions and claims |
 //! | `observe` | subscriptions, filters and pending observations |
 //! | `client` | requests to the hub and the spoke |
@@ -38,6 +39,7 @@ mod object_key;
 mod observe;
 mod pass;
 mod plans;
+mod queries;
 mod requeue;
 mod settings;
 #[cfg(test)]

@@ -27,6 +27,10 @@ pub struct AgentSettings {
     pub watch: WatchLimits,
     /// Whether an available, settled work releases its watches until something changes.
     pub stop_when_ready: bool,
+    /// Whether the agent answers queries for objects.
+    pub answers_objects: bool,
+    /// Whether it answers queries for logs.
+    pub answers_logs: bool,
 }
 
 impl Default for AgentSettings {
@@ -39,6 +43,8 @@ impl Default for AgentSettings {
             eviction_grace: Duration::from_secs(60 * 60),
             watch: WatchLimits::default(),
             stop_when_ready: false,
+            answers_objects: false,
+            answers_logs: false,
         }
     }
 }

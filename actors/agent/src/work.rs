@@ -8,6 +8,7 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use muster_api::WorkName;
 use muster_api::constants::{
     EPOCH_ANNOTATION, HANDOVER_LABEL, HOOKS_LABEL, MANIFEST_WORK_FINALIZER,
@@ -15,6 +16,8 @@ use muster_api::constants::{
 };
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
+use muster_query::carrier;
+use muster_work::freeze::FROZEN_UNTIL_ANNOTATION;
 use muster_work::manifest::ParsedManifest;
 use serde_json::value::RawValue;
 
@@ -45,6 +48,8 @@ pub struct Work {
     pub is_rollback: bool,
     /// Its last restore; see [`EPOCH_ANNOTATION`].
     pub(crate) restored: Option<Arc<str>>,
+    /// Until when none of its objects is written.
+    pub(crate) frozen_until: Option<Timestamp>,
     /// The spec as JSON; `{}` if there is none.
     spec: Arc<str>,
     /// The status as JSON; `{}` if there is none.
@@ -83,6 +88,8 @@ impl From<RawManifestWork> for Work {
                 .is_some_and(|value| value == "true"),
             restored: (meta.annotations.as_ref())
                 .and_then(|all| Some(all.get(EPOCH_ANNOTATION)?.as_str().into())),
+            frozen_until: (meta.annotations.as_ref())
+                .and_then(|all| all.get(FROZEN_UNTIL_ANNOTATION)?.parse().ok()),
             spec: json(raw.spec),
             status: json(raw.status),
         }
@@ -129,6 +136,12 @@ impl Work {
     pub(crate) fn set(&self) -> Option<&str> {
         let label = MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
         self.labels.get(label).map(String::as_str)
+    }
+
+    /// Returns what it asks, if it carries a query. A set must not ask without the right to.
+    pub(crate) fn request(&self) -> Option<Result<carrier::Request, String>> {
+        self.set()
+            .map_or_else(|| carrier::request(&self.spec), |_| None)
     }
 
     /// Returns whether Helm's hook annotations order its manifests.
@@ -196,13 +209,14 @@ impl Work {
         self.status == other.status
     }
 
-    /// Returns whether `newer` needs a pass. Status and annotations do not count, or the agent's
+    /// Returns whether `newer` needs a pass. Status and most annotations do not count, or the agent's
     /// own patches would trigger one.
     pub fn needs_pass(&self, newer: &Self) -> bool {
         self.uid != newer.uid
             || self.generation != newer.generation
             || self.spec != newer.spec
             || self.labels != newer.labels
+            || self.frozen_until != newer.frozen_until
             || self.deleting != newer.deleting
             || (!newer.deleting && !newer.has_finalizer())
     }

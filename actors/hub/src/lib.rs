@@ -7,6 +7,7 @@
 //!   hub API ──watches──► PlacementResolver ──PlacementDecisions──► hub API   (embedded hub only)
 //!   hub API ──standalone works──► FinishedWorks ──deletions──► hub API
 //!   hub API ──ManagedClusters──► Departures ──conditions, finalizer removals──► hub API
+//!   hub API ──FleetQueries──► Queries ──carriers, answers──► hub API
 //!   hub API ──watch──► WorkSource ◄──► bus                         (if works are sent as events)
 //! ```
 
@@ -19,6 +20,7 @@ mod metrics;
 mod notifications;
 mod pending_deletions;
 mod placement_resolver;
+mod queries;
 mod registration;
 mod router;
 mod set_messages;
@@ -44,6 +46,7 @@ pub use metrics::METRICS;
 pub use notifications::Notification;
 pub use pending_deletions::{ListPendingDeletions, PendingDeletions};
 pub use placement_resolver::PlacementResolver;
+pub use queries::Queries;
 pub use registration::{register_cluster, register_cluster_with};
 pub use router::ReplicaSets;
 pub use work_source::{WorkSource, WorkSourceState};

@@ -39,6 +39,20 @@ const SETS: Metric = Metric::gauge("muster_mwrs_sets", "ManifestWorkReplicaSets,
             ),
         ],
     )]);
+const QUERY_ANSWERS: Metric = Metric::counter(
+    "muster_query_answers_total",
+    "Answers of clusters that the hub has passed on to live queries.",
+)
+.labels(&[Label::one_of(
+    "result",
+    &[
+        ("complete", "the cluster said all there is"),
+        (
+            "incomplete",
+            "it was offline, silent, refused, cut off or failed",
+        ),
+    ],
+)]);
 const WORK_WRITES: Metric = Metric::counter(
     "muster_mwrs_work_writes_total",
     "ManifestWork writes by replica sets.",
@@ -145,6 +159,7 @@ pub const METRICS: &[Metric] = &[
     SWEEP_DIFFERENCES,
     FINISHED_DELETIONS,
     ABANDONED_WORKS,
+    QUERY_ANSWERS,
 ];
 
 const fn result(ok: bool) -> &'static str {
@@ -193,4 +208,13 @@ pub(super) fn stale_work_found() {
 
 pub(super) fn finished_work_deleted(result: &'static str) {
     counter!(FINISHED_DELETIONS.name, "result" => result).increment(1);
+}
+
+pub(super) fn query_answered(state: muster_query::State) {
+    let result = if state.is_complete() {
+        "complete"
+    } else {
+        "incomplete"
+    };
+    counter!(QUERY_ANSWERS.name, "result" => result).increment(1);
 }

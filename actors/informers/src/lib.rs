@@ -53,5 +53,6 @@ pub use object::{Fields, ObjectPath, WatchedObject};
 pub use observation::{Change, Fingerprint, LastSeen, ObjectFilter, ObjectState, Observation};
 pub use subscription::{CoverageChanged, Observed, Subscription, SubscriptionId};
 pub use supervisor::{
-    ChangeLimits, RestartInformers, RestartScope, WatchSupervisor, WatchSupervisorState,
+    Borrow, ChangeLimits, Loan, RestartInformers, RestartScope, WatchSupervisor,
+    WatchSupervisorState,
 };

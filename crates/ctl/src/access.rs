@@ -62,11 +62,17 @@ pub async fn missing_namespace_error(client: &Client, namespace: &str) -> Option
 
 impl Access {
     pub async fn open(args: &AccessArgs) -> Result<Self, AccessError> {
-        let config = args.hub.client_config().await?;
-        let namespace = args.namespace.clone();
+        let mut access = Self::of(&args.hub).await?;
+        access.namespace = args.namespace.clone().unwrap_or(access.namespace);
+        Ok(access)
+    }
+
+    /// Opens the hub in the namespace of its context.
+    pub async fn of(hub: &HubArgs) -> Result<Self, AccessError> {
+        let config = hub.client_config().await?;
         Ok(Self {
-            namespace: namespace.unwrap_or_else(|| config.default_namespace.clone()),
-            client: args.hub.client_with(config).await?,
+            namespace: config.default_namespace.clone(),
+            client: hub.client_with(config).await?,
         })
     }
 

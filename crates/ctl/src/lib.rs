@@ -15,6 +15,7 @@ pub mod names;
 pub mod output;
 pub mod print;
 pub mod process;
+pub mod query;
 pub mod table;
 pub mod terminal;
 pub mod value_parsers;

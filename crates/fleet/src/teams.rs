@@ -145,6 +145,14 @@ impl Team<'_> {
             (CLUSTER_GROUP, "placements", WRITE),
             (CLUSTER_GROUP, "placementdecisions", READ),
             (CLUSTER_GROUP, "managedclustersetbindings", READ),
+            (CLUSTER_GROUP, "managedclusters/objects", &["get"]),
+            (CLUSTER_GROUP, "managedclusters/logs", &["get"]),
+            // Without `list`, a member cannot find the answers of another.
+            (
+                "muster.dev",
+                "fleetqueries",
+                &["create", "get", "patch", "delete"],
+            ),
             ("apps", "controllerrevisions", WRITE),
             ("", "secrets", WRITE),
             ("", "events", READ),

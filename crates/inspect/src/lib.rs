@@ -5,3 +5,4 @@
 pub mod events;
 pub mod explain;
 pub mod fleet;
+pub mod images;

@@ -55,6 +55,7 @@ impl ActiveSettings {
         active.watch.stop_when_ready = new.watch.stop_when_ready;
         active.agent.workers = new.agent.workers;
         active.agent.eviction_grace = new.agent.eviction_grace;
+        active.agent.queries = new.agent.queries;
         active
             .telemetry
             .log_level
@@ -115,6 +116,7 @@ const KEYS: &[Key] = keys![
     hub.install_crds,
     hub.resolve_placements,
     hub.require_bindings,
+    hub.queries,
     hub.abandon_after,
     hub.deselect_after,
     hub.mass_removal_min_clusters,
@@ -226,6 +228,7 @@ const KEYS: &[Key] = keys![
     agent.workers,
     agent.agent_id,
     agent.eviction_grace,
+    agent.queries,
     agent.spoke_qps,
     agent.spoke_burst,
     agent.hub_qps,
@@ -271,6 +274,7 @@ pub(super) mod tests {
         ("hub.install_crds", "false", false),
         ("hub.resolve_placements", "true", false),
         ("hub.require_bindings", "true", false),
+        ("hub.queries", "false", false),
         ("hub.abandon_after", "1s", false),
         ("hub.deselect_after", "1s", false),
         ("hub.mass_removal_min_clusters", "1", false),
@@ -382,6 +386,7 @@ pub(super) mod tests {
         ("agent.workers", "1", true),
         ("agent.agent_id", "a", false),
         ("agent.eviction_grace", "1s", true),
+        ("agent.queries", "all", true),
         ("agent.spoke_qps", "1", false),
         ("agent.spoke_burst", "1", false),
         ("agent.hub_qps", "1", false),

@@ -63,6 +63,7 @@ const KEYS: &[(&str, ValueType)] = &[
     ("hub.install_crds", ValueType::Boolean),
     ("hub.resolve_placements", ValueType::Boolean),
     ("hub.require_bindings", ValueType::Boolean),
+    ("hub.queries", ValueType::Boolean),
     ("hub.abandon_after", ANY_DURATION),
     ("hub.deselect_after", ANY_DURATION),
     ("hub.mass_removal_min_clusters", ValueType::Count),
@@ -198,6 +199,10 @@ const KEYS: &[(&str, ValueType)] = &[
     ("agent.workers", ValueType::Count),
     ("agent.agent_id", ValueType::Text),
     ("agent.eviction_grace", ANY_DURATION),
+    (
+        "agent.queries",
+        ValueType::OneOf(&["off", "objects", "all"]),
+    ),
     ("agent.spoke_qps", ValueType::Rate),
     ("agent.spoke_burst", ValueType::Count),
     ("agent.hub_qps", ValueType::Rate),

@@ -61,7 +61,7 @@ pub use mqtt::{Broker, EventDialect, Mqtt};
 pub use problem::{Problem, SettingsError};
 pub use proxy::Proxy;
 pub use sections::{
-    Agent, Driver, Feedback, Hub, HubApi, LogFormat, Restart, Rules, Simulator, Telemetry,
+    Agent, Driver, Feedback, Hub, HubApi, LogFormat, Queries, Restart, Rules, Simulator, Telemetry,
     TlsVersion, Transport, Watch,
 };
 pub use sink::{GitSink, Sink, SinkKind};

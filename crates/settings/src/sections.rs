@@ -46,6 +46,8 @@ pub struct Hub {
     pub resolve_placements: Option<bool>,
     /// Whether a namespace needs a ManagedClusterSetBinding for every cluster.
     pub require_bindings: bool,
+    /// Whether this hub serves live queries. On by default with the embedded API server.
+    pub queries: Option<bool>,
     /// How long to wait for the agent of a removed cluster to return.
     #[serde(deserialize_with = "duration::deserialize")]
     pub abandon_after: Duration,
@@ -93,6 +95,11 @@ impl Hub {
             delay: self.mass_removal_delay,
             needs_approval: self.mass_removal_require_approval,
         }
+    }
+
+    /// Returns [`Hub::queries`] or its default.
+    pub fn serves_queries(&self) -> bool {
+        self.queries.unwrap_or(self.api == HubApi::Embedded)
     }
 
     /// Returns [`Hub::resolve_placements`] or its default.
@@ -193,6 +200,18 @@ impl Watch {
     }
 }
 
+/// The live queries that an agent answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Queries {
+    /// None.
+    Off,
+    /// Those for objects.
+    Objects,
+    /// Those for objects and for logs.
+    All,
+}
+
 /// The policy for restarting rule watches when the watched resources change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -228,6 +247,8 @@ pub struct Agent {
     /// deletion.
     #[serde(deserialize_with = "duration::deserialize")]
     pub eviction_grace: Duration,
+    /// The live queries to answer.
+    pub queries: Queries,
     /// Average requests per second to a spoke. A negative value disables the limit.
     pub spoke_qps: f64,
     /// Maximum burst of requests to a spoke.

@@ -15,6 +15,7 @@ pub mod execute_as;
 pub mod executor;
 pub mod feedback;
 pub mod finished_works;
+pub mod freeze;
 pub mod health;
 pub mod inventory;
 pub mod manifest;

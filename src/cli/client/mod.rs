@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use clap::{Command, Subcommand};
 
 pub(super) use muster_ctl::commands::completion::complete;
-use muster_ctl::commands::{apply, completion, delete, diff, explain, get, rollout, status};
+use muster_ctl::commands::{apply, completion, delete, diff, explain, get, live, rollout, status};
 use muster_ctl::output;
 
 use self::crds::CrdSet;
@@ -76,9 +76,12 @@ pub(super) enum ClientCommand {
     Explain(explain::ExplainCommand),
     /// Show the status of sets, clusters and works; exit code 3 if something has failed.
     Status(status::StatusArgs),
-    /// List objects of the hub.
-    #[command(subcommand)]
-    Get(get::GetCommand),
+    /// List objects in the clusters, or the hub's works; exit code 3 if a cluster is missing.
+    Get(Box<get::GetArgs>),
+    /// List the Events in the clusters.
+    Events(Box<live::EventsArgs>),
+    /// Print the log of a pod in a cluster.
+    Logs(Box<live::LogsArgs>),
     /// Generate shell completions.
     Completions {
         /// Shell to generate completions for.
@@ -119,7 +122,9 @@ impl ClientCommand {
     pub(super) fn run(self, program: fn() -> Command) -> ExitCode {
         match self {
             Self::Init(args) => args.run(),
-            Self::Get(command) => command.run(),
+            Self::Get(args) => args.run(),
+            Self::Events(args) => args.run(),
+            Self::Logs(args) => args.run(),
             Self::Token(command) => command.run(),
             Self::Accept(args) => args.run(),
             Self::Clusters(args) => args.run(),

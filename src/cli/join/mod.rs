@@ -71,6 +71,9 @@ pub(super) struct JoinArgs {
     /// CAs that verify an https proxy.
     #[arg(long, value_name = "FILE")]
     proxy_ca_file: Option<PathBuf>,
+    /// Answer live queries from the hub's users: for objects, or for logs too.
+    #[arg(long, value_name = "WHAT", value_parser = settings_file::QUERIES)]
+    queries: Option<String>,
     /// Exit once the cluster has joined, without starting the agent.
     #[arg(long)]
     no_run: bool,
@@ -170,6 +173,11 @@ impl JoinArgs {
         let file = dir.join(SETTINGS_FILE);
         if file.exists() {
             print::note(format_args!("keeping the settings in {}", file.display()));
+            if let Some(queries) = &self.queries {
+                print::note(format_args!(
+                    "to answer queries, set agent.queries = {queries:?} there"
+                ));
+            }
             return Ok(file);
         }
         let cluster = Cluster {
@@ -184,6 +192,7 @@ impl JoinArgs {
             None => Works::Api,
         };
         let text = settings_file::render(&dir, &cluster, works)
+            + &settings_file::queries_section(self.queries.as_deref())
             + &settings_file::proxy_section(&self.proxy()?);
         muster_privatefiles::create_parents(&file)
             .and_then(|()| muster_privatefiles::replace(&file, text.as_bytes()))

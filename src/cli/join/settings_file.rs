@@ -67,6 +67,16 @@ pub(in crate::cli) fn render(dir: &Path, cluster: &Cluster, works: Works<'_>) ->
     lines.join("\n") + "\n"
 }
 
+/// The values of `--queries`.
+pub(in crate::cli) const QUERIES: [&str; 2] = ["objects", "all"];
+
+/// Returns the section `[agent]`, or nothing if the agent answers no queries.
+pub(in crate::cli) fn queries_section(queries: Option<&str>) -> String {
+    queries.map_or_else(String::new, |it| {
+        format!("\n[agent]\nqueries = {}\n", json!(it))
+    })
+}
+
 /// Returns the section `[proxy]`, or nothing without a proxy.
 pub(super) fn proxy_section(proxy: &Proxy) -> String {
     let ca_file = proxy.ca_file.as_ref().map(|it| it.display().to_string());

@@ -13,6 +13,7 @@ use muster_api::constants::WORK_GROUP_NAME;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::api::Refusal;
 use crate::http::User;
 use crate::http::login::Token;
 
@@ -21,12 +22,18 @@ const MAX_AGE: Duration = Duration::from_secs(60);
 const SETS: &str = "manifestworkreplicasets";
 
 /// The API that knows the users.
-#[derive(Clone)]
-pub(super) struct Hub(pub(super) Arc<OnceLock<Client>>);
+#[derive(Clone, Default)]
+pub(crate) struct Hub {
+    /// With the rights of the hub itself.
+    pub(crate) client: Arc<OnceLock<Client>>,
+    /// Where it is.
+    pub(crate) config: Arc<OnceLock<kube::Config>>,
+}
 
 /// The sender of a request. One who needed no login sees everything.
 pub(super) struct Viewer {
-    login: Option<(Token, Hub)>,
+    hub: Hub,
+    login: Option<Token>,
     known: Option<Known>,
 }
 
@@ -41,12 +48,13 @@ impl<S: Sync> FromRequestParts<S> for Viewer {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        let hub = parts
-            .extensions
-            .remove()
-            .unwrap_or_else(|| Hub(Arc::default()));
-        let login = parts.extensions.remove().map(|token| (token, hub));
-        Ok(Self { login, known: None })
+        let hub = parts.extensions.remove().unwrap_or_default();
+        let login = parts.extensions.remove();
+        Ok(Self {
+            hub,
+            login,
+            known: None,
+        })
     }
 }
 
@@ -56,13 +64,13 @@ impl Viewer {
         resource: &'static str,
         namespace: &str,
     ) -> Result<bool, StatusCode> {
-        let Some((Token(token), Hub(hub))) = &self.login else {
+        let Some(Token(token)) = &self.login else {
             return Ok(true);
         };
         let known = match self.known.take().filter(|it| it.since.elapsed() < MAX_AGE) {
             Some(known) => known,
             None => Known {
-                user: User::of(hub.get().cloned(), token).await?,
+                user: User::of(self.hub.client.get().cloned(), token).await?,
                 since: Instant::now(),
                 may_list: HashMap::new(),
             },
@@ -78,8 +86,25 @@ impl Viewer {
     }
 
     /// Returns whether the user may list the sets of a namespace.
-    pub(super) async fn sees(&mut self, namespace: &str) -> Result<bool, StatusCode> {
+    async fn sees(&mut self, namespace: &str) -> Result<bool, StatusCode> {
         Ok(self.may_list(SETS, "").await? || self.may_list(SETS, namespace).await?)
+    }
+
+    /// Returns the hub's own client. What it reads has to be narrowed to the user.
+    pub(super) fn hub(&self) -> Result<Client, Refusal> {
+        let client = self.hub.client.get().cloned();
+        client.ok_or_else(|| Refusal::unavailable("this process has no hub"))
+    }
+
+    /// Like [`Self::hub`], if the user may list the sets of a namespace.
+    pub(super) async fn hub_for(&mut self, namespace: &str) -> Result<Client, Refusal> {
+        if !self.sees(namespace).await? {
+            return Err(Refusal(
+                StatusCode::FORBIDDEN,
+                "you may not list these sets".to_owned(),
+            ));
+        }
+        self.hub()
     }
 
     /// Returns whether the user may list all sets and all works.

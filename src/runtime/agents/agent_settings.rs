@@ -5,7 +5,7 @@ use muster_watchrules::watch_plan::WatchLimits;
 use muster_work::feedback::FeedbackLimits;
 
 use crate::runtime::limits::to_usize;
-use muster_settings::Settings;
+use muster_settings::{Queries, Settings};
 
 pub(super) fn agent_settings(settings: &Settings) -> AgentSettings {
     AgentSettings {
@@ -23,6 +23,8 @@ pub(super) fn agent_settings(settings: &Settings) -> AgentSettings {
             max_poll_watches: to_usize(settings.watch.max_poll_watches),
         },
         stop_when_ready: settings.watch.stop_when_ready,
+        answers_objects: settings.agent.queries != Queries::Off,
+        answers_logs: settings.agent.queries == Queries::All,
     }
 }
 
@@ -47,6 +49,7 @@ mod tests {
             ("watch.widen_after", "11"),
             ("watch.max_poll_watches", "14"),
             ("watch.stop_when_ready", "true"),
+            ("agent.queries", "objects"),
             ("agent.workers", "12"),
             ("agent.eviction_grace", "13s"),
         ];
@@ -70,6 +73,8 @@ mod tests {
                 max_poll_watches: 14,
             },
             stop_when_ready: true,
+            answers_objects: true,
+            answers_logs: false,
         };
         let settings = Settings::load(&sources).unwrap();
         assert_eq!(agent_settings(&settings), expected);

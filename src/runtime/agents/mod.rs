@@ -104,6 +104,7 @@ impl Agents {
                 hub_id: works.hub_id().to_owned(),
                 agent_id: settings.agent.agent_id.clone(),
                 spoke: spoke.client(),
+                unthrottled: Some((works.client(), spoke.unthrottled_client())),
                 rules: rules.clone(),
                 settings: agent_settings(settings),
                 io: context.io.clone(),

@@ -62,14 +62,15 @@ pub(super) struct Cluster {
 
 enum Api {
     Simulated(SimulatedCluster),
-    Real(Client),
+    /// The client under the rate limit, and without it.
+    Real(Client, Client),
 }
 
 impl std::fmt::Debug for Api {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Simulated(_) => "Simulated",
-            Self::Real(_) => "Real",
+            Self::Real(..) => "Real",
         })
     }
 }
@@ -99,7 +100,10 @@ impl Cluster {
             kube_client(config)?
         };
         let agent = &settings.agent;
-        let client = throttled(client, agent.spoke_qps, agent.spoke_burst.get());
+        let (unthrottled, client) = (
+            client.clone(),
+            throttled(client, agent.spoke_qps, agent.spoke_burst.get()),
+        );
         // Install in the background, so that an unreachable cluster does not block startup. The
         // agent retries on its own.
         let ensure = crds::ensure(
@@ -119,7 +123,7 @@ impl Cluster {
         );
         Ok(Self {
             name: cluster.name.clone(),
-            api: Api::Real(client),
+            api: Api::Real(client, unthrottled),
         })
     }
 
@@ -130,7 +134,14 @@ impl Cluster {
     pub(super) fn client(&self) -> Client {
         match &self.api {
             Api::Simulated(simulated) => simulated.client(),
-            Api::Real(client) => client.clone(),
+            Api::Real(client, _) => client.clone(),
+        }
+    }
+
+    pub(super) fn unthrottled_client(&self) -> Client {
+        match &self.api {
+            Api::Simulated(simulated) => simulated.client(),
+            Api::Real(_, client) => client.clone(),
         }
     }
 

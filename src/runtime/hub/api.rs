@@ -19,6 +19,8 @@ use muster_settings::{HubApi, Settings};
 pub(super) struct Api {
     /// Reaches every kind, wherever it is.
     pub(super) client: Client,
+    /// Where users reach it.
+    pub(super) config: Option<kube::Config>,
     /// `None` if all objects are in Kubernetes.
     pub(super) own: Option<OwnServer>,
     /// Whether its works can be those that agents have.
@@ -54,8 +56,13 @@ impl Api {
     ) -> Result<Self, StartError> {
         let mut trust = watch::Sender::new(Trust::Trusted);
         let Some(storage) = storage(settings)? else {
-            let (client, own) = (kubernetes(settings).await?, None);
-            return Ok(Self { client, own, trust });
+            let ((client, config), own) = (kubernetes(settings).await?, None);
+            return Ok(Self {
+                client,
+                config,
+                own,
+                trust,
+            });
         };
         let keys = keys::follow(settings, context)?;
         let guard = StoreGuard::new(&storage, settings)?;
@@ -65,14 +72,25 @@ impl Api {
         if settings.hub.api == HubApi::Embedded {
             let own = OwnServer::hub((storage, keys), guard, settings, revocations, context);
             let own = Box::pin(own).await?;
+            let config = muster_kubeclient::config(own.serving.kubeconfig(), None).ok();
             let (client, own) = (own.api.client(), Some(own));
-            return Ok(Self { client, own, trust });
+            return Ok(Self {
+                client,
+                config,
+                own,
+                trust,
+            });
         }
-        let cluster = kubernetes(settings).await?;
+        let (cluster, config) = kubernetes(settings).await?;
         let own = Box::pin(OwnServer::works((storage, keys), guard, settings, context)).await?;
         let works = WorkClient::builder(Driver::Loopback(own.api.client())).other_kinds(cluster);
         let (client, own) = (Box::pin(works.build()).await?.client(), Some(own));
-        Ok(Self { client, own, trust })
+        Ok(Self {
+            client,
+            config,
+            own,
+            trust,
+        })
     }
 
     pub(super) async fn stop(self) {
@@ -82,8 +100,8 @@ impl Api {
     }
 }
 
-async fn kubernetes(settings: &Settings) -> Result<Client, HubError> {
+async fn kubernetes(settings: &Settings) -> Result<(Client, Option<kube::Config>), HubError> {
     let config = hub_config(settings).await?;
     info!(server = %config.cluster_url, "using the hub API of a Kubernetes cluster");
-    Ok(kube_client(config)?)
+    Ok((kube_client(config.clone())?, Some(config)))
 }

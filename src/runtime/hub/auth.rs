@@ -51,7 +51,10 @@ where
 
 /// Reads and validates the files.
 pub(in crate::runtime) fn read_auth_files(auth: &Auth) -> Result<AuthFiles, HubError> {
-    let mut files = AuthFiles::default();
+    let mut files = AuthFiles {
+        policy: super::queries::audit_policy(),
+        ..AuthFiles::default()
+    };
     if let Some(path) = &auth.token_file {
         files.tokens = parse("auth.token_file", path, parse_token_file)?;
     }

@@ -1,4 +1,4 @@
-//! The hub's actors: PlacementResolver, ReplicaSets, FinishedWorks, Departures, Registrar and, with
+//! The hub's actors: PlacementResolver, ReplicaSets, FinishedWorks, Departures, Queries, Registrar and, with
 //! the MQTT or gRPC driver, WorkSource.
 
 use std::fmt;
@@ -7,8 +7,8 @@ use std::time::Duration;
 use actix::Addr;
 use kube::Client;
 use muster_hub::{
-    Departures, FinishedWorks, HubDeps, HubSettings, PlacementResolver, ReplicaSets, Teams,
-    WorkSource,
+    Departures, FinishedWorks, HubDeps, HubSettings, PlacementResolver, Queries, ReplicaSets,
+    Teams, WorkSource,
 };
 use muster_membership::{Registrar, RegistrarDeps};
 use muster_runtime::events::{Recorder, Reporter};
@@ -24,6 +24,7 @@ pub(super) struct Plan {
     deps: HubDeps,
     /// Whether this hub resolves placements.
     resolves_placements: bool,
+    serves_queries: bool,
     /// Present if this hub registers clusters.
     registrar: Option<RegistrarDeps>,
     /// The CloudEvents source, and the bus that it joins once the works are listed.
@@ -94,6 +95,7 @@ impl Plan {
                 },
             },
             resolves_placements: settings.hub.resolves_placements(),
+            serves_queries: settings.hub.serves_queries(),
             source,
         }
     }
@@ -103,6 +105,7 @@ impl Plan {
         let Self {
             deps,
             resolves_placements,
+            serves_queries,
             registrar,
             source,
         } = self;
@@ -112,6 +115,7 @@ impl Plan {
         let work_watchers = vec![sets.clone().recipient(), finished.clone().recipient()];
         Controllers {
             registrar: registrar.map(Registrar::start),
+            queries: serves_queries.then(|| Queries::start(deps.clone())),
             resolver,
             sets,
             finished,
@@ -125,6 +129,7 @@ impl Plan {
 #[derive(Debug)]
 pub(super) struct Controllers {
     registrar: Option<Addr<Registrar>>,
+    queries: Option<Addr<Queries>>,
     resolver: Option<Addr<PlacementResolver>>,
     sets: Addr<ReplicaSets>,
     finished: Addr<FinishedWorks>,
@@ -135,6 +140,9 @@ pub(super) struct Controllers {
 impl Controllers {
     /// Stops the controllers in sequence, giving each `limit`.
     pub(super) async fn stop(&self, limit: Duration) {
+        if let Some(queries) = &self.queries {
+            stop(queries, limit).await;
+        }
         if let Some(source) = &self.source {
             stop(source, limit).await;
         }

@@ -15,6 +15,7 @@ mod notifier;
 mod oidc_keys;
 mod own_server;
 mod peers;
+mod queries;
 mod registration;
 mod set_admission;
 mod source_link;
@@ -75,6 +76,15 @@ impl Hub {
         });
         let api = Api::start(settings, revocations.clone(), context).await?;
         context.hub.get_or_init(|| api.client.clone());
+        if let Some(config) = api.config.clone() {
+            context.hub_config.get_or_init(|| config);
+        }
+        if settings.hub.serves_queries()
+            && settings.hub.api != HubApi::Embedded
+            && settings.hub.install_crds
+        {
+            context.spawn(queries::install(api.client.clone()));
+        }
         let mut hub = Self {
             api,
             grpc: None,

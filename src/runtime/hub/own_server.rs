@@ -20,6 +20,7 @@ use super::admission::WorkAdmission;
 use super::cluster_admission::ClusterAdmission;
 use super::kubeconfig_writer::{RuntimeKubeconfig, write_kubeconfig};
 use super::peers::{self, PeerError};
+use super::queries::{self, QueryAdmission};
 use super::storage::create_data_dir;
 use super::store_guard::StoreGuard;
 use super::team_admission::{Mirrors, TeamAdmission};
@@ -67,7 +68,11 @@ impl OwnServer {
             orphan_after: vec![MANIFEST_WORK_REPLICA_SET_FINALIZER.to_owned()],
         })
         .admission(cluster_admission.clone())
-        .admission(team_admission.clone());
+        .admission(team_admission.clone())
+        .admission(Arc::new(QueryAdmission));
+        if settings.hub.serves_queries() {
+            builder = builder.crd(queries::definition());
+        }
         let mut crds = muster_api::crds::hub();
         if settings.mqtt.single_manifests {
             let works = work_definition();

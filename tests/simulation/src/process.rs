@@ -196,6 +196,7 @@ impl Process {
         let (works, session) = WorkClient::builder(driver).build_parts().await?;
         let receiver = session.map(|it| WorkReceiver::start(it, io.clone(), &registry));
         let agent = muster_agent::start(AgentDeps {
+            unthrottled: None,
             cluster: cluster_name(cluster).as_str().into(),
             hub: works.client(),
             hub_link: works.link(),

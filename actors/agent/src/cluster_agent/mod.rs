@@ -67,6 +67,17 @@ impl ClusterAgent {
     fn work_seen(&mut self, mut work: Work, ctx: &mut Context<Self>) {
         let name = work.name.clone();
         work.epoch = self.epoch;
+        if !self.children.contains_key(&name)
+            && let Some(request) = work.request()
+        {
+            self.listing
+                .iter_mut()
+                .for_each(|it| it.extend([name.clone()]));
+            let supervisor = self.observers().supervisor;
+            return self
+                .queries
+                .seen(work, request, (&self.deps, &self.env), supervisor);
+        }
         if let Some(listed) = &mut self.listing {
             listed.insert(name.clone());
             if let Some(stored) = &mut self.stored
@@ -131,6 +142,7 @@ impl ClusterAgent {
         if let Some(stored) = &mut self.stored {
             stored.remove(&name);
         }
+        self.queries.retain(|other| *other != name);
         self.outbox.forget(&name);
         self.record_outbox.forget(&name);
         if let Some(Child::Stopping { next, .. }) = self.children.get_mut(&name) {
@@ -177,6 +189,7 @@ impl ClusterAgent {
     /// Finishes a list and stops the actors of works that it did not contain.
     fn listed(&mut self, ctx: &mut Context<Self>) {
         let listed = self.listing.take().unwrap_or_default();
+        self.queries.retain(|name| listed.contains(name));
         let gone: Vec<_> = self
             .children
             .keys()
@@ -394,6 +407,7 @@ impl Handler<Stop> for ClusterAgent {
 
     fn handle(&mut self, _: Stop, ctx: &mut Self::Context) -> Self::Result {
         self.stopping = true;
+        self.queries.retain(|_| false);
         for stream in self.works.take().into_iter().chain(self.link.drain(..)) {
             ctx.cancel_future(stream);
         }

@@ -15,6 +15,7 @@ use super::stored_works::StoredWorks;
 use crate::access_watch::AccessWatch;
 use crate::env::Env;
 use crate::manifest_work::{Observers, RecordSeen};
+use crate::queries::Queries;
 use crate::work::Work;
 use crate::{AgentDeps, ManifestWork, WorkChanged};
 
@@ -45,6 +46,7 @@ pub struct ClusterAgent {
     /// Records on the cluster.
     pub(super) book: RecordBook,
     pub(super) children: HashMap<WorkName, Child>,
+    pub(super) queries: Queries,
     /// Updates that a full mailbox refused.
     pub(super) outbox: Outbox<WorkName, WorkChanged>,
     pub(super) record_outbox: Outbox<WorkName, RecordSeen>,
@@ -79,6 +81,7 @@ impl ClusterAgent {
             env,
             book: RecordBook::default(),
             children: HashMap::new(),
+            queries: Queries::default(),
             outbox: Outbox::default(),
             record_outbox: Outbox::default(),
             flushing: false,

@@ -187,6 +187,13 @@ impl ManifestWork {
         let purpose = std::mem::replace(&mut self.purpose, Purpose::Reconcile);
         self.polling.pass_started(purpose == Purpose::Reconcile);
         self.resume_polling(ctx);
+        let thaw = self
+            .work
+            .frozen_until
+            .map(|end| end.duration_since(jiff::Timestamp::now()));
+        if let Some(delay) = thaw.filter(jiff::SignedDuration::is_positive) {
+            self.arm(TimerKind::Thaw, delay.unsigned_abs(), ctx);
+        }
         self.record_at_start = self.record;
         let started = Instant::now();
         let env = Arc::clone(&self.env);
@@ -411,7 +418,9 @@ impl ManifestWork {
 
     fn fire(&mut self, timer: TimerKind, ctx: &mut Context<Self>) {
         match timer {
-            TimerKind::Requeue | TimerKind::Repair => self.dispatch(Event::PassRequested, ctx),
+            TimerKind::Requeue | TimerKind::Repair | TimerKind::Thaw => {
+                self.dispatch(Event::PassRequested, ctx);
+            }
             TimerKind::Report => self.dispatch(Event::ReportDue, ctx),
             TimerKind::Poll => self.poll(Event::PollDue, ctx),
             TimerKind::Drift => {
@@ -491,6 +500,7 @@ mod tests {
         let config = kube::Config::new("http://127.0.0.1:9".parse().unwrap());
         let client = kube::Client::try_from(config).unwrap();
         let deps = AgentDeps {
+            unthrottled: None,
             cluster: "c1".into(),
             hub: client.clone(),
             hub_link: None,

@@ -14,11 +14,13 @@ pub(super) enum TimerKind {
     Poll,
     /// Like `Repair`, for an object that is polled.
     Drift,
+    /// The end of a freeze.
+    Thaw,
 }
 
 /// One timer of each kind.
 #[derive(Debug, Default)]
-pub(super) struct Timers([Timer; 5]);
+pub(super) struct Timers([Timer; 6]);
 
 impl Timers {
     pub(super) fn set<A: Actor<Context = Context<A>>>(

@@ -72,6 +72,9 @@ pub(crate) enum ApplyError {
     /// The earlier object of this name has not gone yet.
     #[error("waiting for the deletion of the earlier {0}")]
     Terminating(String),
+    /// The manifest has not been applied, and nothing is written during a freeze.
+    #[error("waiting for the end of the freeze at {0}")]
+    Frozen(jiff::Timestamp),
     /// A hook has not finished.
     #[error("waiting for hook {0}")]
     HookRunning(String),
@@ -85,7 +88,7 @@ impl ApplyError {
     pub(crate) const fn failure(&self) -> ApplyFailure {
         match self {
             Self::IgnoreFields(_) => ApplyFailure::IgnoreFields,
-            Self::Terminating(_) => ApplyFailure::WaitingForCluster,
+            Self::Terminating(_) | Self::Frozen(_) => ApplyFailure::WaitingForCluster,
             Self::HookRunning(_) => ApplyFailure::WaitingForHook,
             _ => ApplyFailure::Apply,
         }

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use muster_api::conditions as read;
 use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_COMPLETE};
 use muster_api::set_options::AdoptionPolicy;
@@ -101,6 +102,8 @@ pub(crate) struct Extras<'a> {
     pub(crate) adoption: AdoptionPolicy,
     /// In a dry run, the positions of the manifests that the cluster already has.
     pub(crate) dry_run: Option<&'a [usize]>,
+    /// The end of the freeze, while the work is frozen.
+    pub(crate) frozen_until: Option<Timestamp>,
     /// How much more text the diffs of the work may have.
     pub(crate) diff_bytes_left: usize,
 }
@@ -111,6 +114,7 @@ impl<'a> Extras<'a> {
             checks_health: health::is_requested(&spec.manifest_configs),
             adoption: adoption::policy(&work.labels),
             dry_run,
+            frozen_until: work.frozen_until.filter(|end| *end > Timestamp::now()),
             diff_bytes_left: dry_run::MAX_WORK_BYTES,
         }
     }

@@ -141,6 +141,7 @@ impl AgentFixture {
         };
         adjust(&mut settings);
         let deps = AgentDeps {
+            unthrottled: None,
             cluster: CLUSTER.into(),
             hub: hub.gated_client(),
             hub_link,

@@ -13,6 +13,7 @@
 //! finds an object with another owner, is reported in the status and retried with its own backoff.
 
 mod failed_writes;
+mod freezing;
 mod guard;
 mod history;
 mod lookups;

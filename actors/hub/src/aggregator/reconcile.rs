@@ -54,6 +54,7 @@ impl ReplicaSetAggregator {
             self.write_finalizer(true, ctx);
             return;
         }
+        self.reconcile_freeze(Self::reconcile, ctx);
         if self.pin_secrets(Self::reconcile, ctx) || self.load_parts(Self::reconcile, ctx) {
             return;
         }
@@ -531,6 +532,7 @@ impl ReplicaSetAggregator {
                     reason,
                     time,
                     rollback: false,
+                    waves: self.set.status().rollout.unwrap_or_default().waves,
                 });
                 self.guard.record = Record::Outdated;
                 self.course_changed();

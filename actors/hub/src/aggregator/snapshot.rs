@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use actix::{Handler, MessageResult};
 use jiff::Timestamp;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
-use muster_fleet::replicaset::{ClusterPhase, ClusterStatus};
+use muster_fleet::replicaset::{ClusterPhase, ClusterStatus, Failure, is_paused};
 use muster_runtime::supervision::Snapshot;
 use serde::Serialize;
 
@@ -36,6 +36,12 @@ struct AggregatorSnapshot<'a> {
     stands: BTreeMap<ClusterPhase, usize>,
     clusters: Vec<ClusterSnapshot<'a>>,
     history: &'a History,
+    /// Why the template has failed, and where.
+    failure: Option<&'a Failure>,
+    /// When the freeze of each cluster ends.
+    frozen: &'a BTreeMap<String, Timestamp>,
+    /// Whether a user has paused the whole set.
+    paused: bool,
 }
 
 /// One cluster of the set.
@@ -82,6 +88,10 @@ impl Handler<Snapshot> for ReplicaSetAggregator {
             complete: self.can_reconcile(),
             stands,
             history: &self.history,
+            failure: self.guard.failure.as_ref(),
+            frozen: &self.freezing.stored.0,
+            paused: (self.view.as_ref())
+                .is_some_and(|it| is_paused(it.metadata.annotations.as_ref())),
             clusters: clusters
                 .iter()
                 .take(MAX_CLUSTERS)

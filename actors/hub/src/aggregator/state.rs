@@ -18,6 +18,7 @@ use muster_fleet::replicaset::{
 use muster_fleet::rollout::Strategy;
 use muster_fleet::teams::executor;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Timer};
+use muster_work::freeze::Freeze;
 use muster_workqueue::TokenBucket;
 use tokio::time::Instant;
 
@@ -56,6 +57,18 @@ pub(super) enum Listing {
 pub(super) struct SetCheck {
     pub(super) is_due: bool,
     pub(super) is_running: bool,
+}
+
+/// What the works know of the set's freeze.
+#[derive(Debug, Default)]
+pub(super) struct Freezing {
+    /// The freeze in the set's annotation.
+    pub(super) stored: Freeze,
+    /// The one that the works have.
+    pub(super) told: Freeze,
+    pub(super) is_busy: bool,
+    /// Fires when the next entry ends.
+    pub(super) timer: Timer,
 }
 
 /// The state that decides when the status is written next.
@@ -113,6 +126,7 @@ pub struct ReplicaSetAggregator {
     /// What renders the works: [`Self::blueprint`] with the executor of the namespace.
     pub(super) renderer: Option<Arc<Blueprint>>,
     pub(super) guard: Guard,
+    pub(super) freezing: Freezing,
     pub(super) history: History,
     /// Whether the router has sent the initial state.
     pub(super) router_synced: bool,
@@ -175,6 +189,7 @@ impl ReplicaSetAggregator {
             teams: Arc::default(),
             renderer: None,
             guard: Guard::default(),
+            freezing: Freezing::default(),
             history: History::default(),
             router_synced: false,
             listing: if list_works {
@@ -265,6 +280,7 @@ impl ReplicaSetAggregator {
         if view.metadata.deletion_timestamp.is_none() {
             self.set.set_deletion(None);
         }
+        self.freezing.stored = Freeze::read(view.metadata.annotations.as_ref());
         self.view = Some(view);
         self.revisions.dirty = true;
         if has_changed {
@@ -382,7 +398,7 @@ impl ReplicaSetAggregator {
             .view
             .as_ref()
             .and_then(|view| view.metadata.annotations.as_ref());
-        let mut pause = Pause::read(annotations);
+        let mut pause = Pause::with_freeze(annotations);
         pause
             .clusters
             .extend(self.paused.iter().chain(self.set.barred()).cloned());

@@ -25,6 +25,7 @@ use kube::runtime::watcher;
 use kube::{Api, Client};
 use muster_api::constants as names;
 use muster_fleet::departures::is_unanswered;
+use muster_query::carrier::OTHER_WORKS;
 use muster_runtime::supervision::{IoError, Snapshot, Stop, Timer};
 use muster_runtime::watching::{WatchEvent, watch_steps};
 use muster_work::finished_works::{expires_at, time_until};
@@ -223,7 +224,7 @@ impl FinishedWorks {
         } = &self.deps;
         let works: Api<WorkView> = Api::all(client.clone());
         let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
-        let standalone = watcher::Config::default().labels(&format!("!{label}"));
+        let standalone = watcher::Config::default().labels(&format!("!{label},{OTHER_WORKS}"));
         let stream = health.stream("finished/manifestworks");
         let mut events = WorkEvents::new(self.deps.events.clone());
         ctx.add_stream(watch_steps(

@@ -6,14 +6,14 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// A borrowed slot. Drop it after the request that uses it.
 #[derive(Debug)]
-pub(crate) struct Loan {
+pub struct Loan {
     recalled: CancellationToken,
     _returned: DropGuard,
 }
 
 impl Loan {
     /// Resolves when the slot is needed elsewhere.
-    pub(crate) async fn recalled(&self) {
+    pub async fn recalled(&self) {
         self.recalled.cancelled().await;
     }
 }

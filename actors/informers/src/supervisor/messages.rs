@@ -28,7 +28,7 @@ pub(crate) struct ChangeMissed(pub(crate) ObjectPath);
 /// Asks for a slot that no informer needs.
 #[derive(Debug, Message)]
 #[rtype(result = "Option<Loan>")]
-pub(crate) struct Borrow;
+pub struct Borrow;
 
 /// Replaces the limits, with immediate effect.
 #[derive(Debug, Clone, Copy, Message)]

@@ -13,5 +13,7 @@ mod state;
 pub(crate) mod tests;
 
 pub use actor::{WatchSupervisor, WatchSupervisorState};
-pub(crate) use messages::{Borrow, ChangeMissed, Subscribe, Unsubscribe};
+pub use loans::Loan;
+pub use messages::Borrow;
 pub use messages::{ChangeLimits, RestartInformers, RestartScope};
+pub(crate) use messages::{ChangeMissed, Subscribe, Unsubscribe};

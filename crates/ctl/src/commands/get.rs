@@ -1,4 +1,4 @@
-//! `muster get`: lists objects of the hub.
+//! `muster get`: lists the works of the hub, or objects of the clusters.
 
 use std::process::ExitCode;
 
@@ -9,11 +9,13 @@ use kube::{Api, Client, ResourceExt};
 use muster_api::work::RawManifestWork;
 use muster_apiserver::age;
 use muster_inspect::fleet::WorkLine;
+use muster_query::carrier::OTHER_WORKS;
 use muster_work::secrets::mask;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::completion;
+use super::live::ObjectsArgs;
 use super::pagination::list_each;
 use crate::access::{HubArgs, missing_namespace_error};
 use crate::error::{CommandError, failed_to, finish};
@@ -33,15 +35,28 @@ const HEADER: [&str; 8] = [
     "MESSAGE",
 ];
 
+#[derive(Debug, Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    arg_required_else_help = true
+)]
+pub struct GetArgs {
+    #[command(subcommand)]
+    of_hub: Option<GetCommand>,
+    #[command(flatten)]
+    of_clusters: ObjectsArgs,
+}
+
 #[derive(Debug, Subcommand)]
-pub enum GetCommand {
+enum GetCommand {
     /// List the ManifestWorks of all clusters, or of one.
     #[command(visible_alias = "work")]
     Works(WorksArgs),
 }
 
 #[derive(Debug, Args)]
-pub struct WorksArgs {
+struct WorksArgs {
     /// Show only the works with this name.
     #[arg(value_parser = work_name, add = completion::works())]
     name: Option<String>,
@@ -61,10 +76,12 @@ pub struct WorksArgs {
     hub: HubArgs,
 }
 
-impl GetCommand {
+impl GetArgs {
     pub fn run(self) -> ExitCode {
-        let Self::Works(args) = self;
-        finish(process::block_on(Box::pin(args.show())))
+        match self.of_hub {
+            Some(GetCommand::Works(args)) => finish(process::block_on(Box::pin(args.show()))),
+            None => self.of_clusters.run(),
+        }
     }
 }
 
@@ -120,7 +137,12 @@ impl WorksArgs {
                 .name
                 .as_ref()
                 .map(|name| format!("metadata.name={name}")),
-            label_selector: self.selector.clone(),
+            label_selector: Some(
+                self.selector
+                    .iter()
+                    .filter(|it| !it.trim().is_empty())
+                    .fold(OTHER_WORKS.to_owned(), |all, it| format!("{all},{it}")),
+            ),
             ..ListParams::default()
         };
         let mut items = Vec::new();

@@ -38,9 +38,10 @@ impl SetArgs {
 }
 
 /// One set on the hub.
-pub(super) struct Target {
-    pub(super) access: Access,
-    pub(super) name: String,
+#[derive(Debug)]
+pub struct Target {
+    pub access: Access,
+    pub name: String,
 }
 
 /// `mwrs NAMESPACE/NAME`
@@ -70,7 +71,7 @@ impl Target {
         Api::namespaced(self.access.client.clone(), &self.access.namespace)
     }
 
-    pub(super) async fn get(&self) -> Result<ManifestWorkReplicaSet, CommandError> {
+    pub async fn get(&self) -> Result<ManifestWorkReplicaSet, CommandError> {
         match self.sets().get(&self.name).await {
             Ok(set) => Ok(set),
             Err(error) if is_missing(&error, &self.name) => {
@@ -90,7 +91,7 @@ impl Target {
     }
 
     /// Returns the hash of the current revision of `set`.
-    pub(super) fn revision(&self, set: &ManifestWorkReplicaSet) -> Result<[u8; 32], CommandError> {
+    pub fn revision(&self, set: &ManifestWorkReplicaSet) -> Result<[u8; 32], CommandError> {
         revision_hash(set).map_err(|error| {
             self.refused(format_args!(
                 "failed to parse spec.manifestWorkTemplate: {error}"

@@ -562,6 +562,7 @@ proptest! {
                 }
                 Event::Missing(p) => set.set_placement(placements[p], None),
                 Event::Pause(bits) => set.set_pause(Pause {
+frozen: [].into(),
                     all: bits & 7 < 1,
                     clusters: subset(usize::from(bits >> 4 & 7))
                         .into_iter().map(Into::into).collect(),

@@ -345,6 +345,7 @@ impl Hub {
             Step::Report(cluster, letters) => self.report(cluster, letters),
             Step::Wait(seconds) => self.wait(*seconds),
             Step::Pause(clusters) => self.set.set_pause(Pause {
+                frozen: [].into(),
                 all: false,
                 clusters: clusters.iter().map(|it| (*it).into()).collect(),
             }),

@@ -9,6 +9,7 @@ use muster_api::constants as names;
 use muster_api::placement::PlacementDecision;
 use muster_api::replicaset::LocalPlacementReference;
 use muster_api::rollout::RolloutStrategy;
+use muster_work::freeze::{self, Freeze};
 
 use super::feedback_report::Report;
 use super::problems::WorkProblem;
@@ -255,6 +256,8 @@ impl Inputs {
 pub struct Pause {
     /// The whole set is paused.
     pub all: bool,
+    /// The clusters that are frozen, or [`freeze::ALL`].
+    pub frozen: BTreeSet<ClusterName>,
     /// Individually paused clusters.
     pub clusters: BTreeSet<ClusterName>,
 }
@@ -266,12 +269,33 @@ pub fn is_paused(annotations: Option<&BTreeMap<String, String>>) -> bool {
 }
 
 impl Pause {
+    /// Reads the pauses of a replica set, and its freeze, which pauses too.
+    pub fn with_freeze(annotations: Option<&BTreeMap<String, String>>) -> Self {
+        let mut pause = Self::read(annotations);
+        pause
+            .frozen
+            .extend(Freeze::read(annotations).0.into_keys().map(Into::into));
+        pause.clusters.extend(pause.frozen.iter().cloned());
+        pause.all |= pause.clusters.remove(freeze::ALL) && pause.frozen.contains(freeze::ALL);
+        pause
+    }
+
+    /// Returns the annotation that pauses the whole set.
+    pub fn annotation(&self) -> &'static str {
+        if self.frozen.contains(freeze::ALL) {
+            freeze::FROZEN_ANNOTATION
+        } else {
+            names::PAUSED_ANNOTATION
+        }
+    }
+
     /// Reads the pause annotations of a replica set.
     pub fn read(annotations: Option<&BTreeMap<String, String>>) -> Self {
         let clusters = annotations.and_then(|all| all.get(names::PAUSED_CLUSTERS_ANNOTATION));
         let clusters = clusters.map(String::as_str).unwrap_or_default();
         Self {
             all: is_paused(annotations),
+            frozen: BTreeSet::new(),
             clusters: clusters
                 .split(',')
                 .map(str::trim)

@@ -25,6 +25,9 @@ pub struct Failure {
     /// Whether to roll back, whatever `onFailure` says.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rollback: bool,
+    /// The waves at that time. Those in the status go on to describe the rollback.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waves: Vec<muster_api::replicaset::Wave>,
 }
 
 impl Failure {

@@ -2,7 +2,6 @@
 
 use jiff::Timestamp;
 use muster_api::ClusterName;
-use muster_api::constants as names;
 use muster_api::replicaset::RolloutStatus;
 
 use super::ReplicaSet;
@@ -17,6 +16,8 @@ pub(super) struct RolloutSummary<'a> {
     tally: Tally,
     /// The whole set is paused.
     paused: bool,
+    /// The annotation that pauses it.
+    paused_by: &'static str,
     /// The first cluster that is skipped because it is paused.
     held: Option<&'a str>,
     stopped: Option<Stopped<'a>>,
@@ -82,7 +83,7 @@ impl RolloutSummary<'_> {
         if self.paused {
             return Some(format!(
                 "Rollout is paused by annotation {}",
-                names::PAUSED_ANNOTATION
+                self.paused_by
             ));
         }
         if !self.is_idle() {
@@ -135,7 +136,7 @@ impl RolloutSummary<'_> {
     pub(super) fn blockers(&self) -> Vec<String> {
         let mut all = Vec::new();
         if self.paused {
-            all.push(format!("paused by annotation {}", names::PAUSED_ANNOTATION));
+            all.push(format!("paused by annotation {}", self.paused_by));
         }
         if let Some(held) = self.held.filter(|_| self.tally.held > 0) {
             all.push(format!(
@@ -240,6 +241,7 @@ impl ReplicaSet {
             }),
             tally: self.tally(),
             paused: self.pause.all,
+            paused_by: self.pause.annotation(),
             held: held
                 .filter(|cluster| self.phase_of(cluster) == Some(RolloutPhase::Held))
                 .min(),

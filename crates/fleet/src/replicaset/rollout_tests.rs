@@ -655,6 +655,7 @@ fn clusters_are_sorted_worst_phase_first() {
     let started = ["create c1", "create c2", "create c3", "create c4"];
     assert_eq!(fixture.actions(), started);
     fixture.set.set_pause(Pause {
+        frozen: [].into(),
         all: false,
         clusters: BTreeSet::from(["c6".into()]),
     });

@@ -179,7 +179,16 @@ impl PlacementContext<'_> {
         }
         if self.pause.clusters.contains(cluster) {
             let (annotation, on) = if self.own_pause.clusters.contains(cluster) {
-                (names::PAUSED_CLUSTERS_ANNOTATION, "the set")
+                let is_frozen = self.own_pause.frozen.contains(cluster);
+                let paused = names::PAUSED_CLUSTERS_ANNOTATION;
+                (
+                    if is_frozen {
+                        muster_work::freeze::FROZEN_ANNOTATION
+                    } else {
+                        paused
+                    },
+                    "the set",
+                )
             } else {
                 (names::PAUSED_ANNOTATION, "the ManagedCluster")
             };

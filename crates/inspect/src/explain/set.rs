@@ -131,7 +131,7 @@ impl FetchedSet {
 
     /// Combines the pause annotations of the set and its clusters.
     fn pause(&self) -> Pause {
-        let mut pause = Pause::read(self.set.metadata.annotations.as_ref());
+        let mut pause = Pause::with_freeze(self.set.metadata.annotations.as_ref());
         let paused = self.clusters.iter().filter(|(_, cluster)| {
             // The annotation is the same on both kinds.
             is_paused(cluster.metadata.annotations.as_ref())
@@ -306,13 +306,14 @@ fn set_verdict(set: &ManifestWorkReplicaSet) -> Verdict {
         return Verdict::new(State::Waiting, reasons::NOT_SEEN, message)
             .since(created.filter(|_| status.conditions.is_empty()));
     }
-    if progress != Progress::Ready && is_paused(meta.annotations.as_ref()) {
+    let pause = Pause::with_freeze(meta.annotations.as_ref());
+    if progress != Progress::Ready && pause.all {
         let progressing = conditions::find(
             &status.conditions,
             names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING,
         );
         let since = progressing.filter(|found| found.reason == names::REASON_PAUSED);
-        let message = format!("paused by annotation {}", names::PAUSED_ANNOTATION);
+        let message = format!("paused by annotation {}", pause.annotation());
         return Verdict::new(State::Waiting, reasons::PAUSED, message)
             .since(since.map(|found| found.last_transition_time.0));
     }
@@ -369,7 +370,10 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
     let namespace = meta.namespace.clone().unwrap_or_default();
     let references = PlacementRef::read_all(&fetched.set.spec.placement_refs);
     let set = fetched.replica_set(&references);
-    let (pause, own_pause) = (fetched.pause(), Pause::read(meta.annotations.as_ref()));
+    let (pause, own_pause) = (
+        fetched.pause(),
+        Pause::with_freeze(meta.annotations.as_ref()),
+    );
     let message = fetched
         .set
         .status
@@ -427,7 +431,7 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
     let revisions = parts.filter(|part| part.starts_with("revisions are not kept"));
     node.warnings = revisions.map(ToOwned::to_owned).collect();
     if verdict.is_ok() && own_pause.all {
-        let warning = format!("paused by annotation {}", names::PAUSED_ANNOTATION);
+        let warning = format!("paused by annotation {}", own_pause.annotation());
         node.warnings.push(warning);
     }
     node.with_verdict(verdict).with_children(children)

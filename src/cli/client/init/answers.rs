@@ -63,6 +63,9 @@ pub(super) struct Flags {
     /// On Kubernetes: the image, without its tag.
     #[arg(long, value_parser = image)]
     image: Option<String>,
+    /// Switch on live queries: for objects, or for logs too.
+    #[arg(long, value_name = "WHAT", value_parser = crate::cli::join::settings_file::QUERIES)]
+    queries: Option<String>,
 }
 
 /// All answers. Those that do not apply are empty.
@@ -75,6 +78,7 @@ pub(super) struct Answers {
     pub(super) host: Option<String>,
     pub(super) broker: Option<String>,
     pub(super) image: Option<String>,
+    pub(super) queries: Option<String>,
 }
 
 /// What to write, and what to do then.
@@ -115,6 +119,7 @@ impl Answers {
         Ok(Self {
             platform,
             uses_mqtt,
+            queries: flags.queries,
             cluster: text(
                 role == Role::Agent,
                 flags.name,
@@ -233,6 +238,7 @@ mod tests {
             host: None,
             broker: Some("broker:8883".to_owned()),
             image: Some("r:5000/m".to_owned()),
+            queries: None,
         };
         assert_eq!(answers, expected);
     }

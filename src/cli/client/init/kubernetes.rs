@@ -21,8 +21,13 @@ const FILES: &[(&str, &str)] = kustomize_files![
     "agent/rbac.yaml",
     "agent/service.yaml",
     "agent/serviceaccount.yaml",
+    "components/agent-queries/kustomization.yaml",
+    "components/agent-queries/rbac.yaml",
     "components/hub-mqtt/kustomization.yaml",
     "components/hub-mqtt/rbac.yaml",
+    "components/hub-queries/api.yaml",
+    "components/hub-queries/kustomization.yaml",
+    "components/hub-queries/rbac.yaml",
     "components/join/kustomization.yaml",
     "components/join/rbac.yaml",
     "components/registration/kustomization.yaml",
@@ -65,6 +70,8 @@ pub(super) fn plan(answers: &Answers) -> Plan {
         None => ("hub", vec!["resolve-placements", "registration"]),
     };
     components.extend((answers.cluster.is_none() && answers.uses_mqtt).then_some("hub-mqtt"));
+    let queries = format!("{role}-queries");
+    components.extend(answers.queries.as_ref().map(|_| &*queries));
     let components: Vec<_> = components
         .iter()
         .map(|name| format!("components/{name}"))
@@ -95,7 +102,12 @@ pub(super) fn plan(answers: &Answers) -> Plan {
             "{create_secret} muster-hub-kubeconfig --from-file=kubeconfig=bootstrap.kubeconfig"
         ));
     }
-    let mut patches = Vec::from_iter(answers.cluster.is_none().then(strict_patch));
+    let mut patches = Vec::from_iter(match (&answers.cluster, &answers.queries) {
+        (None, _) => Some(setting_patch(role, "MUSTER__HUB__REQUIRE_BINDINGS", "true")),
+        (_, queries) => queries
+            .as_ref()
+            .map(|it| setting_patch(role, "MUSTER__AGENT__QUERIES", it)),
+    });
     if let Some(broker) = &answers.broker {
         patches.extend(mqtt_patches(role, broker));
         steps.push(format!(
@@ -113,12 +125,13 @@ pub(super) fn plan(answers: &Answers) -> Plan {
     Plan { files, steps }
 }
 
-/// Makes the hub require bindings.
-fn strict_patch() -> Value {
-    let container = json!({"name": "muster", "env": [{"name": "MUSTER__HUB__REQUIRE_BINDINGS", "value": "true"}]});
-    let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "muster-hub"},
+/// Sets a variable in the Deployment.
+fn setting_patch(role: &str, variable: &str, value: &str) -> Value {
+    let name = format!("muster-{role}");
+    let container = json!({"name": "muster", "env": [{"name": variable, "value": value}]});
+    let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name},
         "spec": {"template": {"spec": {"containers": [container]}}}});
-    json!({"target": {"kind": "Deployment", "name": "muster-hub"}, "patch": yaml(&deployment)})
+    json!({"target": {"kind": "Deployment", "name": name}, "patch": yaml(&deployment)})
 }
 
 /// Points the Deployment at a broker, with the login in the Secret `muster-mqtt`, and opens its port.

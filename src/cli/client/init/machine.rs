@@ -19,7 +19,8 @@ pub(super) fn plan(answers: &Answers) -> Plan {
             .push("muster token create --config /etc/muster/hub.toml".to_owned());
         return plan;
     };
-    let settings = agent_settings(name, answers.broker.as_deref());
+    let settings = agent_settings(name, answers.broker.as_deref())
+        + &settings_file::queries_section(answers.queries.as_deref());
     let mut plan = service("agent", settings, without(AGENT_UNIT, &["hub.kubeconfig"]));
     let kubeconfig = "/etc/muster/cluster.kubeconfig";
     let join = [

@@ -65,14 +65,20 @@ impl Pass<'_> {
     ) -> Decision {
         let is_guarded =
             self.extras.adoption != AdoptionPolicy::Always && !self.applied_before(meta);
-        let is_compared =
-            reports_drift(config.condition_rules) || is_guarded || self.extras.dry_run.is_some();
+        let is_compared = self.reports_drift(config) || is_guarded || self.extras.dry_run.is_some();
         let compared =
             is_compared.then(|| Desired::new(parsed.clone(), !meta.namespace.is_empty()));
         let rights = could_escalate(id_of(meta)).then(|| parsed.object.clone());
         let traits = self.traits(meta, config, &mut parsed.object);
         let is_complete = self.is_complete(meta, key, traits.version.as_ref());
         let mut intent = self.wanted(meta, config, key, parsed, is_complete).await;
+        if let (Some(end), Ok(Intent::Write(_))) = (self.extras.frozen_until, &intent) {
+            intent = match traits.run {
+                _ if !self.applied_before(meta) => Err(ApplyError::Frozen(end)),
+                Some(_) => Ok(Intent::Nothing),
+                None => Ok(Intent::Read),
+            };
+        }
         let touches = matches!(intent, Ok(Intent::Read | Intent::Write(_)));
         let grants = rights.filter(|_| matches!(intent, Ok(Intent::Write(_))));
         let (allowed, hidden) = self.executor_may(meta, config, touches, grants).await;
@@ -92,6 +98,15 @@ impl Pass<'_> {
             manifest,
             hidden,
         }
+    }
+
+    /// Returns whether the status says how an object differs from its manifest.
+    pub(super) fn reports_drift(&self, config: EffectiveConfig<'_>) -> bool {
+        let is_repaired = matches!(
+            config.strategy(),
+            UpdateStrategyType::Update | UpdateStrategyType::ServerSideApply
+        );
+        reports_drift(config.condition_rules) || is_repaired && self.extras.frozen_until.is_some()
     }
 
     /// Reads what a manifest asks for, and adds to it what a run needs.

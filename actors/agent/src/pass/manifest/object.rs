@@ -5,7 +5,7 @@ use muster_informers::Concern;
 use muster_work::apply::runs::Ended;
 use muster_work::apply::{Desired, Digest};
 use muster_work::conditions::describe;
-use muster_work::dry_run::{Effect, reports_drift};
+use muster_work::dry_run::Effect;
 use muster_work::feedback::Feedback;
 use muster_work::health;
 use muster_work::manifest::ParsedManifest;
@@ -98,8 +98,7 @@ impl<'a> Pass<'a> {
             }
             Err(error) => Err(error),
         };
-        let compared =
-            manifest.filter(|_| reports_drift(config.condition_rules) && hidden.is_none());
+        let compared = manifest.filter(|_| self.reports_drift(config) && hidden.is_none());
         let after = self.after(&meta, traits, done, concern, compared).await;
         self.report(meta, &key, after, hidden, plans).await
     }

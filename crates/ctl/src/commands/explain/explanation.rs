@@ -2,6 +2,7 @@
 
 use muster_inspect::explain::Node;
 
+use super::evidence::Evidence;
 use crate::commands::pagination::Notes;
 
 /// An explanation, with notes on anything that could not be read.
@@ -10,5 +11,6 @@ pub(super) struct Explanation {
     pub(super) tree: Node,
     /// The set that owns the explained work.
     pub(super) owner: Option<Node>,
+    pub(super) pod: Option<Evidence>,
     pub(super) notes: Notes,
 }

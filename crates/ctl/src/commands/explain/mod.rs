@@ -1,5 +1,6 @@
 //! `muster explain`: why something is not done yet.
 
+mod evidence;
 mod explanation;
 mod read;
 mod render;
@@ -113,24 +114,36 @@ impl ExplainCommand {
             return fail(USAGE_ERROR, &unknown_kind(words));
         }
         finish(process::block_on(async {
-            let (explanation, output) = match self {
+            let (mut explanation, output, hub) = match self {
                 Self::Mwrs(args) => {
                     let target = Target::open(&args.set).await?;
-                    (read::set(&target).await?, args.show.output)
+                    (read::set(&target).await?, args.show.output, target.access)
                 }
                 Self::Work(args) => {
-                    let mut access = Access::open(&args.access).await?;
-                    if let Some(cluster) = args.cluster {
-                        access.namespace = cluster;
-                    }
-                    (read::work(&access, &args.name).await?, args.show.output)
+                    let hub = Access::open(&args.access).await?;
+                    let cluster = Access {
+                        client: hub.client.clone(),
+                        namespace: args.cluster.unwrap_or_else(|| hub.namespace.clone()),
+                    };
+                    (
+                        read::work(&cluster, &args.name).await?,
+                        args.show.output,
+                        hub,
+                    )
                 }
                 Self::Rule(args) => {
                     let access = Access::open(&args.access).await?;
-                    (read::rule(&access, &args.name).await?, args.show.output)
+                    (
+                        read::rule(&access, &args.name).await?,
+                        args.show.output,
+                        access,
+                    )
                 }
                 Self::Other(words) => return Err(CommandError::Refused(unknown_kind(&words))),
             };
+            let (tree, notes) = (&explanation.tree, &mut explanation.notes);
+            explanation.pod =
+                Box::pin(evidence::gather(&hub.client, &hub.namespace, tree, notes)).await;
             render::print(&explanation, output)
         }))
     }

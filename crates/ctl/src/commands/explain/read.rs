@@ -26,6 +26,7 @@ use crate::names::RuleArg;
 pub(super) async fn set(target: &Target) -> Result<Explanation, CommandError> {
     let (fetched, notes) = fetch::set(&target.access.client, target.get().await?).await?;
     Ok(Explanation {
+        pod: None,
         tree: explain_set(&fetched),
         owner: None,
         notes,
@@ -50,6 +51,7 @@ pub(super) async fn work(access: &Access, name: &str) -> Result<Explanation, Com
     let status = set.as_ref().and_then(|set| set.status.as_ref());
     let message = status.map_or("", |status| &*status.message);
     Ok(Explanation {
+        pod: None,
         tree: explain_work_on_cluster(&work, managed.as_ref(), message),
         owner: set.map(|set| explain_owner(&set, &work)),
         notes,
@@ -144,6 +146,7 @@ pub(super) async fn rule(
         },
     };
     Ok(Explanation {
+        pod: None,
         tree: explain_rule(&rule),
         owner: None,
         notes: Notes::new(),

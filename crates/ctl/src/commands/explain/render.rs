@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use muster_inspect::explain::{Node, first_cause};
 use serde::Serialize;
 
+use super::evidence::Evidence;
 use super::explanation::Explanation;
 use super::tree;
 use crate::commands::wrap::wrap;
@@ -21,6 +22,8 @@ pub(super) struct Document<'a> {
     cause: Option<CauseDocument<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<&'a Node>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pod: Option<&'a Evidence>,
     notes: &'a [String],
     tree: &'a Node,
 }
@@ -72,6 +75,7 @@ pub(super) fn to_document(explanation: &Explanation, now: Timestamp) -> Document
         summary: tree::summary(explanation, now),
         cause,
         owner: explanation.owner.as_ref(),
+        pod: explanation.pod.as_ref(),
         notes: &explanation.notes,
         tree: &explanation.tree,
     }

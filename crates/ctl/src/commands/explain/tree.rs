@@ -27,6 +27,7 @@ pub(super) fn text(explanation: &Explanation, wide: bool, now: Timestamp) -> Str
     };
     writer.node(tree, "", "");
     let mut text = writer.text;
+    text.extend(explanation.pod.as_ref().map(ToString::to_string));
     if !explanation.notes.is_empty() {
         text.push('\n');
     }
@@ -327,6 +328,7 @@ mod tests {
             now: NOW.parse().unwrap(),
         });
         Explanation {
+            pod: None,
             tree,
             owner: None,
             notes: vec!["ManagedClusters could not be read: forbidden".to_owned()],

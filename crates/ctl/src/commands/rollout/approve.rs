@@ -9,20 +9,17 @@ use muster_api::set_options::GateType;
 use muster_fleet::blueprint::template_id;
 use muster_fleet::replicaset::{Approval, SetConfig, approved_groups};
 
-use super::args::ApproveArgs;
 use super::update::{Change, annotate, update_set};
 use crate::commands::set::Target;
 use crate::error::CommandError;
-use crate::output::print_line;
 
-pub(super) async fn run(args: &ApproveArgs) -> Result<(), CommandError> {
-    let target = Target::open(&args.set).await?;
-    let user = user(&target).await;
+pub(super) async fn run(target: &Target, group: Option<&str>) -> Result<String, CommandError> {
+    let user = user(target).await;
     let seen = target.get().await?;
-    let group = args.group.clone().or_else(|| waiting_at(&seen));
+    let group = group.map(str::to_owned).or_else(|| waiting_at(&seen));
     let group = group.ok_or_else(|| target.refused("no manual gate is waiting; set --group"))?;
     let revision = target.revision(&seen)?;
-    let message = update_set(&target, async |set: &ManifestWorkReplicaSet| {
+    update_set(target, async |set: &ManifestWorkReplicaSet| {
         if target.revision(set)? != revision {
             return Err(target.refused("the template has just changed; nothing was approved"));
         }
@@ -49,8 +46,7 @@ pub(super) async fn run(args: &ApproveArgs) -> Result<(), CommandError> {
             message: format!("{target}: group {group} approved"),
         })
     })
-    .await?;
-    print_line(message)
+    .await
 }
 
 /// Returns the group of the manual gate at which the current generation waits.

@@ -29,7 +29,7 @@ pub struct StatusArgs {
     pub(super) output: Option<Output>,
 }
 
-/// `muster rollout pause` and `resume`.
+/// `muster rollout pause`, `resume` and `unfreeze`.
 #[derive(Debug, Args)]
 pub struct PauseArgs {
     #[command(flatten)]
@@ -37,6 +37,16 @@ pub struct PauseArgs {
     /// Apply to this cluster only (repeatable). Defaults to the whole set.
     #[arg(long = "cluster", value_name = "CLUSTER", value_parser = cluster_name, add = completion::clusters())]
     pub(super) clusters: Vec<String>,
+}
+
+/// `muster rollout freeze`.
+#[derive(Debug, Args)]
+pub struct FreezeArgs {
+    #[command(flatten)]
+    pub(super) of: PauseArgs,
+    /// How long the freeze lasts, such as 2h.
+    #[arg(long = "for", value_parser = duration, value_name = "DURATION")]
+    pub(super) length: Duration,
 }
 
 /// `muster rollout history`.

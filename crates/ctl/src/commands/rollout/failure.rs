@@ -13,21 +13,18 @@ use muster_inspect::explain::{FetchedWork, work_verdict};
 use serde_json::json;
 
 use super::approve::user;
-use super::args::RetryArgs;
 use super::update::{Change, Write, annotate, update_set};
-use crate::commands::set::{CONCURRENT_WRITES, SetArgs, Target};
+use crate::commands::set::{CONCURRENT_WRITES, Target};
 use crate::error::CommandError;
-use crate::output::print_line;
 
 /// Returns the failure of the set's current template.
 fn failure(set: &ManifestWorkReplicaSet, template: &str) -> Option<Failure> {
     Failure::read(set.metadata.annotations.as_ref()).filter(|it| it.template == template)
 }
 
-pub(super) async fn abort(args: &SetArgs) -> Result<(), CommandError> {
-    let target = Target::open(args).await?;
-    let user = user(&target).await;
-    let message = update_set(&target, async |set: &ManifestWorkReplicaSet| {
+pub(super) async fn abort(target: &Target) -> Result<String, CommandError> {
+    let user = user(target).await;
+    update_set(target, async |set: &ManifestWorkReplicaSet| {
         if Progress::from_set(set) == Progress::Ready {
             return Err(target.refused("the rollout has finished; use muster rollout undo"));
         }
@@ -37,6 +34,12 @@ pub(super) async fn abort(args: &SetArgs) -> Result<(), CommandError> {
             reason: format!("aborted by {user}"),
             time: Timestamp::now(),
             rollback: false,
+            waves: set
+                .status
+                .iter()
+                .flat_map(|it| &it.rollout)
+                .flat_map(|it| it.waves.clone())
+                .collect(),
         });
         let failure = Failure {
             rollback: true,
@@ -50,23 +53,21 @@ pub(super) async fn abort(args: &SetArgs) -> Result<(), CommandError> {
             message: format!("{target} aborted"),
         })
     })
-    .await?;
-    print_line(message)
+    .await
 }
 
-pub(super) async fn retry(args: &RetryArgs) -> Result<(), CommandError> {
-    let target = Target::open(&args.set).await?;
+pub(super) async fn retry(target: &Target, failed: bool) -> Result<String, CommandError> {
     let set = target.get().await?;
     let revision = target.revision(&set)?;
     let mut annotations = json!({names::FAILED_ANNOTATION: null});
-    if args.failed {
+    if failed {
         let now = Timestamp::now();
-        restart_deadlines(&target, &revision, now).await?;
+        restart_deadlines(target, &revision, now).await?;
         annotations[names::RETRIED_ANNOTATION] = json!(now);
     } else if failure(&set, &template_id(&revision)).is_none() {
         return Err(target.refused("the template is not marked as failed"));
     }
-    let message = update_set(&target, async |set: &ManifestWorkReplicaSet| {
+    update_set(target, async |set: &ManifestWorkReplicaSet| {
         if target.revision(set)? != revision {
             return Err(target.refused("the template has just changed; nothing was retried"));
         }
@@ -77,8 +78,7 @@ pub(super) async fn retry(args: &RetryArgs) -> Result<(), CommandError> {
             message: format!("{target} retried"),
         })
     })
-    .await?;
-    print_line(message)
+    .await
 }
 
 /// Starts the deadline again for the works that have the revision and have not succeeded.

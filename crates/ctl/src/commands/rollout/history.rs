@@ -10,12 +10,12 @@ use muster_api::constants as names;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_fleet::replicaset::{
-    Outcome, Revision, Undo, is_concealed, is_controlled_by, is_paused, last_good, masked_spec,
-    owner_label, reveal, stored_template, stored_variations, undo,
+    Outcome, Pause, Revision, Undo, is_concealed, is_controlled_by, is_paused, last_good,
+    masked_spec, owner_label, reveal, stored_template, stored_variations, undo,
 };
 use serde_json::{Value, json};
 
-use super::args::{HistoryArgs, UndoArgs};
+use super::args::HistoryArgs;
 use super::update::{Change, Write, update_set};
 use crate::commands::set::Target;
 use crate::error::CommandError;
@@ -23,10 +23,10 @@ use crate::output::print_line;
 use crate::table::{one_line, table};
 
 /// A revision and the object that stores it.
-type StoredRevision = (Revision, ControllerRevision);
+pub type StoredRevision = (Revision, ControllerRevision);
 
 /// Lists the revisions of a set, oldest first.
-async fn revisions(
+pub async fn revisions(
     target: &Target,
     set: &ManifestWorkReplicaSet,
 ) -> Result<Vec<StoredRevision>, CommandError> {
@@ -83,26 +83,36 @@ pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
         })?;
         return print_line(yaml.trim_end());
     }
-    let template = target.revision(&set)?;
+    let template = running_template(&target, &set, &found)?;
     if found.is_empty() {
         return print_line(format!("{target} has no revisions"));
     }
-    let known: Vec<Revision> = found.iter().map(|(known, _)| known.clone()).collect();
-    let restored = last_good(&known, &template).filter(|_| has_gone_back(&set));
-    let template = restored.and_then(|it| it.template).unwrap_or(template);
-    let rows = found.iter().map(|(revision, object)| {
-        let noted = object.annotations().get(names::CREATED_ANNOTATION);
-        let created = object.creation_timestamp().map(|time| time.0);
-        row(
-            revision,
-            noted.and_then(|it| it.parse().ok()).or(created),
-            &template,
-        )
-    });
+    let rows = found
+        .iter()
+        .map(|(revision, object)| row(revision, created(object), &template));
     print_line(table(
         ["REVISION", "CREATED", "CURRENT", "CHANGE-CAUSE"],
         rows,
     ))
+}
+
+/// Returns the hash of the revision that the clusters get: the spec's, unless that was rolled back.
+pub fn running_template(
+    target: &Target,
+    set: &ManifestWorkReplicaSet,
+    found: &[StoredRevision],
+) -> Result<[u8; 32], CommandError> {
+    let template = target.revision(set)?;
+    let known: Vec<Revision> = found.iter().map(|(known, _)| known.clone()).collect();
+    let restored = last_good(&known, &template).filter(|_| has_gone_back(set));
+    Ok(restored.and_then(|it| it.template).unwrap_or(template))
+}
+
+/// Returns when a revision was created, also if it has been restored since.
+pub fn created(object: &ControllerRevision) -> Option<Timestamp> {
+    let noted = object.annotations().get(names::CREATED_ANNOTATION);
+    let created = object.creation_timestamp().map(|time| time.0);
+    noted.and_then(|it| it.parse().ok()).or(created)
 }
 
 /// Returns whether the clusters run an earlier revision than the spec's, or are returning to it.
@@ -129,9 +139,11 @@ fn row(revision: &Revision, created: Option<Timestamp>, template: &[u8; 32]) -> 
     ]
 }
 
-pub(super) async fn roll_back(args: &UndoArgs) -> Result<(), CommandError> {
-    let target = Target::open(&args.set).await?;
-    let message = update_set(&target, async |set: &ManifestWorkReplicaSet| {
+pub(super) async fn roll_back(
+    target: &Target,
+    number: Option<i64>,
+) -> Result<String, CommandError> {
+    update_set(target, async |set: &ManifestWorkReplicaSet| {
         let refused = |reason: String| CommandError::Refused(format!("{target}: {reason}"));
         if is_paused(set.metadata.annotations.as_ref()) {
             return Err(refused(format!(
@@ -139,10 +151,13 @@ pub(super) async fn roll_back(args: &UndoArgs) -> Result<(), CommandError> {
                 target.name
             )));
         }
-        let found = revisions(&target, set).await?;
+        if Pause::with_freeze(set.metadata.annotations.as_ref()).all {
+            return Err(target.refused("cannot roll back a frozen set; unfreeze it first"));
+        }
+        let found = revisions(target, set).await?;
         let known: Vec<Revision> = found.iter().map(|(known, _)| known.clone()).collect();
         let template = target.revision(set)?;
-        let undone = undo(&known, &template, args.to_revision);
+        let undone = undo(&known, &template, number);
         let to = match undone.map_err(|error| refused(error.to_string()))? {
             Undo::To(revision) => revision,
             Undo::Already(revision) => {
@@ -155,7 +170,7 @@ pub(super) async fn roll_back(args: &UndoArgs) -> Result<(), CommandError> {
         };
         let object = found.iter().find(|(known, _)| known.name == to.name);
         let object = match object {
-            Some((_, object)) => Some(revealed(&target, object).await?),
+            Some((_, object)) => Some(revealed(target, object).await?),
             None => None,
         };
         let object = object.as_ref();
@@ -168,8 +183,7 @@ pub(super) async fn roll_back(args: &UndoArgs) -> Result<(), CommandError> {
             message: format!("{target} rolled back to revision {}", to.number),
         })
     })
-    .await?;
-    print_line(message)
+    .await
 }
 
 /// Builds a patch that restores a revision's template and change cause. The current cause would not

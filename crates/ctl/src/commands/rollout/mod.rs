@@ -1,9 +1,11 @@
 //! `muster rollout`: follow and steer the rollout of a ManifestWorkReplicaSet.
 
+mod action;
 mod approve;
 mod args;
 mod failure;
-mod history;
+mod freeze;
+pub mod history;
 mod pause;
 mod progress;
 mod removal;
@@ -16,9 +18,13 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
-use self::args::{AbortArgs, ApproveArgs, HistoryArgs, PauseArgs, RetryArgs, StatusArgs, UndoArgs};
-use super::set::SetArgs;
+pub use self::action::Action;
+use self::args::{
+    AbortArgs, ApproveArgs, FreezeArgs, HistoryArgs, PauseArgs, RetryArgs, StatusArgs, UndoArgs,
+};
+use super::set::{SetArgs, Target};
 use crate::error::{CommandError, finish};
+use crate::output::print_line;
 use crate::process;
 
 /// The subcommands of `muster rollout`.
@@ -30,6 +36,10 @@ pub enum RolloutCommand {
     Pause(PauseArgs),
     /// Resume a paused rollout.
     Resume(PauseArgs),
+    /// Pause for a while, and have the agents repair no drift, so that a hotfix survives.
+    Freeze(FreezeArgs),
+    /// End a freeze early.
+    Unfreeze(PauseArgs),
     /// List the revisions of the template, or show one.
     History(HistoryArgs),
     /// Roll back to an earlier revision.
@@ -58,21 +68,25 @@ pub(super) async fn wait(set: SetArgs, timeout: Duration) -> Result<(), CommandE
 impl RolloutCommand {
     /// Runs the command.
     pub fn run(self) -> ExitCode {
-        process::block_on(async {
-            let result = match self {
-                Self::Status(args) => progress::run(&args).await,
-                Self::Pause(args) => pause::run(&args, pause::Action::Pause).await,
-                Self::Resume(args) => pause::run(&args, pause::Action::Resume).await,
-                Self::History(args) => history::show(&args).await,
-                Self::Undo(args) => history::roll_back(&args).await,
-                Self::Approve(args) if args.removal => removal::approve(&args.set).await,
-                Self::Abort(args) if args.removal => removal::abort(&args.set).await,
-                Self::Approve(args) => approve::run(&args).await,
-                Self::Abort(args) => failure::abort(&args.set).await,
-                Self::Retry(args) => failure::retry(&args).await,
-                Self::Restart(args) => restart::run(&args).await,
+        finish(process::block_on(Box::pin(async {
+            let (set, action) = match self {
+                Self::Status(args) => return progress::run(&args).await,
+                Self::History(args) => return history::show(&args).await,
+                Self::Restart(args) => return restart::run(&args).await,
+                Self::Pause(args) => (args.set, Action::Pause(args.clusters)),
+                Self::Resume(args) => (args.set, Action::Resume(args.clusters)),
+                Self::Freeze(FreezeArgs { of, length }) => {
+                    (of.set, Action::Freeze(of.clusters, length))
+                }
+                Self::Unfreeze(args) => (args.set, Action::Unfreeze(args.clusters)),
+                Self::Undo(args) => (args.set, Action::Undo(args.to_revision)),
+                Self::Approve(args) if args.removal => (args.set, Action::ApproveRemoval),
+                Self::Abort(args) if args.removal => (args.set, Action::AbortRemoval),
+                Self::Approve(args) => (args.set, Action::Approve(args.group)),
+                Self::Abort(args) => (args.set, Action::Abort),
+                Self::Retry(RetryArgs { set, failed }) => (set, Action::Retry { failed }),
             };
-            finish(result)
-        })
+            print_line(action.run(&Target::open(&set).await?).await?)
+        })))
     }
 }

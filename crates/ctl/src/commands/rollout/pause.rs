@@ -10,12 +10,10 @@ use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::replicaset::Pause;
 use serde_json::json;
 
-use super::args::PauseArgs;
 use super::update::{Change, annotate, update_set};
 use crate::access::is_missing;
 use crate::commands::set::Target;
 use crate::error::CommandError;
-use crate::output::print_line;
 
 /// The requested operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,26 +22,36 @@ pub(super) enum Action {
     Resume,
 }
 
-pub(super) async fn run(args: &PauseArgs, action: Action) -> Result<(), CommandError> {
-    let target = Target::open(&args.set).await?;
+pub(super) async fn run(
+    target: &Target,
+    clusters: &[String],
+    action: Action,
+) -> Result<String, CommandError> {
     let set = target.to_string();
-    let message = update_set(&target, async |object: &ManifestWorkReplicaSet| {
+    update_set(target, async |object: &ManifestWorkReplicaSet| {
         if action == Action::Pause {
-            clusters_exist(&target, &args.clusters).await?;
+            clusters_exist(target, clusters).await?;
         }
         let before = Pause::read(object.metadata.annotations.as_ref());
-        if args.clusters.is_empty() {
-            Ok(plan_for_set(&before, action, &set))
+        let mut change = if clusters.is_empty() {
+            plan_for_set(&before, action, &set)
         } else {
-            plan_for_clusters(&before, action, &set, &args.clusters)
+            plan_for_clusters(&before, action, &set, clusters)?
+        };
+        let frozen = Pause::with_freeze(object.metadata.annotations.as_ref()).frozen;
+        if action == Action::Resume && !frozen.is_empty() {
+            change.message += "; its freeze lasts until muster rollout unfreeze";
         }
+        Ok(change)
     })
-    .await?;
-    print_line(message)
+    .await
 }
 
 /// Rejects unknown clusters. Pausing one would appear to succeed but have no effect.
-async fn clusters_exist(target: &Target, clusters: &[String]) -> Result<(), CommandError> {
+pub(super) async fn clusters_exist(
+    target: &Target,
+    clusters: &[String],
+) -> Result<(), CommandError> {
     let api: Api<ManagedCluster> = Api::all(target.access.client.clone());
     for cluster in clusters {
         // A user who cannot read clusters may still pause them.

@@ -9,9 +9,8 @@ use serde_json::json;
 
 use super::approve::user;
 use super::update::{Change, Write, annotate, update_set};
-use crate::commands::set::{SetArgs, Target};
+use crate::commands::set::Target;
 use crate::error::CommandError;
-use crate::output::print_line;
 
 /// Returns when the waiting removal was announced.
 fn announced(target: &Target, set: &ManifestWorkReplicaSet) -> Result<Timestamp, CommandError> {
@@ -20,13 +19,12 @@ fn announced(target: &Target, set: &ManifestWorkReplicaSet) -> Result<Timestamp,
     Ok(pending.last_transition_time.0)
 }
 
-pub(super) async fn approve(args: &SetArgs) -> Result<(), CommandError> {
-    let target = Target::open(args).await?;
-    let user = user(&target).await;
-    let message = update_set(&target, async |set: &ManifestWorkReplicaSet| {
+pub(super) async fn approve(target: &Target) -> Result<String, CommandError> {
+    let user = user(target).await;
+    update_set(target, async |set: &ManifestWorkReplicaSet| {
         let time = format!("{:.0}", Timestamp::now());
         let approval = Approval {
-            template: &announced(&target, set)?.to_string(),
+            template: &announced(target, set)?.to_string(),
             signature: Some((&user, &time)),
         };
         let approval = approval.to_string().into();
@@ -35,16 +33,14 @@ pub(super) async fn approve(args: &SetArgs) -> Result<(), CommandError> {
             message: format!("{target}: removal approved"),
         })
     })
-    .await?;
-    print_line(message)
+    .await
 }
 
 /// The deletion of a namespace cannot be undone. But without its finalizer the set goes at once, and
 /// a new set of the same name adopts the works.
-pub(super) async fn abort(args: &SetArgs) -> Result<(), CommandError> {
-    let target = Target::open(args).await?;
-    let message = update_set(&target, async |set: &ManifestWorkReplicaSet| {
-        announced(&target, set)?;
+pub(super) async fn abort(target: &Target) -> Result<String, CommandError> {
+    update_set(target, async |set: &ManifestWorkReplicaSet| {
+        announced(target, set)?;
         if set.metadata.deletion_timestamp.is_none() {
             return Err(target.refused("to cancel this removal, select the clusters again"));
         }
@@ -56,6 +52,5 @@ pub(super) async fn abort(args: &SetArgs) -> Result<(), CommandError> {
             message: format!("{target}: its works stay; create the set again to adopt them"),
         })
     })
-    .await?;
-    print_line(message)
+    .await
 }

@@ -56,9 +56,13 @@ impl Apis {
         })
         .await
         .map_err(|source| failed("ManifestWorkReplicaSets", source))?;
-        list_each(&self.works, &all, |work| {
-            fleet.works.extend([work_line(&work)]);
-        })
+        list_each(
+            &self.works,
+            &all.clone().labels(muster_query::carrier::OTHER_WORKS),
+            |work| {
+                fleet.works.extend([work_line(&work)]);
+            },
+        )
         .await
         .map_err(|source| failed("ManifestWorks", source))?;
         let listed = list_each(&self.clusters, &all, |cluster| {

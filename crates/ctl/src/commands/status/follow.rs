@@ -138,7 +138,11 @@ pub(super) async fn follow(
 fn events(apis: &Apis) -> impl Stream<Item = FleetEvent> + use<> {
     let config = || watcher::Config::default().page_size(PAGE_SIZE);
     let sets = watch(apis.sets.clone(), config()).default_backoff();
-    let works = watch(apis.works.clone(), config()).default_backoff();
+    let works = watch(
+        apis.works.clone(),
+        config().labels(muster_query::carrier::OTHER_WORKS),
+    )
+    .default_backoff();
     let clusters = watch(apis.clusters.clone(), config()).default_backoff();
     let sets =
         sets.map(|event| FleetEvent::Set(event.map(|event| map(event, |set| set_line(&set)))));

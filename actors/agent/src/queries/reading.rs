@@ -1,0 +1,216 @@
+//! Reads the objects or the log that a question asks for.
+
+use std::collections::VecDeque;
+use std::fmt::Write as _;
+
+use muster_query::{
+    Answer, Column, Content, Form, Log, MAX_CONTENT_BYTES, MAX_LOG_LINES, Question, Row, State,
+    pods,
+};
+use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::reader::{JSON, Reader, Type, escaped, failed};
+
+const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
+const MAX_OBJECTS: usize = 10_000;
+/// A page that is too large is requested again with the next of these limits.
+const PAGE_SIZES: [u32; 3] = [500, 50, 2];
+/// Of a longer log, the end is kept.
+const MAX_LOG_BYTES: usize = 2 << 20;
+/// The most that is read to get there.
+const MAX_LOG_READ_BYTES: usize = 64 << 20;
+
+/// Content, and why it is only a part.
+type Read = (Content, Option<String>);
+
+/// A list or a table.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Page {
+    #[serde(default)]
+    metadata: Value,
+    column_definitions: Option<Vec<Column>>,
+    #[serde(alias = "rows")]
+    items: Option<Vec<Box<RawValue>>>,
+}
+
+impl Page {
+    fn add_to(self, content: &mut Content, bytes: &mut usize) -> Result<(), Answer> {
+        let is_table = self.column_definitions.is_some();
+        if content.columns.is_empty() {
+            content.columns = self.column_definitions.unwrap_or_default();
+        }
+        for item in self.items.unwrap_or_default() {
+            let row = if is_table || !content.columns.is_empty() {
+                serde_json::from_str(item.get())
+            } else {
+                serde_json::from_str(item.get()).map(|object| Row {
+                    object,
+                    ..Row::default()
+                })
+            };
+            *bytes += content.push(row.map_err(|_| failed("an object cannot be read"))?);
+        }
+        Ok(())
+    }
+}
+
+fn pod_type() -> Type {
+    Type::new("v1", "Pod", "pods", true)
+}
+
+impl Reader {
+    pub(super) async fn read(&self, type_: &Type, question: &Question) -> Result<Read, Answer> {
+        let is_pod = type_.resource == pod_type().resource;
+        let Question {
+            namespace, name, ..
+        } = question;
+        if is_pod && let Some(log) = question.log() {
+            // The right to read a log must be enough, so the pod is optional.
+            let pod = self
+                .object(type_, namespace, name)
+                .await
+                .unwrap_or_default();
+            return self.log(namespace, name, &pod, log).await;
+        }
+        if is_pod || !question.pods && question.log().is_none() {
+            return self.objects(type_, question).await;
+        }
+        let workload = self.object(type_, namespace, name).await?;
+        let what = format!("{} {namespace}/{name}", type_.resource.kind);
+        let labels = pods::selector(&workload);
+        let of_workload = Question {
+            labels: labels.ok_or_else(|| failed(format_args!("{what} selects no pods")))?,
+            name: String::new(),
+            ..question.clone()
+        };
+        let (content, cut) = self.objects(&pod_type(), &of_workload).await?;
+        let Some(log) = question.log() else {
+            return Ok((content, cut));
+        };
+        let worst = content
+            .decoded()
+            .map(|row| row.object)
+            .max_by_key(pods::rank);
+        let pod =
+            worst.ok_or_else(|| Answer::empty(State::NotFound, format!("{what} has no pods")))?;
+        let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+        self.log(namespace, name, &pod, log).await
+    }
+
+    async fn object(&self, type_: &Type, namespace: &str, name: &str) -> Result<Value, Answer> {
+        self.may("get", type_, namespace, name).await?;
+        self.get(&type_.path(namespace, name), JSON).await
+    }
+
+    async fn objects(&self, type_: &Type, question: &Question) -> Result<Read, Answer> {
+        let Question {
+            namespace,
+            name,
+            labels,
+            fields,
+            ..
+        } = question;
+        let accept = if question.form == Form::Table {
+            TABLE
+        } else {
+            JSON
+        };
+        let mut content = Content {
+            api_version: type_.resource.api_version.clone(),
+            kind: type_.resource.kind.clone(),
+            ..Content::default()
+        };
+        let (path, mut bytes) = (type_.path(namespace, name), 0);
+        if !name.is_empty() && question.form == Form::Table {
+            self.may("get", type_, namespace, name).await?;
+            self.get::<Page>(&path, accept)
+                .await?
+                .add_to(&mut content, &mut bytes)?;
+            return Ok((content, None));
+        } else if !name.is_empty() {
+            let object = self.object(type_, namespace, name).await?;
+            content.push(Row {
+                object,
+                ..Row::default()
+            });
+            return Ok((content, None));
+        }
+        self.may("list", type_, namespace, "").await?;
+        let (labels, fields) = (escaped(labels), escaped(fields));
+        let (mut sizes, mut token) = (&PAGE_SIZES[..], String::new());
+        while let [limit, smaller @ ..] = sizes
+            && bytes < MAX_CONTENT_BYTES
+            && content.rows.len() < MAX_OBJECTS
+        {
+            let query = format!("labelSelector={labels}&fieldSelector={fields}&limit={limit}");
+            match self
+                .get::<Page>(&format!("{path}?{query}&continue={token}"), accept)
+                .await
+            {
+                Ok(page) => {
+                    token = escaped(page.metadata["continue"].as_str().unwrap_or_default());
+                    page.add_to(&mut content, &mut bytes)?;
+                    if token.is_empty() {
+                        return Ok((content, None));
+                    }
+                }
+                Err(refusal) if refusal.state == State::CutOff => sizes = smaller,
+                Err(refusal) => return Err(refusal),
+            }
+        }
+        let mib = MAX_CONTENT_BYTES >> 20;
+        let why = format!("there are more than {MAX_OBJECTS} objects or {mib} MiB; ask for less");
+        Ok((content, Some(why)))
+    }
+
+    async fn log(
+        &self,
+        namespace: &str,
+        name: &str,
+        pod: &Value,
+        log: &Log,
+    ) -> Result<Read, Answer> {
+        self.may("get log", &pod_type(), namespace, name).await?;
+        let container = log.container.as_deref().or_else(|| pods::container(pod));
+        // One line more than the limit shows that there are more.
+        let tail = log.tail.unwrap_or(MAX_LOG_LINES + 1);
+        let mut path = format!(
+            "{}/log?container={}&tailLines={tail}&previous={}&timestamps={}",
+            pod_type().path(namespace, name),
+            escaped(container.unwrap_or_default()),
+            log.previous,
+            log.timestamps
+        );
+        if let Some(seconds) = log.since_seconds {
+            let _ = write!(path, "&sinceSeconds={seconds}"); // infallible
+        }
+        let (mut end, mut bytes) = (VecDeque::new(), 0);
+        let take = |data: &[u8]| {
+            bytes += data.len();
+            end.extend(data);
+            end.drain(..end.len().saturating_sub(MAX_LOG_BYTES));
+            bytes < MAX_LOG_READ_BYTES
+        };
+        self.stream(&path, "*/*", take).await?;
+        let mut text = String::from_utf8_lossy(end.make_contiguous()).into_owned();
+        let is_cut = bytes > MAX_LOG_BYTES || text.lines().count() > MAX_LOG_LINES as usize;
+        if is_cut && let Some(first) = text.find('\n') {
+            text.drain(..=first);
+        }
+        let content = Content {
+            source: [Some(name), container]
+                .into_iter()
+                .flatten()
+                .collect::<Vec<_>>()
+                .join("/"),
+            log: text,
+            ..Content::default()
+        };
+        let mib = MAX_LOG_BYTES >> 20;
+        let why = format!("the log has more than {MAX_LOG_LINES} lines or {mib} MiB; use --tail");
+        Ok((content, is_cut.then_some(why)))
+    }
+}

@@ -1,0 +1,214 @@
+//! Answers one carrier: once, or after each change.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::Addr;
+use futures::StreamExt;
+use jiff::Timestamp;
+use kube::api::{Patch, PatchParams};
+use kube::core::{DynamicObject, PartialObjectMeta};
+use kube::runtime::watcher::Config;
+use kube::{Api, Client};
+use muster_api::work::RawManifestWork;
+use muster_informers::{Borrow, Loan, WatchSupervisor};
+use muster_kubeclient::{Events, watcher};
+use muster_query::carrier::{self, Request};
+use muster_query::fleet_query::MAX_AGE;
+use muster_query::{Answer, HEARTBEAT, Question, State};
+use muster_runtime::supervision::{Backoff, BackoffPolicy};
+use muster_work::executor::Executor;
+use muster_workclient::api_text::text;
+use serde_json::json;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing::debug;
+
+use super::reader::{Reader, Type};
+use crate::env::Env;
+use crate::work::Work;
+
+/// The limit for reading one answer, and for writing it.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The least time between two answers of a watch.
+const PACE: Duration = Duration::from_secs(1);
+/// The time between two answers of a watch that has no slot.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(super) struct Responder {
+    pub(super) env: Arc<Env>,
+    pub(super) hub: Client,
+    pub(super) spoke: Client,
+    pub(super) supervisor: Addr<WatchSupervisor>,
+    pub(super) reads: Arc<Semaphore>,
+    pub(super) slots: Arc<Semaphore>,
+    pub(super) work: Work,
+}
+
+/// A watch that only says when to read again. Its request ends before its slot is returned.
+struct Trigger {
+    events: Events<PartialObjectMeta<DynamicObject>>,
+    loan: Loan,
+}
+
+impl Responder {
+    pub(super) async fn run(self, request: Result<Request, String>) {
+        if self.work.deleting {
+            // The hub removes a finalizer that is left.
+            let _ = self.env.hub.remove_finalizer(&self.work).await;
+            return;
+        }
+        let answered = async {
+            let request = request.map_err(|why| Answer::empty(State::Failed, why))?;
+            let busy = |_| Answer::empty(State::Refused, "the agent has too many queries");
+            let _slot = self.slots.try_acquire().map_err(busy)?;
+            let served = timeout(MAX_AGE, Box::pin(self.serve(&request))).await;
+            served.unwrap_or(Ok(()))
+        };
+        if let Err(answer) = answered.await {
+            self.write(&answer).await;
+        }
+    }
+
+    async fn serve(&self, request: &Request) -> Result<(), Answer> {
+        let failed = |error: &dyn std::error::Error| Answer::empty(State::Failed, error);
+        let executor = self.work.spec().map_err(|it| failed(&it))?.executor;
+        let executor = executor.as_ref().map(Executor::from_spec).transpose();
+        let reader = Reader::new(self.spoke.clone(), executor.map_err(|it| failed(&it))?);
+        let (question, mut type_, mut trigger) = (&request.question, None, None);
+        let mut written: Option<(Instant, Answer)> = None;
+        loop {
+            let read = timeout(
+                TIMEOUT,
+                Box::pin(self.read(&reader, request, &mut type_, &mut trigger)),
+            );
+            let late = || Answer::empty(State::Failed, "its API server did not answer in time");
+            let answer = read.await.unwrap_or_else(|_| Err(late()));
+            let answer = answer.unwrap_or_else(|refusal| refusal);
+            if !matches!(
+                answer.state,
+                State::Answered | State::NotFound | State::CutOff
+            ) {
+                trigger = None;
+            }
+            if written
+                .as_ref()
+                .is_none_or(|(at, old)| *old != answer || at.elapsed() >= HEARTBEAT / 2)
+            {
+                self.write(&answer).await;
+                written = Some((Instant::now(), answer));
+            }
+            if !question.watch {
+                return Ok(());
+            }
+            Self::changed(&mut trigger).await;
+        }
+    }
+
+    /// Checks the settings each time, because they can change during a watch.
+    async fn read(
+        &self,
+        reader: &Reader,
+        Request {
+            question,
+            max_bytes,
+        }: &Request,
+        type_: &mut Option<Type>,
+        trigger: &mut Option<Trigger>,
+    ) -> Result<Answer, Answer> {
+        let settings = self.env.settings();
+        let (is_allowed, needed) = match question.log() {
+            Some(_) => (settings.answers_logs, "all"),
+            None => (settings.answers_objects, "objects"),
+        };
+        if !is_allowed {
+            let why = format!("its agent needs agent.queries = {needed:?}");
+            return Err(Answer::empty(State::Refused, why));
+        }
+        let _turn = self.reads.acquire().await;
+        let type_ = match type_ {
+            Some(known) => known,
+            None => type_.insert(reader.find(&question.resource).await?),
+        };
+        if question.watch && trigger.is_none() {
+            reader
+                .may("watch", type_, &question.namespace, &question.name)
+                .await?;
+            *trigger = self.watch(type_, question).await;
+        }
+        let (mut content, cut) = reader.read(type_, question).await?;
+        content.is_polled = question.watch && trigger.is_none();
+        let max_bytes = *max_bytes;
+        let packed = tokio::task::spawn_blocking(move || Answer::pack(content, cut, max_bytes));
+        packed
+            .await
+            .map_err(|error| Answer::empty(State::Failed, error))
+    }
+
+    /// Opens a watch of metadata, if the cap leaves a slot.
+    async fn watch(&self, type_: &Type, question: &Question) -> Option<Trigger> {
+        let loan = self.supervisor.send(Borrow).await.ok()??;
+        let (client, namespace) = (self.spoke.clone(), type_.scope(&question.namespace));
+        let api = match namespace {
+            "" => Api::all_with(client, &type_.resource),
+            namespace => Api::namespaced_with(client, namespace, &type_.resource),
+        };
+        let fields = match &*question.name {
+            "" => question.fields.clone(),
+            name => format!("metadata.name={name}"),
+        };
+        let events = watcher(
+            api,
+            Config::default().labels(&question.labels).fields(&fields),
+        );
+        Some(Trigger { events, loan })
+    }
+
+    /// Waits until the answer may have changed, or a heartbeat is due.
+    async fn changed(slot: &mut Option<Trigger>) {
+        let began = Instant::now();
+        if let Some(Trigger { events, loan }) = slot {
+            let changes = async {
+                if let Ok(event) = timeout(HEARTBEAT / 2, events.next()).await {
+                    event?.ok()?;
+                }
+                // The next read covers all that arrives until then.
+                let mut due = Box::pin(sleep_until(began + PACE));
+                while let Some(event) = events.by_ref().take_until(&mut due).next().await {
+                    event.ok()?;
+                }
+                Some(())
+            };
+            tokio::select! {
+                watched = changes => if watched.is_some() { return },
+                () = loan.recalled() => {}
+            }
+        }
+        *slot = None;
+        sleep_until(began + POLL_INTERVAL).await;
+    }
+
+    /// Retries until the hub has the answer, or no longer wants it.
+    async fn write(&self, answer: &Answer) {
+        let api: Api<RawManifestWork> = Api::namespaced(self.hub.clone(), &self.env.cluster);
+        let status = carrier::status(answer, self.work.generation, Timestamp::now());
+        let patch = Patch::Merge(json!({"metadata": {"uid": self.work.uid}, "status": status}));
+        let (params, mut backoff) = (PatchParams::default(), Backoff::new(BackoffPolicy::REQUEST));
+        loop {
+            match timeout(TIMEOUT, api.patch_status(&self.work.name, &params, &patch)).await {
+                Ok(Ok(_)) => return,
+                Ok(Err(error)) => {
+                    debug!(
+                        error = text(&error),
+                        "failed to write the answer to a query"
+                    );
+                    if matches!(error, kube::Error::Api(status) if status.code < 429) {
+                        return;
+                    }
+                }
+                Err(_) => {}
+            }
+            sleep(backoff.failed()).await;
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Finds the clusters that a query reaches, and with whose rights.
+//!
+//! The right is `get` on `managedclusters/objects` or `managedclusters/logs`, for the cluster's name.
+//! Held in the whole hub, it gives the view of the agent. Held in the query's namespace, it gives the
+//! view of that namespace's executor, on the clusters that are open to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt, TryStreamExt, stream};
+use k8s_openapi::api::authorization::v1::SubjectAccessReview;
+use k8s_openapi::api::core::v1::Namespace;
+use kube::api::{ListParams, PostParams};
+use kube::{Api, Client, ResourceExt};
+use muster_api::cluster::ManagedCluster;
+use muster_api::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
+use muster_api::constants::EXECUTOR_LABEL;
+use muster_fleet::cluster_sets::Membership;
+use muster_fleet::teams::{Bindings, executor};
+use muster_inspect::explain::agent_verdict;
+use muster_kubeclient::list_each;
+use muster_query::fleet_query::{Clusters, Spec};
+use muster_query::{Answer, State};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::carriers::CONCURRENT_WRITES;
+use crate::Teams;
+
+/// The executor with which a cluster is asked, or what answers in its place.
+pub(super) type Reach = Result<Option<Value>, Answer>;
+
+/// What a namespace opens to its users.
+struct Team {
+    membership: Membership,
+    bindings: Bindings,
+    executor: Option<Value>,
+    has_all: bool,
+}
+
+/// A ManagedCluster, reduced to what matters here.
+struct Candidate {
+    labels: BTreeMap<String, String>,
+    offline: Option<String>,
+}
+
+pub(super) struct Asker<'a> {
+    pub(super) client: &'a Client,
+    pub(super) namespace: &'a str,
+    pub(super) spec: &'a Spec,
+    pub(super) teams: Teams,
+}
+
+impl Asker<'_> {
+    pub(super) async fn audience(&self) -> kube::Result<BTreeMap<String, Reach>> {
+        let team = if self.may("", "").await? {
+            None
+        } else {
+            Some(self.team().await?)
+        };
+        let team = team.as_ref();
+        let judged = stream::iter(self.candidates().await?).map(|(name, candidate)| async move {
+            let reach = self.reach(&name, candidate, team).await?;
+            Ok::<_, kube::Error>(reach.map(|reach| (name, reach)))
+        });
+        let judged: Vec<_> = judged
+            .buffer_unordered(CONCURRENT_WRITES)
+            .try_collect()
+            .await?;
+        Ok(judged.into_iter().flatten().collect())
+    }
+
+    /// A name without a cluster has `None`.
+    async fn candidates(&self) -> kube::Result<Vec<(String, Option<Candidate>)>> {
+        let (params, names) = match &self.spec.clusters {
+            Clusters::Selector(labels) => (ListParams::default().labels(labels), None),
+            Clusters::Names(names) => {
+                let only = (names.len() == 1).then(|| format!("metadata.name={}", names[0]));
+                let params = ListParams::default().fields(&only.unwrap_or_default());
+                (params, Some(names.iter().collect::<BTreeSet<_>>()))
+            }
+        };
+        let mut all: BTreeMap<_, _> = names
+            .iter()
+            .flatten()
+            .map(|it| ((*it).clone(), None))
+            .collect();
+        list_each(
+            &Api::all(self.client.clone()),
+            &params,
+            |cluster: ManagedCluster| {
+                let (name, agent) = (cluster.name_any(), agent_verdict(&cluster));
+                if names.as_ref().is_none_or(|names| names.contains(&name)) {
+                    let candidate = Candidate {
+                        labels: cluster.metadata.labels.unwrap_or_default(),
+                        offline: (!agent.is_ok()).then_some(agent.message),
+                    };
+                    all.insert(name, Some(candidate));
+                }
+            },
+        )
+        .await?;
+        Ok(all.into_iter().collect())
+    }
+
+    /// Returns `None` for a cluster that a selector matches, but whose name the user need not know.
+    async fn reach(
+        &self,
+        name: &str,
+        candidate: Option<Candidate>,
+        team: Option<&Team>,
+    ) -> kube::Result<Option<Reach>> {
+        let mut executor = None;
+        if let Some(team) = team
+            && !self.may("", name).await?
+        {
+            let sets = candidate
+                .as_ref()
+                .map(|it| team.membership.sets_of(&it.labels));
+            let is_open = sets.is_some_and(|sets| team.bindings.allows(self.namespace, &sets));
+            if !is_open {
+                let why = format!("it is not open to namespace {}", self.namespace);
+                let is_named = matches!(self.spec.clusters, Clusters::Names(_));
+                return Ok(is_named.then(|| Err(Answer::empty(State::Refused, why))));
+            }
+            if !team.has_all && !self.may(self.namespace, name).await? {
+                let user = self.spec.user.username.as_deref().unwrap_or_default();
+                let why = format!("user {user:?} cannot get managedclusters/{}", self.right());
+                return Ok(Some(Err(Answer::empty(State::Refused, why))));
+            }
+            executor.clone_from(&team.executor);
+        }
+        Ok(Some(match candidate.map(|it| it.offline) {
+            None => Err(Answer::empty(State::Failed, "the hub has no such cluster")),
+            Some(Some(why)) => Err(Answer::empty(State::Offline, why)),
+            Some(None) => Ok(executor),
+        }))
+    }
+
+    fn right(&self) -> &'static str {
+        self.spec.question.log().map_or("objects", |_| "logs")
+    }
+
+    async fn may(&self, namespace: &str, cluster: &str) -> kube::Result<bool> {
+        let user = &self.spec.user;
+        let review = json!({"spec": {"user": user.username, "groups": user.groups, "extra": user.extra,
+            "resourceAttributes": {"verb": "get", "group": "cluster.open-cluster-management.io",
+                "resource": "managedclusters", "subresource": self.right(),
+                "namespace": namespace, "name": cluster}}});
+        let review: SubjectAccessReview =
+            serde_json::from_value(review).map_err(kube::Error::SerdeError)?;
+        let api = Api::all(self.client.clone());
+        let review = api.create(&PostParams::default(), &review).await?;
+        Ok(review.status.is_some_and(|it| it.allowed))
+    }
+
+    async fn team(&self) -> kube::Result<Team> {
+        let own = ListParams::default().fields(&format!("metadata.name={}", self.namespace));
+        let own = self.all::<Namespace>(&own).await?;
+        let label = own.first().and_then(|it| it.labels().get(EXECUTOR_LABEL));
+        let sets = self
+            .all::<ManagedClusterSet>(&ListParams::default())
+            .await?;
+        let bindings = self
+            .all::<ManagedClusterSetBinding>(&ListParams::default())
+            .await?;
+        let bindings = bindings
+            .into_iter()
+            .map(|it| (it.namespace().unwrap_or_default(), it.spec.cluster_set));
+        Ok(Team {
+            membership: Membership::new(&sets),
+            // Where OCM resolves placements, a namespace has no cluster without a binding.
+            bindings: Bindings::new(bindings, self.teams.is_strict || !self.teams.bindings),
+            executor: label.map(|it| executor(it)),
+            has_all: self.may(self.namespace, "").await?,
+        })
+    }
+
+    /// A kind that is not served has no objects.
+    async fn all<K>(&self, params: &ListParams) -> kube::Result<Vec<K>>
+    where
+        K: kube::Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
+    {
+        let mut all = Vec::new();
+        match list_each(&Api::all(self.client.clone()), params, |it| all.push(it)).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(all),
+            listed => listed.map(|()| all),
+        }
+    }
+}

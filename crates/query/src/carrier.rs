@@ -1,0 +1,178 @@
+//! The work that takes a question to an agent, and whose status brings the answer back.
+//!
+//! Its only manifest is a `ClusterQuery`. An agent that does not know that kind fails to apply it,
+//! and so changes nothing. The answer is in conditions, because no set aggregates those.
+
+use jiff::Timestamp;
+use muster_work::conditions::{self, Status};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::{Answer, Question, State};
+
+/// The label of carriers. Its value identifies the query.
+pub const LABEL: &str = "muster.dev/query";
+/// A label selector for all other works.
+pub const OTHER_WORKS: &str = "!muster.dev/query";
+/// The most packed bytes of one answer. A status of that size passes the default limits of brokers.
+pub const MAX_ANSWER_BYTES: usize = 12 * PART_BYTES;
+/// The most packed bytes of all answers to a query, which the hub may have to store at once.
+const MAX_QUERY_BYTES: usize = 64 << 20;
+/// The limit of a condition's message.
+const PART_BYTES: usize = 32 << 10;
+/// A longer spec is not searched for a question.
+const MAX_SPEC_BYTES: usize = 64 << 10;
+const API_VERSION: &str = "muster.dev/v1alpha1";
+const KIND: &str = "ClusterQuery";
+const ANSWERED: &str = "Answered";
+
+/// What a carrier asks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Request {
+    /// The question.
+    pub question: Question,
+    /// The most packed bytes of the answer.
+    pub max_bytes: usize,
+}
+
+/// Returns the spec of the carriers of a query to this many clusters.
+pub fn spec(question: &Question, clusters: usize, executor: Option<&Value>) -> Value {
+    let max_bytes = MAX_ANSWER_BYTES.min(MAX_QUERY_BYTES / clusters.max(1));
+    let mut spec = json!({"workload": {"manifests": [{
+        "apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "query"},
+        "question": question, "maxBytes": max_bytes}]}});
+    if let Some(executor) = executor {
+        spec["executor"] = executor.clone();
+    }
+    spec
+}
+
+/// Returns `None` unless this is the spec of a carrier.
+pub fn request(spec: &str) -> Option<Result<Request, String>> {
+    if spec.len() > MAX_SPEC_BYTES || !spec.contains(KIND) {
+        return None;
+    }
+    let spec: Value = spec.parse().ok()?;
+    let [only] = &spec["workload"]["manifests"].as_array()?[..] else {
+        return None;
+    };
+    (only["apiVersion"] == API_VERSION && only["kind"] == KIND).then(|| {
+        let question = Question::deserialize(&only["question"]).map_err(|it| it.to_string())?;
+        question.validate().map_err(|it| it.to_string())?;
+        let max_bytes = usize::deserialize(&only["maxBytes"]).unwrap_or(usize::MAX);
+        Ok(Request {
+            question,
+            max_bytes: max_bytes.min(MAX_ANSWER_BYTES),
+        })
+    })
+}
+
+/// Returns the status that carries an answer.
+pub fn status(answer: &Answer, generation: i64, now: Timestamp) -> Value {
+    let condition = |type_: &str, reason: &str, message: &str| {
+        conditions::new(type_, Status::True, reason, message, Some(generation), now)
+    };
+    let parts = answer.packed.as_bytes().chunks(PART_BYTES).enumerate();
+    let parts: Vec<_> = parts
+        .map(|(at, part)| {
+            condition(
+                &format!("Part{at}"),
+                ANSWERED,
+                &String::from_utf8_lossy(part),
+            )
+        })
+        .collect();
+    let meta = json!({"ordinal": 0, "group": "muster.dev", "version": "v1alpha1", "kind": KIND,
+        "resource": "", "namespace": "", "name": "query"});
+    json!({"conditions": [condition(ANSWERED, &format!("{:?}", answer.state), &answer.message)],
+        "resourceStatus": {"manifests": [{"resourceMeta": meta, "conditions": parts}]}})
+}
+
+/// Returns the answer in a carrier's status, or why there will be none.
+pub fn answer(status: &Value) -> Option<Answer> {
+    fn list(value: &Value) -> impl Iterator<Item = &Value> {
+        value.as_array().into_iter().flatten()
+    }
+    fn message(condition: &Value) -> &str {
+        condition["message"].as_str().unwrap_or_default()
+    }
+    let find = |type_: &str| list(&status["conditions"]).find(|it| it["type"] == type_);
+    if find("StatusTruncated").is_some() {
+        let why = "the answer is larger than the broker accepts; ask for less";
+        return Some(Answer::empty(State::CutOff, why));
+    }
+    let Some(answered) = find(ANSWERED) else {
+        let applied = find("Applied")?;
+        let why = match applied["reason"].as_str() {
+            Some("NotSendable") => message(applied),
+            _ => "its agent knows no queries; it is OCM's, or an earlier muster",
+        };
+        return Some(Answer::empty(State::Failed, why));
+    };
+    let parts = list(&status["resourceStatus"]["manifests"][0]["conditions"]);
+    let packed: String = parts.map(message).collect();
+    if packed.len() > MAX_ANSWER_BYTES {
+        return Some(Answer::empty(State::Failed, "its answer is too large"));
+    }
+    let state = State::deserialize(&answered["reason"]).unwrap_or(State::Failed);
+    Some(Answer {
+        packed,
+        ..Answer::empty(state, message(answered))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clusters_share_the_bytes_of_a_query() {
+        let question = Question {
+            resource: "pods".to_owned(),
+            ..Question::default()
+        };
+        for (clusters, max_bytes) in [(1, 384 << 10), (1024, 64 << 10)] {
+            let read = request(&spec(&question, clusters, None).to_string());
+            let question = question.clone();
+            assert_eq!(
+                read,
+                Some(Ok(Request {
+                    question,
+                    max_bytes
+                }))
+            );
+        }
+        let other = json!({"workload": {"manifests": [{"apiVersion": "a/v1", "kind": KIND}]}});
+        assert_eq!(request(&other.to_string()), None);
+    }
+
+    #[test]
+    fn an_answer_up_to_the_limit_survives_its_status() {
+        for (bytes, is_kept) in [
+            (0, true),
+            (MAX_ANSWER_BYTES, true),
+            (MAX_ANSWER_BYTES + 1, false),
+        ] {
+            let sent = Answer {
+                packed: "abcdefg".chars().cycle().take(bytes).collect(),
+                ..Answer::empty(State::CutOff, "why")
+            };
+            let read = answer(&status(&sent, 1, Timestamp::UNIX_EPOCH)).unwrap();
+            assert_eq!(read == sent, is_kept, "{bytes}");
+        }
+    }
+
+    #[test]
+    fn a_status_without_the_answer_says_why() {
+        let read = |types: &[&str]| {
+            let all: Vec<_> = types
+                .iter()
+                .map(|it| json!({"type": it, "reason": ANSWERED}))
+                .collect();
+            answer(&json!({"conditions": all})).map(|it| it.state)
+        };
+        assert_eq!(read(&[]), None);
+        assert_eq!(read(&["Applied"]), Some(State::Failed));
+        assert_eq!(read(&[ANSWERED, "StatusTruncated"]), Some(State::CutOff));
+    }
+}

@@ -1,0 +1,125 @@
+//! The `FleetQuery` that a user creates on the hub.
+//!
+//! Its status holds one batch of answers. The next follows once the user has acknowledged that, so
+//! none is lost and a slow reader fills no store.
+
+use std::time::Duration;
+
+use k8s_openapi::api::authentication::v1::UserInfo;
+use kube::core::{ApiResource, GroupVersionKind};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::{Answer, Question};
+
+/// The API group.
+pub const GROUP: &str = "muster.dev";
+/// The resource.
+pub const PLURAL: &str = "fleetqueries";
+/// The most clusters of one query.
+pub const MAX_CLUSTERS: usize = 10_000;
+/// The longest wait for one cluster.
+pub const MAX_TIMEOUT: Duration = Duration::from_secs(600);
+/// The longest life of a query.
+pub const MAX_AGE: Duration = Duration::from_secs(3600);
+/// The hub ends a query whose spec has not changed for this long.
+pub const IDLE_LIMIT: Duration = Duration::from_secs(30);
+/// What admission says of a query in the name of another user.
+pub const FOREIGN_USER: &str = "spec.user must be the user of the request";
+
+/// Returns the type.
+pub fn resource() -> ApiResource {
+    let kind = GroupVersionKind::gvk(GROUP, "v1alpha1", "FleetQuery");
+    ApiResource::from_gvk_with_plural(&kind, PLURAL)
+}
+
+/// The clusters to ask.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Clusters {
+    /// Those with these names.
+    Names(Vec<String>),
+    /// Those that match this label selector, and are open to the user. Empty for all.
+    Selector(String),
+}
+
+/// What the user writes.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Spec {
+    /// What to ask.
+    pub question: Question,
+    /// Whom to ask.
+    pub clusters: Clusters,
+    /// How long to wait for each cluster.
+    pub timeout_seconds: u32,
+    /// Who asks. Admission checks it.
+    pub user: UserInfo,
+    /// The number of the last batch that the user has read.
+    #[serde(default)]
+    pub acknowledged: u64,
+    /// Changes while the user waits.
+    #[serde(default)]
+    pub renewals: u64,
+}
+
+/// What the hub writes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Batch {
+    /// Counts the batches, from 1.
+    pub sequence: u64,
+    /// The number of clusters in the query.
+    pub clusters: usize,
+    /// Each cluster's name and answer. A later answer of a cluster replaces the earlier.
+    pub answers: Vec<(String, Answer)>,
+    /// Whether this is the last batch.
+    pub is_last: bool,
+    /// Why the query ends early, if it does.
+    pub error: String,
+}
+
+/// Returns whether a user may write `spec`, as the admission policy for Kubernetes does.
+pub fn is_own(spec: &Value, old: Option<&Value>, user: &UserInfo) -> bool {
+    let claimed = UserInfo::deserialize(&spec["user"]).unwrap_or_default();
+    let extra = |it: &UserInfo| it.extra.clone().unwrap_or_default();
+    let mut groups = claimed.groups.iter().flatten();
+    claimed.username == user.username
+        && match old {
+            // A renewed token has other extras.
+            Some(old) => old["user"] == spec["user"],
+            None => {
+                groups.all(|group| user.groups.iter().flatten().any(|it| it == group))
+                    && extra(&claimed) == extra(user)
+            }
+        }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_user_can_claim_only_what_they_are() {
+        let ann = json!({"username": "ann", "groups": ["dev"], "extra": {"scopes": ["a"]}});
+        let user = UserInfo::deserialize(&ann).unwrap();
+        let spec = |key: &str, value: Value| {
+            let mut spec = json!({"user": ann});
+            spec["user"][key] = value;
+            spec
+        };
+        let own = spec("uid", Value::Null);
+        assert!(is_own(&own, None, &user) && is_own(&own, Some(&own), &user));
+        for forged in [
+            spec("username", json!("bob")),
+            spec("groups", json!(["dev", "system:masters"])),
+            spec("extra", Value::Null),
+            json!({}),
+        ] {
+            assert!(!is_own(&forged, None, &user), "{forged}");
+            assert!(!is_own(&forged, Some(&own), &user), "{forged}");
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! A freeze: for a limited time, the hub writes no work of a set, and agents repair no drift.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+/// On a set: its [`Freeze`].
+pub const FROZEN_ANNOTATION: &str = "muster.dev/frozen";
+/// On a work: the time until which its agent writes no object.
+pub const FROZEN_UNTIL_ANNOTATION: &str = "muster.dev/frozen-until";
+/// Stands for all clusters.
+pub const ALL: &str = "*";
+/// The longest freeze.
+pub const MAX_DURATION: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// When the freeze of each cluster ends, written as `edge-1=2027-01-02T15:00:00Z,*=…`.
+///
+/// The hub removes an entry that has ended once the works know that. So ending a freeze early means
+/// setting its time to the past.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Freeze(pub BTreeMap<String, Timestamp>);
+
+impl Freeze {
+    /// Reads the annotation of a set. An entry without a valid time freezes nothing.
+    pub fn read(annotations: Option<&BTreeMap<String, String>>) -> Self {
+        let text = annotations.and_then(|all| all.get(FROZEN_ANNOTATION));
+        let entries = text.into_iter().flat_map(|it| it.split(','));
+        let entries = entries.filter_map(|entry| {
+            let (cluster, end) = entry.split_once('=')?;
+            Some((cluster.trim().to_owned(), end.trim().parse().ok()?))
+        });
+        Self(entries.collect())
+    }
+
+    /// Returns the entries that have not ended.
+    #[must_use]
+    pub fn at(&self, now: Timestamp) -> Self {
+        let mut left = self.clone();
+        left.0.retain(|_, end| *end > now);
+        left
+    }
+
+    /// Returns when the freeze of a cluster ends.
+    pub fn until(&self, cluster: &str) -> Option<Timestamp> {
+        self.0.get(cluster).max(self.0.get(ALL)).copied()
+    }
+
+    /// Returns the value of the annotation, or `None` if there should be none.
+    pub fn annotation(&self) -> Option<String> {
+        (!self.0.is_empty()).then(|| self.to_string())
+    }
+}
+
+impl fmt::Display for Freeze {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let entries = self
+            .0
+            .iter()
+            .map(|(cluster, end)| format!("{cluster}={end}"));
+        f.write_str(&entries.collect::<Vec<_>>().join(","))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_later_of_two_freezes_counts_until_it_ends() {
+        let text = "a=1970-01-01T00:00:09Z, * = 1970-01-01T00:00:05Z,b=soon,c";
+        let freeze = Freeze::read(Some(&[(FROZEN_ANNOTATION.into(), text.into())].into()));
+        let at = |second| Timestamp::from_second(second).unwrap();
+        assert_eq!(
+            ["a", "b"].map(|it| freeze.until(it)),
+            [Some(at(9)), Some(at(5))]
+        );
+        assert_eq!(
+            freeze.at(at(5)).annotation().unwrap(),
+            "a=1970-01-01T00:00:09Z"
+        );
+        assert_eq!(freeze.at(at(9)).annotation(), None);
+    }
+}

@@ -1,0 +1,251 @@
+//! What a user does: steering a rollout, and asking a cluster.
+//!
+//! Each request goes to the hub's API with the user's own token, so RBAC and the audit log apply.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode};
+use k8s_openapi::api::authentication::v1::SelfSubjectReview;
+use kube::api::PostParams;
+use kube::config::AuthInfo;
+use kube::{Api, Client};
+use muster_ctl::access::Access;
+use muster_ctl::commands::live::{event_cells, events_of};
+use muster_ctl::commands::rollout::Action;
+use muster_ctl::commands::set::Target;
+use muster_ctl::error::failed_to;
+use muster_ctl::{names, query, value_parsers};
+use muster_fleet::blueprint::template_id;
+use muster_query::{Form, Log, Question};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+
+use super::api::{Answer, Refusal, offload, set_name};
+use super::viewer::Hub;
+use crate::http::login::token;
+
+/// A page of another site cannot send this header, because no preflight request is granted.
+const OWN_PAGE: &str = "x-muster-dashboard";
+const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
+const LOG_LINES: u32 = 500;
+/// Slow clusters must not hold up an abort, so these have their own turns.
+static ACTIONS: Semaphore = Semaphore::const_new(4);
+static QUERIES: Semaphore = Semaphore::const_new(8);
+
+/// A client with the token of a request from the dashboard's own page.
+pub(super) struct AsUser(Client);
+
+fn is_from_own_page(headers: &HeaderMap) -> bool {
+    let site = headers.get("sec-fetch-site");
+    headers.contains_key(OWN_PAGE) && site.is_none_or(|it| it == "same-origin")
+}
+
+impl<S: Sync> FromRequestParts<S> for AsUser {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refusal> {
+        if !is_from_own_page(&parts.headers) {
+            return Err(Refusal(
+                StatusCode::FORBIDDEN,
+                "cross-site requests are not allowed".to_owned(),
+            ));
+        }
+        let token = token(&parts.headers).filter(|it| !it.is_empty());
+        let token =
+            token.ok_or_else(|| Refusal(StatusCode::UNAUTHORIZED, "log in first".to_owned()))?;
+        let config = parts
+            .extensions
+            .get::<Hub>()
+            .and_then(|it| it.config.get().cloned());
+        let mut config = config.ok_or_else(|| Refusal::unavailable("this process has no hub"))?;
+        // None of the hub's own credentials may remain.
+        config.headers.clear();
+        config.auth_info = AuthInfo {
+            token: Some(token.into()),
+            ..AuthInfo::default()
+        };
+        muster_kubeclient::client(config)
+            .map(Self)
+            .map_err(|_| StatusCode::UNAUTHORIZED.into())
+    }
+}
+
+/// Says who is logged in. That nobody is, is no error.
+pub(super) async fn user(user: Result<AsUser, Refusal>) -> Json<Value> {
+    let name = async {
+        let api = Api::all(user?.0);
+        let review = api
+            .create(&PostParams::default(), &SelfSubjectReview::default())
+            .await;
+        let status = review.map_err(failed_to("log in"))?.status;
+        Ok::<_, Refusal>(status.and_then(|it| it.user_info?.username))
+    };
+    Json(match Box::pin(name).await {
+        Ok(name) => json!({"name": name}),
+        Err(Refusal(_, why)) => json!({"error": why}),
+    })
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Steering {
+    set: String,
+    action: String,
+    /// The template that the user has looked at.
+    template: String,
+    cluster: Option<String>,
+    group: Option<String>,
+    revision: Option<i64>,
+    length: String,
+}
+
+impl Steering {
+    fn action(&self) -> Result<Action, Refusal> {
+        let cluster = self.cluster.as_deref().map(names::cluster_name).transpose();
+        let clusters = Vec::from_iter(cluster.map_err(Refusal::invalid)?);
+        Ok(match &*self.action {
+            "pause" => Action::Pause(clusters),
+            "resume" => Action::Resume(clusters),
+            "freeze" => Action::Freeze(
+                clusters,
+                value_parsers::duration(&self.length).map_err(Refusal::invalid)?,
+            ),
+            "unfreeze" => Action::Unfreeze(clusters),
+            "approve" => Action::Approve(self.group.clone()),
+            "approve-removal" => Action::ApproveRemoval,
+            "abort" => Action::Abort,
+            "retry" => Action::Retry { failed: false },
+            "undo" => Action::Undo(self.revision),
+            other => {
+                return Err(Refusal::invalid(format_args!(
+                    "action: {other:?} is unknown"
+                )));
+            }
+        })
+    }
+}
+
+pub(super) async fn steer(AsUser(client): AsUser, Json(asked): Json<Steering>) -> Answer {
+    offload(&ACTIONS, async move || {
+        let ((namespace, name), action) = (set_name(&asked.set)?, asked.action()?);
+        let (namespace, name) = (namespace.to_owned(), name.to_owned());
+        let target = Target {
+            access: Access { client, namespace },
+            name,
+        };
+        let is_about_template = matches!(
+            action,
+            Action::Approve(_) | Action::Abort | Action::Retry { .. } | Action::Undo(_)
+        );
+        if is_about_template
+            && template_id(&target.revision(&target.get().await?)?) != asked.template
+        {
+            let why = "the template has changed since you looked; nothing was done";
+            return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
+        }
+        Ok(json!({"message": action.run(&target).await?}))
+    })
+    .await
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum View {
+    Pods,
+    Events,
+    Log,
+    Previous,
+}
+
+/// Asks about one object.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Looking {
+    view: View,
+    /// The namespace of the set.
+    team: String,
+    cluster: String,
+    kind: String,
+    namespace: String,
+    name: String,
+}
+
+pub(super) async fn look(AsUser(client): AsUser, Json(asked): Json<Looking>) -> Answer {
+    let Looking {
+        view,
+        team,
+        cluster,
+        kind: resource,
+        namespace,
+        name,
+    } = asked;
+    names::team_name(&team).map_err(Refusal::invalid)?;
+    let log = |previous| {
+        Form::Log(Log {
+            tail: Some(LOG_LINES),
+            previous,
+            ..Log::default()
+        })
+    };
+    let of_object = Question {
+        resource,
+        namespace: namespace.clone(),
+        name: name.clone(),
+        ..Question::default()
+    };
+    let question = match view {
+        View::Pods => Question {
+            pods: true,
+            ..of_object
+        },
+        View::Events => Question {
+            namespace,
+            ..events_of(Some(&name), None)
+        },
+        View::Log => Question {
+            form: log(false),
+            ..of_object
+        },
+        View::Previous => Question {
+            form: log(true),
+            ..of_object
+        },
+    };
+    offload(&QUERIES, async move || {
+        let (answer, content) = query::ask(&client, &[&team], (&question, &cluster), QUERY_TIMEOUT).await?;
+        let mut events: Vec<_> = content.decoded().filter(|it| it.cells.is_empty()).map(|it| event_cells(&it.object)).collect();
+        events.sort();
+        let events: Vec<_> = events.into_iter().rev().map(|it| it.1).collect();
+        let pods: Vec<_> = content.decoded().map(|it| it.cells).filter(|it| !it.is_empty()).collect();
+        Ok(json!({"state": answer.state.to_string(), "message": answer.message, "columns": content.columns,
+            "pods": pods, "events": events, "source": content.source, "log": content.log}))
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_own_page_can_act() {
+        for (headers, expected) in [
+            (
+                &[(OWN_PAGE, "1"), ("sec-fetch-site", "same-origin")][..],
+                true,
+            ),
+            (&[(OWN_PAGE, "1")], true),
+            (&[("sec-fetch-site", "same-origin")], false),
+            (&[(OWN_PAGE, "1"), ("sec-fetch-site", "same-site")], false),
+        ] {
+            let parsed = headers
+                .iter()
+                .map(|it| (it.0.parse().unwrap(), it.1.parse().unwrap()));
+            assert_eq!(is_from_own_page(&parsed.collect()), expected, "{headers:?}");
+        }
+    }
+}

@@ -1,0 +1,121 @@
+// Logging in, and the actions on a set. Without a login, an action only shows its command.
+
+import { call, hasToken, setToken, textOf } from "./api.js";
+import { html, useState } from "./libraries.js";
+import { condition } from "./model.js";
+import { Dialog, closeButton, command, submitted } from "./parts.js";
+
+/**
+ * @typedef {import("./model.js").ReplicaSet} ReplicaSet
+ * @typedef {{action: string, group?: string, revision?: number, cluster?: string}} Wish
+ */
+
+/**
+ * The label of each action, and what it does.
+ * @type {Record<string, [string, string]>}
+ */
+const ACTIONS = {
+  approve: ["Approve", "The gate opens, and the next clusters get this revision."],
+  "approve-removal": ["Approve removal", "The set's objects are deleted from the clusters that it has announced. This cannot be undone."],
+  pause: ["Pause", "The hub writes no work until you resume. Agents still repair drift."],
+  resume: ["Resume", "The rollout goes on."],
+  freeze: ["Freeze", "The hub writes no work and agents repair no drift, so that a hotfix survives. The freeze ends by itself."],
+  unfreeze: ["Unfreeze", "The rollout goes on, and agents undo what was changed by hand."],
+  abort: ["Abort", "The rollout stops, and its clusters return to the last good revision."],
+  retry: ["Retry", "The template that failed rolls out again."],
+  undo: ["Undo", "The set gets the template of that revision, which rolls out like any other."],
+};
+
+/**
+ * Returns the actions that make sense now.
+ * @param {ReplicaSet} set
+ * @param {import("./model.js").Details} [details]
+ * @returns {Wish[]}
+ */
+export function possible(set, details) {
+  const { phase, rollout } = set.status;
+  const previous = details?.revisions.find((it) => !it.isWanted && it.outcome !== "Failed");
+  return [
+    rollout?.gate?.type === "Manual" && { action: "approve", group: rollout.gate.group },
+    condition(set, "RemovalPending") && { action: "approve-removal" },
+    { action: set.paused ? "resume" : "pause" },
+    { action: Object.keys(set.frozen).length ? "unfreeze" : "freeze" },
+    set.failure ? { action: "retry" } : phase && phase !== "Ready" && { action: "abort" },
+    previous && { action: "undo", revision: previous.number },
+  ].flatMap((wish) => (wish ? [wish] : []));
+}
+
+/**
+ * A button that asks for confirmation. It goes on with the wish and the template that it was clicked for.
+ * @param {{set: string, wishes: Wish[], template?: string, user?: string}} props
+ */
+export function Actions({ set, wishes, template, user }) {
+  const [open, setOpen] = useState(/** @type {Wish & {template?: string} | undefined} */ (undefined));
+  const [done, setDone] = useState("");
+  return html`<div class="actions">
+    ${wishes.map((wish) => html`<button key=${wish.action} data-action=${wish.action}
+      class=${wish.action.startsWith("approve") ? "primary" : undefined}
+      onClick=${() => setOpen({ ...wish, template })}>${ACTIONS[wish.action][0]}</button>`)}
+    <span role="status" class="faint">${done}</span>
+    ${open && html`<${Confirmation} set=${set} wish=${open} user=${user} onDone=${setDone} onClose=${() => setOpen(undefined)} />`}
+  </div>`;
+}
+
+/** @param {{set: string, wish: Wish, user?: string, onDone: (message: string) => void, onClose: () => void}} props */
+function Confirmation({ set, wish, user, onDone, onClose }) {
+  const [length, setLength] = useState("2h");
+  const [error, setError] = useState("");
+  const [[namespace, name], [label, effect]] = [set.split("/"), ACTIONS[wish.action]];
+  const [verb, flag] = wish.action.split("-");
+  const words = ["rollout", verb, name, "-n", namespace];
+  if (flag) words.push(`--${flag}`);
+  if (wish.group) words.push("--group", wish.group);
+  if (wish.cluster) words.push("--cluster", wish.cluster);
+  if (wish.revision) words.push("--to-revision", String(wish.revision));
+  if (verb === "freeze") words.push("--for", length);
+  const confirm = () => call("steer", { set, ...wish, length }).then(
+    ({ message }) => {
+      onDone(message);
+      document.querySelector("dialog")?.close();
+    },
+    (refusal) => setError(textOf(refusal)));
+  const where = [wish.group && `, group ${wish.group}`, wish.cluster && `, on ${wish.cluster}`, wish.revision && `, to revision ${wish.revision}`];
+  return html`<${Dialog} title="${label}: ${set}${where.filter(Boolean).join("")}" onClose=${onClose}><form onSubmit=${submitted(confirm)}>
+    <p>${effect}</p>
+    ${verb === "freeze" && html`<label>For <input name="length" value=${length} required size="8"
+      onInput=${(/** @type {Event} */ event) => setLength(/** @type {HTMLInputElement} */ (event.target).value)} /></label>`}
+    <p class="faint">${user ? `This runs as ${user}, like:` : "You are not logged in, so this page is read-only. Run:"}</p>
+    ${command(words)}
+    ${error && html`<p class="error" role="alert">${error}</p>`}
+    <div class="buttons">${closeButton(user ? "Cancel" : "Close")}${user && html`<button class="primary" id="confirm">${label}</button>`}</div>
+  </form><//>`;
+}
+
+/** @param {{user?: string, onChange: (user?: string) => void}} props */
+export function Login({ user, onChange }) {
+  const [isOpen, setOpen] = useState(false);
+  const [error, setError] = useState("");
+  const logIn = async (/** @type {Record<string, string>} */ { token }) => {
+    setToken(token);
+    const answer = await call("user").catch((refusal) => ({ error: textOf(refusal) }));
+    if (!answer.name) setToken("");
+    setError(answer.error ?? "");
+    setOpen(!answer.name);
+    onChange(answer.name);
+  };
+  const logOut = () => {
+    setToken("");
+    location.reload();
+  };
+  if (user) return html`<span id="user">${user} ${hasToken() && html`<button onClick=${logOut}>Log out</button>`}</span>`;
+  // Anyone on the way could read a token.
+  if (!window.isSecureContext) return html`<span id="user" class="faint">read-only</span>`;
+  return html`<button id="login" onClick=${() => setOpen(true)}>Log in</button>
+    ${isOpen && html`<${Dialog} title="Log in" onClose=${() => setOpen(false)}><form onSubmit=${submitted(logIn)}>
+      <p>Actions, pods and logs use your rights on the hub. The token is kept until you close this tab.</p>
+      <label>Token <input name="token" type="password" required autocomplete="off" /></label>
+      <p class="faint">It is the one in your kubeconfig, or one from <code>kubectl create token</code>.</p>
+      ${error && html`<p class="error" role="alert">${error}</p>`}
+      <div class="buttons">${closeButton("Cancel")}<button class="primary">Log in</button></div>
+    </form><//>`}`;
+}

@@ -1,0 +1,61 @@
+// Requests to the process, and the login that goes with them.
+
+import { useEffect, useState } from "./libraries.js";
+
+/** The token lasts as long as the tab. No cookie holds it, so no other site can use it. */
+const TOKEN = "muster-token";
+const MIN_REFRESH_MS = 2000;
+/** A page that is left open keeps the hub busy for at most one part in this many. */
+const IDLE_RATIO = 10;
+
+/** @param {string} token Empty to log out. */
+export const setToken = (token) => sessionStorage.setItem(TOKEN, token);
+export const hasToken = () => Boolean(sessionStorage.getItem(TOKEN));
+
+/**
+ * Sends a request, and throws the text of a refusal.
+ * @param {string} path
+ * @param {object} [body] Makes it a POST.
+ * @returns {Promise<any>}
+ */
+export async function call(path, body) {
+  const headers = new Headers({ "x-muster-dashboard": "1", "content-type": "application/json" });
+  if (hasToken()) headers.set("authorization", `Bearer ${sessionStorage.getItem(TOKEN)}`);
+  const response = await fetch(`dashboard/${path}`, body ? { method: "POST", headers, body: JSON.stringify(body) } : { headers });
+  if (!response.ok) throw new Error((await response.text()) || `HTTP status ${response.status}`);
+  return response.json();
+}
+
+/** @param {unknown} error */
+export const textOf = (error) => (error instanceof Error ? error.message : String(error));
+
+/**
+ * Reads a route, and keeps reading it while the page is visible.
+ * @template T
+ * @param {string} route
+ * @param {Record<string, string>} parameters
+ * @param {{once?: boolean, key?: unknown}} [options] A new `key` reads again at once.
+ * @returns {{data?: T, error?: string}}
+ */
+export function useRoute(route, parameters, { once, key } = {}) {
+  const path = `${route}?${new URLSearchParams(parameters)}`;
+  const [read, setRead] = useState(/** @type {{path?: string, data?: T, error?: string}} */ ({}));
+  useEffect(() => {
+    let [isCurrent, timer] = [true, 0];
+    const load = async (/** @type {boolean} */ isWanted) => {
+      const began = Date.now();
+      if (isWanted) {
+        const next = await call(path).then((data) => ({ path, data }), (error) => ({ path, error: textOf(error) }));
+        if (isCurrent) setRead(next);
+      }
+      const delay = Math.max(MIN_REFRESH_MS, IDLE_RATIO * (Date.now() - began));
+      if (isCurrent && !once) timer = window.setTimeout(() => load(!document.hidden), delay);
+    };
+    load(true);
+    return () => {
+      isCurrent = false;
+      clearTimeout(timer);
+    };
+  }, [path, key]);
+  return read.path === path ? read : {};
+}

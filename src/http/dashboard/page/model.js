@@ -1,0 +1,123 @@
+// The data that the process sends, and what it means.
+
+/**
+ * @typedef {{type: string, status: string, reason: string, message: string}} Condition
+ * @typedef {{placement: string, group: string, clusters: number, waiting: number, succeeded: number, failed: number}} Wave
+ * @typedef {{waves: Wave[], nextCluster?: string, nextTime?: string, gate?: {type: string, group: string, since: string}}} Rollout
+ * @typedef {{name: string, clusters: number, sum?: number, min: number, max: number, counts?: {value: string, count: number}[]}} Value
+ * @typedef {{resource: string, namespace?: string, name: string, values: Value[]}} Feedback
+ * @typedef {{phase?: string, message?: string, conditions?: Condition[], rollout?: Rollout, feedback?: Feedback[]}} Status
+ * @typedef {{time: string, clusters: number[], sums: Record<string, number>}} Sample
+ *
+ * @typedef {object} ReplicaSet The snapshot of a set's aggregator.
+ * @property {string} actor NAMESPACE/NAME
+ * @property {Status} status
+ * @property {Record<string, number>} stands The number of clusters in each phase.
+ * @property {{name: string, stand: string, since?: string, values: Record<string, string>}[]} clusters
+ * @property {Record<string, string>} failing The works that cannot be written.
+ * @property {{samples: Sample[], events: {milestone: string, time: string, message: string}[]}} history
+ * @property {{reason: string, time: string, waves?: Wave[]} | null} failure
+ * @property {Record<string, string>} frozen
+ * @property {boolean} paused
+ *
+ * @typedef {object} Overview
+ * @property {string} version
+ * @property {string} parts
+ * @property {string} started_at
+ * @property {number} panics
+ * @property {{name: string, state: string, since: string, error?: string}[]} streams
+ * @property {{results: Record<string, number>, troubled: Record<string, string>}} works
+ * @property {Record<string, {name: string, state: object | null}[]>} actors
+ *
+ * @typedef {{type: string, before?: string, after?: string, placement?: string, expression?: string, duration?: string}} Gate
+ * @typedef {{number: number, created?: string, cause?: string, outcome?: string, images: string[], isWanted: boolean, isRunning: boolean}} Revision
+ * @typedef {{template: string, gates: Gate[] | null, revisions: Revision[]}} Details
+ */
+
+/**
+ * The phases of a cluster in a set and their labels, worst first.
+ * @type {Record<string, string>}
+ */
+export const PHASES = {
+  "timed-out": "timed out",
+  failed: "failed",
+  "not-applied": "not applied",
+  away: "agent away",
+  progressing: "progressing",
+  started: "started",
+  soaking: "soaking",
+  held: "paused",
+  waiting: "waiting",
+  earlier: "on the earlier revision",
+  succeeded: "succeeded",
+};
+
+/**
+ * The style of each state of `muster explain`.
+ * @type {Record<string, string>}
+ */
+export const STATES = { failed: "failed", unknown: "away", waiting: "progressing", ok: "succeeded" };
+
+/**
+ * Returns the name and snapshot of each actor with this role.
+ * @param {Overview} overview
+ * @param {string} role
+ * @returns {any[]}
+ */
+export const actors = (overview, role) =>
+  (overview.actors[role] ?? []).filter((it) => it.state).map((it) => ({ actor: it.name, ...it.state }));
+
+/**
+ * @param {ReplicaSet} set
+ * @param {string} type
+ */
+export const condition = (set, type) => set.status.conditions?.find((it) => it.type === type);
+
+/**
+ * Returns whether the clusters have gone back, or are going, because the template failed.
+ * @param {ReplicaSet} set
+ */
+export const isRolledBack = (set) => ["RollingBack", "RolledBack"].includes(condition(set, "Stalled")?.reason ?? "");
+
+/**
+ * Returns a phase as it is shown. After a rollback, no cluster has succeeded with the template.
+ * @param {ReplicaSet} set
+ * @param {string} phase
+ */
+export const shownPhase = (set, phase) => (isRolledBack(set) && phase === "succeeded" ? "earlier" : phase);
+
+/**
+ * @param {ReplicaSet} set
+ * @returns {Record<string, number>}
+ */
+export const phasesOf = (set) => Object.fromEntries(Object.entries(set.stands).map(([phase, amount]) => [shownPhase(set, phase), amount]));
+
+/**
+ * Returns the style and the words that sum a set up.
+ * @param {ReplicaSet} set
+ * @returns {[string, string]}
+ */
+export function standing(set) {
+  const { phase, rollout } = set.status;
+  if (condition(set, "RemovalPending")) return ["failed", "removal pending"];
+  if (isRolledBack(set)) return ["failed", condition(set, "Stalled")?.reason === "RolledBack" ? "rolled back" : "rolling back"];
+  if (phase === "Failed" || set.failure) return ["failed", "failed"];
+  if (["timed-out", "failed", "not-applied"].some((it) => set.stands[it])) return ["failed", "failing"];
+  if (Object.keys(set.frozen).length) return ["held", "frozen"];
+  if (set.paused) return ["held", "paused"];
+  if (rollout?.gate) return ["held", "at a gate"];
+  if (!phase) return ["waiting", "no clusters"];
+  return phase === "Ready" ? ["succeeded", "ready"] : ["progressing", "progressing"];
+}
+
+export const byName = new Intl.Collator("en", { numeric: true }).compare;
+
+/**
+ * Returns the sets, those that need attention first.
+ * @param {Overview} overview
+ * @returns {ReplicaSet[]}
+ */
+export function setsOf(overview) {
+  const urgency = (/** @type {ReplicaSet} */ set) => ["failed", "held", "progressing", "waiting", "succeeded"].indexOf(standing(set)[0]);
+  return actors(overview, "ReplicaSetAggregator").sort((one, other) => urgency(one) - urgency(other) || byName(one.actor, other.actor));
+}

@@ -1,0 +1,121 @@
+// The small components that all pages use.
+
+import { html, useEffect, useRef, useState } from "./libraries.js";
+import { PHASES } from "./model.js";
+
+/** @typedef {import("./libraries.js").View} View */
+
+/** The most rows of a table. The rest are only counted. */
+const MAX_ROWS = 200;
+
+/** @param {number} value */
+export const number = (value) => value.toLocaleString("en");
+
+/** @type {(amount: number, one: string) => string} */
+export const count = (amount, one) => `${number(amount)} ${one}${amount === 1 ? "" : "s"}`;
+
+/** @type {(amounts: number[]) => number} */
+export const sum = (amounts) => amounts.reduce((total, amount) => total + amount, 0);
+
+/** @param {number} milliseconds */
+function duration(milliseconds) {
+  const seconds = Math.max(0, Math.round(milliseconds / 1000));
+  if (seconds >= 172800) return `${Math.floor(seconds / 86400)}d`;
+  if (seconds >= 7200) return `${Math.floor(seconds / 3600)}h`;
+  return seconds >= 120 ? `${Math.floor(seconds / 60)}m` : `${seconds}s`;
+}
+
+/** @param {{time?: string}} props */
+export function Age({ time }) {
+  const [, setNow] = useState(0);
+  useEffect(() => {
+    const timer = setInterval(() => setNow(Date.now()), 1000);
+    return () => clearInterval(timer);
+  }, []);
+  return time && html`<time datetime=${time} title=${time}>${duration(Date.now() - Date.parse(time))}</time>`;
+}
+
+/** @type {(kind: string, text?: string) => View} */
+export const chip = (kind, text = kind) => html`<span class="chip ${kind}">${text}</span>`;
+
+/** @param {string} name NAMESPACE/NAME */
+export const setLink = (name) => html`<a href="#/sets/${name}">${name}</a>`;
+
+/** @param {string} name */
+export const clusterLink = (name) => html`<a href="#/clusters/${name}">${name}</a>`;
+
+/**
+ * Renders the first rows. A header that starts with # marks a numeric column. On a narrow screen,
+ * each cell shows its header.
+ * @param {string} name A class.
+ * @param {string[]} headers
+ * @param {unknown[][]} rows
+ */
+export function table(name, headers, rows) {
+  const kind = (/** @type {number} */ at) => (headers[at].startsWith("#") ? "number" : undefined);
+  const names = headers.map((text) => text.replace("#", ""));
+  return html`<div class="scroll"><table class="stacked ${name}">
+    <thead><tr>${names.map((text, at) => html`<th scope="col" class=${kind(at)}>${text}</th>`)}</tr></thead>
+    <tbody>${rows.slice(0, MAX_ROWS).map((cells) => html`<tr>${cells.map((cell, at) =>
+      html`<td class=${kind(at)} data-head=${names[at] || undefined}>${typeof cell === "number" ? number(cell) : cell}</td>`)}</tr>`)}
+    ${rows.length > MAX_ROWS && html`<tr><td colspan=${headers.length} class="faint">and ${number(rows.length - MAX_ROWS)} more</td></tr>`}
+    </tbody></table></div>`;
+}
+
+/** @param {Record<string, number>} phases */
+const present = (phases) => Object.keys(PHASES).filter((phase) => phases[phase] > 0).reverse();
+
+/** @param {Record<string, number>} phases */
+export const describe = (phases) => present(phases).map((phase) => `${number(phases[phase])} ${PHASES[phase]}`).join(", ");
+
+/** @param {Record<string, number>} phases */
+export const bar = (phases) => html`<div class="bar" role="img" aria-label=${describe(phases)} title=${describe(phases)}>
+  ${present(phases).map((phase) => html`<i class=${phase} style=${{ flexGrow: String(phases[phase]) }}></i>`)}</div>`;
+
+/** @param {Record<string, number>} phases */
+export const legend = (phases) => html`<ul class="legend">${present(phases).map((phase) =>
+  html`<li><i class=${phase}></i>${PHASES[phase]} ${number(phases[phase])}</li>`)}</ul>`;
+
+/** @type {(label: string, value: string, small: string, kind?: string) => View} */
+export const tile = (label, value, small, kind = "") => html`<div class="tile is-${kind}">${label}<b>${value}</b><small>${small}</small></div>`;
+
+/** @type {(title: string, content: View) => View} */
+export const card = (title, content) => html`<section class="card" data-key=${title}><h3>${title}</h3>${content}</section>`;
+
+/** @type {(read: {error?: string}) => View} */
+export const pending = ({ error }) => (error ? html`<p class="error" role="alert">${error}</p>` : html`<p class="faint">Loading …</p>`);
+
+/**
+ * Renders a command for a shell.
+ * @param {string[]} words
+ */
+export function command(words) {
+  const quoted = words.map((word) => (/^[\w./:=@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`));
+  return html`<pre class="command" tabindex="0">${["muster", ...quoted].join(" ")}</pre>`;
+}
+
+/**
+ * Wraps the handler of a form, which gets the form's fields.
+ * @param {(fields: Record<string, string>) => unknown} handle
+ */
+export const submitted = (handle) => (/** @type {SubmitEvent} */ event) => {
+  event.preventDefault();
+  /** @type {Record<string, string>} */
+  const fields = {};
+  new FormData(/** @type {HTMLFormElement} */ (event.target)).forEach((value, key) => (fields[key] = String(value).trim()));
+  handle(fields);
+};
+
+/**
+ * A modal dialog. Escape closes it, and the focus returns to where it was.
+ * @param {{title: string, onClose: () => void, children: View}} props
+ */
+export function Dialog({ title, onClose, children }) {
+  const element = useRef(/** @type {HTMLDialogElement | null} */ (null));
+  useEffect(() => element.current?.showModal(), []);
+  return html`<dialog ref=${element} onClose=${onClose} aria-label=${title}><h3>${title}</h3>${children}</dialog>`;
+}
+
+/** @param {string} text */
+export const closeButton = (text) => html`<button type="button" onClick=${(/** @type {Event} */ event) =>
+  /** @type {Element} */ (event.target).closest("dialog")?.close()}>${text}</button>`;

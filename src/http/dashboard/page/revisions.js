@@ -1,0 +1,39 @@
+// The revisions of a set, and the differences between two of them.
+
+import { Actions } from "./actions.js";
+import { useRoute } from "./api.js";
+import { html, useState } from "./libraries.js";
+import { Age, card, chip, pending, submitted, table } from "./parts.js";
+
+/** @param {string} text */
+const diff = (text) => html`<pre class="diff" tabindex="0">${text.trimEnd().split("\n").map((line) =>
+  html`<span class=${{ "+": "added", "-": "removed" }[line[0]]}>${line}${"\n"}</span>`)}</pre>`;
+
+/** @param {{set: string, from: string, to: string}} props */
+function Changes({ set, from, to }) {
+  /** @type {{data?: {changes: Record<string, string>, options: string}, error?: string}} */
+  const read = useRoute("revisions", { set, from, to }, { once: true });
+  if (!read.data) return pending(read);
+  const changes = Object.entries({ ...read.data.changes, Options: read.data.options }).filter(([, text]) => text);
+  if (!changes.length) return html`<p class="faint">They do not differ, unless in the value of a Secret.</p>`;
+  return changes.map(([object, text]) => html`<h4>${object}</h4>${diff(text)}`);
+}
+
+/** @param {{set: string, details: {data?: import("./model.js").Details, error?: string}, user?: string}} props */
+export function Revisions({ set, details, user }) {
+  const [compared, setCompared] = useState(/** @type {Record<string, string> | undefined} */ (undefined));
+  if (!details.data) return card("Revisions", pending(details));
+  const { revisions, template } = details.data;
+  const rows = revisions.map((it) => [
+    html`${it.number} ${it.outcome === "Failed" && chip("failed")} ${it.isRunning && chip("progressing", "current")}`,
+    html`<${Age} time=${it.created} />`,
+    html`${it.images.join(", ")}<div class="faint">${it.cause}</div>`,
+    !it.isWanted && html`<${Actions} set=${set} wishes=${[{ action: "undo", revision: it.number }]} template=${template} user=${user} />`,
+  ]);
+  /** @type {(name: string, chosen: number) => unknown} */
+  const choice = (name, chosen) => html`<label>${name} <select name=${name} key=${revisions[0].number}>${revisions.map((it, at) =>
+    html`<option defaultSelected=${at === chosen}>${it.number}</option>`)}</select></label>`;
+  return card("Revisions", html`${table("revisions", ["Revision", "Age", "Images and cause", ""], rows)}
+    ${revisions.length > 1 && html`<form class="row compare" onSubmit=${submitted(setCompared)}>${choice("from", 1)}${choice("to", 0)}<button>Compare</button></form>`}
+    ${compared && html`<${Changes} set=${set} ...${compared} />`}`);
+}

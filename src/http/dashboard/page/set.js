@@ -1,0 +1,70 @@
+// The page of one set.
+
+import { Actions, possible } from "./actions.js";
+import { useRoute } from "./api.js";
+import { html } from "./libraries.js";
+import { PHASES, isRolledBack, phasesOf, shownPhase, standing } from "./model.js";
+import { Age, bar, card, chip, clusterLink, count, legend, number, sum, table } from "./parts.js";
+import { Plots } from "./plots.js";
+import { Revisions } from "./revisions.js";
+import { Tree } from "./tree.js";
+import { Waves } from "./waves.js";
+
+/** @typedef {import("./model.js").ReplicaSet} ReplicaSet */
+
+/** More clusters than this are in the matrix, which has pages. */
+const MAX_CLUSTERS = 10;
+
+/** @param {ReplicaSet} set */
+function feedback(set) {
+  const rows = (set.status.feedback ?? []).flatMap((object) => object.values.map((value) => [
+    [object.resource, object.namespace, object.name].filter(Boolean).join("/"),
+    value.name,
+    value.sum === undefined
+      ? (value.counts ?? []).map((it) => `${it.value} ×${it.count}`).join(", ")
+      : `${number(value.sum)} in all; ${number(value.min)} to ${number(value.max)} each`,
+    value.clusters,
+  ]));
+  return rows.length > 0 && card("Feedback", table("feedback", ["Object", "Value", "Across clusters", "#Clusters"], rows));
+}
+
+/** @param {ReplicaSet} set */
+function clusters(set) {
+  const rows = set.clusters.slice(0, MAX_CLUSTERS).map(({ name, stand, since, values }) => {
+    const phase = shownPhase(set, stand);
+    const texts = Object.entries(values).map(([key, value]) => `${key} ${value}`).join(", ");
+    return [clusterLink(name), chip(phase, PHASES[phase]), html`<${Age} time=${since} />`, html`<div class="line" title=${texts}>${texts}</div>`];
+  });
+  const more = sum(Object.values(set.stands)) - rows.length;
+  return rows.length > 0 && card("Clusters", html`${table("clusters", ["Cluster", "State", "Since", "Values"], rows)}
+    ${more > 0 && html`<p class="faint">The worst are first. <a href="#/matrix">The matrix</a> has the other ${count(more, "cluster")}.</p>`}`);
+}
+
+/** @param {{set: ReplicaSet, user?: string}} props */
+export function SetPage({ set, user }) {
+  const [kind, words] = standing(set);
+  /** @type {{data?: import("./model.js").Details, error?: string}} */
+  const details = useRoute("revisions", { set: set.actor }, { key: words });
+  const { revisions, template, gates } = details.data ?? {};
+  const [wanted, running] = [revisions?.find((it) => it.isWanted), revisions?.find((it) => it.isRunning)];
+  const refused = Object.entries(set.failing);
+  return html`<section class="card set">
+      <div class="title"><h2>${set.actor}</h2>${chip(kind, words)}${running && html`<span class="faint">revision ${running.number}</span>`}
+        <${Actions} set=${set.actor} wishes=${possible(set, details.data)} template=${template} user=${user} /></div>
+      ${set.failure
+        ? html`<p class="error">Revision ${wanted?.number} failed <${Age} time=${set.failure.time} /> ago: ${set.failure.reason}.
+            ${isRolledBack(set) && running && ` The clusters ${words === "rolled back" ? "are" : "are going"} back on revision ${running.number}.`}</p>`
+        : html`<p class="message">${set.status.message}</p>`}
+      ${Object.entries(set.frozen).filter(([, end]) => Date.parse(end) > 0).map(([cluster, end]) =>
+        html`<p class="message">Frozen in ${cluster === "*" ? "all clusters" : cluster} until ${new Date(end).toLocaleString()}.</p>`)}
+      ${bar(phasesOf(set))}${legend(phasesOf(set))}
+    </section>
+    ${refused.length > 0 && card("Works that the hub's API refuses", table("refused", ["Work", "Reason"], refused))}
+    <div class="columns">
+      <${Waves} set=${set} gates=${gates ?? []} />
+      <${Revisions} set=${set.actor} details=${details} user=${user} />
+    </div>
+    <${Plots} set=${set} />
+    ${card("Objects", html`<${Tree} set=${set.actor} user=${user} state=${words} />`)}
+    ${clusters(set)}${feedback(set)}`;
+}

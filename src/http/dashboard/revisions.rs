@@ -1,0 +1,85 @@
+//! The gates and revisions of a set, and the differences between two of those.
+
+use axum::http::Uri;
+use k8s_openapi::api::apps::v1::ControllerRevision;
+use kube::Api;
+use muster_ctl::access::Access;
+use muster_ctl::commands::rollout::history::{
+    StoredRevision, created, revisions, running_template,
+};
+use muster_ctl::commands::set::Target;
+use muster_ctl::error::failed_to;
+use muster_fleet::blueprint::template_id;
+use muster_fleet::replicaset::masked_spec;
+use muster_inspect::images::images;
+use muster_work::diff::Diff;
+use muster_work::preview::{Manifests, Preview};
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+
+use super::api::{Answer, Parameters, Refusal, offload, read_set, set_name};
+use super::viewer::Viewer;
+
+static TURNS: Semaphore = Semaphore::const_new(2);
+
+pub(super) async fn get(uri: Uri, mut viewer: Viewer) -> Answer {
+    let asked = Parameters::of(&uri);
+    let client = viewer.hub_for(set_name(asked.get("set"))?.0).await?;
+    offload(&TURNS, async move || {
+        let (namespace, name) = set_name(asked.get("set"))?;
+        let set = read_set(&client, namespace, name).await?;
+        let (namespace, name) = (namespace.to_owned(), name.to_owned());
+        let target = Target { access: Access { client, namespace }, name };
+        let found = revisions(&target, &set).await?;
+        if !asked.get("to").is_empty() {
+            let (old, old_options) = content(&target, &found, asked.get("from")).await?;
+            let (new, new_options) = content(&target, &found, asked.get("to")).await?;
+            let options = Diff::between(&old_options, &new_options).to_string();
+            return Ok(json!({"changes": Preview::estimate(&old, &new, None).changes, "options": options}));
+        }
+        let (wanted, running) = (target.revision(&set)?, running_template(&target, &set, &found)?);
+        let rows = found.iter().rev().map(|(revision, object)| {
+            json!({"number": revision.number, "created": created(object), "cause": revision.cause,
+                "outcome": revision.outcome, "images": images(&masked_spec(object)),
+                "isWanted": revision.template == Some(wanted), "isRunning": revision.template == Some(running)})
+        });
+        let options = set.spec.options.clone().with_annotations(set.metadata.annotations.as_ref());
+        Ok(json!({"template": template_id(&wanted), "revisions": rows.collect::<Value>(),
+            "gates": options.map(|it| json!(it.gates)).unwrap_or_default(),
+            "isDeleted": set.metadata.deletion_timestamp.is_some()}))
+    })
+    .await
+}
+
+/// Returns the manifests of a revision with those of its parts, and the rest of it.
+async fn content(
+    target: &Target,
+    found: &[StoredRevision],
+    number: &str,
+) -> Result<(Manifests, Value), Refusal> {
+    let stored = found.iter().find(|it| it.0.number.to_string() == number);
+    let (revision, object) =
+        stored.ok_or_else(|| Refusal::invalid(format_args!("there is no revision {number:?}")))?;
+    let mut spec = masked_spec(object);
+    let own = spec
+        .pointer_mut("/manifestWorkTemplate/workload")
+        .map(Value::take);
+    let mut workloads = Vec::from_iter(own);
+    let api: Api<ControllerRevision> =
+        Api::namespaced(target.access.client.clone(), &target.access.namespace);
+    for name in &revision.parts {
+        workloads.push(
+            api.get(name)
+                .await
+                .map_err(failed_to(format!("read part {name}")))?
+                .data
+                .0,
+        );
+    }
+    let manifests = workloads
+        .iter()
+        .filter_map(|it| it["manifests"].as_array())
+        .flatten();
+    let all = json!({"workload": {"manifests": manifests.collect::<Vec<_>>()}});
+    Ok((Manifests::of(&all), spec))
+}
