@@ -14,6 +14,7 @@ mod hub {
     pub(crate) mod large_set;
     pub(crate) mod many_sets;
     pub(crate) mod outage;
+    pub(crate) mod queries;
     pub(crate) mod rollout;
     pub(crate) mod scale;
 }
@@ -65,6 +66,7 @@ fn main() -> Result<()> {
         Some("large_set") => hub::large_set::run(),
         Some("many_sets") => hub::many_sets::run(),
         Some("outage") => hub::outage::run(),
+        Some("queries") => hub::queries::run(),
         Some("rollout") => hub::rollout::run(),
         Some("scale") => hub::scale::run(),
         Some("builds") => program::builds::run(),

@@ -31,6 +31,7 @@ mod stories {
     pub(crate) mod parts;
     pub(crate) mod prometheus;
     pub(crate) mod promises;
+    pub(crate) mod queries;
     pub(crate) mod rollouts;
     pub(crate) mod soak;
     pub(crate) mod store_identity;
@@ -58,6 +59,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::watching::stories(),
         stories::networks::stories(),
         stories::teams::stories(),
+        stories::queries::stories(),
         stories::living::stories(),
         stories::health::stories(),
         stories::rollouts::selection::stories(),

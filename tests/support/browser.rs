@@ -109,6 +109,16 @@ impl Browser {
         .await
     }
 
+    /// Presses keys, given by WebDriver's codes, one after the other.
+    pub(crate) async fn press(&self, keys: &str) -> Result<()> {
+        let stroke = |key| ["keyDown", "keyUp"].map(|type_| json!({"type": type_, "value": key}));
+        let strokes: Vec<_> = keys.chars().flat_map(stroke).collect();
+        let keyboard = json!({"type": "key", "id": "keyboard", "actions": strokes});
+        self.command("/actions", &json!({"actions": [keyboard]}))
+            .await?;
+        Ok(())
+    }
+
     /// Sets the preferred colour scheme.
     pub(crate) async fn prefers(&self, scheme: &str) -> Result<()> {
         let feature = json!({"name": "prefers-color-scheme", "value": scheme});

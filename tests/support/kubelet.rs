@@ -16,7 +16,10 @@ use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
+
+use super::pod_logs;
 
 /// The only node.
 pub(crate) const NODE: &str = "node-1";
@@ -32,15 +35,19 @@ impl Kubelet {
     pub(super) async fn start(client: Client) -> Result<Self> {
         let room = json!({"cpu": "1000", "memory": "4Ti", "pods": "5000",
             "ephemeral-storage": "1Ti"});
+        let logs = TcpListener::bind("127.0.0.1:0").await?;
         let node = json!({
             "metadata": {"name": NODE, "labels": {"kubernetes.io/hostname": NODE,
                 "kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64"}},
             "status": {"capacity": room, "allocatable": room,
+                "addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
+                "daemonEndpoints": {"kubeletEndpoint": {"Port": logs.local_addr()?.port()}},
                 "conditions": [{"type": "Ready", "status": "True"}]}});
         Api::<Node>::all(client.clone())
             .create(&PostParams::default(), &serde_json::from_value(node)?)
             .await?;
         let mut tasks = JoinSet::new();
+        tasks.spawn(pod_logs::serve(logs)?);
         tasks.spawn(follow(client.clone(), run_pod));
         tasks.spawn(follow(client, balance));
         Ok(Self { _tasks: tasks })

@@ -33,6 +33,7 @@ mod objects;
 pub(crate) mod own_process;
 pub(crate) mod parts;
 pub(crate) mod pod;
+mod pod_logs;
 mod ports;
 pub(crate) mod postgres;
 pub(crate) mod process;

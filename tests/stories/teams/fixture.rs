@@ -10,10 +10,10 @@ use crate::support::live::{LIMIT, Live};
 use crate::support::muster::run_with;
 use crate::support::{Rest, Servers, eventually};
 
-pub(super) const CLUSTERS: &str = "/apis/cluster.open-cluster-management.io/v1/managedclusters";
-pub(super) const SET_LABEL: &str = "cluster.open-cluster-management.io/clusterset";
+pub(crate) const CLUSTERS: &str = "/apis/cluster.open-cluster-management.io/v1/managedclusters";
+pub(crate) const SET_LABEL: &str = "cluster.open-cluster-management.io/clusterset";
 /// What the leak test searches for, and its base64 at the start of a value.
-pub(super) const CANARY: [&str; 2] = ["yellow-canary", "eWVsbG93LWNhbmFy"];
+pub(crate) const CANARY: [&str; 2] = ["yellow-canary", "eWVsbG93LWNhbmFy"];
 
 /// Registers each story for the embedded hub and for a hub on Kubernetes with controllers.
 macro_rules! on_each_hub {
@@ -29,10 +29,10 @@ macro_rules! on_each_hub {
         stories
     }};
 }
-pub(super) use on_each_hub;
+pub(crate) use on_each_hub;
 
 /// Returns the path of a collection of OCM's or of Kubernetes in a namespace.
-pub(super) fn path(namespace: &str, resource: &str) -> String {
+pub(crate) fn path(namespace: &str, resource: &str) -> String {
     let api = match resource {
         "manifestworks" => "apis/work.open-cluster-management.io/v1",
         "manifestworkreplicasets" => "apis/work.open-cluster-management.io/v1alpha1",
@@ -44,20 +44,20 @@ pub(super) fn path(namespace: &str, resource: &str) -> String {
     format!("/{api}/namespaces/{namespace}/{resource}")
 }
 
-pub(super) fn set(name: &str, spec: &Value) -> Value {
+pub(crate) fn set(name: &str, spec: &Value) -> Value {
     json!({"apiVersion": "work.open-cluster-management.io/v1alpha1", "kind": "ManifestWorkReplicaSet",
         "metadata": {"name": name}, "spec": spec})
 }
 
-pub(super) struct Site {
-    pub(super) bed: Bed,
-    pub(super) rest: Rest,
+pub(crate) struct Site {
+    pub(crate) bed: Bed,
+    pub(crate) rest: Rest,
     /// A namespace on the cluster that no other story has.
-    pub(super) namespace: String,
+    pub(crate) namespace: String,
 }
 
 impl Site {
-    pub(super) async fn start(servers: &Servers, setup: Setup<'_>) -> Result<Self> {
+    pub(crate) async fn start(servers: &Servers, setup: Setup<'_>) -> Result<Self> {
         let bed = Bed::start(servers, setup).await?;
         Ok(Self {
             rest: bed.hub_rest().await?,
@@ -66,7 +66,7 @@ impl Site {
         })
     }
 
-    pub(super) async fn on(servers: &Servers, hub: HubKind, hub_settings: &str) -> Result<Self> {
+    pub(crate) async fn on(servers: &Servers, hub: HubKind, hub_settings: &str) -> Result<Self> {
         let setup = Setup {
             hub,
             hub_settings,
@@ -76,29 +76,29 @@ impl Site {
     }
 
     /// An object on the hub.
-    pub(super) fn on_hub(&self, namespace: &str, resource: &str, name: &str) -> Live {
+    pub(crate) fn on_hub(&self, namespace: &str, resource: &str, name: &str) -> Live {
         Live::new(self.rest.clone(), &path(namespace, resource), name)
     }
 
     /// The list of such objects.
-    pub(super) fn all(&self, namespace: &str, resource: &str) -> Live {
+    pub(crate) fn all(&self, namespace: &str, resource: &str) -> Live {
         let list = path(namespace, resource).replace(&format!("/{resource}"), "");
         Live::new(self.rest.clone(), &list, resource)
     }
 
     /// An object in the story's namespace on the cluster.
-    pub(super) fn on_edge(&self, resource: &str, name: &str) -> Live {
+    pub(crate) fn on_edge(&self, resource: &str, name: &str) -> Live {
         self.bed.live(&path(&self.namespace, resource), name)
     }
 
-    pub(super) async fn move_cluster(&self, cluster: &str, set: &str) -> Result<()> {
+    pub(crate) async fn move_cluster(&self, cluster: &str, set: &str) -> Result<()> {
         let patch = json!({"metadata": {"labels": {SET_LABEL: set}}});
         let cluster = Live::new(self.rest.clone(), CLUSTERS, cluster);
         cluster.merge(patch).await.map(drop)
     }
 
     /// Writes a kubeconfig that impersonates a user.
-    pub(super) fn kubeconfig(&self, user: &str) -> Result<PathBuf> {
+    pub(crate) fn kubeconfig(&self, user: &str) -> Result<PathBuf> {
         let text = std::fs::read_to_string(self.bed.hub_file())?;
         let mut config: Value = serde_saphyr::from_str(&text)?;
         config["users"][0]["user"]["as"] = user.into();
@@ -108,7 +108,7 @@ impl Site {
     }
 
     /// Runs a command as a user, checks its exit code, and returns all that it printed.
-    pub(super) async fn runs(
+    pub(crate) async fn runs(
         &self,
         user: &str,
         code: i32,
@@ -127,7 +127,7 @@ impl Site {
 
     /// Waits until a user's dry run is forbidden with this text, or succeeds if that is empty. A path
     /// without a name takes a creation, and any other a merge patch.
-    pub(super) async fn answers(
+    pub(crate) async fn answers(
         &self,
         user: &Rest,
         path: &str,
@@ -157,7 +157,7 @@ impl Site {
 }
 
 /// Waits until the status of an object has this text.
-pub(super) async fn reports(object: &Live, text: &str) -> Result<Value> {
+pub(crate) async fn reports(object: &Live, text: &str) -> Result<Value> {
     let has_text = |it: &Value| it["status"].to_string().contains(text);
     object.is(&format!("report {text:?}"), has_text).await
 }

@@ -2,7 +2,7 @@
 
 mod bounds;
 mod encryption;
-mod fixture;
+pub(crate) mod fixture;
 mod rights;
 mod secrets;
 

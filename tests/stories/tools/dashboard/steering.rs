@@ -1,0 +1,240 @@
+//! Each action of the dashboard, on a cluster with controllers and two simulated ones.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::{click, count, has_no_complaints, is, look_at, submit};
+use crate::stories::rollouts::rollout::{deployment, placement, set};
+use crate::support::bed::{Bed, Setup};
+use crate::support::browser::Browser;
+use crate::support::live::LIMIT;
+use crate::support::{Servers, Story, eventually, unique_name};
+
+pub(super) fn stories() -> Vec<Story> {
+    once![an_incident_is_handled_in_the_browser]
+}
+
+const STATE: &str = ".set .title .chip";
+
+struct Desk {
+    bed: Bed,
+    browser: Browser,
+    namespace: String,
+}
+
+impl Desk {
+    async fn ship(&self, image: &str) -> Result<()> {
+        let mut workload = deployment(2);
+        workload["metadata"]["namespace"] = json!(self.namespace);
+        workload["spec"]["template"]["spec"]["containers"][0]["image"] = image.into();
+        let namespace =
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": self.namespace}});
+        let mut web = set(&json!([namespace, workload]));
+        let spec = &mut web["spec"];
+        let config = &mut spec["manifestWorkTemplate"]["manifestConfigs"][0];
+        config["resourceIdentifier"]["namespace"] = json!(self.namespace);
+        config["feedbackScrapeType"] = "Watch".into();
+        spec["healthCheck"] = "WellKnown".into();
+        spec["placementRefs"][0]["rolloutStrategy"] = json!({"type": "ProgressivePerGroup"});
+        spec["gates"] = json!([{"type": "Manual", "after": "canary"}]);
+        self.bed.kubectl("apply -f -", &web.to_string()).await?;
+        Ok(())
+    }
+
+    /// Clicks an action of the set, confirms it, and waits for the state that follows.
+    async fn act(&self, action: &str, state: &str) -> Result<()> {
+        let browser = &self.browser;
+        click(browser, &format!(".set [data-action={action}]")).await?;
+        click(browser, "#confirm").await?;
+        let dialog = "return document.querySelector('dialog')?.innerText ?? ''";
+        browser.shows("no dialog", dialog, str::is_empty).await?;
+        is(browser, STATE, &[state]).await.map(drop)
+    }
+
+    async fn log_in(&self, token: &str) -> Result<()> {
+        click(&self.browser, "#login").await?;
+        submit(&self.browser, "dialog form", &[("token", token)]).await?;
+        is(&self.browser, "#user", &["Log out"]).await.map(drop)
+    }
+
+    /// Asks to pause the set with these headers, and returns the response.
+    async fn pause_with(&self, headers: &str) -> Result<String> {
+        let body = json!({"set": "default/web", "action": "pause"}).to_string();
+        let request = format!(
+            "POST /dashboard/steer HTTP/1.0\r\n{headers}content-type: application/json\r\n\
+             content-length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        let mut connection = TcpStream::connect(self.bed.hub()?.address()).await?;
+        connection.write_all(request.as_bytes()).await?;
+        let mut response = String::new();
+        connection.read_to_string(&mut response).await?;
+        Ok(response)
+    }
+}
+
+async fn an_incident_is_handled_in_the_browser(servers: Arc<Servers>) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let audit = dir.path().join("audit.log");
+    let setup = Setup {
+        hub_settings: &format!("auth.audit_log = '{}'", audit.display()),
+        agent_settings: "agent.queries = 'all'\nsimulator.pace = '50ms'",
+        ..Setup::default()
+    };
+    let mut bed = Bed::start(&servers, setup).await?;
+    for cluster in ["east", "west"] {
+        bed.register(cluster).await?;
+        bed.start_agent(cluster).await?;
+    }
+    let desk = Desk {
+        bed,
+        browser: servers.browser().await?,
+        namespace: unique_name("shop"),
+    };
+    let (bed, browser) = (&desk.bed, &desk.browser);
+    let mut all = placement();
+    all["spec"] = json!({"decisionStrategy": {"groupStrategy": {"decisionGroups": [
+        {"groupName": "canary", "groupClusterSelector": {
+            "labelSelector": {"matchLabels": {"name": "edge"}}}}]}}});
+    bed.kubectl("apply -f -", &all.to_string()).await?;
+    desk.ship("web:1").await?;
+    browser.open(&bed.hub()?.url("/#/sets/default/web")).await?;
+    is(browser, ".waves", &["all/canary", "Manual gate", "closed"]).await?;
+    look_at(browser, "gate").await?;
+
+    let token = only_a_user_with_the_right_acts(&desk).await?;
+    desk.log_in(&token).await?;
+    desk.act("approve", "ready").await?;
+    for (action, state) in [
+        ("pause", "paused"),
+        ("resume", "ready"),
+        ("freeze", "frozen"),
+        ("unfreeze", "ready"),
+    ] {
+        desk.act(action, state).await?;
+    }
+    a_failing_revision_is_read_and_undone(&desk).await?;
+
+    click(browser, "a[href='#/clusters/edge']").await?;
+    click(browser, ".own-sets [data-action=freeze]").await?;
+    click(browser, "#confirm").await?;
+    is(browser, ".own-sets", &["Unfreeze", "web:1"]).await?;
+    look_at(browser, "cluster").await?;
+    click(browser, ".own-sets a").await?;
+    desk.act("unfreeze", "ready").await?;
+
+    all["spec"]["predicates"] =
+        json!([{"requiredClusterSelector": {"labelSelector": {"matchLabels": {"a": "b"}}}}]);
+    bed.kubectl("apply -f -", &all.to_string()).await?;
+    desk.act("approve-removal", "").await?;
+    let deployments = format!("/apis/apps/v1/namespaces/{}/deployments", desk.namespace);
+    bed.live(&deployments, "web").disappears().await?;
+    is_audited(&audit).await?;
+    has_no_complaints(browser).await?;
+    desk.browser.close().await
+}
+
+/// Returns the token of one who may.
+async fn only_a_user_with_the_right_acts(desk: &Desk) -> Result<String> {
+    let (bed, browser) = (&desk.bed, &desk.browser);
+    click(browser, ".set [data-action=approve]").await?;
+    let command = ["read-only", "muster rollout approve web -n default"];
+    is(browser, "dialog", &command).await?;
+    ensure!(browser.run(&count("#confirm")).await? == "0");
+    browser.press("\u{e00c}").await?;
+    let focused = "return document.activeElement.dataset.action ?? ''";
+    let is_back = |it: &str| it == "approve";
+    browser.shows("the focus", focused, is_back).await?;
+    browser.press("\u{e004}\u{e007}").await?;
+    is(browser, "dialog", &["muster rollout pause web"]).await?;
+    browser.press("\u{e00c}").await?;
+
+    for line in [
+        "create serviceaccount guest",
+        "create serviceaccount oncall",
+        "create clusterrolebinding oncall --clusterrole=cluster-admin --serviceaccount=default:oncall",
+    ] {
+        bed.kubectl(line, "").await?;
+    }
+    let guest = bed.kubectl("create token guest", "").await?;
+    let oncall = bed.kubectl("create token oncall", "").await?;
+    let [guest, oncall] = [guest, oncall].map(|it| it.trim().to_owned());
+    let (own, foreign) = (
+        "x-muster-dashboard: 1\r\n",
+        "sec-fetch-site: cross-site\r\n",
+    );
+    let bearer = |token| format!("authorization: Bearer {token}\r\n");
+    for (headers, refusal) in [
+        (own.to_owned(), "log in first"),
+        (bearer(&oncall), "cross-site"),
+        (bearer(&oncall) + own + foreign, "cross-site"),
+        (bearer(&guest) + own, "forbidden"),
+    ] {
+        let response = desk.pause_with(&headers).await?;
+        ensure!(response.contains(refusal), "{response}");
+    }
+    Ok(oncall)
+}
+
+async fn a_failing_revision_is_read_and_undone(desk: &Desk) -> Result<()> {
+    let browser = &desk.browser;
+    desk.ship("crash:2").await?;
+    is(browser, ".revisions", &["crash:2"]).await?;
+    submit(browser, "form.compare", &[]).await?;
+    is(browser, ".diff .added", &["crash:2"]).await?;
+    submit(browser, ".explain form", &[("labels", "name=edge")]).await?;
+    is(browser, ".explain", &["Matching: 1 cluster"]).await?;
+    let pods = format!("get pods -n {} --cluster edge", desk.namespace);
+    eventually(LIMIT, "the pod to crash", || async {
+        let pods = desk.bed.exits(0, &pods, "").await?;
+        pods.find("CrashLoopBackOff").context(pods)
+    })
+    .await?;
+    click(browser, "[data-view=pods] ~ [data-view=events]").await?;
+    is(browser, ".look", &["ScalingReplicaSet"]).await?;
+    click(browser, "[data-view=pods]").await?;
+    is(browser, ".look", &["CrashLoopBackOff"]).await?;
+    click(browser, ".pod [data-view=previous]").await?;
+    is(browser, ".log", &["<b id='evil'>", "previous run, line 3"]).await?;
+    look_at(browser, "log").await?;
+
+    desk.act("abort", "rolled back").await?;
+    is(browser, ".set", &["Revision 2 failed", "aborted by"]).await?;
+    let waves = is(browser, ".waves", &["all/canary"]).await?;
+    let legend = is(browser, ".set .legend", &[]).await?;
+    ensure!(!(waves + &legend).contains("succeeded"), "{legend}");
+    look_at(browser, "rolled-back").await?;
+    desk.act("retry", "").await?;
+    is(browser, ".set .actions", &["Abort"]).await?;
+    desk.act("undo", "").await?;
+    is(browser, ".revisions tbody tr", &["web:1"]).await?;
+    eventually(LIMIT, "the set to be ready", || async {
+        // The gate holds an undo too, unless no cluster is behind it.
+        desk.bed.run("rollout approve web", "").await?;
+        let set = desk.bed.kubectl("get mwrs web -o json", "").await?;
+        ensure!(set.parse::<Value>()?["status"]["phase"] == "Ready", "{set}");
+        Ok(())
+    })
+    .await
+}
+
+async fn is_audited(log: &Path) -> Result<()> {
+    let is_action = |it: &Value| {
+        it["user"]["username"] == "system:serviceaccount:default:oncall"
+            && it["verb"] == "patch"
+            && it["objectRef"]["resource"] == "manifestworkreplicasets"
+            && it["responseStatus"]["code"] == 200
+    };
+    eventually(LIMIT, "each action in the audit log", || async {
+        let log = std::fs::read_to_string(log)?;
+        let actions = log.lines().flat_map(str::parse).filter(is_action).count();
+        ensure!(actions >= 11, "{actions} actions");
+        Ok(())
+    })
+    .await
+}
