@@ -82,11 +82,15 @@ impl Quantity {
             negative: text.starts_with('-'),
             digits: digits
                 .and_then(|d| d.checked_mul(factor))
+                // The canonical form may add two zeros, and has to be readable again.
+                .filter(|d| d.to_string().trim_end_matches('0').len() <= 36)
                 .ok_or(InvalidQuantity::Number)?,
             exponent: exponent - places,
             notation,
         };
-        Ok(quantity.round_up(NANO))
+        let quantity = quantity.round_up(NANO);
+        i16::try_from(quantity.exponent).map_err(|_| InvalidQuantity::Number)?;
+        Ok(quantity)
     }
 
     /// Rounds away from zero to a multiple of 10^`exponent`.
@@ -196,6 +200,8 @@ mod tests {
         let error = |text| Quantity::parse(text).unwrap_err();
         assert_eq!(error("1.2.3"), InvalidQuantity::Format);
         assert_eq!(error("1e999999999999"), InvalidQuantity::Suffix);
+        assert_eq!(error("9231807370955161600.8Ei"), InvalidQuantity::Number);
+        assert_eq!(error("1000e32767"), InvalidQuantity::Number);
         assert_eq!(error(&"9".repeat(50)), InvalidQuantity::Number);
     }
 }

@@ -347,6 +347,12 @@ data:
     }
 
     #[test]
+    fn a_float_keeps_its_last_digit() {
+        let text = "9.222337203685755e+35";
+        assert_eq!(from_json(text).unwrap().trim_end(), text);
+    }
+
+    #[test]
     fn ambiguous_strings_are_quoted() {
         for (text, expected) in [
             ("\tgo build\n\tgo test\n", r#""\tgo build\n\tgo test\n""#),
