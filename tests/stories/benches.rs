@@ -17,7 +17,7 @@ pub(crate) fn stories() -> Vec<Story> {
     let stories = once![
         every_bench_has_its_figures,
         injected_regressions_trip_gates,
-        a_gate_must_pass_in_one_of_three_attempts,
+        a_missed_gate_fails_the_run,
     ];
     let limited = stories.into_iter().map(|story| story.within(LIMIT));
     limited.collect()
@@ -130,34 +130,19 @@ async fn injected_regressions_trip_gates(_: Arc<Servers>) -> Result<()> {
     Ok(())
 }
 
-/// Replaces cargo with a bench that has the gates `a` and `b`. Each attempt misses the next of the
-/// script's arguments.
-const FLAKY_BENCH: &str = r#"
-exec 9< <(printf '%s\n' "$@")
-cargo() {
-  local missed gate passed
-  [[ $* != *--no-run* ]] || return 0
-  read -r -u 9 missed
-  for gate in a b; do
-    [ "$gate" = "$missed" ] && passed=false || passed=true
-    echo "{\"figure\":\"$gate\",\"gate\":$passed}"
-  done
-}
+/// Replaces cargo with a bench that misses its gate.
+const MISSING_BENCH: &str = r#"
+cargo() { [[ $* == *--no-run* ]] || echo '{"figure":"a","gate":false}'; }
 export -f cargo
 benches/run outage
 "#;
 
-async fn a_gate_must_pass_in_one_of_three_attempts(_: Arc<Servers>) -> Result<()> {
-    let missing = async |gates: &str| types(&format!("set -- {gates}{FLAKY_BENCH}")).await;
-    let reported = figures(&missing("a a b").await?)?;
-    let gates: Vec<_> = reported.iter().map(|figure| &figure["gate"]).collect();
-    ensure!(gates == [true, true], "{reported:?}");
-
-    let error = missing("a a a b")
-        .await
-        .err()
-        .context("the run succeeded")?;
-    let expected = r#"missed its gate three times: {"figure":"a""#;
-    ensure!(error.to_string().contains(expected), "{error}");
+async fn a_missed_gate_fails_the_run(_: Arc<Servers>) -> Result<()> {
+    let error = types(MISSING_BENCH).await.err();
+    let error = error.context("the run succeeded")?.to_string();
+    ensure!(
+        error.contains(r#"missed its gate: {"figure":"a""#),
+        "{error}"
+    );
     Ok(())
 }
