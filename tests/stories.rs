@@ -66,6 +66,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::store_identity::stories(),
         stories::test_bed::stories(),
         stories::agents::agent_flags::stories(),
+        stories::agents::pace::stories(),
         stories::api_semantics::stories(),
         stories::agents::bundles::stories(),
         stories::installing::chart::stories(),

@@ -438,6 +438,9 @@ mod tests {
             if flag.name == "status-sync-interval" || flag.upstream_default.is_empty() {
                 continue; // muster defaults to the 60s that upstream's deployment sets
             }
+            if flag.name.contains("kube-api-") {
+                continue; // the server sets the pace
+            }
             let explicit = format!("--{}={}", flag.name, flag.upstream_default);
             assert_eq!(settings(&[&explicit]), ours, "{explicit}");
         }
@@ -511,9 +514,9 @@ mod tests {
         assert_eq!(agent.workers.get(), 3);
         assert_eq!(agent.agent_id.as_deref(), Some("5b4f"));
         assert_eq!(agent.eviction_grace, Duration::from_secs(5400));
-        assert!((agent.spoke_qps - 0.5).abs() < f64::EPSILON);
-        assert!((agent.hub_qps + 1.0).abs() < f64::EPSILON);
-        assert_eq!((agent.spoke_burst.get(), agent.hub_burst.get()), (7, 8));
+        assert_eq!((agent.spoke_qps, agent.hub_qps), (Some(0.5), Some(-1.0)));
+        let bursts = [agent.spoke_burst, agent.hub_burst].map(|it| it.unwrap().get());
+        assert_eq!(bursts, [7, 8]);
         assert_eq!(agent.leader_election, Some(false));
         assert_eq!(agent.lease_duration, Duration::from_secs(30));
         assert_eq!(agent.lease_renew_deadline, Duration::from_secs(20));

@@ -4,16 +4,18 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 use muster_api::ClusterName;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::cache::access::Access;
 use crate::cache::claims::Claims;
+use crate::cache::preload::Preload;
 use crate::cache::records::Records;
 use crate::client::applied_work::Identity;
 use crate::client::hub_works::Hub;
 use crate::client::spoke::Spoke;
 use crate::events::Events;
+use crate::workers::Workers;
 use crate::{AgentDeps, AgentSettings};
 
 /// The shared environment of a cluster's works.
@@ -24,6 +26,7 @@ pub(crate) struct Env {
     pub(crate) spoke: Spoke,
     pub(crate) identity: Identity,
     pub(crate) records: Records,
+    pub(crate) preload: Preload,
     pub(crate) access: Access,
     /// Objects that works want but do not own yet.
     pub(crate) claims: Claims,
@@ -63,15 +66,14 @@ impl Clocks {
 #[derive(Debug, Clone)]
 struct Current {
     settings: Arc<AgentSettings>,
-    /// One permit per concurrent reconcile.
-    workers: Arc<Semaphore>,
+    workers: Arc<Workers>,
     liveness: (HubLiveness, Clocks),
 }
 
 impl Current {
     fn new(settings: AgentSettings, liveness: (HubLiveness, Clocks)) -> Self {
         Self {
-            workers: Arc::new(Semaphore::new(settings.workers.max(1))),
+            workers: Arc::new(Workers::new(settings.workers)),
             settings: Arc::new(settings),
             liveness,
         }
@@ -94,6 +96,7 @@ impl Env {
                 hub_hash,
             },
             records: Records::default(),
+            preload: Preload::new(),
             access: Access::default(),
             claims: Claims::default(),
             events: Events::new(deps.io.clone(), deps.spoke.clone()),
@@ -124,7 +127,7 @@ impl Env {
         Arc::clone(&self.current.borrow().settings)
     }
 
-    pub(crate) fn workers(&self) -> Arc<Semaphore> {
+    pub(crate) fn workers(&self) -> Arc<Workers> {
         Arc::clone(&self.current.borrow().workers)
     }
 

@@ -31,6 +31,7 @@ use crate::client::spoke::Target;
 use crate::env::{Env, HubLiveness};
 use crate::pass::deletion::{self, Progress};
 use crate::requeue::PENDING;
+use crate::workers::Urgency;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Io, IoError, Snapshot, Stop, Timer};
 
 /// Checks the record again after it or the settings changed.
@@ -100,7 +101,7 @@ impl Eviction {
         let (env, record) = (Arc::clone(&self.env), Arc::clone(&self.record));
         let step = self.io.run(async move {
             let workers = env.workers();
-            let _permit = workers.acquire().await;
+            let _permit = workers.acquire(Urgency::Bulk).await;
             step(&env, &record).await
         });
         ctx.spawn(wrap_future::<_, Self>(step).map(|next, actor, ctx| actor.finished(next, ctx)));

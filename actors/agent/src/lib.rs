@@ -46,6 +46,7 @@ mod settings;
 mod tests;
 mod work;
 mod work_receiver;
+mod workers;
 
 pub use access_watch::{AccessChanged, AccessWatch, AccessWatchState};
 pub use cluster_agent::{ChangeSettings, ClusterAgent, ClusterAgentState};

@@ -250,13 +250,13 @@ pub struct Agent {
     /// The live queries to answer.
     pub queries: Queries,
     /// Average requests per second to a spoke. A negative value disables the limit.
-    pub spoke_qps: f64,
+    pub spoke_qps: Option<f64>,
     /// Maximum burst of requests to a spoke.
-    pub spoke_burst: NonZeroU32,
+    pub spoke_burst: Option<NonZeroU32>,
     /// Average requests per second to the hub. A negative value disables the limit.
-    pub hub_qps: f64,
+    pub hub_qps: Option<f64>,
     /// Maximum burst of requests to the hub.
-    pub hub_burst: NonZeroU32,
+    pub hub_burst: Option<NonZeroU32>,
     /// Whether the agents use leader election. On by default in a pod, or if `lease_namespace` or
     /// `lease_kubeconfig` is set.
     pub leader_election: Option<bool>,

@@ -202,10 +202,10 @@ fn defaults_match_the_design() {
                 agent_id: None,
                 eviction_grace: Duration::from_secs(3600),
                 queries: Queries::Off,
-                spoke_qps: 50.0,
-                spoke_burst: 100.try_into().unwrap(),
-                hub_qps: 50.0,
-                hub_burst: 100.try_into().unwrap(),
+                spoke_qps: None,
+                spoke_burst: None,
+                hub_qps: None,
+                hub_burst: None,
                 leader_election: None,
                 lease_namespace: None,
                 lease_kubeconfig: None,
@@ -676,8 +676,8 @@ fn lists_and_rates_are_read_from_every_layer() {
         .with_environment([("MUSTER__AGENT__HUB_QPS", "-1")])
         .with_flag("telemetry.tls_cipher_suites", "A, B,");
     let settings = Settings::load(&sources).unwrap();
-    assert!((settings.agent.spoke_qps - 0.5).abs() < f64::EPSILON);
-    assert!((settings.agent.hub_qps + 1.0).abs() < f64::EPSILON);
+    assert_eq!(settings.agent.spoke_qps, Some(0.5));
+    assert_eq!(settings.agent.hub_qps, Some(-1.0));
     assert_eq!(settings.agent.terminate_on_files, ["/a", "/b"]);
     assert_eq!(settings.telemetry.tls_min_version, Some(TlsVersion::V13));
     assert_eq!(settings.telemetry.tls_cipher_suites, ["A", "B"]);

@@ -4,6 +4,7 @@ mod agent_settings;
 #[cfg_attr(not(feature = "git"), path = "no_git_sink.rs")]
 pub(super) mod git_sink;
 mod membership;
+mod pace;
 mod rule_settings;
 #[cfg_attr(not(feature = "demo"), path = "no_simulator.rs")]
 mod simulated_cluster;

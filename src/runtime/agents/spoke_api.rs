@@ -5,7 +5,7 @@ use kube::{Client, Config};
 use tokio_util::sync::CancellationToken;
 
 use super::simulated_cluster::SimulatedCluster;
-use super::throttle::throttled;
+use super::throttle::limited;
 use crate::features::MissingFeature;
 use crate::runtime::{crds, kube_client};
 use muster_settings::{self as settings, ClusterAccess, Settings};
@@ -102,7 +102,7 @@ impl Cluster {
         let agent = &settings.agent;
         let (unthrottled, client) = (
             client.clone(),
-            throttled(client, agent.spoke_qps, agent.spoke_burst.get()),
+            limited(client, agent.spoke_qps, agent.spoke_burst),
         );
         // Install in the background, so that an unreachable cluster does not block startup. The
         // agent retries on its own.

@@ -3,6 +3,7 @@
 //! Each client has its own bucket: one for the hub and one per cluster. Excess requests wait in
 //! order and never fail.
 
+use std::num::NonZeroU32;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -16,9 +17,22 @@ use muster_workqueue::TokenBucket;
 use tokio::time::{Instant, Sleep};
 use tower::Service;
 
+/// Limits `client` as configured. Without a rate or a burst, the server sets the pace.
+pub(super) fn limited(client: Client, qps: Option<f64>, burst: Option<NonZeroU32>) -> Client {
+    if qps.is_none() && burst.is_none() {
+        return super::pace::paced(client);
+    }
+    // OCM's defaults.
+    throttled(
+        client,
+        qps.unwrap_or(50.0),
+        burst.map_or(100, NonZeroU32::get),
+    )
+}
+
 /// Limits `client` to `qps` requests per second with bursts of `burst`. A negative `qps` disables
 /// the limit.
-pub(super) fn throttled(client: Client, qps: f64, burst: u32) -> Client {
+fn throttled(client: Client, qps: f64, burst: u32) -> Client {
     if qps < 0.0 {
         return client;
     }

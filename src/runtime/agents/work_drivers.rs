@@ -7,7 +7,7 @@ use muster_cloudevents::access::Principal;
 use muster_workclient::events::AgentEvents;
 use muster_workclient::{BuildError, Bus, Driver, HubConfig, LOOPBACK_HUB_ID, Storage, WorkClient};
 
-use super::throttle::throttled;
+use super::throttle::limited;
 use crate::runtime::events::{LinkError, Links, grpc_bus};
 use muster_settings::{self as settings, Settings};
 
@@ -91,6 +91,6 @@ pub(super) async fn hub_works(
 /// Returns a work client, and its client under the agents' rate limit for the hub.
 pub(super) fn with_limits(works: WorkClient, settings: &Settings) -> (WorkClient, Client) {
     let agent = &settings.agent;
-    let client = throttled(works.client(), agent.hub_qps, agent.hub_burst.get());
+    let client = limited(works.client(), agent.hub_qps, agent.hub_burst);
     (works, client)
 }

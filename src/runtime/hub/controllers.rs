@@ -79,7 +79,12 @@ impl Plan {
                 registry: context.registry.clone(),
                 health: context.health.clone(),
                 settings: HubSettings {
-                    coalesce: settings.feedback.coalesce,
+                    coalesce: match settings.hub.api {
+                        HubApi::Embedded => settings.feedback.coalesce,
+                        HubApi::Kubeconfig => {
+                            settings.feedback.coalesce.max(Duration::from_millis(100))
+                        }
+                    },
                     away_after: settings.mqtt.away_after,
                     abandon_after: settings.hub.abandon_after,
                     cluster_sets: settings.hub.api == HubApi::Embedded,

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::{deployment, has, map, nothing_is_left, pod_of, run_pod, start};
 use crate::stories::teams::fixture::{CANARY, Site};
+use crate::support::Driver;
 use crate::support::bed::Setup;
-use crate::support::driver::Driver;
 use crate::support::live::LIMIT;
 use crate::support::{Servers, Story, eventually};
 

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::{has, map};
 use crate::stories::teams::fixture::Site;
+use crate::support::Driver;
 use crate::support::bed::EDGE;
-use crate::support::driver::Driver;
 use crate::support::works::manifest_condition;
 use crate::support::{Servers, Story};
 

@@ -10,8 +10,8 @@ use tokio::process::{Child, Command};
 
 use super::{has, map, nothing_is_left, start};
 use crate::stories::teams::fixture::Site;
+use crate::support::Driver;
 use crate::support::bed::{EDGE, HubKind, Setup};
-use crate::support::driver::Driver;
 use crate::support::live::LIMIT;
 use crate::support::muster::{Muster, PROGRAM};
 use crate::support::{Servers, Story, eventually};

@@ -3,4 +3,5 @@
 pub(crate) mod access;
 pub(crate) mod claims;
 pub(crate) mod failures;
+pub(crate) mod preload;
 pub(crate) mod records;

@@ -70,15 +70,10 @@ pub(crate) async fn ensure(
     unseen: bool,
 ) -> Result<(AppliedManifestWork, bool), ApiError> {
     let name = name_of(identity, &work.name);
-    let spec = AppliedManifestWorkSpec {
-        hub_hash: identity.hub_hash.clone(),
-        agent_id: identity.agent_id.clone(),
-        manifest_work_name: work.name.to_string(),
-    };
     if !unseen && let Some(existing) = get(spoke, &name).await? {
-        return Ok((update(spoke, existing, &spec, work).await?, false));
+        return Ok((update(spoke, identity, work, existing).await?, false));
     }
-    let mut record = AppliedManifestWork::new(&name, spec.clone());
+    let mut record = AppliedManifestWork::new(&name, spec_of(identity, work));
     record.metadata.labels = Some((*work.labels).clone());
     record.metadata.annotations = Some(
         [
@@ -92,14 +87,23 @@ pub(crate) async fn ensure(
         Err(error) if error.is_already_exists() => get(spoke, &name).await?.ok_or(error)?,
         created => return Ok((created?, true)),
     };
-    Ok((update(spoke, existing, &spec, work).await?, false))
+    Ok((update(spoke, identity, work, existing).await?, false))
 }
 
-async fn update(
+fn spec_of(identity: &Identity, work: &Work) -> AppliedManifestWorkSpec {
+    AppliedManifestWorkSpec {
+        hub_hash: identity.hub_hash.clone(),
+        agent_id: identity.agent_id.clone(),
+        manifest_work_name: work.name.to_string(),
+    }
+}
+
+/// Brings a record that has been read up to date.
+pub(crate) async fn update(
     spoke: &Spoke,
-    record: AppliedManifestWork,
-    spec: &AppliedManifestWorkSpec,
+    identity: &Identity,
     work: &Work,
+    record: AppliedManifestWork,
 ) -> Result<AppliedManifestWork, ApiError> {
     let name = record.metadata.name.clone().unwrap_or_default();
     if record.metadata.deletion_timestamp.is_some() {
@@ -111,7 +115,7 @@ async fn update(
     } else {
         record
     };
-    match correction(&record, spec, &work.labels) {
+    match correction(&record, &spec_of(identity, work), &work.labels) {
         None => Ok(record),
         Some(patch) => spoke.merge(target(&name), &patch).await,
     }

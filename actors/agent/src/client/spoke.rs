@@ -8,10 +8,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use http::HeaderValue;
+use http_body_util::{BodyExt, Limited};
 use k8s_openapi::api::authorization::v1::SubjectAccessReview;
 use kube::api::{
     DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Preconditions,
 };
+use kube::client::Body;
 use kube::core::Request;
 use muster_api::ClusterName;
 use muster_api::constants::DEFAULT_FIELD_MANAGER;
@@ -26,7 +28,7 @@ use serde_json::{Value, json};
 use tracing::warn;
 
 use crate::cache::failures::Failures;
-use crate::client::calls::{ApiError, Calls, Lookup, if_found};
+use crate::client::calls::{ApiError, Calls, Lookup, if_found, within_limit};
 use crate::client::rest_mapper::RestMapper;
 use crate::client::served::{Served, served};
 use crate::metrics;
@@ -34,6 +36,7 @@ use muster_runtime::supervision::{Health, StreamHealth};
 
 /// The most objects in one page of a list.
 const PAGE_SIZE: u32 = 500;
+const MAX_PAGE_BYTES: usize = 16 << 20;
 
 /// Identifies an object on the cluster by its path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -439,6 +442,31 @@ impl Spoke {
                 _ => return Ok(all),
             }
         }
+    }
+
+    /// Reads one page of a list, unless it is too large. `token` is empty for the first.
+    pub(crate) async fn page<T: DeserializeOwned>(
+        &self,
+        collection: Target<'_>,
+        limit: u32,
+        token: &str,
+    ) -> Result<T, ApiError> {
+        let params = ListParams {
+            continue_token: (!token.is_empty()).then(|| token.to_owned()),
+            ..ListParams::default().limit(limit)
+        };
+        let request = collection.requests()?.list(&params)?.map(Body::from);
+        let malformed = |error: &dyn fmt::Display| ApiError::Malformed(error.to_string());
+        let read = async {
+            let (head, body) = self.calls.client().send(request).await?.into_parts();
+            if !head.status.is_success() {
+                return Err(malformed(&head.status));
+            }
+            let body = Limited::new(body, MAX_PAGE_BYTES).collect().await;
+            let body = body.map_err(|it| malformed(&it))?.to_bytes();
+            serde_json::from_slice(&body).map_err(|it| malformed(&it))
+        };
+        within_limit(read).await
     }
 
     /// Lists up to `limit` pods.

@@ -19,7 +19,7 @@ use tracing::warn;
 
 use super::record_book::EvictionChild;
 use super::state::{Child, ClusterAgent, STOP_LIMIT};
-use crate::cache::records;
+use crate::cache::{preload, records};
 use crate::client::applied_work::name_of;
 use crate::eviction::{Eviction, Recheck};
 use crate::manifest_work::RecordSeen;
@@ -54,13 +54,19 @@ impl ClusterAgent {
         let health = format!("{} records", self.deps.cluster);
         let health = self.deps.health.stream(health);
         let api: Api<AppliedManifestWork> = Api::all(self.deps.spoke.clone());
-        let agent_id = self.env.identity.agent_id.clone();
-        let reduce = move |record: AppliedManifestWork| Record {
-            version: records::version_of(&record),
-            received: (record.metadata.labels).and_then(|mut it| it.remove(RECEIVED_LABEL)),
-            own: record.spec.agent_id == agent_id,
-            work: record.spec.manifest_work_name.into(),
-            name: record.metadata.name.unwrap_or_default().into(),
+        let env = Arc::clone(&self.env);
+        let reduce = move |record: AppliedManifestWork| {
+            let own = record.spec.agent_id == env.identity.agent_id;
+            if own {
+                env.preload.add(&record);
+            }
+            Record {
+                version: records::version_of(&record),
+                received: (record.metadata.labels).and_then(|mut it| it.remove(RECEIVED_LABEL)),
+                own,
+                work: record.spec.manifest_work_name.into(),
+                name: record.metadata.name.unwrap_or_default().into(),
+            }
         };
         let config = watcher::Config::default();
         let records = watch(&self.deps.io, api, config, health, reduce);
@@ -201,6 +207,9 @@ impl ClusterAgent {
             self.record_gone(&name, ctx);
         }
         self.book.synced = true;
+        if self.env.preload.finish_records() {
+            ctx.run_later(preload::LIFETIME, |actor, _| actor.env.preload.clear());
+        }
     }
 }
 

@@ -25,6 +25,7 @@ impl Handler<WorkChanged> for ManifestWork {
     fn handle(&mut self, WorkChanged(work): WorkChanged, ctx: &mut Self::Context) {
         let before = self.work.clone();
         if self.update_work(work) {
+            self.hurry = None;
             self.dispatch(Event::PassRequested, ctx);
         } else if !self.work.has_status_of(&before)
             // A running pass may have written it, so it compares when it finishes.
@@ -41,13 +42,16 @@ impl Handler<Judged> for ManifestWork {
     fn handle(&mut self, Judged { serial, verdict }: Judged, ctx: &mut Self::Context) {
         match verdict {
             _ if serial != self.polling.serial() => {}
+            Verdict::Unknown => {}
             Verdict::Unchanged if self.polling.is_needed() => {}
             Verdict::Unchanged => self.timers.cancel(TimerKind::Poll, ctx),
             Verdict::Changed => self.require_poll(ctx),
+            Verdict::Moved => self.poll_early(ctx),
             Verdict::Drifted => {
-                self.require_poll(ctx);
+                self.has_drifted = true;
                 let delay = self.drift.failed();
                 self.arm(TimerKind::Drift, delay, ctx);
+                self.poll_early(ctx);
             }
             Verdict::Due => self.poll(Event::PassRequested, ctx),
         }
@@ -76,7 +80,7 @@ impl Handler<SettingsChanged> for ManifestWork {
     type Result = ();
 
     fn handle(&mut self, _: SettingsChanged, ctx: &mut Self::Context) {
-        self.polling.reset();
+        self.polling.reset(&self.env.settings());
         self.timers.cancel(TimerKind::Poll, ctx);
         self.resume_polling(ctx);
     }

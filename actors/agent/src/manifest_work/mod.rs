@@ -21,6 +21,8 @@ use std::time::Duration;
 use actix::{
     Actor, ActorFutureExt, Addr, AsyncContext, Context, Recipient, Supervised, fut::wrap_future,
 };
+use muster_api::conditions::is_true_for;
+use muster_api::constants::WORK_APPLIED;
 use muster_informers::{
     ChangeDetector, DetectorClient, ObjectRead, Reads, SubscriptionClient, WatchSupervisor,
 };
@@ -34,6 +36,7 @@ pub use self::messages::{ExecutorUsed, RecordSeen, SettingsChanged, WorkChanged}
 use self::polling::Polling;
 use self::state::{Action, Event, State};
 use self::timers::{TimerKind, Timers};
+use crate::cache::preload;
 use crate::env::Env;
 use crate::metrics::{self, ReconcileResult};
 use crate::observe::{Pace, PendingObservations};
@@ -43,6 +46,7 @@ use crate::pass::reconcile::{Purpose, reconcile};
 use crate::pass::report::report;
 use crate::requeue::{RequeueBackoff, RequeueReasons};
 use crate::work::Work;
+use crate::workers::Urgency;
 
 /// Repairs back off, because another controller may change the object again after each one.
 const DRIFT: BackoffPolicy = BackoffPolicy {
@@ -105,6 +109,10 @@ pub struct ManifestWork {
     polling: Polling,
     /// The purpose of the next pass.
     purpose: Purpose,
+    /// Whether the next pass has drift to repair.
+    has_drifted: bool,
+    /// Dropping it lets a pass that waits for a worker go first.
+    hurry: Option<oneshot::Sender<()>>,
     /// Set while stopping; dropped once the final report is done.
     flushed: Option<oneshot::Sender<()>>,
     pace: Pace,
@@ -124,6 +132,7 @@ impl ManifestWork {
         observers: Observers,
     ) -> Self {
         Self {
+            polling: Polling::new(&env.settings()),
             env,
             io,
             owner,
@@ -138,8 +147,9 @@ impl ManifestWork {
             has_executor: false,
             observations: PendingObservations::default(),
             timers: Timers::default(),
-            polling: Polling::new(),
             purpose: Purpose::Reconcile,
+            has_drifted: false,
+            hurry: None,
             flushed: None,
             pace: Pace::default(),
             drift: Backoff::new(DRIFT),
@@ -195,16 +205,25 @@ impl ManifestWork {
             self.arm(TimerKind::Thaw, delay.unsigned_abs(), ctx);
         }
         self.record_at_start = self.record;
-        let started = Instant::now();
+        let started = match self.passes {
+            0 if self.env.preload.started.elapsed() < preload::LIFETIME => self.env.preload.started,
+            _ => Instant::now(),
+        };
+        let (hurry, hurried) = oneshot::channel();
+        self.hurry = Some(hurry);
+        let has_drifted = std::mem::take(&mut self.has_drifted);
         let env = Arc::clone(&self.env);
         let work = self.work.clone();
         let memory = std::mem::take(&mut self.memory);
         let connect = || SubscriptionClient::new(self.observers.supervisor.clone(), ctx.address());
         let informers = self.informers.get_or_insert_with(connect).clone();
         let pass = self.io.run(async move {
-            // The semaphore is never closed.
             let workers = env.workers();
-            let _permit = workers.acquire().await;
+            let _permits = tokio::select! {
+                biased;
+                permits = workers.acquire(urgency(&work, &memory, has_drifted)) => permits,
+                _ = hurried => workers.acquire(Urgency::Repair).await,
+            };
             let begin = Instant::now();
             // Boxed only now, because all works may be waiting for a permit at once.
             let outcome = Box::pin(reconcile(&env, work, memory, &informers, purpose)).await;
@@ -225,6 +244,7 @@ impl ManifestWork {
     ) {
         let again = outcome.as_ref().is_ok_and(|outcome| outcome.again);
         self.passes += 1;
+        self.hurry = None;
         let requeue = match outcome {
             Ok(mut outcome) => {
                 let (objects, written) = (outcome.settled_at.take(), outcome.work.clone());
@@ -355,6 +375,7 @@ impl ManifestWork {
         if self.state == (State::Reporting { requeued: false })
             && !self.timers.is_set(TimerKind::Repair)
         {
+            self.has_drifted = true;
             let delay = self.drift.failed();
             self.arm(TimerKind::Repair, delay, ctx);
         }
@@ -452,10 +473,32 @@ impl ManifestWork {
         }
     }
 
+    /// Polls for a known change, as soon as the budget allows.
+    fn poll_early(&mut self, ctx: &mut Context<Self>) {
+        self.polling.require();
+        // A report would swallow the poll.
+        let is_idle = self.state == State::Idle;
+        match is_idle.then(|| self.polling.hasten(&self.env.settings())) {
+            Some(Some(delay)) => self.arm(TimerKind::Poll, delay, ctx),
+            _ => self.resume_polling(ctx),
+        }
+    }
+
     /// Makes sure that the next poll takes place.
     fn require_poll(&mut self, ctx: &mut Context<Self>) {
         self.polling.require();
         self.resume_polling(ctx);
+    }
+}
+
+fn urgency(work: &Work, memory: &Memory, has_drifted: bool) -> Urgency {
+    let is_applied = || is_true_for(&work.status().conditions, WORK_APPLIED, work.generation);
+    if has_drifted || work.deleting {
+        Urgency::Repair
+    } else if memory.is_of(work) || is_applied() {
+        Urgency::Bulk
+    } else {
+        Urgency::Spec
     }
 }
 

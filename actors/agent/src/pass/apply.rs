@@ -215,14 +215,17 @@ impl<'a> Request<'a> {
     }
 
     /// Applies the manifest, unless the object is complete. Starts over if another writer was
-    /// faster.
-    pub(super) async fn apply(&self) -> Result<Applied, ApplyError> {
+    /// faster. `listed` replaces the first read.
+    pub(super) async fn apply(&self, mut listed: Option<Value>) -> Result<Applied, ApplyError> {
         let is_stale =
             |it: &ApiError| it.is_conflict() || it.is_already_exists() || it.is_uid_mismatch();
         let mut tries = CONFLICT_TRIES;
         loop {
             tries -= 1;
-            let live: Option<Value> = self.env.spoke.get(self.target()).await?;
+            let live = match listed.take() {
+                None => self.env.spoke.get(self.target()).await?,
+                listed => listed,
+            };
             let applied = match live {
                 Some(live) if self.completion.is_reached(&live).await => {
                     Ok(Applied::untouched(live))

@@ -5,7 +5,7 @@ use muster_work::apply::ledger::{LEDGER_ANNOTATION, Ledger};
 use muster_work::inventory::Inventory;
 use muster_work::ownership::Owner;
 
-use crate::cache::records::KnownRecord;
+use crate::cache::records::{KnownRecord, version_of};
 use crate::client::{applied_work, inventory};
 use crate::env::Env;
 use crate::pass::apply_error::ApplyError;
@@ -44,8 +44,16 @@ impl Record {
             name: name.clone(),
             source,
         };
-        let ensured = applied_work::ensure(&env.spoke, &env.identity, work, &annotation, unseen);
-        let (mut record, created) = ensured.await.map_err(failed)?;
+        let (spoke, identity) = (&env.spoke, &env.identity);
+        let listed = Box::pin(env.preload.record(&name, !is_unreported)).await;
+        let ensured = match listed.filter(|it| env.records.version(&name) == Some(version_of(it))) {
+            Some(listed) => {
+                let updated = Box::pin(applied_work::update(spoke, identity, work, listed));
+                updated.await.map(|it| (it, false))
+            }
+            None => applied_work::ensure(spoke, identity, work, &annotation, unseen).await,
+        };
+        let (mut record, created) = ensured.map_err(failed)?;
         if unseen && created {
             return Ok(Self::New(Box::new(record)));
         }

@@ -42,6 +42,11 @@ impl Pass<'_> {
     ) -> Result<Value, ApplyError> {
         let Subject { meta, key, .. } = subject;
         let owner = self.owner_change(subject).await?;
+        // A watch only reports what happens after it has begun, so its object must be read after that.
+        let only_checks = self.memory.reconciled_generation.is_none()
+            && self.applied_before(meta)
+            && self.memory.subscriptions.get_mut(key).is_none();
+        let listed = Box::pin(self.env.preload.object(&self.env.spoke, meta, only_checks)).await;
         let normalized = &self.memory.ledger.normalized;
         let normalized = (!normalized.is_empty()).then(|| normalized.get(&Digest::of(&key)));
         let request = Request {
@@ -67,7 +72,7 @@ impl Pass<'_> {
         let was_new = created.is_some();
         let outcome = match created {
             Some(created) => created,
-            None => Box::pin(request.apply()).await,
+            None => Box::pin(request.apply(listed)).await,
         };
         self.expects_new_objects &= was_new;
         match outcome {

@@ -106,16 +106,63 @@ async fn drift_is_repaired_at_once_and_only_its_work_is_read() {
 }
 
 #[actix::test]
-async fn polled_feedback_is_reported_once_per_interval() {
+async fn polled_feedback_is_early_and_averages_one_report_per_interval() {
     let world = idle_agent(2, |_| {}).await;
-    status_is_reported_within(LONGEST_POLL, &world, "w0", 1).await;
-    let reported = Instant::now();
-    // A repair in between does not report either.
-    world.set_status(deploy("w0"), json!({"replicas": 2})).await;
+    status_is_reported_within(AT_ONCE, &world, "w0", 1).await;
+    status_is_reported_within(AT_ONCE * 3, &world, "w0", 2).await;
+    let (began, mut count) = (Instant::now(), 2);
+    while began.elapsed() < INTERVAL * 10 {
+        count += 1;
+        let status = json!({"replicas": count});
+        world.set_status(deploy("w0"), status).await;
+        sleep(AT_ONCE * 3).await;
+    }
+    let reports = world.hub_gate.writes().len();
+    assert!((10..=14).contains(&reports), "{reports}");
     drift_is_repaired_within(AT_ONCE, &world, "w0").await;
-    status_is_reported_within(LONGEST_POLL, &world, "w0", 2).await;
-    assert!(reported.elapsed() + AT_ONCE >= INTERVAL);
-    assert_eq!(world.hub_gate.writes().len(), 2);
+    status_is_reported_within(LONGEST_POLL, &world, "w0", 0xFFFF).await;
+    world.end().await;
+}
+
+#[actix::test]
+async fn a_restart_reads_no_single_object_and_still_finds_each_change() {
+    let mut world = idle_agent(30, |_| {}).await;
+    world.restart().await;
+    sleep(LONGEST_POLL * 2).await;
+    // A few polls may come before the detector has confirmed their works.
+    let requests = world.spoke_gate.requests();
+    assert!(requests.len() < 30, "{requests:?}");
+    assert_eq!(world.spoke_gate.writes(), []);
+
+    let drift = json!({"data": {"a": "drifted"}});
+    world.spoke_gate.set_latency(AT_ONCE / 10);
+    world.restart().await;
+    for number in 0..30 {
+        world.merge(cm(&format!("w{number}")), drift.clone()).await;
+        sleep(AT_ONCE / 20).await;
+    }
+    for name in (0..30).map(|number| format!("w{number}")) {
+        let is_repaired = |it: Option<&Value>| it.is_some_and(|it| it["data"]["a"] == "b");
+        world
+            .object_within(LONGEST_POLL, cm(&name), is_repaired)
+            .await;
+    }
+    world.end().await;
+}
+
+#[actix::test]
+async fn a_new_spec_overtakes_a_backlog() {
+    let mut world = idle_agent(7, |settings| settings.workers = 1).await;
+    world.spoke_gate.set_latency(AT_ONCE);
+    world.restart().await;
+    sleep(AT_ONCE * 3).await;
+    let map = config_map("new", json!({}));
+    world.create_work("new", workload([map])).await;
+    world
+        .object_within(LONGEST_POLL, cm("new"), |it| it.is_some())
+        .await;
+    let read = objects_read(&world);
+    assert!(read.len() < 10, "{read:?}");
     world.end().await;
 }
 

@@ -87,7 +87,7 @@ pub(super) struct StatusSchedule {
 }
 
 /// The status writes that a set may make without a pause. It earns one per coalescing interval.
-const STATUS_BURST: u32 = 20;
+const STATUS_BURST: u32 = 10;
 
 impl StatusSchedule {
     fn new(interval: std::time::Duration) -> Self {

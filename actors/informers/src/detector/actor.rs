@@ -33,6 +33,8 @@ const COLLECT_INTERVAL: Duration = Duration::from_millis(200);
 const MAILBOX_CAPACITY: usize = 256;
 /// Events that may wait for the actor. Lists are events too, so this is small.
 const EVENT_BUFFER: usize = 16;
+/// A scope is listed again if that confirms this many new objects, and a tenth of all.
+const MIN_UNCONFIRMED: usize = 8;
 const CONCURRENT_LISTS: usize = 4;
 /// Up to this many scopes are never merged into cluster-wide ones, however few slots there are.
 const NARROW_SCOPES: usize = 10;
@@ -61,7 +63,8 @@ pub(super) struct Track {
 #[rtype(result = "()")]
 pub(super) struct Untrack(pub(super) u64);
 
-/// The verdict on a reader's reads. For the same reads, only more urgent ones follow.
+/// The verdict on a reader's reads. For the same reads, only more urgent ones follow, and
+/// `Unchanged` after `Unknown`.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct Judged {
@@ -189,8 +192,12 @@ impl ChangeDetector {
             // A second watch of watched objects would double the cost of their changes.
             let may_watch = is_polled && slots > 0;
             slots -= usize::from(may_watch);
+            let is_worth_a_list =
+                self.index.unconfirmed_in(key) >= MIN_UNCONFIRMED.max(objects / 10);
             match self.sources.get(key) {
-                Some(source) if source.may_watch == may_watch => {
+                Some(source)
+                    if source.may_watch == may_watch && !(source.works && is_worth_a_list) =>
+                {
                     source.objects.send_replace(objects);
                 }
                 _ => self.start_source(key, may_watch, objects, ctx),

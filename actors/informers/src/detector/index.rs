@@ -50,8 +50,12 @@ pub struct Reads {
 pub enum Verdict {
     /// Polls would find nothing. Another verdict follows when that may no longer be true.
     Unchanged,
-    /// An object has changed, or may have. The next poll must take place.
+    /// An object is new to the detector. `Unchanged` follows if a list or an event confirms the reads.
+    Unknown,
+    /// An object may have changed. The next poll must take place.
     Changed,
+    /// An object without a watch has a newer version, so an early poll would not be wasted.
+    Moved,
     /// A change meets a [`Concern`].
     Drifted,
     /// The list of a poll round has found a change, so the poll must take place now.
@@ -72,6 +76,8 @@ struct Reading {
     reader: u64,
     stamp: Option<Stamp>,
     concern: Concern,
+    /// Whether events since the read may have been dropped.
+    is_unconfirmed: bool,
 }
 
 impl Reading {
@@ -87,8 +93,11 @@ impl Reading {
             (_, None) => matches!(self.concern, Concern::Existence | Concern::Content),
             (_, Some(_)) => false,
         };
+        let version = |stamp: Option<Stamp>| stamp.map(|it| it.version);
         if drifted {
             Verdict::Drifted
+        } else if self.concern != Concern::Watched && version(seen.stamp) > version(self.stamp) {
+            Verdict::Moved
         } else {
             Verdict::Changed
         }
@@ -118,8 +127,11 @@ impl Object {
             at: Instant::now(),
         };
         self.seen = Some(seen);
-        for reading in &self.readings {
+        for reading in &mut self.readings {
             readers.raise(reading.reader, is_poll, |at| reading.verdict(seen, at));
+            if std::mem::take(&mut reading.is_unconfirmed) {
+                readers.confirm(reading.reader);
+            }
         }
     }
 }
@@ -138,6 +150,8 @@ struct Reader {
     started: Instant,
     paths: Box<[ObjectPath]>,
     verdict: Verdict,
+    /// The number of its readings that are unconfirmed.
+    unconfirmed: usize,
 }
 
 #[derive(Debug, Default)]
@@ -148,6 +162,16 @@ struct Readers {
 }
 
 impl Readers {
+    fn confirm(&mut self, id: u64) {
+        if let Some(reader) = self.by_id.get_mut(&id) {
+            reader.unconfirmed -= 1;
+            if reader.unconfirmed == 0 && reader.verdict == Verdict::Unknown {
+                reader.verdict = Verdict::Unchanged;
+                self.unsent.push(id, (reader.serial, reader.verdict));
+            }
+        }
+    }
+
     /// Replaces a reader's verdict with a more urgent one. `judge` gets the start of its reads.
     fn raise(&mut self, id: u64, is_poll: bool, judge: impl FnOnce(Instant) -> Verdict) {
         let Some(reader) = self.by_id.get_mut(&id) else {
@@ -183,7 +207,7 @@ impl Index {
         let previous = previous.unwrap_or_default();
         let polled_before = self.remove_readings(id, &previous);
         let (mut verdict, mut polled, mut added) = (Verdict::Unchanged, 0, false);
-        let mut paths = Vec::with_capacity(reads.objects.len());
+        let (mut paths, mut unconfirmed) = (Vec::with_capacity(reads.objects.len()), 0);
         for mut read in reads.objects {
             let covered = is_covered(&read.path);
             let group = self.group_for(&mut read.path);
@@ -199,13 +223,18 @@ impl Index {
                     readings: Vec::with_capacity(1),
                 }
             });
-            if !covered || object.since >= reads.started {
+            let is_unconfirmed = object.since >= reads.started;
+            if is_unconfirmed {
+                unconfirmed += 1;
+                verdict = verdict.max(Verdict::Unknown);
+            } else if !covered {
                 verdict = verdict.max(Verdict::Changed);
             }
             let reading = Reading {
                 reader: id,
                 stamp: read.stamp,
                 concern: read.concern,
+                is_unconfirmed,
             };
             if let Some(seen) = object.seen {
                 verdict = verdict.max(reading.verdict(seen, reads.started));
@@ -218,6 +247,7 @@ impl Index {
             started: reads.started,
             paths: paths.into(),
             verdict,
+            unconfirmed,
         };
         self.readers.by_id.insert(id, reader);
         self.readers.unsent.push(id, (reads.serial, verdict));
@@ -313,6 +343,15 @@ impl Index {
         });
     }
 
+    /// Returns how many objects of a scope only a list or a poll can confirm.
+    pub(super) fn unconfirmed_in(&mut self, key: &WatchKey) -> usize {
+        let mut count = 0;
+        self.each_in(key, |_, _, object, _| {
+            count += usize::from(object.readings.iter().any(|it| it.is_unconfirmed));
+        });
+        count
+    }
+
     /// Makes all readers poll.
     pub(super) fn lost_all(&mut self) {
         for id in self.readers.by_id.keys().copied().collect::<Vec<_>>() {
@@ -406,7 +445,7 @@ mod tests {
     use std::time::Duration;
 
     use super::Concern::{Content, Existence, Nothing, Watched};
-    use super::Verdict::{Changed, Drifted, Due, Unchanged};
+    use super::Verdict::{Changed, Drifted, Due, Moved, Unchanged, Unknown};
     use super::*;
 
     const READER: u64 = 7;
@@ -457,7 +496,7 @@ mod tests {
     async fn settled(stamp: Option<Stamp>, concern: Concern) -> Index {
         let mut index = Index::default();
         assert!(index.track(READER, reads(stamp, concern), |_| true));
-        assert_eq!(verdict(&mut index), Some(Changed), "events were dropped");
+        assert_eq!(verdict(&mut index), Some(Unknown), "events were dropped");
         later().await;
         assert!(!index.track(READER, reads(stamp, concern), |_| true));
         assert_eq!(verdict(&mut index), Some(Unchanged));
@@ -468,18 +507,18 @@ mod tests {
     async fn an_event_is_judged_by_the_concern() {
         let cases = [
             (stamp(5, 1), Content, stamp(5, 1), None),
-            (stamp(5, 1), Content, stamp(6, 1), Some(Changed)),
+            (stamp(5, 1), Content, stamp(6, 1), Some(Moved)),
             (stamp(5, 1), Content, stamp(6, 2), Some(Drifted)),
             (stamp(5, 0), Content, stamp(6, 0), Some(Drifted)),
             (stamp(5, 1), Content, None, Some(Drifted)),
             // The cluster may have been restored from a backup.
             (stamp(5, 1), Content, stamp(4, 1), Some(Changed)),
-            (stamp(5, 1), Existence, stamp(6, 2), Some(Changed)),
+            (stamp(5, 1), Existence, stamp(6, 2), Some(Moved)),
             (stamp(5, 1), Existence, None, Some(Drifted)),
             (stamp(5, 1), Nothing, None, Some(Changed)),
             (stamp(5, 1), Watched, stamp(6, 2), Some(Changed)),
             (None, Nothing, None, None),
-            (None, Nothing, stamp(6, 1), Some(Changed)),
+            (None, Nothing, stamp(6, 1), Some(Moved)),
         ];
         for (read, concern, event, expected) in cases {
             let mut index = settled(read, concern).await;
@@ -516,12 +555,30 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_list_confirms_a_first_read_unless_a_source_has_failed() {
+        for (listed, has_failed, expected) in [
+            (stamp(5, 1), false, Unchanged),
+            (stamp(6, 1), false, Moved),
+            (stamp(5, 1), true, Changed),
+        ] {
+            let mut index = Index::default();
+            index.track(READER, reads(stamp(5, 1), Content), |_| false);
+            assert_eq!(index.unconfirmed_in(&everywhere()), 1);
+            if has_failed {
+                index.lost(&everywhere(), false);
+            }
+            index.listed(&everywhere(), false, |_, _| listed);
+            assert_eq!(verdict(&mut index), Some(expected));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn readers_poll_without_a_working_source() {
         let mut index = settled(stamp(5, 1), Content).await;
         index.lost(&everywhere(), false);
         assert_eq!(verdict(&mut index), Some(Changed));
         index.listed(&everywhere(), true, |_, _| stamp(6, 1));
-        assert_eq!(verdict(&mut index), None, "it already has its own timer");
+        assert_eq!(verdict(&mut index), Some(Moved), "it has its own timer");
         index.track(READER, reads(stamp(6, 1), Content), |_| false);
         assert_eq!(verdict(&mut index), Some(Changed));
     }
