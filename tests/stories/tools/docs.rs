@@ -77,7 +77,7 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
         By("stores::own_works"),
     ),
     (
-        "docs/stores.md",
+        "docs/backup.md",
         "When the store is lost",
         By("store_identity"),
     ),
@@ -86,7 +86,7 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
         "Moving between stores",
         By("stores::moves"),
     ),
-    ("docs/stores.md", "After a restore", By("store_identity")),
+    ("docs/backup.md", "After a restore", By("store_identity")),
     ("docs/teams.md", "Create a team", By("teams::bounds")),
     ("docs/secrets.md", "By reference", By("teams::secrets")),
     ("docs/grpc.md", "Set it up", By("joining, over gRPC")),
@@ -111,7 +111,13 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
     ("docs/commands.md", "Commands", By("agent_flags")),
     ("docs/joining.md", "From nothing to a fleet", By("joining")),
     ("docs/joining.md", "Checking an installation", By("joining")),
-    ("docs/joining.md", "Removing a cluster", By("joining")),
+    (
+        "docs/removing-clusters.md",
+        "Removing a cluster",
+        By("joining"),
+    ),
+    ("docs/queries.md", "Asking the fleet", By("queries")),
+    ("docs/rollouts.md", "Freezing", By("queries::freezing")),
     ("docs/rollouts.md", "Revisions", Here),
     ("docs/rollouts.md", "Following a rollout", Here),
     (
@@ -120,7 +126,7 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
         By("prometheus, and deploy"),
     ),
     ("docs/inspecting.md", "Finding what is stuck", Here),
-    ("docs/monitoring.md", "Dashboard", Here),
+    ("docs/dashboard.md", "The dashboard", Here),
     ("docs/mqtt.md", "OCM's driver file", Here),
     (
         "docs/protocol.md",
@@ -478,7 +484,7 @@ async fn the_dashboard_of_a_pod_can_be_reached(servers: Arc<Servers>) -> Result<
     .await?;
     pod_on_node(&cluster.rest(), port).await?;
 
-    let [line] = &section("docs/monitoring.md", "Dashboard")?.lines()[..] else {
+    let [line] = &section("docs/dashboard.md", "The dashboard")?.lines()[..] else {
         anyhow::bail!("not one line")
     };
     // Any local port, since the page's may be taken; kubectl tells which.
