@@ -1,6 +1,6 @@
 //! Messages between the router and the aggregators.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use actix::Message;
@@ -68,8 +68,8 @@ pub(super) enum SetUpdate {
     Work(WorkKey, Option<Box<WorkFacts>>),
     /// Clusters whose agents are offline, and since when.
     OfflineClusters(Arc<BTreeMap<ClusterName, Timestamp>>),
-    /// Clusters to which writes are paused.
-    PausedClusters(Arc<BTreeSet<ClusterName>>),
+    /// Whether writes to a cluster are paused.
+    Paused(ClusterName, bool),
     /// The sets on both sides of `dependsOn`.
     Dependencies(Box<Dependencies>),
     /// The bindings and executors of all namespaces.
@@ -88,7 +88,7 @@ pub(super) enum UpdateKey {
     Placement(String),
     Work(WorkKey),
     OfflineClusters,
-    PausedClusters,
+    Paused(ClusterName),
     Dependencies,
     Teams,
     Secrets,
@@ -103,7 +103,7 @@ impl SetUpdate {
             Self::Placement(name, _) => UpdateKey::Placement(name.clone()),
             Self::Work(key, _) => UpdateKey::Work(key.clone()),
             Self::OfflineClusters(_) => UpdateKey::OfflineClusters,
-            Self::PausedClusters(_) => UpdateKey::PausedClusters,
+            Self::Paused(cluster, _) => UpdateKey::Paused(cluster.clone()),
             Self::Dependencies(_) => UpdateKey::Dependencies,
             Self::Teams(_) => UpdateKey::Teams,
             Self::Secrets => UpdateKey::Secrets,

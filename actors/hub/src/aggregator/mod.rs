@@ -139,10 +139,7 @@ impl Handler<SetUpdate> for ReplicaSetAggregator {
             SetUpdate::Work(key, Some(facts)) if self.is_echo(&key, &facts) => return,
             SetUpdate::Work(key, facts) => self.work_changed(key, facts.map(|facts| *facts)),
             SetUpdate::OfflineClusters(clusters) => self.set.set_offline(clusters),
-            SetUpdate::PausedClusters(clusters) => {
-                self.paused = clusters;
-                self.update_pause();
-            }
+            SetUpdate::Paused(cluster, is_paused) => self.pause_changed(cluster, is_paused),
             SetUpdate::Dependencies(dependencies) => self.dependencies_changed(*dependencies),
             SetUpdate::Teams(teams) => self.teams_changed(teams),
             SetUpdate::Secrets => self.pinning.is_due = true,

@@ -144,7 +144,7 @@ pub struct ReplicaSetAggregator {
     pub(super) finalizer: FinalizerState,
     pub(super) revisions: Revisions,
     /// Clusters that are paused for all sets.
-    pub(super) paused: Arc<BTreeSet<ClusterName>>,
+    pub(super) paused: BTreeSet<ClusterName>,
     /// Fires at the end of the next soak or deadline.
     pub(super) requeue_timer: Timer,
     /// The time that `requeue_timer` was last set for.
@@ -205,7 +205,7 @@ impl ReplicaSetAggregator {
             retry_at: None,
             finalizer: FinalizerState::Idle,
             revisions: Revisions::default(),
-            paused: Arc::default(),
+            paused: BTreeSet::new(),
             requeue_timer: Timer::default(),
             requeue_at: None,
             presence_timer: Timer::default(),
@@ -392,13 +392,26 @@ impl ReplicaSetAggregator {
         }
     }
 
+    fn own_pause(&self) -> Pause {
+        let view = self.view.as_ref();
+        Pause::with_freeze(view.and_then(|view| view.metadata.annotations.as_ref()))
+    }
+
+    pub(super) fn pause_changed(&mut self, cluster: ClusterName, is_paused: bool) {
+        if is_paused {
+            self.paused.insert(cluster.clone());
+        } else {
+            self.paused.remove(&cluster);
+        }
+        let held = is_paused
+            || self.set.barred().contains(&cluster)
+            || self.own_pause().clusters.contains(&cluster);
+        self.set.set_cluster_pause(cluster, held);
+    }
+
     /// Combines the pause annotations of the set and of the clusters.
     pub(super) fn update_pause(&mut self) {
-        let annotations = self
-            .view
-            .as_ref()
-            .and_then(|view| view.metadata.annotations.as_ref());
-        let mut pause = Pause::with_freeze(annotations);
+        let mut pause = self.own_pause();
         pause
             .clusters
             .extend(self.paused.iter().chain(self.set.barred()).cloned());

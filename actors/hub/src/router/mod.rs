@@ -111,7 +111,7 @@ pub struct ReplicaSets {
     /// The error that prevents reading ManagedClusters.
     cluster_error: Option<String>,
     /// Clusters to which writes are paused.
-    paused: Arc<BTreeSet<ClusterName>>,
+    paused: BTreeSet<ClusterName>,
     /// Clusters whose agents are offline, and since when.
     offline: Arc<BTreeMap<ClusterName, Timestamp>>,
     /// Set for a while after `offline` was computed, so that changes in an outage are batched.
@@ -153,7 +153,7 @@ impl ReplicaSets {
             teams: None,
             secrets_watch: None,
             cluster_error: None,
-            paused: Arc::default(),
+            paused: BTreeSet::new(),
             offline: Arc::default(),
             offline_cooldown: Timer::default(),
             is_offline_stale: false,
@@ -245,8 +245,8 @@ impl ReplicaSets {
         if !self.offline.is_empty() {
             self.send(set, SetUpdate::OfflineClusters(Arc::clone(&self.offline)));
         }
-        if !self.paused.is_empty() {
-            self.send(set, SetUpdate::PausedClusters(Arc::clone(&self.paused)));
+        for cluster in self.paused.clone() {
+            self.send(set, SetUpdate::Paused(cluster, true));
         }
         self.unsynced.insert(set.clone());
     }
@@ -306,9 +306,7 @@ impl ReplicaSets {
         ctx: &mut Context<Self>,
     ) {
         // A pause has no cooldown, because it stops writes.
-        if is_paused != self.paused.contains(name) {
-            self.send_paused();
-        }
+        self.send_pause(name, is_paused);
         self.offline_changed(ctx);
     }
 
@@ -366,9 +364,19 @@ impl ReplicaSets {
     fn send_paused(&mut self) {
         let paused = self.clusters.values().filter(|cluster| cluster.paused);
         let paused: BTreeSet<ClusterName> = paused.map(|cluster| cluster.name.clone()).collect();
-        if paused != *self.paused {
-            self.paused = Arc::new(paused);
-            self.broadcast(&SetUpdate::PausedClusters(Arc::clone(&self.paused)));
+        for name in &paused ^ &self.paused {
+            self.send_pause(&name, paused.contains(&name));
+        }
+    }
+
+    fn send_pause(&mut self, name: &ClusterName, is_paused: bool) {
+        let has_changed = if is_paused {
+            self.paused.insert(name.clone())
+        } else {
+            self.paused.remove(name)
+        };
+        if has_changed {
+            self.broadcast(&SetUpdate::Paused(name.clone(), is_paused));
         }
     }
 
@@ -587,7 +595,9 @@ impl Supervised for ReplicaSets {
         fresh.clusters = std::mem::take(&mut self.clusters);
         fresh.values = std::mem::take(&mut self.values);
         fresh.offline = Arc::clone(&self.offline);
-        fresh.paused = Arc::clone(&self.paused);
+        fresh.paused = std::mem::take(&mut self.paused);
+        // No relist would repeat a pause that is still waiting there.
+        std::mem::swap(&mut fresh.outbox, &mut self.outbox);
         fresh.owners = std::mem::take(&mut self.owners);
         fresh.owners.synced = false;
         fresh.dependencies = std::mem::take(&mut self.dependencies);

@@ -1,8 +1,9 @@
 //! Keeps a set's indexes and counters current as its template, placements and works change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use muster_api::ClusterName;
 
 use super::counts::{Counts, PackedCounts};
@@ -12,6 +13,7 @@ use super::parts::Parts;
 use super::scheduling;
 use super::state::{Replan, ReplicaSet, Work};
 use super::sums::FeedbackSums;
+use super::unknown::Unknown;
 use super::work_key::WorkKey;
 
 impl ReplicaSet {
@@ -128,6 +130,17 @@ impl ReplicaSet {
         self.replan.get_or_insert(Replan::Clusters);
     }
 
+    /// Records which agents are offline and when they went offline. Their clusters count as
+    /// unknown.
+    pub fn set_offline(&mut self, offline: Arc<BTreeMap<ClusterName, Timestamp>>) {
+        self.unknown = Unknown::default();
+        for (cluster, since) in &*offline {
+            let counts = self.cluster_counts(cluster);
+            self.unknown.set(cluster, *since, counts);
+        }
+        self.offline = offline;
+    }
+
     /// Adds or updates a work.
     pub fn set_work(&mut self, key: WorkKey, mut facts: WorkFacts) {
         self.shapes.intern(&mut facts.report.shape);
@@ -235,7 +248,7 @@ impl ReplicaSet {
         std::mem::swap(&mut known.placement, &mut facts.placement);
         *known = facts;
         if changed {
-            self.measure_overlap(&key.cluster);
+            self.measure(&key.cluster);
         }
         None
     }
@@ -367,7 +380,7 @@ impl ReplicaSet {
                 }
             }
         }
-        self.measure_overlap(cluster);
+        self.measure(cluster);
     }
 
     /// Rebuilds all indexes and counters after a template change, and marks every cluster dirty.
@@ -433,8 +446,12 @@ impl ReplicaSet {
         Counts::merge(self.contributions(cluster))
     }
 
-    /// Recomputes how much a cluster is overcounted. Costs O(placements).
-    fn measure_overlap(&mut self, cluster: &str) {
+    /// Recomputes how much a cluster is overcounted or unknown. Costs O(placements).
+    fn measure(&mut self, cluster: &ClusterName) {
+        if let Some(since) = self.offline.get(cluster) {
+            let counts = self.cluster_counts(cluster);
+            self.unknown.set(cluster, *since, counts);
+        }
         if self.placements.len() < 2 {
             return;
         }

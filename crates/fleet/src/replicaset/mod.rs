@@ -49,6 +49,7 @@ mod snapshots;
 mod state;
 mod status_draft;
 mod sums;
+mod unknown;
 mod work_key;
 
 pub use actions::WorkAction;

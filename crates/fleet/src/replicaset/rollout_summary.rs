@@ -1,14 +1,13 @@
 //! Describes the progress of a rollout and what blocks it.
 
 use jiff::Timestamp;
-use muster_api::ClusterName;
 use muster_api::replicaset::RolloutStatus;
 
 use super::ReplicaSet;
 use super::gate_wait::{Wait, whole_seconds};
 use super::problems::one_line;
 use crate::blueprint::template_id;
-use crate::rollout::{Closed, MAX_WAVES, Rollout, RolloutPhase, Stopped, Tally};
+use crate::rollout::{Closed, MAX_WAVES, Rollout, Stopped, Tally};
 
 /// Rollout progress across all placements of a set.
 #[derive(Default)]
@@ -226,10 +225,9 @@ impl ReplicaSet {
         Some(text)
     }
 
-    /// Summarizes all rollouts. Costs O(placements + paused clusters).
+    /// Summarizes all rollouts. Costs O(placements).
     pub(super) fn rollout_summary(&self) -> RolloutSummary<'_> {
         let rollouts = || self.placements.values().filter_map(|p| p.rollout());
-        let held = self.pause.clusters.iter().map(ClusterName::as_str);
         let blocked = rollouts().filter_map(Rollout::blocked);
         let blocked = blocked.reduce(|(number, first), (more, _)| (number + more, first));
         let unrendered = self.unrendered.keys().next();
@@ -242,9 +240,7 @@ impl ReplicaSet {
             tally: self.tally(),
             paused: self.pause.all,
             paused_by: self.pause.annotation(),
-            held: held
-                .filter(|cluster| self.phase_of(cluster) == Some(RolloutPhase::Held))
-                .min(),
+            held: rollouts().filter_map(Rollout::first_held).min(),
             stopped: rollouts().find_map(Rollout::stopped),
             timed_out: rollouts()
                 .flat_map(Rollout::timed_out)

@@ -26,15 +26,22 @@ impl ReplicaSet {
             .collect();
         for cluster in changed {
             let held = self.pause.clusters.contains(&cluster);
-            for rollout in self
-                .placements
-                .values_mut()
-                .filter_map(|it| it.rollout_mut())
-            {
-                rollout.hold(&cluster, held);
-            }
-            self.dirty.insert(cluster);
+            self.set_cluster_pause(cluster, held);
         }
+    }
+
+    /// Pauses or resumes one cluster, without visiting the others.
+    pub fn set_cluster_pause(&mut self, cluster: ClusterName, held: bool) {
+        if held {
+            self.pause.clusters.insert(cluster.clone());
+        } else {
+            self.pause.clusters.remove(&cluster);
+        }
+        let placements = self.placements.values_mut();
+        for rollout in placements.filter_map(|it| it.rollout_mut()) {
+            rollout.hold(&cluster, held);
+        }
+        self.dirty.insert(cluster);
     }
 
     /// Sets the state of the sets on both sides of `dependsOn`. Costs O(clusters).

@@ -21,6 +21,7 @@ use super::parts::Parts;
 use super::problems::{ProblemIndex, WorkProblem};
 use super::removal::Removal;
 use super::sums::FeedbackSums;
+use super::unknown::Unknown;
 use super::work_key::WorkKey;
 use crate::rollout::{PlacedGates, Rollout};
 
@@ -100,6 +101,7 @@ pub struct ReplicaSet {
     pub(super) hub_state: HubState,
     /// Clusters with offline agents, and when each went offline.
     pub(super) offline: Arc<BTreeMap<ClusterName, Timestamp>>,
+    pub(super) unknown: Unknown,
     pub(super) pause: Pause,
     /// The clusters that the set's namespace may not use.
     pub(super) barred: BTreeSet<ClusterName>,
@@ -179,6 +181,7 @@ impl ReplicaSet {
             desired: 0,
             hub_state: HubState::default(),
             offline: Arc::default(),
+            unknown: Unknown::default(),
             pause: Pause::default(),
             barred: BTreeSet::new(),
             replan: None,
@@ -186,12 +189,6 @@ impl ReplicaSet {
             dirty: BTreeSet::new(),
             awaits_status: BTreeSet::new(),
         }
-    }
-
-    /// Records which agents are offline and when they went offline. Their clusters count as
-    /// unknown.
-    pub fn set_offline(&mut self, offline: Arc<BTreeMap<ClusterName, Timestamp>>) {
-        self.offline = offline;
     }
 
     /// Records the set's deletion state and write errors.

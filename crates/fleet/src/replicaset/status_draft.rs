@@ -12,10 +12,10 @@ use super::problems::one_line;
 use super::problems::{ProblemIndex, ProblemKind};
 use super::rollout_summary::{RolloutSummary, format_time};
 use super::sums::truncate;
+use super::unknown::Unknown;
 use super::{ReplicaSet, ResourceSum};
 use crate::rollout::Tally;
 
-use jiff::Timestamp;
 use muster_api::constants as names;
 use muster_api::replicaset::{ReplicaSetPhase, RolloutStatus};
 
@@ -164,7 +164,7 @@ impl ReplicaSet {
         let duplicates = in_placements - self.desired;
         let selected = selected.saturating_sub(u32::try_from(duplicates).unwrap_or(u32::MAX));
         let mut summary = summary(all, self.desired);
-        let unknown = self.unknown();
+        let unknown = &self.unknown;
         summary.available -= unknown.available;
         let deletion = self.hub_state.deleting.then(|| {
             let message = self.deletion_waits_for();
@@ -322,44 +322,12 @@ struct StatusBuilder<'a> {
     missing: Vec<&'a str>,
     /// The first invalid strategy or group index.
     plan_error: Option<String>,
-    unknown: OfflineClusters<'a>,
+    unknown: &'a Unknown,
     rollout: RolloutSummary<'a>,
     problems: &'a ProblemIndex,
     hub_errors: Option<String>,
     /// The deletion message, if the set is being deleted.
     deletion: Option<String>,
-}
-
-/// Clusters that have a work and an offline agent.
-#[derive(Default)]
-struct OfflineClusters<'a> {
-    number: usize,
-    /// Number of those whose last reported state was available.
-    available: u32,
-    /// The cluster that has been offline longest, and when it went offline.
-    longest: Option<(Timestamp, &'a str)>,
-}
-
-impl ReplicaSet {
-    /// Summarizes the offline clusters. Costs O(offline agents).
-    fn unknown(&self) -> OfflineClusters<'_> {
-        let mut unknown = OfflineClusters::default();
-        for (cluster, since) in &*self.offline {
-            let counts = self.cluster_counts(cluster);
-            if counts.total == 0 {
-                continue; // the cluster has no counted work
-            }
-            let candidate = (*since, cluster.as_str());
-            unknown.number += 1;
-            unknown.available += counts.available;
-            unknown.longest = Some(
-                unknown
-                    .longest
-                    .map_or(candidate, |longest| longest.min(candidate)),
-            );
-        }
-        unknown
-    }
 }
 
 impl StatusBuilder<'_> {
@@ -381,7 +349,7 @@ impl StatusBuilder<'_> {
             && self.rolled_out()
             && self.summary.available == self.summary.desired_total
             && self.summary.degraded == 0
-            && self.unknown.number == 0
+            && self.unknown.number() == 0
     }
 
     /// Returns a reason and message if a placement is missing or no cluster is selected.
@@ -429,8 +397,8 @@ impl StatusBuilder<'_> {
     /// Describes the offline agents, if any, starting with `unknown in N:`.
     fn offline_message(&self) -> Option<String> {
         // Use a timestamp rather than a duration to keep the message stable.
-        let (since, cluster) = self.unknown.longest?;
-        let number = self.unknown.number;
+        let (since, cluster) = self.unknown.longest()?;
+        let number = self.unknown.number();
         let others = match number - 1 {
             0 => String::new(),
             others => format!(" and {others} more"),

@@ -157,6 +157,8 @@ pub struct Rollout {
     stuck: u32,
     /// Number of clusters in any phase that failed to apply the template.
     apply_failures: u32,
+    /// Clusters in phase `Held`.
+    held: BTreeSet<ClusterName>,
     /// Clusters in flight, oldest first.
     in_flight: BTreeSet<(Timestamp, ClusterName)>,
     timers: BTreeSet<(Timestamp, ClusterName)>,
@@ -196,6 +198,7 @@ impl Rollout {
             tally: Tally::default(),
             stuck: 0,
             apply_failures: 0,
+            held: BTreeSet::new(),
             in_flight: BTreeSet::new(),
             timers: BTreeSet::new(),
         };
@@ -437,6 +440,11 @@ impl Rollout {
         first.map(|(since, cluster)| (*since, &**cluster))
     }
 
+    /// Returns the first cluster that is skipped because it is paused.
+    pub fn first_held(&self) -> Option<&str> {
+        self.held.first().map(ClusterName::as_str)
+    }
+
     /// Returns the clusters that timed out, ordered by stage and name.
     pub fn timed_out(&self) -> impl Iterator<Item = &str> {
         let failing = self.stages.iter().flat_map(|stage| &stage.failing);
@@ -594,6 +602,11 @@ impl Rollout {
             && let Some(since) = since
         {
             self.in_flight.insert((since, cluster.clone()));
+        }
+        if phase == RolloutPhase::Held {
+            self.held.insert(cluster.clone());
+        } else if before == RolloutPhase::Held {
+            self.held.remove(&cluster);
         }
         *self.tally.slot(before) -= 1;
         *self.tally.slot(phase) += 1;
