@@ -17,6 +17,8 @@ use muster_api::constants::{
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
 use muster_query::carrier;
+use muster_work::conditions::notes::EXTENSIONS;
+use muster_work::extensions;
 use muster_work::freeze::FROZEN_UNTIL_ANNOTATION;
 use muster_work::manifest::ParsedManifest;
 use serde_json::value::RawValue;
@@ -142,6 +144,12 @@ impl Work {
     pub(crate) fn request(&self) -> Option<Result<carrier::Request, String>> {
         self.set()
             .map_or_else(|| carrier::request(&self.spec), |_| None)
+    }
+
+    /// Tells the hub which annotations of its manifests this agent follows.
+    pub(crate) fn report_extensions(&self, status: &mut ManifestWorkStatus, now: Timestamp) {
+        let followed = extensions::followed(&self.spec, &self.labels);
+        EXTENSIONS.set(&mut status.conditions, &followed, self.generation, now);
     }
 
     /// Returns whether Helm's hook annotations order its manifests.

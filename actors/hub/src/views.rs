@@ -24,8 +24,9 @@ use muster_fleet::blueprint::Stamp;
 use muster_fleet::departures::is_unanswered;
 use muster_fleet::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
 use muster_fleet::rollout::WorkConditions;
-use muster_inspect::explain::{work_problem, work_wait};
+use muster_inspect::explain::{work_problem, work_unsupported, work_wait};
 use muster_work::apply::raw_spec_hash;
+use muster_work::extensions;
 use muster_work::feedback::is_truncated;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -233,6 +234,8 @@ impl OwnedWork {
             .get(names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY)
             .cloned()
             .unwrap_or_default();
+        let spec = work.spec.as_deref().map_or("", RawValue::get);
+        let ignored = extensions::ignored(spec, &labels, &work.status.conditions, generation);
         let facts = WorkFacts {
             placement,
             generation,
@@ -251,6 +254,7 @@ impl OwnedWork {
             conditions: WorkConditions::read(&work.status.conditions),
             problem: work_problem(&work.status.conditions, generation)
                 .or_else(|| work_wait(&work.status.conditions, generation))
+                .or_else(|| ignored.as_deref().map(work_unsupported))
                 .map(Arc::new),
             report: report(work.status),
         };

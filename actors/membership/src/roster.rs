@@ -45,6 +45,8 @@ pub struct Entry {
     pub last_seen: Option<Timestamp>,
     /// The agent's version.
     pub agent_version: Option<String>,
+    /// Whether the agent is of an earlier release than this program.
+    pub behind: bool,
     /// The key ID of the CA that signed the agent's certificate.
     pub certificate_issuer: Option<String>,
     /// When that certificate expires.
@@ -79,6 +81,8 @@ impl Entry {
         let annotation = |key| names::annotation(&lease.metadata, key);
         self.last_seen = liveness::renewed(lease).filter(|_| self.joined);
         self.agent_version = annotation(names::AGENT_VERSION).map(str::to_owned);
+        let release = annotation(names::AGENT_RELEASE).and_then(|it| it.parse().ok());
+        self.behind = self.agent_version.is_some() && release < Some(names::RELEASE);
         self.certificate_issuer = annotation(names::CERTIFICATE_ISSUER).map(str::to_owned);
         self.certificate_expiry =
             annotation(names::CERTIFICATE_EXPIRY).and_then(|time| time.parse().ok());

@@ -13,6 +13,7 @@ pub mod dry_run;
 pub mod event_draft;
 pub mod execute_as;
 pub mod executor;
+pub mod extensions;
 pub mod feedback;
 pub mod finished_works;
 pub mod freeze;

@@ -18,7 +18,7 @@ pub const ADOPTED: &str = "adopted";
 /// Annotation on a record that the agent deletes: the [`Cause`].
 pub const CAUSE_ANNOTATION: &str = "muster.dev/deletion-cause";
 
-const HELM_POLICY_ANNOTATION: &str = "helm.sh/resource-policy";
+pub(crate) const HELM_POLICY_ANNOTATION: &str = "helm.sh/resource-policy";
 
 /// Why an object is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

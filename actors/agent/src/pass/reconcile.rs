@@ -255,6 +255,7 @@ async fn apply_and_report(
         let compose = |before: &_| {
             let mut status = work_status::compose(before, &reports, generation, now);
             prune::report(&memory.pruning, &mut status, generation);
+            work.report_extensions(&mut status, now);
             status
         };
         let refused = &mut memory.refused;

@@ -73,6 +73,7 @@ impl Heartbeat {
         lease.spec.get_or_insert_default().renew_time = Some(MicroTime(now));
         let mut annotate = |key: &str, value| lease.annotations_mut().insert(key.to_owned(), value);
         annotate(names::AGENT_VERSION, env!("CARGO_PKG_VERSION").to_owned());
+        annotate(names::AGENT_RELEASE, names::RELEASE.to_string());
         if let Some(certificate) = certificate {
             annotate(names::CERTIFICATE_ISSUER, certificate.issuer_key_id());
             annotate(names::CERTIFICATE_EXPIRY, certificate.not_after.to_string());

@@ -62,7 +62,7 @@ impl ReplicaSet {
             let overdue = "it did not succeed within progressDeadline";
             let cause = match (self.unrendered.get(stopped.first), problem) {
                 (Some(error), _) => one_line(error),
-                (None, Some(it)) if it.kind == ProblemKind::Waiting => {
+                (None, Some(it)) if it.kind >= ProblemKind::Waiting => {
                     format!("{overdue}: {}", it.text)
                 }
                 (None, Some(it)) => it.text.to_string(),

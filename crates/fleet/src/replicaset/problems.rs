@@ -23,9 +23,11 @@ pub enum ProblemKind {
     NotAvailable,
     /// An object or a hook is not ready yet.
     Waiting,
+    /// The work needs more than its agent can do.
+    Unsupported,
 }
 
-/// Formats as `failed`, `degraded`, `not available` or `waiting`.
+/// Formats as `failed`, `degraded`, `not available`, `waiting` or `unsupported`.
 impl fmt::Display for ProblemKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -33,6 +35,7 @@ impl fmt::Display for ProblemKind {
             Self::Degraded => "degraded",
             Self::NotAvailable => "not available",
             Self::Waiting => "waiting",
+            Self::Unsupported => "unsupported",
         })
     }
 }

@@ -384,8 +384,8 @@ impl StatusBuilder<'_> {
 
     /// Describes the first cluster with each kind of problem.
     fn first_problems(&self) -> String {
-        use ProblemKind::{Degraded, Failed, NotAvailable, Waiting};
-        [Failed, Degraded, NotAvailable, Waiting]
+        use ProblemKind::{Degraded, Failed, NotAvailable, Unsupported, Waiting};
+        [Failed, Degraded, NotAvailable, Waiting, Unsupported]
             .into_iter()
             .filter_map(|kind| Some((kind, self.problems.first(kind)?)))
             .fold(String::new(), |mut text, (kind, (cluster, problem))| {
@@ -403,7 +403,7 @@ impl StatusBuilder<'_> {
             0 => String::new(),
             others => format!(" and {others} more"),
         };
-        let since = format_time(since);
+        let since = format_time(*since);
         Some(format!(
             "unknown in {number}: the agent of {cluster}{others} has been offline since {since}"
         ))

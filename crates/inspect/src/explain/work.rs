@@ -97,6 +97,12 @@ pub fn work_problem(all: &[Condition], generation: i64) -> Option<WorkProblem> {
     Some(WorkProblem::new(kind, &verdict.reason, &verdict.message))
 }
 
+/// Returns the problem of a work whose agent has ignored these annotations.
+pub fn work_unsupported(annotations: &str) -> WorkProblem {
+    let message = format!("its agent ignores {annotations}, so upgrade the agent");
+    WorkProblem::new(ProblemKind::Unsupported, "AgentTooOld", &message)
+}
+
 /// Returns the object or hook that a work waits for at this generation, if its agent has named one.
 pub fn work_wait(all: &[Condition], generation: i64) -> Option<WorkProblem> {
     let waits = all.iter().find(|it| {

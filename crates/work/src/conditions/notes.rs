@@ -35,8 +35,13 @@ pub const PRUNING_DEFERRED: Note = Note {
     type_: "PruningDeferred",
     reason: "NotHealthyYet",
 };
+/// Of a work: the [annotations](crate::extensions) that its agent follows.
+pub const EXTENSIONS: Note = Note {
+    type_: "Extensions",
+    reason: "AnnotationsFollowed",
+};
 
-/// Returns whether a condition is one of these.
+/// Returns whether a condition is one of these, and worth a warning.
 pub fn is_note(condition: &Condition) -> bool {
     let all = [WARNING, CONTESTED, KEPT, PRUNING_DEFERRED];
     all.iter().any(|note| note.is(condition))

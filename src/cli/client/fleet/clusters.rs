@@ -67,6 +67,8 @@ fn row(entry: Entry) -> [String; 10] {
     } else {
         Some(format!("pending: {}", entry.pending_requests.join(", ")))
     };
+    let behind = entry.behind.then(|| "agent is behind".to_owned());
+    let note = note.into_iter().chain(behind).reduce(|a, b| a + "; " + &b);
     [
         Some(entry.name),
         Some(entry.accepted.to_string()),

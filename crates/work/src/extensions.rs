@@ -1,0 +1,71 @@
+//! Annotations in manifests that OCM's agent and earlier releases ignore.
+//!
+//! An agent names those that it has followed in a condition of the work. That reaches the hub over
+//! every driver, and does not depend on who has registered the cluster.
+
+use std::collections::BTreeMap;
+
+use muster_api::Condition;
+use muster_api::conditions::is_true_for;
+use muster_api::constants::{HOOKS_LABEL, KEEP_ANNOTATION, RECREATE_ANNOTATION, WORK_APPLIED};
+
+use crate::conditions::notes::EXTENSIONS;
+use crate::removal::HELM_POLICY_ANNOTATION;
+
+const SEPARATOR: &str = ", ";
+
+/// Returns those that are keys in a spec, which is compact JSON.
+fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
+    let hook = labels.contains_key(HOOKS_LABEL).then_some("helm.sh/hook");
+    let all = [KEEP_ANNOTATION, HELM_POLICY_ANNOTATION, RECREATE_ANNOTATION];
+    let is_key = |key: &&str| spec.contains(&format!("\"{key}\":"));
+    all.into_iter().chain(hook).filter(is_key).collect()
+}
+
+/// Returns the message of [`EXTENSIONS`] for a work.
+pub fn followed(spec: &str, labels: &BTreeMap<String, String>) -> String {
+    used(spec, labels).join(SEPARATOR)
+}
+
+/// Names the annotations that a work's agent has ignored when it applied this generation.
+pub fn ignored(
+    spec: &str,
+    labels: &BTreeMap<String, String>,
+    conditions: &[Condition],
+    generation: i64,
+) -> Option<String> {
+    if !is_true_for(conditions, WORK_APPLIED, generation) {
+        return None;
+    }
+    let note = EXTENSIONS.find(conditions);
+    let note = note.filter(|it| it.observed_generation == Some(generation));
+    let followed = note.map_or("", |it| &it.message);
+    let mut ignored = used(spec, labels);
+    ignored.retain(|key| !followed.split(SEPARATOR).any(|it| it == *key));
+    (!ignored.is_empty()).then(|| ignored.join(SEPARATOR))
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+    use serde_json::json;
+
+    use super::*;
+    use crate::conditions::{Status, new};
+
+    #[test]
+    fn an_annotation_is_ignored_unless_the_agent_names_it_at_this_generation() {
+        let (now, none) = (Timestamp::UNIX_EPOCH, BTreeMap::new());
+        let text = json!({RECREATE_ANNOTATION: "true"}).to_string();
+        let spec =
+            json!({KEEP_ANNOTATION: "true", "helm.sh/hook": "test", "data": text}).to_string();
+        let mut all = vec![new(WORK_APPLIED, Status::True, "R", "", Some(2), now)];
+        assert_eq!(ignored(&spec, &none, &all, 3), None, "not applied yet");
+        for (generation, expected) in [(1, Some(KEEP_ANNOTATION)), (2, None)] {
+            EXTENSIONS.set(&mut all, &followed(&spec, &none), generation, now);
+            assert_eq!(ignored(&spec, &none, &all, 2).as_deref(), expected);
+        }
+        let hooks = [(HOOKS_LABEL.to_owned(), "Helm".to_owned())].into();
+        assert_eq!(ignored(&spec, &hooks, &all, 2).unwrap(), "helm.sh/hook");
+    }
+}
