@@ -12,8 +12,8 @@
 //!
 //! A lease may guard one component: the actors of a hub on Kubernetes, or the clusters and agents
 //! of an agent-only process. [`Runtime::run`] starts it once the lease is acquired. The process
-//! reports ready while it waits, so that a rolling update does not deadlock. The lease is released
-//! after all other actors have stopped.
+//! reports ready while it waits, so that a rolling update does not deadlock; an agent first has to
+//! reach its hub. The lease is released after all other actors have stopped.
 //!
 //! A hub on a shared store keeps serving its API when it loses the lease, and competes again.
 //!
@@ -32,6 +32,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::agents::Agents;
+use super::checks::reach_hub;
 use super::context::Context;
 use super::events::Links;
 use super::hub::Hub;
@@ -88,7 +89,8 @@ pub struct Runtime {
     waiting: Option<Waiting>,
     /// The lease of a hub on a shared store.
     election: Option<LeaseSettings>,
-    /// Keeps such a hub from being ready before it has looked for the others.
+    /// Keeps such a hub from being ready before it has looked for the others, and an agent on standby
+    /// before it has reached its hub.
     joining: Option<StreamHealth>,
 }
 
@@ -169,7 +171,10 @@ impl Runtime {
             }
             (Some(hub), None) => hub.start_controllers(),
             (Some(_), Some(_)) => self.waiting = Some(Waiting::Controllers),
-            (None, Some(_)) => self.waiting = Some(Waiting::Agents),
+            (None, Some(_)) => {
+                self.waiting = Some(Waiting::Agents);
+                self.joining = Some(self.context.health.stream("agent/standby"));
+            }
             (None, None) => {}
         }
         let agents_wait = self.waiting == Some(Waiting::Agents);
@@ -190,11 +195,28 @@ impl Runtime {
             .await
     }
 
+    /// Waits until the agents' lease is acquired. Returns `false` if it never will be.
+    async fn stand_by(
+        &mut self,
+        settings: &watch::Receiver<Settings>,
+        health: StreamHealth,
+    ) -> bool {
+        let settings = settings.borrow().clone();
+        tokio::select! {
+            is_acquired = acquired(&mut self.lease) => is_acquired,
+            never = reach_hub(&settings, health) => match never {},
+        }
+    }
+
     /// Starts the component that waits for the lease and forwards changed settings to the agents.
     /// Returns why the process must exit. It may never return.
     pub async fn run(&mut self, mut settings: watch::Receiver<Settings>) -> RunError {
         let waiting = self.waiting.take();
-        if waiting == Some(Waiting::Agents) && acquired(&mut self.lease).await {
+        let standby = self.joining.take_if(|_| waiting == Some(Waiting::Agents));
+        if let Some(health) = standby
+            && Box::pin(self.stand_by(&settings, health)).await
+        {
+            let _starting = self.context.health.stream("start");
             // The settings may have changed during the wait.
             let settings = settings.borrow_and_update().clone();
             if let Err(error) = self.start_agents(&settings).await {

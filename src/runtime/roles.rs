@@ -17,7 +17,7 @@ impl Roles {
         matches!(self, Self::HubAndAgents | Self::Hub)
     }
 
-    pub(super) const fn agents(self) -> bool {
+    pub(crate) const fn agents(self) -> bool {
         matches!(self, Self::HubAndAgents | Self::Agents)
     }
 }

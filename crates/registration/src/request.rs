@@ -1,5 +1,7 @@
 //! The CertificateSigningRequest of an agent.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::certificates::v1::{
@@ -10,6 +12,25 @@ use muster_api::conditions::TRUE;
 use muster_pki::{Key, PkiError, SigningRequest};
 
 use crate::names;
+
+/// A hub that takes longer to sign an approved request has no signer.
+pub const SIGNING_TIME: Duration = Duration::from_secs(60);
+/// What to do about such a hub.
+pub const WITHOUT_SIGNER: &str = "if it signs no client certificates, as on EKS, give each agent a service account token instead: see deploy/kustomize/hub-agent-access";
+
+/// Returns when a request was approved, if it still waits for its certificate.
+pub fn unsigned_since(request: &CertificateSigningRequest) -> Option<Timestamp> {
+    let status = request.status.as_ref()?;
+    if status.certificate.is_some() || State::of(request) != State::Approved {
+        return None;
+    }
+    let conditions = status.conditions.iter().flatten();
+    let times = conditions.flat_map(|it| &it.last_update_time);
+    times
+        .chain(&request.metadata.creation_timestamp)
+        .map(|it| it.0)
+        .max()
+}
 
 /// The decision on a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use super::demand::Demand;
 use super::machine::check_route;
+use super::other_agents;
 use super::report::Report;
 use super::server::{Right, Server};
 use crate::runtime::agents::work_drivers::kube_driver;
@@ -61,6 +62,11 @@ pub(crate) async fn check_agents(settings: &Settings, has_hub: bool, report: &mu
             Box::pin(check_hub(settings, cluster, report)).await;
         }
     }
+    check_bus(settings, report).await;
+}
+
+/// Checks that the broker or the gRPC server accepts connections.
+pub(super) async fn check_bus(settings: &Settings, report: &mut Report) {
     let (name, hint, address) = match settings.transport.driver {
         Driver::Mqtt => (
             "broker",
@@ -127,6 +133,9 @@ async fn check_spoke(cluster: &Cluster, report: &mut Report) {
                 hint,
             );
         }
+        let others = other_agents::check(&server.client, &cluster.name, server.report);
+        let result = timeout(CONNECT_TIMEOUT, Box::pin(others)).await;
+        report.finished(format_args!("{}: other agents", cluster.name), result);
     }
 }
 

@@ -10,6 +10,7 @@ use muster_membership::roster::{self, Entry};
 use muster_registration::rbac::CLUSTER_GROUP as CLUSTER;
 use muster_workclient::api_text::text;
 
+use super::controllers::{check_resolver, check_signer};
 use super::demand::Demand;
 use super::report::{Report, some_of};
 use super::server::{Right, Server};
@@ -62,9 +63,11 @@ const WARNINGS: [Problem; 4] = [
     (
         "another version of muster",
         |it| {
-            it.agent_version
-                .as_ref()
-                .is_some_and(|version| version != env!("CARGO_PKG_VERSION"))
+            it.behind
+                || it
+                    .agent_version
+                    .as_ref()
+                    .is_some_and(|version| version != env!("CARGO_PKG_VERSION"))
         },
         "muster clusters -o wide lists the versions",
     ),
@@ -105,6 +108,12 @@ pub(crate) async fn check_hub(client: Client, settings: Option<&Settings>, repor
         Ok(Err(error)) => report.warn("clusters", text(&error), hint),
         Err(elapsed) => report.warn("clusters", elapsed, "check the server's log"),
     }
+    let resolver = Box::pin(check_resolver(&client, settings, report));
+    let result = tokio::time::timeout(ROSTER_TIMEOUT, resolver).await;
+    report.finished("placements", result);
+    let signer = Box::pin(check_signer(&client, report));
+    let result = tokio::time::timeout(ROSTER_TIMEOUT, signer).await;
+    report.finished("certificates", result);
     if let Some(demand) = Demand::read(Api::all(client), "works", report).await {
         demand.check_watches("watches", report);
         let embedded = settings

@@ -2,7 +2,9 @@
 
 use std::fmt::Display;
 
+use muster_workclient::api_text::text;
 use serde::Serialize;
+use tokio::time::error::Elapsed;
 
 /// A list in a message is cut after this many names.
 const MAX_NAMES: usize = 10;
@@ -58,10 +60,30 @@ impl Report {
         self.add(name, Status::Failed, message, hint);
     }
 
+    /// Warns if a check that needs requests could not finish.
+    pub(super) fn finished(
+        &mut self,
+        name: impl Display,
+        result: Result<kube::Result<()>, Elapsed>,
+    ) {
+        let error = match result {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => text(&error),
+            Err(elapsed) => elapsed.to_string(),
+        };
+        self.warn(name, format_args!("not checked: {error}"), "");
+    }
+
     /// Returns the number of failed checks, and of all checks. Warnings do not count as failed.
     pub(crate) fn failures(&self) -> (usize, usize) {
         let failed = self.checks.iter().filter(|it| it.status == Status::Failed);
         (failed.count(), self.checks.len())
+    }
+
+    /// Returns the first check that has failed.
+    pub(super) fn first_failure(&self) -> Option<String> {
+        let failed = self.checks.iter().find(|it| it.status == Status::Failed)?;
+        Some(format!("{}: {}", failed.name, failed.message))
     }
 
     /// Returns a line for each finding, and one for each hint.

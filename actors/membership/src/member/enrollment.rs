@@ -19,7 +19,7 @@ use muster_registration::request::{self, State};
 use muster_registration::{names, validity};
 use muster_workclient::api_text::{text, with_cause};
 use muster_workqueue::{Backoff, BackoffPolicy};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::probe::probe;
@@ -67,6 +67,9 @@ pub enum EnrollmentError {
     /// The request was denied, or the signer failed.
     #[error("the hub refused CertificateSigningRequest {0}; delete it there to try again")]
     Refused(String),
+    /// The hub has no signer for client certificates, as on Amazon EKS.
+    #[error("the hub has approved CertificateSigningRequest {0}, but issues no certificate; {hint}", hint = request::WITHOUT_SIGNER)]
+    NotIssued(String),
     /// The agent adds no request to those that already wait.
     #[error(
         "{MAX_PENDING} CertificateSigningRequests of this cluster are pending; delete them on the hub"
@@ -326,6 +329,7 @@ impl Enrollment {
         let mut wanted = request::new(&name, cluster, &agent, &key)?;
         wanted.spec.expiration_seconds = self.certificate_lifetime.map(seconds);
         let mut polling = Backoff::new(POLLING);
+        let mut approved = None;
         let pem = loop {
             match requests.get_opt(&name).await? {
                 None => {
@@ -337,6 +341,11 @@ impl Enrollment {
                 }
                 Some(found) if State::of(&found) == State::Refused => {
                     return Err(EnrollmentError::Refused(name));
+                }
+                Some(found) if request::unsigned_since(&found).is_some() => {
+                    if approved.get_or_insert_with(Instant::now).elapsed() > request::SIGNING_TIME {
+                        return Err(EnrollmentError::NotIssued(name));
+                    }
                 }
                 Some(found) => match found.status.and_then(|status| status.certificate) {
                     Some(certificate) => break certificate.0,
