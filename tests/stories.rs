@@ -39,6 +39,7 @@ mod stories {
     pub(crate) mod teams;
     pub(crate) mod test_bed;
     pub(crate) mod tools;
+    pub(crate) mod upgrading;
     pub(crate) mod watch_rules;
     pub(crate) mod watching;
 }
@@ -48,6 +49,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let slow = support::runs_all().then(|| {
         [
             stories::benches::stories(),
+            stories::installing::artifacts::stories(),
             stories::installing::image::stories(),
             stories::soak::stories(),
             stories::installing::systemd::stories(),
@@ -60,6 +62,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::networks::stories(),
         stories::teams::stories(),
         stories::queries::stories(),
+        stories::upgrading::stories(),
         stories::living::stories(),
         stories::health::stories(),
         stories::rollouts::selection::stories(),
@@ -73,6 +76,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::clients::stories(),
         stories::tools::commands::stories(),
         stories::conformance::stories(),
+        stories::installing::crd_updates::stories(),
         stories::installing::crds::stories(),
         stories::tools::dashboard::stories(),
         stories::tools::demo::stories(),

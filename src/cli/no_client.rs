@@ -8,7 +8,7 @@ use clap::{Command, Subcommand};
 use crate::features::Feature;
 use muster_ctl::exit::{USAGE_ERROR, fail};
 
-const OTHER_NAMES: [&str; 23] = [
+const OTHER_NAMES: [&str; 25] = [
     "accept",
     "apply",
     "backup",
@@ -32,6 +32,8 @@ const OTHER_NAMES: [&str; 23] = [
     "store",
     "team",
     "token",
+    "uninstall",
+    "upgrade",
 ];
 
 // Accepts every client command with any arguments, so that the error can name the feature.

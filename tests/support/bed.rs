@@ -49,6 +49,8 @@ pub(crate) struct Setup<'a> {
     /// More settings as dotted keys, such as `agent.eviction_grace = '5s'`.
     pub(crate) hub_settings: &'a str,
     pub(crate) agent_settings: &'a str,
+    /// Another build of the program, for the hub and the agents.
+    pub(crate) program: Option<&'a Path>,
 }
 
 impl From<Driver> for Setup<'_> {
@@ -73,6 +75,8 @@ pub(crate) struct Bed {
     pub(crate) hub_settings: String,
     /// What [`Setup::agent_settings`] adds to agents that start from now on.
     pub(crate) agent_settings: String,
+    /// The build of the processes that start from now on, if not this one.
+    pub(crate) program: Option<PathBuf>,
     agents: BTreeMap<String, Muster>,
     hub: Option<Muster>,
     hub_file: PathBuf,
@@ -147,6 +151,7 @@ impl Bed {
                 setup.hub_settings
             ),
             agent_settings: setup.agent_settings.to_owned(),
+            program: setup.program.map(Path::to_owned),
             agents: BTreeMap::new(),
             hub: None,
             hub_file,
@@ -179,7 +184,9 @@ impl Bed {
     /// Starts the hub on the same ports and data as before, and waits until it is ready.
     pub(crate) async fn start_hub(&mut self) -> Result<()> {
         let dir = self.dir.join("hub");
-        self.hub = Some(Muster::start(&dir, "hub", &self.hub_settings).await?);
+        self.hub = Some(
+            Muster::start_build(self.program.as_deref(), &dir, "hub", &self.hub_settings).await?,
+        );
         Ok(())
     }
 
@@ -227,7 +234,13 @@ impl Bed {
             self.driver.name(),
             self.agent_settings
         );
-        let agent = Muster::start(&self.dir.join(cluster), "agent", &settings).await?;
+        let agent = Muster::start_build(
+            self.program.as_deref(),
+            &self.dir.join(cluster),
+            "agent",
+            &settings,
+        )
+        .await?;
         self.agents.insert(cluster.to_owned(), agent);
         Ok(())
     }

@@ -32,6 +32,16 @@ impl Muster {
         Self::start_with(dir, role, config, &[]).await
     }
 
+    /// [`Self::start`] with another build of the program, if one is given.
+    pub(crate) async fn start_build(
+        program: Option<&Path>,
+        dir: &Path,
+        role: &str,
+        config: &str,
+    ) -> Result<Self> {
+        Self::start_until(dir, role, config, (program, &[], &[]), is_ready).await
+    }
+
     /// [`Self::start`] with further flags.
     pub(crate) async fn start_with(
         dir: &Path,
@@ -39,7 +49,7 @@ impl Muster {
         config: &str,
         flags: &[OsString],
     ) -> Result<Self> {
-        Self::start_until(dir, role, config, (&[], flags), is_ready).await
+        Self::start_until(dir, role, config, (None, &[], flags), is_ready).await
     }
 
     /// [`Self::start`] through `env` with these arguments, if there are any.
@@ -49,19 +59,19 @@ impl Muster {
         role: &str,
         config: &str,
     ) -> Result<Self> {
-        Self::start_until(dir, role, config, (env, &[]), is_ready).await
+        Self::start_until(dir, role, config, (None, env, &[]), is_ready).await
     }
 
     /// Like [`Self::start`], but waits only until the process responds.
     pub(crate) async fn start_unready(dir: &Path, role: &str, config: &str) -> Result<Self> {
-        Self::start_until(dir, role, config, (&[], &[]), |_, _| true).await
+        Self::start_until(dir, role, config, (None, &[], &[]), |_, _| true).await
     }
 
     async fn start_until(
         dir: &Path,
         role: &str,
         config: &str,
-        (env, flags): (&[OsString], &[OsString]),
+        (program, env, flags): (Option<&Path>, &[OsString], &[OsString]),
         ready: impl Fn(u16, &str) -> bool + Copy,
     ) -> Result<Self> {
         std::fs::create_dir_all(dir)?;
@@ -75,7 +85,7 @@ impl Muster {
                 std::fs::write(&file, config)?;
                 let mut args: Vec<OsString> = vec![role.into(), "--config".into(), file.into()];
                 args.extend_from_slice(flags);
-                let mut program = Path::new(PROGRAM);
+                let mut program = program.unwrap_or(Path::new(PROGRAM));
                 if !env.is_empty() {
                     args = [env, &[program.into()], &args].concat();
                     program = Path::new("env");

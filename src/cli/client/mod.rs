@@ -6,6 +6,7 @@ mod init;
 mod kubeconfig;
 mod manual;
 mod store;
+mod uninstall;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -13,7 +14,9 @@ use std::process::ExitCode;
 use clap::{Command, Subcommand};
 
 pub(super) use muster_ctl::commands::completion::complete;
-use muster_ctl::commands::{apply, completion, delete, diff, explain, get, live, rollout, status};
+use muster_ctl::commands::{
+    apply, completion, delete, diff, explain, get, live, rollout, status, upgrade,
+};
 use muster_ctl::output;
 
 use self::crds::CrdSet;
@@ -35,6 +38,11 @@ pub(super) enum ClientCommand {
     Clusters(fleet::clusters::ClustersArgs),
     /// Take a cluster out of the fleet, together with its works.
     Detach(fleet::detach::DetachArgs),
+    /// Upgrade the fleet's agents.
+    #[command(subcommand)]
+    Upgrade(upgrade::UpgradeCommand),
+    /// Remove an agent or a hub from Kubernetes. Workloads keep running.
+    Uninstall(uninstall::UninstallArgs),
     /// Give a team a namespace, some clusters, and its own rights on them.
     #[command(subcommand)]
     Team(fleet::team::TeamCommand),
@@ -129,6 +137,8 @@ impl ClientCommand {
             Self::Accept(args) => args.run(),
             Self::Clusters(args) => args.run(),
             Self::Detach(args) => args.run(),
+            Self::Upgrade(command) => command.run(),
+            Self::Uninstall(args) => args.run(),
             Self::Team(command) => command.run(),
             Self::Store(StoreCommand::NewEpoch(args)) => args.run(),
             Self::Ca(command) => command.run(),

@@ -14,4 +14,5 @@ mod proposal;
 pub mod rollout;
 pub mod set;
 pub mod status;
+pub mod upgrade;
 mod wrap;

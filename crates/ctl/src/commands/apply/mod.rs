@@ -1,6 +1,6 @@
 //! `muster apply`: from rendered manifests to a set on the hub.
 
-mod write;
+pub(super) mod write;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -109,6 +109,6 @@ impl ApplyArgs {
             return printed;
         }
         // If the pipe is closed, the rollout's state decides about the exit code.
-        interruptible(rollout::wait(self.set, self.timeout.unwrap_or_default())).await
+        interruptible(rollout::wait(&target, self.timeout.unwrap_or_default())).await
     }
 }

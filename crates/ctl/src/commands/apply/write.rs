@@ -37,7 +37,10 @@ fn patch(dry_run: bool) -> PatchParams {
 }
 
 /// Has the hub validate the set without storing it. Options that its CRD prunes become annotations.
-pub(super) async fn check(target: &Target, proposal: &mut Proposal) -> Result<(), CommandError> {
+pub(in crate::commands) async fn check(
+    target: &Target,
+    proposal: &mut Proposal,
+) -> Result<(), CommandError> {
     let existing = proposal.existing.as_ref();
     if existing.is_some_and(|it| it.metadata.deletion_timestamp.is_some()) {
         return Err(target.refused("it is being deleted; apply again once it is gone"));
@@ -55,7 +58,7 @@ pub(super) async fn check(target: &Target, proposal: &mut Proposal) -> Result<()
 }
 
 /// Returns what has happened to the set, in kubectl's words.
-pub(super) async fn write(
+pub(in crate::commands) async fn write(
     target: &Target,
     proposal: &Proposal,
 ) -> Result<&'static str, CommandError> {

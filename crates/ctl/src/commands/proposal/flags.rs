@@ -28,7 +28,7 @@ pub(crate) struct FileArgs {
 }
 
 /// What to change in the set. Whatever is absent stays as it is.
-#[derive(Debug, Default, PartialEq, Args)]
+#[derive(Debug, Clone, Default, PartialEq, Args)]
 pub(crate) struct SetFlags {
     /// Namespace on the clusters for objects without one. It is created if it is missing.
     #[arg(long, value_name = "NAMESPACE", value_parser = namespace)]
@@ -102,6 +102,31 @@ enum FailureAction {
 }
 
 impl SetFlags {
+    /// Adds the defaults of `muster upgrade agents`.
+    pub(crate) fn for_agents(mut self, is_new: bool) -> Self {
+        if is_new {
+            self.all_clusters = self.placements.is_empty() && self.selector.is_none();
+            self.target_namespace
+                .get_or_insert_with(|| "muster-agent".to_owned());
+        }
+        self.on_failure.get_or_insert(FailureAction::Rollback);
+        self.no_create_namespace = true;
+        self
+    }
+
+    /// Returns the flags for a revision that changes nothing in the same clusters.
+    pub(crate) fn at_once(&self) -> Self {
+        Self {
+            target_namespace: self.target_namespace.clone(),
+            no_create_namespace: self.no_create_namespace,
+            placements: self.placements.clone(),
+            selector: self.selector.clone(),
+            all_clusters: self.all_clusters,
+            on_failure: Some(FailureAction::Wait),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn changes(&self) -> Changes {
         let everything = self.all_clusters.then(LabelSelector::default);
         let selector = self.selector.clone().or(everything);

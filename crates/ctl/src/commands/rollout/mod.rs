@@ -55,14 +55,8 @@ pub enum RolloutCommand {
 }
 
 /// Does what `muster rollout status` does.
-pub(super) async fn wait(set: SetArgs, timeout: Duration) -> Result<(), CommandError> {
-    let args = StatusArgs {
-        set,
-        watch: true,
-        timeout,
-        output: None,
-    };
-    progress::run(&args).await
+pub(super) async fn wait(target: &Target, timeout: Duration) -> Result<(), CommandError> {
+    progress::show(target, true, timeout, None).await
 }
 
 impl RolloutCommand {

@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal;
 use std::pin::pin;
+use std::time::Duration;
 
 use futures::StreamExt;
 use kube::runtime::{WatchStreamExt, watcher};
@@ -20,19 +21,27 @@ use crate::table::table;
 
 pub(super) async fn run(args: &StatusArgs) -> Result<(), CommandError> {
     let target = Target::open(&args.set).await?;
-    let mut printer = Printer::new(args.output);
-    let followed = follow(&target, args.watch, &mut printer);
-    let result = if args.timeout.is_zero() {
+    show(&target, args.watch, args.timeout, args.output).await
+}
+
+pub(super) async fn show(
+    target: &Target,
+    watch: bool,
+    timeout: Duration,
+    output: Option<Output>,
+) -> Result<(), CommandError> {
+    let mut printer = Printer::new(output);
+    let followed = follow(target, watch, &mut printer);
+    let result = if timeout.is_zero() {
         followed.await
     } else {
-        let limited = tokio::time::timeout(args.timeout, followed).await;
+        let limited = tokio::time::timeout(timeout, followed).await;
         limited.unwrap_or_else(|_| {
             let seen = printer.line.as_deref();
             let seen = seen.map_or_else(
                 || format!("{target}: no status received"),
                 ToOwned::to_owned,
             );
-            let timeout = args.timeout;
             Err(CommandError::Incomplete(format!(
                 "not done after {timeout:?}: {seen}"
             )))
@@ -44,7 +53,7 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), CommandError> {
         .map_or(Progress::Unseen, Progress::from_set);
     result
         .and(printer.close())
-        .map_err(|error| keep_verdict(error, progress, args.watch))
+        .map_err(|error| keep_verdict(error, progress, watch))
 }
 
 /// Keeps a closed pipe from turning a failed or awaited rollout into exit code 0.

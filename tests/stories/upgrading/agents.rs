@@ -1,0 +1,115 @@
+//! `muster upgrade agents`. The pods run no containers, so the bed's agent stands in for them.
+
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use crate::stories::rollouts::rollout::deployment;
+use crate::support::bed::{Bed, EDGE};
+use crate::support::docs::{Shell, section};
+use crate::support::live::LIMIT;
+use crate::support::muster::Muster;
+use crate::support::{Driver, Servers, Story, eventually};
+
+pub(super) fn stories() -> Vec<Story> {
+    let mut all = once![a_broken_image_is_rolled_back_and_a_good_one_arrives];
+    all.extend(on_each_driver![
+        a_new_agent_is_not_ready_before_it_reaches_its_hub
+    ]);
+    all
+}
+
+fn image(deployment: &Value) -> &Value {
+    &deployment["spec"]["template"]["spec"]["containers"][0]["image"]
+}
+
+async fn a_broken_image_is_rolled_back_and_a_good_one_arrives(servers: Arc<Servers>) -> Result<()> {
+    let bed = Bed::start(&servers, Driver::Grpc).await?;
+    let namespace = bed.cluster().namespace().await?;
+    let agent = bed.live(
+        &format!("/apis/apps/v1/namespaces/{namespace}/deployments"),
+        "muster-agent",
+    );
+    let mut object = deployment(1);
+    object["metadata"] = json!({"name": "muster-agent"});
+    object["spec"]["template"]["spec"]["containers"] =
+        json!([{"name": "muster", "image": "muster:1"}]);
+    agent.create(&object).await?;
+    agent
+        .is("ready", |it| it["status"]["readyReplicas"] == 1)
+        .await?;
+    let pods = format!("/api/v1/namespaces/{namespace}/pods");
+    let old = bed.cluster().rest().get(&pods).await?.ok()?["items"][0].take();
+
+    let line = format!("upgrade agents --image muster:crash --target-namespace {namespace} --wait");
+    let said = bed.exits(3, &line, "").await?;
+    ensure!(said.contains("CrashLoopBackOff"), "{said}");
+    agent
+        .is("rolled back", |it| {
+            image(it) == "muster:1" && it["status"]["replicas"] == 1
+        })
+        .await?;
+    let name = old["metadata"]["name"].as_str().unwrap_or_default();
+    let same = bed.live(&pods, name).get().await?;
+    ensure!(same["metadata"]["deletionTimestamp"].is_null(), "{same}");
+
+    bed.kubectl("label managedcluster edge tier=canary", "")
+        .await?;
+    let shell =
+        Shell::new(bed.dir(), &servers.kubectl()?, bed.hub_file())?.with("IMAGE", "muster:2");
+    shell
+        .run(&section("docs/upgrading.md", "The agents")?.lines())
+        .await?;
+    ensure!(image(&agent.get().await?) == "muster:2");
+
+    bed.exits(0, "delete muster-agents --yes", "").await?;
+    eventually(LIMIT, "the work to go", || async {
+        ensure!(
+            bed.kubectl("get manifestworks -A -o name", "")
+                .await?
+                .is_empty()
+        );
+        Ok(())
+    })
+    .await?;
+    ensure!(image(&agent.get().await?) == "muster:2");
+
+    object["metadata"] = json!({"name": "web", "namespace": namespace});
+    bed.exits(0, "apply web --all-clusters -f -", &object.to_string())
+        .await?;
+    let said = bed
+        .exits(1, "upgrade agents web --image muster:3", "")
+        .await?;
+    ensure!(said.contains("it does not upgrade agents"), "{said}");
+    Ok(())
+}
+
+async fn a_new_agent_is_not_ready_before_it_reaches_its_hub(
+    servers: Arc<Servers>,
+    driver: Driver,
+) -> Result<()> {
+    let mut bed = Bed::start(&servers, driver).await?;
+    let namespace = bed.cluster().namespace().await?;
+    let settings = std::fs::read_to_string(bed.dir().join(EDGE).join("muster.toml"))?;
+    let settings = settings.split("[telemetry]").next().unwrap_or_default();
+    let settings = settings.replace(
+        "leader_election = false",
+        &format!("lease_namespace = '{namespace}'"),
+    );
+    bed.stop_agent(EDGE).await?;
+    let old = Muster::start(&bed.dir().join("old"), "agent", &settings).await?;
+    old.metric_is("muster_lease_held", "", 1.0).await?;
+
+    bed.stop_hub().await?;
+    let new = Muster::start_unready(&bed.dir().join("new"), "agent", &settings).await?;
+    let answers = async |code: u16, text: &str| {
+        let answer = new.get("/readyz").await?;
+        ensure!(answer.0 == code && answer.1.contains(text), "{answer:?}");
+        Ok(())
+    };
+    eventually(LIMIT, "the cause", || answers(503, "refused")).await?;
+    bed.start_hub().await?;
+    eventually(LIMIT, "the new agent", || answers(200, "ok")).await?;
+    new.metric_is("muster_lease_held", "", 0.0).await
+}
