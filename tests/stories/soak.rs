@@ -26,12 +26,27 @@ const LIMIT: Duration = Duration::from_secs(600);
 const MIN_CYCLES: u32 = 3;
 const MAX_CYCLES: u32 = 12;
 /// The fewest rollouts in a cycle.
-const ROUNDS: usize = 4;
+const ROUNDS: u32 = 4;
 /// The figures that take many cycles to level off, and which a short run therefore does not judge.
-const SLOW: [&str; 3] = [
+const SLOW: [&str; 4] = [
     "process_resident_memory_bytes",
     "bytes on disk",
-    "seconds per rollout",
+    CPU,
+    REQUESTS,
+];
+const CPU: &str = "CPU seconds per rollout";
+const REQUESTS: &str = "writes and events per rollout";
+/// What a rollout costs a process, and the metrics that add up to that.
+const COSTS: [(&str, &[&str]); 2] = [
+    (CPU, &["process_cpu_seconds_total"]),
+    (
+        REQUESTS,
+        &[
+            "muster_mwrs_work_writes_total",
+            "muster_agent_apply_writes_total",
+            "muster_events_sent_total",
+        ],
+    ),
 ];
 
 fn length() -> Duration {
@@ -67,9 +82,12 @@ impl Samples {
             let third = all.len() / 3;
             let before = median(&all[all.len() - 2 * third..][..third]);
             let after = median(&all[all.len() - third..]);
-            println!("soak: {process}, {name}: {before:.1}, then {after:.1}");
+            println!("soak: {process}, {name}: {before:.1}, then {after:.1}; by cycle {all:.1?}");
             let noise = match *name {
-                "seconds per rollout" => before * 0.5,
+                // The metric counts whole seconds.
+                CPU => before * 0.25 + 0.5,
+                // How many statuses are merged depends on timing.
+                REQUESTS => before * 0.25,
                 _ if SLOW.contains(name) => before * 0.1,
                 // Idle threads of the blocking pool come and go.
                 "process_threads" => 16.0,
@@ -131,8 +149,28 @@ async fn roll_out(hub: &Rest, round: u64, clusters: u64) -> Result<()> {
     .await
 }
 
+/// Returns the [`COSTS`] of the processes so far.
+async fn costs(
+    processes: [(&'static str, &Muster); 2],
+) -> Result<Vec<(&'static str, &'static str, f64)>> {
+    let mut all = Vec::new();
+    for (name, process) in processes {
+        for (cost, metrics) in COSTS {
+            let mut sum = 0.0;
+            for metric in metrics {
+                sum += process.metric(metric, "").await?;
+            }
+            all.push((name, cost, sum));
+        }
+    }
+    Ok(all)
+}
+
 async fn nothing_grows(servers: Arc<Servers>) -> Result<()> {
     let (dir, clusters) = (servers.new_dir("soak")?, number("MUSTER_SOAK_CLUSTERS", 5));
+    let program = std::env::var_os("MUSTER_SOAK_PROGRAM");
+    let program = program.as_ref().map(Path::new);
+    let gap = Duration::from_secs(number("MUSTER_SOAK_GAP", 0));
     let data = dir.join("data");
     let mut broker = servers.mosquitto_with(&dir, "log_dest none").await?;
     let transport = format!(
@@ -144,7 +182,7 @@ async fn nothing_grows(servers: Arc<Servers>) -> Result<()> {
         "{transport}[hub]\nlisten = 'HUB'\nmax_history_mib = 8\ndata_dir = '{}'\n",
         data.display()
     );
-    let hub = Muster::start(&dir.join("hub"), "hub", &config).await?;
+    let hub = Muster::start_build(program, &dir.join("hub"), "hub", &config).await?;
     let client = client_of(&hub_kubeconfig(&data)).await?;
     let mut config = format!(
         "{transport}[agent]\nleader_election = false\n[simulator]\npace = '20ms'\n\
@@ -155,7 +193,7 @@ async fn nothing_grows(servers: Arc<Servers>) -> Result<()> {
         muster_hub::register_cluster(&client, &name, &BTreeMap::new()).await?;
         writeln!(config, "[[clusters]]\nname = '{name}'\nsimulated = true")?;
     }
-    let agents = Muster::start(&dir.join("agents"), "agent", &config).await?;
+    let agents = Muster::start_build(program, &dir.join("agents"), "agent", &config).await?;
     let api = Rest::new(client);
     api.post(PLACEMENTS, &placement()).await?.created()?;
     api.post(SETS, &template(0)).await?.created()?;
@@ -163,16 +201,18 @@ async fn nothing_grows(servers: Arc<Servers>) -> Result<()> {
     let (began, mut round, mut samples) = (Instant::now(), 0, Samples::default());
     for cycle in 1..=cycles() {
         broker = broker.kill_and_start().await?;
-        let mut seconds = Vec::new();
-        while seconds.len() < ROUNDS || began.elapsed() < length() * cycle / cycles() {
-            round += 1;
-            let start = Instant::now();
+        let processes = [("hub", &hub), ("agents", &agents)];
+        let (before, mut rounds) = (costs(processes).await?, 0);
+        while rounds < ROUNDS || began.elapsed() < length() * cycle / cycles() {
+            (round, rounds) = (round + 1, rounds + 1);
             roll_out(&api, round, clusters).await?;
-            seconds.push(start.elapsed().as_secs_f64());
+            tokio::time::sleep_until(began + gap * u32::try_from(round)?).await;
         }
-        samples.add("fleet", "seconds per rollout", median(&seconds));
+        for ((process, cost, after), before) in costs(processes).await?.into_iter().zip(before) {
+            samples.add(process, cost, (after - before.2) / f64::from(rounds));
+        }
         samples.add("hub", "bytes on disk", bytes_in(&data)?);
-        for (name, process) in [("hub", &hub), ("agents", &agents)] {
+        for (name, process) in processes {
             for metric in [
                 "process_resident_memory_bytes",
                 "process_threads",
