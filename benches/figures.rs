@@ -5,12 +5,8 @@
 mod agent {
     pub(crate) mod feedback_latency;
     pub(crate) mod idle_agent;
-    pub(crate) mod real_agent;
-    pub(crate) mod spec_delivery;
 }
 mod hub {
-    pub(crate) mod guarded_rollout;
-    pub(crate) mod joining;
     pub(crate) mod large_set;
     pub(crate) mod many_sets;
     pub(crate) mod outage;
@@ -18,22 +14,15 @@ mod hub {
     pub(crate) mod rollout;
     pub(crate) mod scale;
 }
-mod program {
-    pub(crate) mod builds;
-    pub(crate) mod startup;
-}
 mod storage {
-    pub(crate) mod api_server;
     pub(crate) mod encryption;
     pub(crate) mod stores;
 }
 mod transports {
     pub(crate) mod event_hub;
     pub(crate) mod event_resync;
-    pub(crate) mod grpc;
 }
 mod watch_rules {
-    pub(crate) mod rule_sinks;
     pub(crate) mod rules;
 }
 mod results;
@@ -46,6 +35,7 @@ mod support;
     reason = "made for the stories; a bench needs the servers alone"
 )]
 mod tests_support;
+mod versus;
 
 use anyhow::{Result, bail};
 
@@ -54,39 +44,28 @@ use anyhow::{Result, bail};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> Result<()> {
-    // cargo adds `--bench`.
-    let bench = std::env::args().skip(1).find(|arg| !arg.starts_with('-'));
+    let bench = std::env::args().nth(1);
     match bench.as_deref() {
         Some("feedback_latency") => agent::feedback_latency::run(),
         Some("idle_agent") => agent::idle_agent::run(),
-        Some("real_agent") => agent::real_agent::run(),
-        Some("spec_delivery") => agent::spec_delivery::run(),
-        Some("guarded_rollout") => hub::guarded_rollout::run(),
-        Some("joining") => hub::joining::run(),
         Some("large_set") => hub::large_set::run(),
         Some("many_sets") => hub::many_sets::run(),
         Some("outage") => hub::outage::run(),
         Some("queries") => hub::queries::run(),
         Some("rollout") => hub::rollout::run(),
         Some("scale") => hub::scale::run(),
-        Some("builds") => program::builds::run(),
-        Some("startup") => program::startup::run(),
-        Some("api_server") => storage::api_server::run(),
         Some("encryption") => storage::encryption::run(),
         Some("stores") => storage::stores::run(),
         Some("event_hub") => transports::event_hub::run(),
         Some("event_resync") => transports::event_resync::run(),
-        Some("grpc") => transports::grpc::run(),
-        Some("rule_sinks") => watch_rules::rule_sinks::run(),
         Some("rules") => watch_rules::rules::run(),
+        Some("versus") => versus::run(),
         Some("results") => results::run(),
         // The child processes of benches.
-        Some(transports::grpc::HUB) => transports::grpc::run_hub(),
         Some(storage::stores::STORE) => storage::stores::run_store(),
         Some(hub::large_set::HUB) => hub::large_set::run_hub(),
         Some(hub::scale::HUB) => hub::scale::run_hub(),
         Some(support::agent::ARGUMENT) => support::agent::run(),
-        Some(support::api_process::ARGUMENT) => support::api_process::run(),
         Some(support::event_side::ARGUMENT) => support::event_side::run(),
         Some(support::watcher::ARGUMENT) => support::watcher::run(),
         other => bail!("no bench {other:?}; benches/run --list tells which there are"),

@@ -14,6 +14,7 @@ use crate::support::figure::{Figure, Report};
 use crate::support::idle::{
     Backend, IDLE_POLL, Load, Measured, WINDOW, WINDOW_WITHOUT, measure, windows_in,
 };
+use crate::support::machine::millis;
 use crate::support::rounds::slope;
 use crate::support::servers;
 use crate::support::size::{SMOKE_RUN, lasting, sized};
@@ -38,7 +39,7 @@ pub(crate) fn run() -> Result<()> {
         let mut report = Report::start();
         let servers = Servers::start(servers::spoke_api().await?).await?;
         let (hub, spoke) = (servers.hub.clone(), servers.spoke.clone());
-        let measured = measure(&Backend::Embedded { hub, spoke }, servers.dir(), LOAD).await?;
+        let measured = measure(&Backend { hub, spoke }, servers.dir(), LOAD).await?;
         report_memory(&mut report, &measured);
         report_idle(&mut report, &measured);
         Ok(())
@@ -66,11 +67,13 @@ fn report_memory(report: &mut Report, measured: &Measured) {
 )]
 fn report_idle(report: &mut Report, measured: &Measured) {
     let params = json!({"poll_interval_s": IDLE_POLL.as_secs(), "window_s": WINDOW.as_secs(),
-        "requests_in_window": measured.requests.params()});
+        "passes_in_window": measured.passes, "requests_in_window": measured.requests.params()});
     let alone = Figure::new("CPU of an idle minute, 0 works", measured.cpu_alone, "ms");
     report.add(alone.params(json!({"window_s": WINDOW_WITHOUT.as_secs()})));
     let name = format!("CPU of an idle minute, {WORKS} works");
     report.add(Figure::new(name, measured.cpu, "ms").params(params.clone()));
+    let name = format!("slowest repair of drift after that, {WORKS} works");
+    report.add(Figure::new(name, millis(measured.repair), "ms"));
     for (server, place) in [("hub", "hub"), ("spoke", "cluster")] {
         let count = measured.requests.count(|kind| kind.server == server);
         let name = format!("requests at the {place} in an idle minute, {WORKS} works");

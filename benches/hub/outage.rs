@@ -1,4 +1,5 @@
-//! The clusters of a hub become unavailable one after another, until its set shows them all.
+//! The clusters of a hub are paused and become unavailable one after another, until its set shows
+//! them all.
 //!
 //! The baseline is the same writes to an API without a hub.
 
@@ -8,7 +9,7 @@ use anyhow::Result;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
 use muster_api::cluster::ManagedCluster;
-use muster_api::constants::MANAGED_CLUSTER_CONDITION_AVAILABLE;
+use muster_api::constants::{MANAGED_CLUSTER_CONDITION_AVAILABLE, PAUSED_ANNOTATION};
 use muster_hub::register_cluster;
 use serde_json::json;
 
@@ -36,7 +37,7 @@ pub(crate) fn run() -> Result<()> {
         let mut points = Vec::new();
         for (clusters, hub, bare) in sizes {
             let name = format!("CPU of an outage of {clusters} clusters");
-            let figure = Figure::new(name, median(&hub), "s");
+            let figure = Figure::of_rounds(name, &hub, "s");
             report.add(figure.below(median(&bare), "the same writes without a hub"));
             points.push((clusters as f64, median(&hub)));
         }
@@ -86,7 +87,9 @@ async fn mark_unknown(client: &Client, clusters: usize) -> Result<()> {
     let patch = Patch::Merge(json!({"status": {"conditions": [{
         "type": MANAGED_CLUSTER_CONDITION_AVAILABLE, "status": "Unknown", "reason": "Outage",
         "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}]}}));
+    let pause = Patch::Merge(json!({"metadata": {"annotations": {PAUSED_ANNOTATION: "true"}}}));
     for name in (0..clusters).map(cluster) {
+        api.patch(&name, &PatchParams::default(), &pause).await?;
         api.patch_status(&name, &PatchParams::default(), &patch)
             .await?;
     }

@@ -20,7 +20,7 @@ use crate::tests_support::muster::{Muster, hub_kubeconfig, run_with};
 const ROUNDS: usize = sized(5, 1);
 const CLUSTERS: usize = sized(1_000, 5);
 /// Long enough for the hub's last sweep, and for the allocator to return pages.
-const REST: Duration = lasting(30, 1);
+const REST: Duration = lasting(30_000, 1_000);
 
 pub(crate) fn run() -> Result<()> {
     let mut report = Report::start();
@@ -82,7 +82,7 @@ async fn fleet(report: &mut Report) -> Result<()> {
     }
     let after = at_rest().await?;
     let name = format!("a query to {CLUSTERS} clusters");
-    report.add(Figure::new(name, median(&queries), "ms").in_rounds(
+    report.add(Figure::of_rounds(name, &queries, "ms").in_rounds(
         median(&rollouts),
         "a changed ConfigMap to all of them, same run",
         Ratio::of(&rollouts, &queries),

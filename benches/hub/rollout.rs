@@ -222,9 +222,9 @@ fn add_figures(
     let params = json!({"clusters": clusters, "strategy": name, "requests": run.requests.params(),
         "writes_of_agents": run.of_agents, "writes_at_a_time": CONCURRENCY});
     report.add(
-        Figure::new(
+        Figure::of_rounds(
             format!("{what} set to {clusters} clusters, {name}"),
-            median(&ours),
+            &ours,
             "ms",
         )
         .in_rounds(

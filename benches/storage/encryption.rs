@@ -37,7 +37,7 @@ async fn measure(place: &str, database: Option<&Postgres>) -> Result<Figure> {
     }
     let ratio = Ratio::of(&encrypted, &plain);
     let name = format!("encrypted writes, {FIRST} works in {place}");
-    let figure = Figure::new(name, median(&encrypted), "1/s");
+    let figure = Figure::of_rounds(name, &encrypted, "1/s");
     Ok(figure.in_rounds(median(&plain), "without a key", ratio))
 }
 

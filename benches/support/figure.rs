@@ -5,7 +5,7 @@ use std::env;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::rounds::Ratio;
+use super::rounds::{Ratio, median, percentile};
 use super::{gates, slow};
 
 /// One measured number beside its baseline.
@@ -40,6 +40,19 @@ impl Figure {
             gate: None,
             params: json!({}),
         }
+    }
+
+    /// The median of some rounds, with their spread.
+    pub fn of_rounds(name: impl Into<String>, rounds: &[f64], unit: &'static str) -> Self {
+        Self::new(name, median(rounds), unit)
+            .params(json!({"rounds": rounds.len(), "spread": spread(rounds)}))
+    }
+
+    /// Sets the baseline to the median of its rounds, where less is better.
+    #[must_use]
+    pub fn below_rounds(self, rounds: &[f64], is: impl Into<String>) -> Self {
+        self.below(median(rounds), is)
+            .params(json!({"baseline_spread": spread(rounds)}))
     }
 
     /// Sets the baseline, where less is better.
@@ -101,6 +114,10 @@ impl Figure {
     }
 }
 
+fn spread(rounds: &[f64]) -> [f64; 2] {
+    [0.0, 1.0].map(|share| rounded(percentile(rounds, share)))
+}
+
 /// Four significant digits: more would be noise.
 fn rounded(value: f64) -> f64 {
     if value == 0.0 {
@@ -123,9 +140,7 @@ pub struct Report {
 impl Report {
     /// Takes the name of the bench from the command line.
     pub fn start() -> Self {
-        // cargo adds `--bench`.
-        let mut arguments = env::args().skip(1).filter(|arg| !arg.starts_with('-'));
-        let bench = arguments.next().unwrap_or_default();
+        let bench = env::args().nth(1).unwrap_or_default();
         let profile = if cfg!(debug_assertions) {
             "debug"
         } else {

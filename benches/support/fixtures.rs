@@ -125,29 +125,6 @@ pub fn work_spec_of(name: &str, namespace: &str, manifests: usize) -> Value {
     })
 }
 
-/// A work's spec with a small Deployment of each of these names, all of them watched.
-pub fn watched_spec(names: &[String], namespace: &str) -> Value {
-    let manifests = names.iter().map(|name| {
-        let mut manifest = small_deployment(name, namespace);
-        if let Some(fields) = manifest.as_object_mut() {
-            fields.remove("status");
-        }
-        manifest
-    });
-    let configs = names.iter().map(|name| {
-        json!({
-            "resourceIdentifier": {
-                "group": "apps", "resource": "deployments", "name": name, "namespace": namespace},
-            "feedbackRules": feedback_rules(),
-            "feedbackScrapeType": "Watch",
-        })
-    });
-    json!({
-        "workload": {"manifests": manifests.collect::<Vec<_>>()},
-        "manifestConfigs": configs.collect::<Vec<_>>(),
-    })
-}
-
 /// The spec of a work with one Deployment, brought to the 1,650 bytes of the calibration.
 pub fn spec_1650() -> Vec<u8> {
     const BYTES: usize = 1650;

@@ -25,7 +25,7 @@ use super::requests::{Kind, Requests};
 use super::size::lasting;
 use super::{fixtures, machine};
 
-/// Poll interval while idle: upstream's default, for which its numbers were recorded.
+/// Poll interval while idle: upstream's default.
 pub const IDLE_POLL: Duration = lasting(10_000, 1_000);
 /// How long the agent is watched idling, without works and with all of them.
 pub const WINDOW_WITHOUT: Duration = lasting(6_000, 1_000);
@@ -46,42 +46,17 @@ pub fn windows_in(whole: Duration, window: Duration) -> f64 {
 }
 
 /// The servers that answer and count the agent's requests.
-pub enum Backend {
-    /// Two servers in this process.
-    Embedded {
-        /// The hub.
-        hub: ApiServer,
-        /// The cluster.
-        spoke: ApiServer,
-    },
-    /// One kube-apiserver, hub and cluster at once.
-    Real(Client),
+pub struct Backend {
+    /// The hub.
+    pub hub: ApiServer,
+    /// The cluster.
+    pub spoke: ApiServer,
 }
 
 impl Backend {
-    fn hub(&self) -> Client {
-        match self {
-            Self::Embedded { hub, .. } => hub.client(),
-            Self::Real(client) => client.clone(),
-        }
-    }
-
-    fn spoke(&self) -> Client {
-        match self {
-            Self::Embedded { spoke, .. } => spoke.client(),
-            Self::Real(client) => client.clone(),
-        }
-    }
-
     /// Requests so far.
-    async fn requests(&self) -> Result<Requests> {
-        match self {
-            Self::Embedded { hub, spoke } => {
-                let at_hub = Requests::of_embedded("hub", hub);
-                Ok(at_hub.and(Requests::of_embedded("spoke", spoke)))
-            }
-            Self::Real(client) => Requests::of_real(client).await,
-        }
+    fn requests(&self) -> Requests {
+        Requests::of_embedded("hub", &self.hub).and(Requests::of_embedded("spoke", &self.spoke))
     }
 }
 
@@ -204,7 +179,7 @@ async fn make_ready(client: Client) -> Result<()> {
 /// Measures an agent that reaches its servers with the kubeconfigs in `dir`. Its cluster is
 /// registered.
 pub async fn measure(backend: &Backend, dir: &Path, load: Load) -> Result<Measured> {
-    let works: Api<ManifestWork> = Api::namespaced(backend.hub(), CLUSTER);
+    let works: Api<ManifestWork> = Api::namespaced(backend.hub.client(), CLUSTER);
     let (counted, reported) = watch::channel(0);
     let mut world = Fixture {
         works: works.clone(),
@@ -213,7 +188,7 @@ pub async fn measure(backend: &Backend, dir: &Path, load: Load) -> Result<Measur
     };
     let agent = Agent::start(dir, load.poll)?;
     let helpers = Box::pin(async {
-        let spoke = backend.spoke();
+        let spoke = backend.spoke.client();
         tokio::try_join!(make_ready(spoke), count_reports(works, counted))
     });
     tokio::select! {
@@ -250,14 +225,14 @@ async fn steps(backend: &Backend, world: &mut Fixture, mut agent: Agent) -> Resu
     let settled = timeout(LOAD_LIMIT, settle).await;
     settled.context("the works did not settle")??;
     sleep(SETTLE).await;
-    let (passes, requests) = (agent.passes().await?, backend.requests().await?);
+    let (passes, requests) = (agent.passes().await?, backend.requests());
     let cpu = idle(&mut agent, WINDOW).await?;
     let idle_passes = agent.passes().await? - passes;
-    let after = backend.requests().await?;
+    let after = backend.requests();
     let idle_requests = after.clone().since(&requests);
-    let repair = repair_drift(backend.spoke(), loaded).await?;
+    let repair = repair_drift(backend.spoke.client(), loaded).await?;
     // Otherwise "no requests" could only mean that the counts are not read right.
-    let of_repairs = backend.requests().await?.since(&after);
+    let of_repairs = backend.requests().since(&after);
     ensure!(of_repairs.count(Kind::reads) > 0 && of_repairs.count(|kind| !kind.reads()) > 0);
     Ok(Measured {
         resident,

@@ -27,16 +27,6 @@ pub fn process_cpu() -> Duration {
     clock(ClockId::ProcessCPUTime)
 }
 
-/// The CPU time of all children that have ended, and of theirs.
-pub fn children_cpu() -> std::io::Result<Duration> {
-    // `cutime` and `cstime` in proc_pid_stat(5), in hundredths of a second.
-    let stat = std::fs::read_to_string("/proc/self/stat")?;
-    let fields = stat.rsplit(')').next().unwrap_or_default();
-    let ticks = fields.split_whitespace().skip(13).take(2);
-    let ticks: u64 = ticks.filter_map(|ticks| ticks.parse::<u64>().ok()).sum();
-    Ok(Duration::from_millis(10 * ticks))
-}
-
 /// A clock that all processes of this machine share.
 pub fn monotonic() -> Duration {
     clock(ClockId::Monotonic)
@@ -86,26 +76,6 @@ fn status_kib_of(process: &str, name: &str) -> std::io::Result<u64> {
 /// Returns the resident memory of this process in KiB. Linux only.
 pub fn resident_kib() -> std::io::Result<u64> {
     status_kib("VmRSS:")
-}
-
-/// Returns the resident memory of a process in KiB, without the pages of its program file.
-pub fn own_kib(pid: u32) -> std::io::Result<u64> {
-    status_kib_of(&pid.to_string(), "RssAnon:")
-}
-
-/// Returns the CPU time of the live threads of a process. Linux only.
-pub fn cpu_of(pid: u32) -> std::io::Result<Duration> {
-    let mut nanos = 0;
-    for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
-        // The thread may have ended.
-        let times = std::fs::read_to_string(thread?.path().join("schedstat")).unwrap_or_default();
-        nanos += times
-            .split(' ')
-            .next()
-            .and_then(|time| time.parse::<u64>().ok())
-            .unwrap_or_default();
-    }
-    Ok(Duration::from_nanos(nanos))
 }
 
 /// The most resident memory of this process in KiB since it began, or since [`forget_peak`].

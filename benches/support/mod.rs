@@ -3,8 +3,6 @@
 #![allow(unreachable_pub, reason = "all of it is for the one binary")]
 
 pub mod agent;
-pub mod api_load;
-pub mod api_process;
 pub mod bare_mqtt;
 pub mod event_side;
 pub mod events;

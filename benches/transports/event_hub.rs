@@ -72,7 +72,7 @@ async fn restart(report: &mut Report) -> Result<()> {
             .params(params.clone()),
     );
     let name = format!("start of a hub with {WORKS} works, until all are published once");
-    report.add(Figure::new(name, median(&seconds(&sent)), "s").params(params.clone()));
+    report.add(Figure::of_rounds(name, &seconds(&sent), "s").params(params.clone()));
     let bytes = median(&peak(&sent));
     let name = format!("peak memory of a hub that starts with {WORKS} works");
     report.add(

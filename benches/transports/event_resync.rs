@@ -319,7 +319,7 @@ fn add_case(report: &mut Report, case: &str, rounds: &[Converged]) {
         "hub_ahead_ms_of_rounds": hub_ahead, "messages_of_rounds": messages,
         "ms_from_broker_start": median(&of(|it| it.since_broker_millis))});
     let name = format!("resync of {WORKS} works, {case}");
-    let figure = Figure::new(name, median(&ours), "ms").in_rounds(
+    let figure = Figure::of_rounds(name, &ours, "ms").in_rounds(
         median(&bare),
         "as many bare MQTT messages of the same bytes, same broker and driver, after each",
         Ratio::of(&bare, &ours),

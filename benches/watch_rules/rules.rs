@@ -131,7 +131,7 @@ async fn follow(report: &mut Report) -> Result<()> {
         let slowest = ours.iter().copied().fold(0.0, f64::max);
         let ratio = Ratio::of(&baselines, &ours);
         report.add(
-            Figure::new(name, median(&ours), "ms")
+            Figure::of_rounds(name, &ours, "ms")
                 .in_rounds(median(&baselines), is, ratio)
                 .params(json!({"debounce_ms": millis(debounce), "slowest_ms": slowest})),
         );
@@ -320,7 +320,7 @@ async fn events(
     let ratio = Ratio::of(&baselines, &ours);
     let name = "agent's CPU of an event, from its watch to the file of a log";
     report.add(
-        Figure::new(name, median(&ours), "µs")
+        Figure::of_rounds(name, &ours, "µs")
             .in_rounds(
                 median(&baselines),
                 "bare kube watch decoding into serde_json::Value, the same changes",

@@ -1,4 +1,4 @@
-//! A smoke test of the commands in `docs/benchmarks.md`: every bench runs, prints its figures and
+//! A smoke test of the commands in `docs/performance.md`: every bench runs, prints its figures and
 //! detects an injected delay.
 
 use std::collections::BTreeSet;
@@ -37,12 +37,12 @@ const CARGO_TEST_VARS: [&str; 4] = [
 
 /// Checks and returns the commands of the page.
 fn lines() -> Result<[String; 4]> {
-    let lines = section("docs/benchmarks.md", "Benchmarks")?.lines();
+    let lines = section("docs/performance.md", "Benchmarks")?.lines();
     let lines: [String; 4] = lines
         .try_into()
         .map_err(|lines| anyhow::anyhow!("other lines than this story knows: {lines:?}"))?;
     let known =
-        ["", " outage startup", " --list", " --slow"].map(|args| format!("benches/run{args}"));
+        ["", " outage rollout", " --list", " --slow"].map(|args| format!("benches/run{args}"));
     ensure!(lines == known, "{lines:?}");
     Ok(lines)
 }
@@ -106,7 +106,7 @@ async fn every_bench_has_its_figures(_: Arc<Servers>) -> Result<()> {
     types("benches/run --check").await?;
     let reported = figures(&types(&some).await?)?;
     ensure!(
-        benches(&reported) == BTreeSet::from(["outage", "startup"]),
+        benches(&reported) == BTreeSet::from(["outage", "rollout"]),
         "{:?}",
         benches(&reported)
     );
@@ -132,7 +132,13 @@ async fn injected_regressions_trip_gates(_: Arc<Servers>) -> Result<()> {
 
 /// Replaces cargo with a bench that misses its gate.
 const MISSING_BENCH: &str = r#"
-cargo() { [[ $* == *--no-run* ]] || echo '{"figure":"a","gate":false}'; }
+export CARGO_TARGET_DIR=$(mktemp -d)
+trap 'rm -r "$CARGO_TARGET_DIR"' EXIT
+cargo() {
+  install -D /dev/stdin "$CARGO_TARGET_DIR/debug/figures" <<'END'
+echo '{"figure":"a","gate":false}'
+END
+}
 export -f cargo
 benches/run outage
 "#;

@@ -1,7 +1,5 @@
 //! Installs the CRDs in `deploy/crds/`.
 
-use std::path::Path;
-
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
@@ -13,7 +11,7 @@ const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 /// The files of `deploy/crds/`.
 fn definitions() -> Result<Vec<Value>> {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/crds");
+    let dir = super::repository::root().join("deploy/crds");
     let mut definitions = Vec::new();
     for file in std::fs::read_dir(&dir)? {
         let path = file?.path();

@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 use tokio::process::Command;
 
 use super::muster::PROGRAM;
+pub(crate) use super::repository::root;
 use super::typed::typed;
 
 /// A part of a document that is typed or saved.
@@ -52,11 +53,6 @@ impl Section {
         });
         texts.collect()
     }
-}
-
-/// The repository's root.
-pub(crate) fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 /// Parses a document, given its path from the repository root.

@@ -39,6 +39,7 @@ pub(crate) mod postgres;
 pub(crate) mod process;
 mod prometheus;
 pub(crate) mod proxy;
+mod repository;
 mod rest;
 pub(crate) mod rights;
 pub(crate) mod systemd;

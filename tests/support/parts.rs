@@ -99,7 +99,7 @@ impl Parts {
     /// which installs and builds nothing, so that a plain `cargo test` finds what an earlier
     /// `tests/run` made.
     pub(crate) fn find() -> Result<Self> {
-        let provide = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/parts/provide");
+        let provide = super::repository::root().join("tests/parts/provide");
         let output = Command::new(&provide)
             .arg("--found")
             .output()
