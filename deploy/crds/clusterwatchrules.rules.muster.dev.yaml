@@ -1,6 +1,8 @@
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  annotations:
+    muster.dev/crd-revision: "1"
   name: clusterwatchrules.rules.muster.dev
 spec:
   group: rules.muster.dev

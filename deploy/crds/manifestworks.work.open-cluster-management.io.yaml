@@ -1,6 +1,8 @@
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  annotations:
+    muster.dev/crd-revision: "1"
   name: manifestworks.work.open-cluster-management.io
 spec:
   group: work.open-cluster-management.io

@@ -14,6 +14,12 @@ use crate::schema;
 use crate::set::ManifestWorkReplicaSet;
 use crate::work::{AppliedManifestWork, ManifestWork};
 
+/// Grows with every change to a CRD, so that an older muster does not replace a newer one's.
+pub const REVISION: u32 = 1;
+
+/// The annotation of a CRD that holds its [`REVISION`].
+pub const REVISION_ANNOTATION: &str = "muster.dev/crd-revision";
+
 /// A CRD could not be written as YAML.
 #[derive(Debug, Error)]
 #[error("failed to write custom resource definition {name} as YAML")]
@@ -75,6 +81,8 @@ pub fn rules() -> Vec<CustomResourceDefinition> {
 /// Returns the CRD of one kind.
 pub fn definition<K: Kind>() -> CustomResourceDefinition {
     let mut crd = K::crd();
+    let annotations = crd.metadata.annotations.get_or_insert_default();
+    annotations.insert(REVISION_ANNOTATION.to_owned(), REVISION.to_string());
     crd.spec.names.list_kind = Some(format!("{}List", crd.spec.names.kind));
     for version in &mut crd.spec.versions {
         version.schema = Some(CustomResourceValidation {
