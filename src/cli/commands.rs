@@ -49,7 +49,16 @@ pub(super) fn serve_with(
         warn!("{note}");
     }
     runtime::block_on(async move {
-        let stop = runtime::stop_signal();
+        let mut stop = Box::pin(runtime::stop_signal());
+        if roles.agents() {
+            let provided = tokio::select! {
+                done = Box::pin(super::join::certificate::provide_for_events(&settings)) => done,
+                _ = &mut stop => return ExitCode::SUCCESS,
+            };
+            if let Err(error) = provided {
+                return fail(FAILED, &error);
+            }
+        }
         if let Err(error) = runtime::preflight(sources, &settings, roles).await {
             return fail(USAGE_ERROR, &error);
         }

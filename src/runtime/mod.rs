@@ -46,6 +46,7 @@ mod telemetry_server;
 
 #[cfg(feature = "demo")]
 pub use agents::SimulatedCluster;
+pub(crate) use agents::spoke_config;
 pub use agents::{ClusterError, enrollment};
 pub use events::LinkError;
 pub use file_changes::wait_for_change;

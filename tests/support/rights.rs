@@ -61,6 +61,11 @@ impl Right {
         self.resource.ends_with("/finalizers")
     }
 
+    /// Returns whether only an upgrade uses this permission, as in the stories `crd_updates`.
+    pub(crate) fn is_for_upgrades(&self) -> bool {
+        self.verb == "update" && self.resource == "customresourcedefinitions"
+    }
+
     fn gives(&self, request: &Request) -> bool {
         (&self.verb, &self.group, &self.resource)
             == (&request.verb, &request.group, &request.resource)

@@ -1,4 +1,4 @@
-# Default values. The options match the components in ../../kustomize.
+# Default values. They select and adapt the components in ../../kustomize.
 
 image:
   # The image name, including its registry.
@@ -7,16 +7,68 @@ image:
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
+# Let the cluster choose the user and the groups, as OpenShift requires.
+openshift: false
+
+mqtt:
+  # Send works through this broker, with TLS: HOST:PORT or a URL.
+  broker: ""
+  # A Secret with the keys username and password.
+  secret: muster-mqtt
+proxy:
+  # A Secret with the key url. Add a port other than 3128 or 8080 to networkPolicy.egressPorts.
+  secret: ""
+  # Hosts, domains and networks to reach directly, beside the cluster's own.
+  noProxy: []
+encryption:
+  # A Secret whose key `keys` encrypts muster's own store. It does not cover Kubernetes' etcd.
+  secret: ""
 
 hub:
   # Enable this on the hub cluster.
   enabled: true
-  # One replica is the leader and the others are standbys.
+  # Where its objects are: kubernetes, embedded (a file on a volume) or postgres.
+  store: kubernetes
+  # With embedded and postgres: the names or IP addresses under which agents reach the hub, the
+  # Service of its API, and its volume, which stays after helm uninstall.
+  names: []
+  service:
+    type: LoadBalancer
+    annotations: {}
+  persistence:
+    size: 8Gi
+    storageClass: ""
+    accessMode: ReadWriteOnce
+    existingClaim: ""
+  postgres:
+    # A Secret with the keys url and password. All its keys are files in /etc/muster-postgres.
+    secret: ""
+  grpc:
+    enabled: false
+    # With the store kubernetes: the server's certificate.
+    tlsSecret: ""
+    service:
+      type: LoadBalancer
+      annotations: {}
+  # The dashboard, with a login. The Ingress controller must speak HTTPS to the hub.
+  ingress:
+    host: ""
+    className: ""
+    tlsSecret: ""
+    annotations: {}
+  # With the store kubernetes: let clusters join, unless OCM does that, and serve live queries. The
+  # other stores do both, and resolve placements.
+  registration: false
+  queries: false
+  # Single settings by section, such as {hub: {require_bindings: true}}. They override config.
+  settings: {}
+  # One replica is the leader and the others are standbys. At most one runs with the store embedded,
+  # or with postgres unless persistence.accessMode is ReadWriteMany.
   replicas: 2
-  # Settings as TOML. Defaults to files/hub.toml. Most changes apply without a restart; the log
+  # Settings as TOML. Defaults to kustomize's. Most changes apply without a restart; the log
   # names those that do not.
   config: ""
-  # Create missing CRDs and grant the permission to do so. If false, install them with `muster
+  # Create and update CRDs, and grant the permission to do so. If false, install them with `muster
   # crds hub`.
   installCRDs: true
   # Resolve placements in this hub. Do not enable this alongside Open Cluster Management's
@@ -49,11 +101,26 @@ agent:
   # A Secret whose `kubeconfig` key grants access to the hub. Leave it empty for works over
   # MQTT.
   hubKubeconfigSecret: muster-hub-kubeconfig
-  # Like hub.config. Defaults to files/agent.toml.
+  join:
+    # Join with the output of `muster token create --print-kubeconfig` in that Secret.
+    enabled: false
+    # Or let the chart write the Secret, from the URL, --token and --ca-data of `muster token create`.
+    server: ""
+    token: ""
+    caData: ""
+  grpc:
+    # With join: receive works from this HOST:PORT.
+    url: ""
+  # Answer live queries: objects, or all for logs too.
+  queries: ""
+  settings: {}
+  # Like hub.config.
   config: ""
   # Like hub.installCRDs, for the agent's CRDs (`muster crds spoke`).
   installCRDs: true
   works:
+    # Let works contain Namespaces, ConfigMaps, Services and Deployments.
+    apps: false
     # Make the agent a cluster administrator, so that works may contain any resource.
     clusterAdmin: false
     # Otherwise, RBAC rules for the resources in works. ClusterRoles labelled

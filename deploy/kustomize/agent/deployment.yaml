@@ -6,6 +6,10 @@ spec:
   # One replica is enough: only the lease holder is active. Workloads keep running while the
   # agent is down.
   replicas: 1
+  # The old agent keeps working until the new one is ready.
+  strategy:
+    type: RollingUpdate
+    rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
   template:
     spec:
       serviceAccountName: muster-agent

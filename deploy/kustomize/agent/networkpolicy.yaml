@@ -19,10 +19,12 @@ spec:
       ports:
         - {port: telemetry, protocol: TCP}
   egress:
-    # DNS.
+    # DNS. OpenShift's listens on 5353.
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
+        - {port: 5353, protocol: UDP}
+        - {port: 5353, protocol: TCP}
     # API servers are matched by port, because no selector matches them. Add 8883 for works over
     # MQTT.
     - ports:

@@ -1,6 +1,6 @@
 # At startup the agent creates the AppliedManifestWork CRD if it is missing, and waits until
-# it is served (src/runtime/crds.rs, create_missing). It does the same with policies/spoke.yaml
-# (src/runtime/policies.rs). components/crds-by-hand removes the create permissions.
+# it is served (src/runtime/crds.rs, install). It does the same with policies/spoke.yaml
+# (src/runtime/policies.rs). components/crds-by-hand removes the permissions to write.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -21,6 +21,14 @@ rules:
     resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
     resourceNames: [muster-records]
     verbs: [get]
+  # muster's own CRDs from an earlier release: src/runtime/crds.rs, update.
+  - apiGroups: [apiextensions.k8s.io]
+    resources: [customresourcedefinitions]
+    resourceNames:
+      - appliedmanifestworks.work.open-cluster-management.io
+      - watchrules.rules.muster.dev
+      - clusterwatchrules.rules.muster.dev
+    verbs: [update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

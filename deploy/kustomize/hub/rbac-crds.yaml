@@ -1,5 +1,5 @@
 # With hub.install_crds, the hub creates missing CRDs at startup and waits until they are
-# served (src/runtime/crds.rs, create_missing). components/crds-by-hand removes this role.
+# served (src/runtime/crds.rs, install). components/crds-by-hand removes this role.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -15,7 +15,8 @@ rules:
       - placementdecisions.cluster.open-cluster-management.io
       - managedclustersets.cluster.open-cluster-management.io
       - managedclustersetbindings.cluster.open-cluster-management.io
-    verbs: [get]
+    # update is for muster's own CRDs from an earlier release.
+    verbs: [get, update]
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
     verbs: [create]

@@ -1,6 +1,10 @@
 //! `muster join`: obtains a cluster's credentials, writes its settings and starts its agent.
 
 pub(super) mod bootstrap;
+pub(super) mod certificate;
+mod install;
+pub(super) mod kustomize;
+mod manifests;
 pub(super) mod settings_file;
 
 use std::fmt;
@@ -9,22 +13,19 @@ use std::process::ExitCode;
 
 use clap::Args;
 use kube::config::Kubeconfig;
-use muster_membership::{Bootstrap, EnrollmentError};
+use muster_membership::{Bootstrap, Enrollment};
 use muster_net::client::Proxies;
 use muster_registration::names::is_cluster_name;
-use muster_runtime::supervision::{Backoff, BackoffPolicy};
 
 use self::settings_file::Works;
 use crate::cli::commands::serve;
 use crate::runtime::{self, Roles};
 use muster_ctl::error::{AccessError, CommandError, finish};
 use muster_ctl::print;
-use muster_ctl::value_parsers::{ca_data, https_url, key_value};
+use muster_ctl::value_parsers::{ValueError, ca_data, https_url, key_value};
 use muster_settings::{Cluster, ClusterAccess, Proxy, Settings, Sources};
 
 const SETTINGS_FILE: &str = "agent.toml";
-/// A hub that stays unreachable for this many attempts, about ten seconds, is an error.
-const MAX_FAILURES: u32 = 4;
 
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
@@ -77,7 +78,19 @@ pub(super) struct JoinArgs {
     /// Exit once the cluster has joined, without starting the agent.
     #[arg(long)]
     no_run: bool,
-    /// Override a setting for this run.
+    /// Run the agent in the cluster, as the Deployment muster-agent. Nothing is stored here.
+    #[arg(long, requires_all = ["image", "name"], conflicts_with_all = ["simulated", "no_run", "dir"])]
+    install: bool,
+    /// With --install: the agent's image, with its tag or digest.
+    #[arg(long, requires = "install", value_parser = image)]
+    image: Option<String>,
+    /// With --install: the Secret in the namespace muster-agent to pull the image with.
+    #[arg(long, value_name = "NAME", requires = "install")]
+    image_pull_secret: Option<String>,
+    /// With --install: let works contain any resource, or have executors (repeatable).
+    #[arg(long, value_name = "RIGHTS", requires = "install", value_parser = manifests::RIGHTS)]
+    with: Vec<String>,
+    /// Override a setting for this run, or for the installed agent.
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_value)]
     set: Vec<(String, String)>,
 }
@@ -93,15 +106,22 @@ impl fmt::Debug for JoinArgs {
 
 impl JoinArgs {
     pub(super) fn run(self) -> ExitCode {
+        if self.install {
+            return finish(runtime::block_on(Box::pin(self.join_and_install())));
+        }
         match runtime::block_on(Box::pin(self.join())) {
             Ok(sources) if !self.no_run => serve(&sources, Roles::Agents),
             joined => finish(joined.map(drop)),
         }
     }
 
-    async fn join(&self) -> Result<Sources, CommandError> {
-        let name = self.cluster_name()?;
-        let file = self.write_settings(&name)?;
+    /// Writes and loads the settings in `dir`.
+    fn prepare(
+        &self,
+        name: &str,
+        dir: &Path,
+    ) -> Result<(PathBuf, Sources, Enrollment), CommandError> {
+        let file = self.write_settings(name, dir)?;
         let with =
             |sources: Sources, (key, value): &(String, String)| sources.with_flag(key, value);
         let sources = self
@@ -123,23 +143,50 @@ impl JoinArgs {
             )));
         };
         enrollment.bootstrap = Some(Bootstrap::Inline(Box::new(self.bootstrap()?)));
-        let mut backoff = Backoff::new(BackoffPolicy::REQUEST);
-        let waiting = |request: &str| {
-            print::note(format_args!(
-                "waiting for the hub to run: muster accept {name} --request {request}"
-            ));
+        Ok((file, sources, enrollment))
+    }
+
+    async fn join_and_install(&self) -> Result<(), CommandError> {
+        let name = self.cluster_name()?;
+        let dir = tempfile::tempdir().map_err(certificate::join_error)?;
+        let (_, _, enrollment) = self.prepare(&name, dir.path())?;
+        let (client, url) = certificate::connect(&self.cluster(&name)?)?;
+        let read = |file: &PathBuf| {
+            std::fs::read_to_string(file).map_err(|error| {
+                CommandError::Usage(format!("--proxy-ca-file {}: {error}", file.display()))
+            })
         };
-        loop {
-            match enrollment.refresh(drop, waiting).await {
-                Ok(_) => break,
-                Err(EnrollmentError::Api(error))
-                    if is_temporary(&error) && backoff.failures() < MAX_FAILURES =>
-                {
-                    tokio::time::sleep(backoff.failed()).await;
-                }
-                Err(error) => return Err(CommandError::Join(Box::new(error))),
-            }
+        let address = self.address();
+        let peers = [&url, &address]
+            .into_iter()
+            .chain(&self.mqtt)
+            .chain(&self.proxy_url);
+        let agent = manifests::Agent {
+            cluster: &name,
+            image: self.image.as_deref().unwrap_or_default(),
+            pull_secret: self.image_pull_secret.as_deref(),
+            works: self.works(&address),
+            queries: self.queries.as_deref(),
+            rights: &self.with,
+            settings: &self.set,
+            // The proxy of this shell need not be the cluster's.
+            proxy_url: self.proxy_url.as_deref(),
+            proxy_ca: self.proxy_ca_file.as_ref().map(read).transpose()?,
+            ports: peers.filter_map(|peer| kustomize::port(peer)).collect(),
+        };
+        // A signal must not leave the key behind in the directory.
+        tokio::select! {
+            done = Box::pin(install::install(&client, &agent, &enrollment)) => done,
+            signal = runtime::stop_signal() => Err(CommandError::Incomplete(format!(
+                "stopped by {signal}; run this again to continue"
+            ))),
         }
+    }
+
+    async fn join(&self) -> Result<Sources, CommandError> {
+        let name = self.cluster_name()?;
+        let (file, sources, enrollment) = self.prepare(&name, &self.dir)?;
+        certificate::obtain(&enrollment, print::note).await?;
         print::note(format_args!(
             "cluster {name} has joined; from now on, start it with: muster agent --config {}",
             file.display()
@@ -164,12 +211,12 @@ impl JoinArgs {
     }
 
     /// Writes the settings unless they exist, and returns their path.
-    fn write_settings(&self, name: &str) -> Result<PathBuf, CommandError> {
+    fn write_settings(&self, name: &str, dir: &Path) -> Result<PathBuf, CommandError> {
         let failed = |source| CommandError::Write {
-            file: self.dir.join(SETTINGS_FILE),
+            file: dir.join(SETTINGS_FILE),
             source,
         };
-        let dir = std::path::absolute(&self.dir).map_err(failed)?;
+        let dir = std::path::absolute(dir).map_err(failed)?;
         let file = dir.join(SETTINGS_FILE);
         if file.exists() {
             print::note(format_args!("keeping the settings in {}", file.display()));
@@ -180,24 +227,30 @@ impl JoinArgs {
             }
             return Ok(file);
         }
-        let cluster = Cluster {
-            name: name.to_owned(),
-            access: self.access()?,
-            labels: self.label.iter().cloned().collect(),
-        };
-        let address = self.address();
-        let works = match &self.mqtt {
-            Some(broker) => Works::Mqtt(broker),
-            None if self.grpc => Works::Grpc(&address),
-            None => Works::Api,
-        };
-        let text = settings_file::render(&dir, &cluster, works)
+        let text = settings_file::render(&dir, &self.cluster(name)?, self.works(&self.address()))
             + &settings_file::queries_section(self.queries.as_deref())
-            + &settings_file::proxy_section(&self.proxy()?);
+            + &settings_file::proxy_section(&self.proxy()?)
+            + &settings_file::telemetry_section();
         muster_privatefiles::create_parents(&file)
             .and_then(|()| muster_privatefiles::replace(&file, text.as_bytes()))
             .map_err(failed)?;
         Ok(file)
+    }
+
+    fn cluster(&self, name: &str) -> Result<Cluster, CommandError> {
+        Ok(Cluster {
+            name: name.to_owned(),
+            access: self.access()?,
+            labels: self.label.iter().cloned().collect(),
+        })
+    }
+
+    fn works<'a>(&'a self, address: &'a str) -> Works<'a> {
+        match &self.mqtt {
+            Some(broker) => Works::Mqtt(broker),
+            None if self.grpc => Works::Grpc(address),
+            None => Works::Api,
+        }
     }
 
     /// Returns the proxy of the flags or of this shell, which a service would not inherit.
@@ -270,6 +323,14 @@ impl JoinArgs {
     }
 }
 
-fn is_temporary(error: &kube::Error) -> bool {
-    !matches!(error, kube::Error::Api(status) if status.code < 429)
+fn image(text: &str) -> Result<String, ValueError> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "./:_-@".contains(c);
+    let text = text.to_owned();
+    if text.is_empty() || !text.chars().all(is_allowed) {
+        return Err(ValueError::Name {
+            text,
+            kind: "image",
+        });
+    }
+    Ok(text)
 }

@@ -1,5 +1,6 @@
 //! The settings file that `muster join` and `muster init` write for an agent.
 
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 
 use muster_membership::CredentialStore;
@@ -75,6 +76,16 @@ pub(in crate::cli) fn queries_section(queries: Option<&str>) -> String {
     queries.map_or_else(String::new, |it| {
         format!("\n[agent]\nqueries = {}\n", json!(it))
     })
+}
+
+/// Returns the section `[telemetry]` with the next free port, if the default is taken, as by a hub.
+pub(in crate::cli) fn telemetry_section() -> String {
+    const DEFAULT: u16 = 9090;
+    let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
+    match (DEFAULT..DEFAULT + 10).find(is_free).unwrap_or(0) {
+        DEFAULT => String::new(),
+        port => format!("\n[telemetry]\nlisten = \"127.0.0.1:{port}\"\n"),
+    }
 }
 
 /// Returns the section `[proxy]`, or nothing without a proxy.

@@ -1,6 +1,6 @@
 //! The Helm chart, by the real helm.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::deploy::{install_operator_crds, overlay};
+use crate::support::docs::root;
+use crate::support::muster::run_to_end;
 use crate::support::parts::Part;
 use crate::support::{Servers, Story, kubectl_at, unique_name};
 
@@ -16,6 +18,8 @@ pub(crate) fn stories() -> Vec<Story> {
     once![
         the_chart_is_in_order_and_refuses_wrong_values,
         the_chart_is_what_kustomize_has,
+        init_and_the_chart_offer_every_component_alike,
+        users_texts_stay_texts,
         the_rendered_chart_is_accepted,
     ]
 }
@@ -24,6 +28,9 @@ pub(crate) fn stories() -> Vec<Story> {
 const EVERYTHING: &[&str] = &[
     "hub.resolvePlacements=true",
     "hub.mqttRights=true",
+    "hub.registration=true,hub.queries=true,hub.ingress.host=muster.example.org",
+    "hub.grpc.enabled=true,hub.grpc.tlsSecret=tls,proxy.secret=proxy,encryption.secret=keys",
+    "agent.join.server=https://hub,agent.join.token=a.b,agent.grpc.url=hub:443",
     "agent.enabled=true",
     "agent.clusterName=edge-1",
     "agent.works.clusterAdmin=true",
@@ -91,6 +98,14 @@ async fn the_chart_is_in_order_and_refuses_wrong_values(servers: Arc<Servers>) -
     }
     for (value, reported) in [
         ("hub.replicas=many", "/hub/replicas"),
+        ("hub.store=embedded", "hub.names"),
+        ("hub.store=postgres,hub.names={hub}", "hub.postgres.secret"),
+        ("hub.grpc.enabled=true", "hub.grpc.tlsSecret"),
+        ("agent.join.server=http://hub", "/agent/join/server"),
+        (
+            "agent.enabled=true,agent.clusterName=a,agent.grpc.url=hub:1",
+            "agent.join",
+        ),
         ("hub.replica=1", "replica"),
         ("agent.enabled=true", "clusterName"),
         (
@@ -103,6 +118,20 @@ async fn the_chart_is_in_order_and_refuses_wrong_values(servers: Arc<Servers>) -
         ensure!(!well && text.contains(reported), "{value}: {text}");
     }
     Ok(())
+}
+
+/// Returns the items of a list by name. Kustomize takes the cluster's name from a variable.
+fn by_name(list: &Value) -> BTreeMap<String, String> {
+    let items = list.as_array().into_iter().flatten();
+    items
+        .filter(|it| it["name"] != "CLUSTER_NAME")
+        .map(|it| {
+            (
+                it["name"].to_string(),
+                it.to_string().replace("$(CLUSTER_NAME)", "edge-1"),
+            )
+        })
+        .collect()
 }
 
 /// Extracts the parts that must match, by kind and name: RBAC rules and pod settings.
@@ -129,13 +158,24 @@ fn essence(objects: Vec<Value>) -> BTreeMap<String, Value> {
                 "container": container["securityContext"],
                 // The name of the cluster comes from a ConfigMap there.
                 "args": container["args"].to_string().replace("$(CLUSTER_NAME)", "edge-1"),
+                "replicas": object["spec"]["replicas"],
+                "env": by_name(&container["env"]),
+                "volumes": [by_name(&pod["volumes"]), by_name(&container["volumeMounts"])],
                 "ports": container["ports"],
                 "resources": container["resources"],
                 "probes": [container["livenessProbe"], container["readinessProbe"],
                     container["startupProbe"]]}),
             "Service" => object["spec"]["ports"].clone(),
             "PodDisruptionBudget" => object["spec"]["maxUnavailable"].clone(),
-            _ => continue,
+            "Ingress" | "PersistentVolumeClaim" => object["spec"].clone(),
+            "NetworkPolicy" => {
+                let ports = object["spec"]["egress"].as_array().into_iter().flatten();
+                let ports = ports.filter_map(|rule| rule["ports"].as_array()).flatten();
+                let ports: BTreeSet<_> = ports.map(|it| it["port"].as_u64()).collect();
+                json!([object["spec"]["ingress"], ports])
+            }
+            "Namespace" => continue,
+            _ => Value::Null,
         };
         all.insert(
             format!("{kind} {}", text(&object["metadata"]["name"])),
@@ -147,7 +187,6 @@ fn essence(objects: Vec<Value>) -> BTreeMap<String, Value> {
 
 async fn the_chart_is_what_kustomize_has(servers: Arc<Servers>) -> Result<()> {
     let helm = Helm::of(&servers)?;
-    let kubectl = servers.kubectl()?;
     for (base, namespace, components, values) in [
         ("hub", "muster-hub", &[][..], &[][..]),
         (
@@ -181,29 +220,115 @@ async fn the_chart_is_what_kustomize_has(servers: Arc<Servers>) -> Result<()> {
         ),
     ] {
         let overlay = overlay(&servers, base, components, &json!({}))?;
-        let overlay = overlay.display().to_string();
-        let args = ["kustomize", &overlay];
-        let rendered = kubectl_at(&kubectl, Path::new("/dev/null"), &args, "")
-            .await?
-            .ok()?;
-        let wanted = essence(objects(&rendered)?);
-        let charted = essence(helm.objects(namespace, values).await?);
-        ensure!(wanted.len() > 5, "{wanted:?}");
-        for (name, wanted) in &wanted {
-            let charted = charted
-                .get(name)
-                .with_context(|| format!("{base}: no {name}"))?;
-            ensure!(
-                charted == wanted,
-                "{base}: {name}: {charted:#} is not {wanted:#}"
-            );
-        }
-        let more: Vec<_> = charted
-            .keys()
-            .filter(|name| !wanted.contains_key(*name))
-            .collect();
-        ensure!(more.is_empty(), "{base}: kustomize has no {more:?}");
+        compare(
+            &servers,
+            base,
+            &overlay,
+            helm.objects(namespace, values).await?,
+        )
+        .await?;
     }
+    Ok(())
+}
+
+async fn compare(servers: &Servers, role: &str, overlay: &Path, charted: Vec<Value>) -> Result<()> {
+    let overlay = overlay.display().to_string();
+    let args = ["kustomize", &overlay];
+    let rendered = kubectl_at(&servers.kubectl()?, Path::new("/dev/null"), &args, "").await?;
+    let wanted = objects(&rendered.ok()?)?;
+    for object in wanted.iter().chain(&charted) {
+        let label = |key| &object["metadata"]["labels"][format!("app.kubernetes.io/{key}")];
+        ensure!(
+            label("name") == "muster" && label("component") == role,
+            "{object}"
+        );
+    }
+    let (wanted, mut charted) = (essence(wanted), essence(charted));
+    ensure!(wanted.len() > 5, "{wanted:?}");
+    for (name, wanted) in wanted {
+        let charted = charted
+            .remove(&name)
+            .with_context(|| format!("{role}: no {name}"))?;
+        ensure!(
+            charted == wanted,
+            "{role}: {name}: {charted:#} is not {wanted:#}"
+        );
+    }
+    ensure!(charted.is_empty(), "{role}: kustomize has no {charted:?}");
+    Ok(())
+}
+
+/// The same choices as flags of `muster init` and as values.
+const CHOICES: [(&str, &str, &str); 4] = [
+    (
+        "hub",
+        "--transport grpc --queries all --with hub-dashboard --with crds-by-hand --with monitoring",
+        "hub.resolvePlacements=true,hub.registration=true,hub.queries=true,hub.installCRDs=false,\
+         hub.grpc.enabled=true,hub.grpc.tlsSecret=muster-grpc,hub.ingress.host=muster.example.org,\
+         serviceMonitor.enabled=true,prometheusRule.enabled=true,dashboard.enabled=true",
+    ),
+    (
+        "hub",
+        "--transport mqtt --broker b:1 --host hub --with hub-postgres --with encryption --with openshift",
+        "mqtt.broker=b:1,hub.names={hub},hub.store=postgres,hub.postgres.secret=muster-postgres,\
+         encryption.secret=muster-encryption,openshift=true",
+    ),
+    (
+        "agent",
+        "--transport grpc --grpc hub:2 --queries objects --with proxy --set agent.workers=3",
+        "agent.grpc.url=hub:2,agent.queries=objects,proxy.secret=muster-proxy,agent.settings.agent.workers=3",
+    ),
+    (
+        "agent",
+        "--transport kube --with executors --with watch-rules --with works-cluster-admin --with crds-by-hand",
+        "agent.executors.enabled=true,agent.watchRules.enabled=true,agent.works.clusterAdmin=true,\
+         agent.installCRDs=false",
+    ),
+];
+
+async fn init_and_the_chart_offer_every_component_alike(servers: Arc<Servers>) -> Result<()> {
+    let helm = Helm::of(&servers)?;
+    let components = |dir: &Path| -> Result<BTreeSet<_>> {
+        std::fs::read_dir(dir.join("components"))?
+            .map(|entry| Ok(entry?.file_name()))
+            .collect()
+    };
+    // init writes this one as works.yaml.
+    let mut used = BTreeSet::from([std::ffi::OsString::from("works-apps")]);
+    for (role, flags, values) in CHOICES {
+        let dir = servers.new_dir(&unique_name("init"))?;
+        let line = format!(
+            "init {role} --on kubernetes --name edge-1 --image muster {flags} --dir {}",
+            dir.display()
+        );
+        let ended = run_to_end(&line.split(' ').collect::<Vec<_>>()).await?;
+        ensure!(ended.code == Some(0), "{ended:?}");
+        let implied = if role == "hub" {
+            "hub.settings.hub.require_bindings=true"
+        } else {
+            "hub.enabled=false,agent.enabled=true,agent.clusterName=edge-1,\
+             agent.join.enabled=true,agent.works.apps=true"
+        };
+        let charted = helm
+            .objects(&format!("muster-{role}"), &[implied, values])
+            .await?;
+        compare(&servers, role, &dir, charted).await?;
+        used.extend(components(&dir)?);
+    }
+    ensure!(
+        used == components(&root().join("deploy/kustomize"))?,
+        "only {used:?}"
+    );
+    Ok(())
+}
+
+async fn users_texts_stay_texts(servers: Arc<Servers>) -> Result<()> {
+    let values = ["hub.settings.auth.oidc_prefix=a: \"$(HOME)\"\n--- #"];
+    let all = Helm::of(&servers)?.objects("123", &values).await?;
+    let find = |kind: &'static str| all.iter().find(|it| it["kind"] == kind).context(kind);
+    let env = &find("Deployment")?["spec"]["template"]["spec"]["containers"][0]["env"];
+    ensure!(env[0]["value"] == "a: \"$$(HOME)\"\n--- #", "{env}");
+    ensure!(find("RoleBinding")?["subjects"][0]["namespace"] == "123");
     Ok(())
 }
 

@@ -1,10 +1,11 @@
-//! The settings and units of `muster init`, under systemd.
+//! The settings and units of `muster init`, under systemd, and `muster join --install`.
 
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 
-use super::fixture::{LIMIT, expect, run};
+use super::fixture::{Hub, LIMIT, expect, run};
+use crate::support::docs::Shell;
 use crate::support::muster::PROGRAM;
 use crate::support::parts::Part;
 use crate::support::systemd::{Network, Systemd};
@@ -13,7 +14,9 @@ use crate::support::{Servers, Story, eventually, on_free_ports, unique_name};
 pub(super) fn stories() -> Vec<Story> {
     once![
         a_hub_and_an_agent_from_init_run_under_systemd,
-        init_replaces_no_file
+        init_replaces_no_file,
+        a_hub_and_a_joined_agent_share_a_machine_with_defaults,
+        installing_can_be_repeated_and_replaces_no_other_agent,
     ]
 }
 
@@ -44,7 +47,7 @@ async fn a_hub_and_an_agent_from_init_run_under_systemd(servers: Arc<Servers>) -
     // The machine shares its network with other stories.
     let own_ports = |file: &str| {
         format!(
-            "sed -i 's/0.0.0.0:6443/127.0.0.1:{api}/; s/0.0.0.0:8883/127.0.0.1:{broker}/; 1a telemetry.listen = \"127.0.0.1:0\"' {file}"
+            "sed -i '/^.telemetry/,$d; s/0.0.0.0:6443/127.0.0.1:{api}/; s/0.0.0.0:8883/127.0.0.1:{broker}/; 1a telemetry.listen = \"127.0.0.1:0\"' {file}"
         )
     };
 
@@ -94,6 +97,109 @@ async fn init_replaces_no_file(servers: Arc<Servers>) -> Result<()> {
         1,
         "muster-hub.service exists",
     )?;
+    expect(
+        run(&format!("{init} --with proxy")).await?,
+        2,
+        "need --on kubernetes",
+    )?;
+    expect(
+        run("init hub --on kubernetes --with executors").await?,
+        2,
+        "is for an agent",
+    )?;
     ensure!(!dir.join("hub.toml").exists());
     Ok(())
+}
+
+async fn a_hub_and_a_joined_agent_share_a_machine_with_defaults(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let dir = servers.new_dir(&unique_name("machine"))?;
+    let bin = dir.join("files/usr/local/bin");
+    std::fs::create_dir_all(&bin)?;
+    std::fs::copy(PROGRAM, bin.join("muster"))?;
+    let machine = Systemd::start(&servers.part(Part::Systemd)?, &dir, Network::Own).await?;
+    let hub = "--set hub.data_dir=/hub";
+    for (command, port) in [
+        (format!("muster hub {hub}"), 9090),
+        (
+            format!("$(muster token create --auto-accept {hub}) --name edge-1 --simulated"),
+            9091,
+        ),
+    ] {
+        machine.run(&format!("systemd-run {command}")).await?;
+        let ready = format!("curl -sSf http://127.0.0.1:{port}/readyz || ! journalctl -n 20");
+        eventually(LIMIT, &command, || machine.run(&ready)).await?;
+    }
+    machine.stop().await
+}
+
+/// The stories `artifacts` run the pod.
+async fn installing_can_be_repeated_and_replaces_no_other_agent(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let (hub, plane) = (
+        Hub::start(&servers, "").await?,
+        servers.own_control_plane().await?,
+    );
+    let kubeconfig = plane.cluster().kubeconfig();
+    let shell = Shell::new(&hub.dir, &servers.kubectl()?, kubeconfig)?;
+    let kubectl = async |line: &str| {
+        shell
+            .run(&[format!("kubectl -n muster-agent {line}")])
+            .await
+    };
+    let install = async |token: &str, flags: &str, code: i32, text: &str| {
+        let line = format!(
+            "join {token} --install --kubeconfig {} {flags}",
+            kubeconfig.display()
+        );
+        expect(run(&line).await?, code, text)
+    };
+    let (token, flags) = (
+        hub.token("--auto-accept").await?,
+        "--name edge-1 --image muster:1",
+    );
+    install(&token, "--name edge-1", 2, "--image").await?;
+    install(
+        &token,
+        &format!("{flags} --set agent.worker=1"),
+        2,
+        "agent.worker",
+    )
+    .await?;
+    install(&format!("{token}x"), flags, 1, "rejected the token").await?;
+    kubectl("create deployment muster-agent --image other").await?;
+    install(&token, flags, 1, "installed in another way").await?;
+    kubectl("delete deployment muster-agent").await?;
+
+    install(&token, flags, 0, "has joined").await?;
+    kubectl("rollout status deployment/muster-agent").await?;
+    let may = "auth can-i patch deployments --as system:serviceaccount:muster-agent:muster-agent";
+    eventually(LIMIT, may, || kubectl(may)).await?;
+    let certificate =
+        r"get secrets -l app.kubernetes.io/component=agent -o jsonpath='{..tls\.crt}'";
+    let first = kubectl(certificate).await?;
+    let more = "--name edge-1 --image muster:2 --queries all --with executors --proxy-url http://127.0.0.1:1";
+    install(&token, more, 0, "has joined").await?;
+    ensure!(!first.is_empty() && kubectl(certificate).await? == first);
+    let pod = kubectl("get deployment muster-agent -o yaml").await?;
+    ensure!(
+        pod.contains("muster:2") && pod.contains("muster-proxy"),
+        "{pod}"
+    );
+    install(
+        &token,
+        "--name edge-2 --image muster:1",
+        1,
+        "agent of cluster edge-1",
+    )
+    .await?;
+
+    let other = Hub::start(&servers, "").await?;
+    install(&other.token("--auto-accept").await?, flags, 0, "has joined").await?;
+    ensure!(kubectl(certificate).await? != first);
+    kubectl("rollout status deployment/muster-agent")
+        .await
+        .map(drop)
 }

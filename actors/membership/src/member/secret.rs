@@ -65,7 +65,11 @@ impl SecretCopy {
     }
 
     /// Writes the Secret, unless it is up to date.
-    pub(super) async fn save(&self) -> Result<(), SecretError> {
+    ///
+    /// # Errors
+    ///
+    /// Fails if the directory cannot be read, or the Secret cannot be written.
+    pub async fn save(&self) -> Result<(), SecretError> {
         let mut secret = self.read().await?;
         let files = Some(self.store.export()?);
         if secret.data == files {

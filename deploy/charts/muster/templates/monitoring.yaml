@@ -1,4 +1,4 @@
-{{- $labels := include "muster.labels" (list . "monitoring") }}
+{{- $labels := include "muster.labels" (list . (ternary "hub" "agent" .Values.hub.enabled)) }}
 {{- with .Values.serviceMonitor }}
 {{- if .enabled }}
 apiVersion: monitoring.coreos.com/v1

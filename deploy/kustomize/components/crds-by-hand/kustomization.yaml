@@ -1,4 +1,4 @@
-# Removes the permission to create CRDs, for clusters where they are installed separately.
+# Removes the permission to write CRDs, for clusters where they are installed separately.
 #
 #   muster crds hub | kubectl apply --server-side -f -      # on the hub
 #   muster crds spoke | kubectl apply --server-side -f -    # on a managed cluster
@@ -48,3 +48,8 @@ patches:
         value: [create]
       - op: remove
         path: /rules/1
+      - op: test
+        path: /rules/2/verbs
+        value: [update]
+      - op: remove
+        path: /rules/2

@@ -3,6 +3,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: muster-agent-executors
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: agent
 rules:
   # Checks the executor's permissions: actors/agent/src/cache/access.rs, may.
   - apiGroups: [authorization.k8s.io]
@@ -23,6 +26,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: muster-agent-executors
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: agent
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole

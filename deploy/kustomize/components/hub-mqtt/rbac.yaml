@@ -3,6 +3,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: muster-hub-mqtt
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: hub
 rules:
   # Whether the agent of a cluster is connected: actors/hub/src/departures/round.rs, update_availability.
   - apiGroups: [cluster.open-cluster-management.io]
@@ -16,6 +19,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: muster-hub-mqtt
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: hub
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole

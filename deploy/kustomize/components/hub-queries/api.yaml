@@ -3,6 +3,9 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: fleetqueries.muster.dev
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: hub
 spec:
   group: muster.dev
   scope: Namespaced
@@ -47,6 +50,9 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: muster-queries
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: hub
 spec:
   matchConstraints:
     resourceRules:
@@ -70,6 +76,9 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: muster-queries
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: hub
 spec:
   policyName: muster-queries
   validationActions: [Deny]

@@ -3,6 +3,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: muster-hub-queries
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: hub
 rules:
   # actors/hub/src/queries/session.rs. create is a dry run that tests the admission policy.
   - apiGroups: [muster.dev]
@@ -23,6 +26,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: muster-hub-queries
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: hub
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole

@@ -4,6 +4,9 @@ kind: Role
 metadata:
   name: muster-agent-join
   namespace: muster-agent
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: agent
 rules:
   - apiGroups: [""]
     resources: [secrets]
@@ -19,6 +22,9 @@ kind: RoleBinding
 metadata:
   name: muster-agent-join
   namespace: muster-agent
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: agent
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -33,6 +39,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: muster-agent-join
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: agent
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -48,6 +57,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: muster-agent-join
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: agent
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole

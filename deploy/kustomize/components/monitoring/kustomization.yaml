@@ -26,3 +26,19 @@ replacements:
       - select: {kind: ConfigMap, name: muster-dashboard}
         fieldPaths: [metadata.namespace]
         options: {create: true}
+  - source: {kind: Namespace, fieldPath: "metadata.labels.[app.kubernetes.io/name]"}
+    targets:
+      - select: {group: monitoring.coreos.com, name: muster}
+        fieldPaths: ["metadata.labels.[app.kubernetes.io/name]"]
+        options: {create: true}
+      - select: {kind: ConfigMap, name: muster-dashboard}
+        fieldPaths: ["metadata.labels.[app.kubernetes.io/name]"]
+        options: {create: true}
+  - source: {kind: Namespace, fieldPath: "metadata.labels.[app.kubernetes.io/component]"}
+    targets:
+      - select: {group: monitoring.coreos.com, name: muster}
+        fieldPaths: ["metadata.labels.[app.kubernetes.io/component]"]
+        options: {create: true}
+      - select: {kind: ConfigMap, name: muster-dashboard}
+        fieldPaths: ["metadata.labels.[app.kubernetes.io/component]"]
+        options: {create: true}

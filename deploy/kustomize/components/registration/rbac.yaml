@@ -4,6 +4,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: muster-hub-registration
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: hub
 rules:
   # Finalizers, taints and conditions: pass.rs.
   - apiGroups: [cluster.open-cluster-management.io]
@@ -58,6 +61,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: muster-hub-registration
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: hub
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole

@@ -3,6 +3,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: muster-hub-placements
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: hub
 rules:
   # actors/hub/src/placement_resolver/decision_plan.rs, apply.
   - apiGroups: [cluster.open-cluster-management.io]
@@ -33,6 +36,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: muster-hub-placements
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: hub
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole

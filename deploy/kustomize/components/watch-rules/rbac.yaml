@@ -3,6 +3,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: muster-agent-watch-rules
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: agent
 rules:
   # actors/rules/src/rule_store.rs, started.
   - apiGroups: [rules.muster.dev]
@@ -17,7 +20,7 @@ rules:
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
     verbs: [list, watch]
-  # Checks for the rule CRDs: src/runtime/crds.rs, create_missing. muster-agent-crds grants
+  # Checks for the rule CRDs: src/runtime/crds.rs, install. muster-agent-crds grants
   # create.
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
@@ -30,6 +33,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: muster-agent-watch-rules
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: agent
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -47,6 +53,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: muster-agent-watched
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: agent
 aggregationRule:
   clusterRoleSelectors:
     - matchLabels:
@@ -56,6 +65,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: muster-agent-watched
+  labels:
+    app.kubernetes.io/name: muster
+    app.kubernetes.io/component: agent
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole

@@ -4,16 +4,28 @@ use std::fmt::Display;
 use std::io::{BufRead, Read};
 use std::net::IpAddr;
 
+use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueEnum};
 use muster_apimachinery::validation::is_dns_label;
 use muster_registration::names::is_cluster_name;
 
 use muster_ctl::error::CommandError;
 use muster_ctl::print;
-use muster_ctl::value_parsers::ValueError;
+use muster_ctl::value_parsers::{ValueError, key_value};
 
 /// A new hub requires bindings. This opens all clusters to the namespace `default`.
 pub(super) const OWN_TEAM: &str = "muster team create default --cluster-set global --no-executor";
+
+/// The components of `deploy/kustomize` that no other answer selects.
+const HUB_COMPONENTS: [&str; 3] = ["hub-embedded", "hub-postgres", "hub-dashboard"];
+const AGENT_COMPONENTS: [&str; 3] = ["executors", "watch-rules", "works-cluster-admin"];
+const COMMON_COMPONENTS: [&str; 5] = [
+    "crds-by-hand",
+    "encryption",
+    "monitoring",
+    "openshift",
+    "proxy",
+];
 
 const MAX_ANSWER_BYTES: u64 = 1024;
 
@@ -32,11 +44,13 @@ pub(super) enum Platform {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Transport {
+pub(super) enum Transport {
     /// Agents watch the hub's API.
     Kube,
     /// Works go through a broker.
     Mqtt,
+    /// Agents connect to the hub's gRPC port.
+    Grpc,
 }
 
 /// The answers that were given in advance.
@@ -54,7 +68,7 @@ pub(super) struct Flags {
     /// For an agent: the name of its cluster.
     #[arg(long, value_parser = cluster)]
     name: Option<String>,
-    /// For a hub on a machine: the name or IP address under which agents reach it.
+    /// For an embedded hub: the name or IP address under which agents reach it.
     #[arg(long, value_parser = host)]
     host: Option<String>,
     /// The MQTT broker, unless it is embedded in this hub.
@@ -66,6 +80,42 @@ pub(super) struct Flags {
     /// Switch on live queries: for objects, or for logs too.
     #[arg(long, value_name = "WHAT", value_parser = crate::cli::join::settings_file::QUERIES)]
     queries: Option<String>,
+    /// For an agent with gRPC: the hub's gRPC port.
+    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    grpc: Option<String>,
+    /// On Kubernetes: add an optional component (repeatable).
+    #[arg(long, value_name = "COMPONENT", value_parser = components())]
+    with: Vec<String>,
+    /// On Kubernetes: override a setting (repeatable).
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_value)]
+    set: Vec<(String, String)>,
+}
+
+fn components() -> PossibleValuesParser {
+    PossibleValuesParser::new(
+        HUB_COMPONENTS
+            .into_iter()
+            .chain(AGENT_COMPONENTS)
+            .chain(COMMON_COMPONENTS),
+    )
+}
+
+impl Flags {
+    fn check(&self, role: Role, platform: Platform) -> Result<(), CommandError> {
+        if platform == Platform::Machine && !(self.with.is_empty() && self.set.is_empty()) {
+            return Err(CommandError::usage(
+                "--with and --set need --on kubernetes; on a machine, edit the settings file",
+            ));
+        }
+        let (others, other) = match role {
+            Role::Hub => (AGENT_COMPONENTS, "an agent"),
+            Role::Agent => (HUB_COMPONENTS, "a hub"),
+        };
+        match self.with.iter().find(|it| others.contains(&it.as_str())) {
+            Some(name) => Err(CommandError::Usage(format!("--with {name} is for {other}"))),
+            None => Ok(()),
+        }
+    }
 }
 
 /// All answers. Those that do not apply are empty.
@@ -74,11 +124,15 @@ pub(super) struct Answers {
     pub(super) platform: Platform,
     /// The cluster of an agent, or `None` for a hub.
     pub(super) cluster: Option<String>,
-    pub(super) uses_mqtt: bool,
+    pub(super) transport: Transport,
+    /// Only an embedded hub has one.
     pub(super) host: Option<String>,
     pub(super) broker: Option<String>,
     pub(super) image: Option<String>,
     pub(super) queries: Option<String>,
+    pub(super) grpc: Option<String>,
+    pub(super) components: Vec<String>,
+    pub(super) settings: Vec<(String, String)>,
 }
 
 /// What to write, and what to do then.
@@ -106,10 +160,16 @@ impl Answers {
         )?;
         let question = (
             "--transport",
-            "Send works over kube (the hub's API) or over mqtt?",
+            "Send works over kube (the hub's API), mqtt or grpc?",
         );
-        let uses_mqtt = ask(input, flags.transport, question, choice)? == Transport::Mqtt;
-        let is_embedded = (role, platform) == (Role::Hub, Platform::Machine);
+        flags.check(role, platform)?;
+        let transport = ask(input, flags.transport, question, choice)?;
+        let has_broker = (role, platform) == (Role::Hub, Platform::Machine);
+        let is_embedded = has_broker
+            || flags
+                .with
+                .iter()
+                .any(|it| it == "hub-embedded" || it == "hub-postgres");
         let mut text =
             |applies: bool, given, question, parse: fn(&str) -> Result<String, ValueError>| {
                 applies
@@ -118,7 +178,9 @@ impl Answers {
             };
         Ok(Self {
             platform,
-            uses_mqtt,
+            transport,
+            components: flags.with,
+            settings: flags.set,
             queries: flags.queries,
             cluster: text(
                 role == Role::Agent,
@@ -133,9 +195,15 @@ impl Answers {
                 host,
             )?,
             broker: text(
-                uses_mqtt && !is_embedded,
+                transport == Transport::Mqtt && !has_broker,
                 flags.broker,
                 ("--broker", "What is the broker's HOST:PORT?"),
+                address,
+            )?,
+            grpc: text(
+                (role, transport) == (Role::Agent, Transport::Grpc),
+                flags.grpc,
+                ("--grpc", "What is the HOST:PORT of the hub's gRPC server?"),
                 address,
             )?,
             image: text(
@@ -234,7 +302,10 @@ mod tests {
         let expected = Answers {
             platform: Platform::Kubernetes,
             cluster: Some("edge-1".to_owned()),
-            uses_mqtt: true,
+            transport: Transport::Mqtt,
+            grpc: None,
+            components: Vec::new(),
+            settings: Vec::new(),
             host: None,
             broker: Some("broker:8883".to_owned()),
             image: Some("r:5000/m".to_owned()),

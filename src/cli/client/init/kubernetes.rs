@@ -1,163 +1,182 @@
 //! A kustomization for a hub or an agent on Kubernetes, with copies of what it uses from `deploy/`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::{Value, json};
 
-use super::answers::{Answers, OWN_TEAM, Plan};
+use super::answers::{Answers, OWN_TEAM, Plan, Transport};
+use crate::cli::join::kustomize;
 
 macro_rules! kustomize_files {
     ($($path:literal,)*) => {
-        &[$(($path, include_str!(concat!("../../../../deploy/kustomize/", $path)))),*]
+        [$(($path, include_str!(concat!("../../../../deploy/kustomize/", $path)))),*]
     };
 }
 
-const FILES: &[(&str, &str)] = kustomize_files![
-    "agent/deployment.yaml",
-    "agent/kustomization.yaml",
-    "agent/muster.toml",
-    "agent/namespace.yaml",
-    "agent/networkpolicy.yaml",
-    "agent/rbac-crds.yaml",
-    "agent/rbac-works.yaml",
-    "agent/rbac.yaml",
-    "agent/service.yaml",
-    "agent/serviceaccount.yaml",
-    "components/agent-queries/kustomization.yaml",
-    "components/agent-queries/rbac.yaml",
-    "components/hub-mqtt/kustomization.yaml",
-    "components/hub-mqtt/rbac.yaml",
-    "components/hub-queries/api.yaml",
-    "components/hub-queries/kustomization.yaml",
-    "components/hub-queries/rbac.yaml",
-    "components/join/kustomization.yaml",
-    "components/join/rbac.yaml",
-    "components/registration/kustomization.yaml",
-    "components/registration/rbac.yaml",
-    "components/resolve-placements/kustomization.yaml",
-    "components/resolve-placements/rbac.yaml",
-    "hub/deployment.yaml",
-    "hub/kustomization.yaml",
-    "hub/muster.toml",
-    "hub/namespace.yaml",
-    "hub/networkpolicy.yaml",
-    "hub/poddisruptionbudget.yaml",
-    "hub/rbac-crds.yaml",
-    "hub/rbac.yaml",
-    "hub/service.yaml",
-    "hub/serviceaccount.yaml",
+/// These are large, so [`kustomize::files`], which every build has, leaves them out.
+const MONITORING: [(&str, &str); 4] = kustomize_files![
+    "components/monitoring/kustomization.yaml",
+    "components/monitoring/muster.json",
+    "components/monitoring/prometheusrule.yaml",
+    "components/monitoring/servicemonitor.yaml",
 ];
 
-/// What works may contain at first.
-const WORKS_ROLE: &str = "\
-# The resources that works may contain. Anyone who can write works on the hub has these permissions.
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata:
-  name: works-apps
-  labels:
-    muster.dev/aggregate-to-works: \"true\"
-rules:
-  - apiGroups: [\"\"]
-    resources: [namespaces, configmaps, services]
-    verbs: [get, list, watch, create, update, patch, delete]
-  - apiGroups: [apps]
-    resources: [deployments]
-    verbs: [get, list, watch, create, update, patch, delete]
-";
+/// The arguments of `kubectl create secret` for the components that need one.
+const SECRETS: [(&str, &str); 6] = [
+    (
+        "join",
+        "generic muster-hub-kubeconfig --from-file=kubeconfig=bootstrap.kubeconfig",
+    ),
+    (
+        "mqtt",
+        "generic muster-mqtt --from-literal=username=USER --from-file=password=FILE",
+    ),
+    (
+        "hub-postgres",
+        "generic muster-postgres --from-literal=url=URL --from-file=password=FILE",
+    ),
+    ("hub-grpc-tls", "tls muster-grpc --cert=FILE --key=FILE"),
+    ("proxy", "generic muster-proxy --from-literal=url=URL"),
+    (
+        "encryption",
+        "generic muster-encryption --from-file=keys=FILE",
+    ),
+];
 
 pub(super) fn plan(answers: &Answers) -> Plan {
-    let (role, mut components) = match answers.cluster {
-        Some(_) => ("agent", vec!["join"]),
-        None => ("hub", vec!["resolve-placements", "registration"]),
-    };
-    components.extend((answers.cluster.is_none() && answers.uses_mqtt).then_some("hub-mqtt"));
-    let queries = format!("{role}-queries");
-    components.extend(answers.queries.as_ref().map(|_| &*queries));
-    let components: Vec<_> = components
+    let role = answers.cluster.as_ref().map_or("hub", |_| "agent");
+    let components = components(answers);
+    let dirs: Vec<_> = components
         .iter()
         .map(|name| format!("components/{name}"))
         .collect();
-    let is_used = |path: &str| {
+    let mut files = kustomize::files();
+    files.extend(MONITORING.map(|(path, text)| (path.to_owned(), text.to_owned())));
+    let works = files.remove("components/works-apps/rbac.yaml");
+    files.retain(|path, _| {
         let dir = path.rsplit_once('/').map_or("", |(dir, _)| dir);
-        dir == role || components.iter().any(|component| component == dir)
-    };
-    let copies = FILES.iter().filter(|(path, _)| is_used(path));
-    let mut files: Vec<_> = copies
-        .map(|(path, text)| ((*path).to_owned(), (*text).to_owned()))
-        .collect();
+        dir == role || dirs.iter().any(|used| used == dir)
+    });
     let mut kustomization = json!({
         "apiVersion": "kustomize.config.k8s.io/v1beta1", "kind": "Kustomization",
-        "resources": [role], "components": components,
+        "resources": [role], "components": dirs, "patches": patches(role, answers),
         "images": [{"name": "muster", "newName": answers.image}]});
-    let create_secret = format!("kubectl -n muster-{role} create secret generic");
-    let mut steps = vec!["kubectl apply -k .".to_owned()];
     if let Some(cluster) = &answers.cluster {
-        files.push(("works.yaml".to_owned(), WORKS_ROLE.to_owned()));
+        files.extend(works.map(|text| ("works.yaml".to_owned(), text)));
         kustomization["resources"] = json!([role, "works.yaml"]);
         kustomization["configMapGenerator"] = json!([{"name": "muster-agent", "behavior": "merge", "literals": [format!("cluster-name={cluster}")]}]);
+    }
+    files.insert("kustomization.yaml".to_owned(), yaml(&kustomization));
+    Plan {
+        files: files.into_iter().collect(),
+        steps: steps(role, &components),
+    }
+}
+
+fn components(answers: &Answers) -> Vec<&str> {
+    let (is_agent, is_embedded) = (answers.cluster.is_some(), answers.host.is_some());
+    let on_cluster = !is_agent && !is_embedded;
+    let (grpc, queries) = (
+        answers.transport == Transport::Grpc,
+        answers.queries.is_some(),
+    );
+    let implied = [
+        ("join", is_agent),
+        ("agent-grpc", is_agent && grpc),
+        ("agent-queries", is_agent && queries),
+        ("resolve-placements", on_cluster),
+        ("registration", on_cluster),
+        (
+            "hub-mqtt",
+            on_cluster && answers.transport != Transport::Kube,
+        ),
+        ("hub-queries", on_cluster && queries),
+        ("hub-grpc", !is_agent && grpc),
+        ("hub-grpc-tls", on_cluster && grpc),
+        ("hub-embedded", is_embedded),
+        ("mqtt", answers.broker.is_some()),
+    ];
+    let mut all: BTreeSet<_> = answers.components.iter().map(String::as_str).collect();
+    all.extend(
+        implied
+            .into_iter()
+            .filter_map(|(name, applies)| applies.then_some(name)),
+    );
+    let mut all: Vec<_> = all.into_iter().collect();
+    // It removes the roles that the others add.
+    all.sort_by_key(|name| *name == "hub-embedded");
+    all
+}
+
+fn steps(role: &str, components: &[&str]) -> Vec<String> {
+    let kubectl = format!("kubectl -n muster-{role}");
+    let mut steps = Vec::new();
+    if components.contains(&"hub-dashboard") {
+        steps.push("# Put your host into components/hub-dashboard/ingress.yaml".to_owned());
+    }
+    steps.push("kubectl apply -k .".to_owned());
+    if role == "agent" {
         steps.push(
             "# On the hub: muster token create --print-kubeconfig > bootstrap.kubeconfig"
                 .to_owned(),
         );
+    }
+    let secrets = SECRETS.iter().filter(|(name, _)| components.contains(name));
+    steps.extend(secrets.map(|(_, secret)| format!("{kubectl} create secret {secret}")));
+    steps.push(format!("{kubectl} rollout status deployment/muster-{role}"));
+    if components.contains(&"hub-embedded") {
         steps.push(format!(
-            "{create_secret} muster-hub-kubeconfig --from-file=kubeconfig=bootstrap.kubeconfig"
+            "{kubectl} exec deployment/muster-hub -- /{OWN_TEAM}"
         ));
+    } else if role == "hub" {
+        steps.push(OWN_TEAM.to_owned());
     }
-    let mut patches = Vec::from_iter(match (&answers.cluster, &answers.queries) {
-        (None, _) => Some(setting_patch(role, "MUSTER__HUB__REQUIRE_BINDINGS", "true")),
-        (_, queries) => queries
-            .as_ref()
-            .map(|it| setting_patch(role, "MUSTER__AGENT__QUERIES", it)),
-    });
-    if let Some(broker) = &answers.broker {
-        patches.extend(mqtt_patches(role, broker));
-        steps.push(format!(
-            "{create_secret} muster-mqtt --from-literal=username=USER --from-file=password=FILE"
-        ));
-    }
-    steps.push(format!(
-        "kubectl -n muster-{role} rollout status deployment/muster-{role}"
-    ));
-    steps.extend(answers.cluster.is_none().then(|| OWN_TEAM.to_owned()));
-    if !patches.is_empty() {
-        kustomization["patches"] = patches.into();
-    }
-    files.push(("kustomization.yaml".to_owned(), yaml(&kustomization)));
-    Plan { files, steps }
+    steps
 }
 
-/// Sets a variable in the Deployment.
-fn setting_patch(role: &str, variable: &str, value: &str) -> Value {
+/// Sets the answers as variables of the Deployment, and opens the port that they name.
+fn patches(role: &str, answers: &Answers) -> Vec<Value> {
+    let implied = [
+        ("hub.require_bindings", (role == "hub").then_some("true")),
+        ("hub.names", answers.host.as_deref()),
+        (
+            "agent.queries",
+            answers.queries.as_deref().filter(|_| role == "agent"),
+        ),
+        ("mqtt.broker", answers.broker.as_deref()),
+        ("grpc.url", answers.grpc.as_deref()),
+    ];
+    let mut settings: BTreeMap<_, _> = implied
+        .into_iter()
+        .filter_map(|(key, value)| Some((key, value?)))
+        .collect();
+    settings.extend(
+        answers
+            .settings
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_str())),
+    );
+    let env: Vec<_> = settings
+        .into_iter()
+        .map(|(key, value)| kustomize::variable(key, value))
+        .collect();
     let name = format!("muster-{role}");
-    let container = json!({"name": "muster", "env": [{"name": variable, "value": value}]});
-    let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name},
-        "spec": {"template": {"spec": {"containers": [container]}}}});
-    json!({"target": {"kind": "Deployment", "name": name}, "patch": yaml(&deployment)})
-}
-
-/// Points the Deployment at a broker, with the login in the Secret `muster-mqtt`, and opens its port.
-fn mqtt_patches(role: &str, broker: &str) -> [Value; 2] {
-    let name = format!("muster-{role}");
-    let container = json!({"name": "muster",
-        "env": [
-            {"name": "MUSTER__TRANSPORT__DRIVER", "value": "mqtt"},
-            {"name": "MUSTER__MQTT__BROKER", "value": broker},
-            {"name": "MUSTER__MQTT__TLS", "value": "true"},
-            {"name": "MUSTER__MQTT__USERNAME", "valueFrom": {"secretKeyRef": {"name": "muster-mqtt", "key": "username"}}},
-            {"name": "MUSTER__MQTT__PASSWORD_FILE", "value": "/etc/muster-mqtt/password"}],
-        "volumeMounts": [{"name": "mqtt", "mountPath": "/etc/muster-mqtt", "readOnly": true}]});
-    let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name},
-        "spec": {"template": {"spec": {"containers": [container],
-            "volumes": [{"name": "mqtt", "secret": {"secretName": "muster-mqtt"}}]}}}});
-    let port = broker
-        .rsplit(':')
-        .next()
-        .and_then(|port| port.parse::<u16>().ok());
-    let egress =
-        json!([{"op": "add", "path": "/spec/egress/-", "value": {"ports": [{"port": port}]}}]);
-    [
-        json!({"target": {"kind": "Deployment", "name": name}, "patch": yaml(&deployment)}),
-        json!({"target": {"kind": "NetworkPolicy"}, "patch": yaml(&egress)}),
-    ]
+    let mut patches = Vec::new();
+    if !env.is_empty() {
+        let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name},
+            "spec": {"template": {"spec": {"containers": [{"name": "muster", "env": env}]}}}});
+        patches.push(
+            json!({"target": {"kind": "Deployment", "name": name}, "patch": yaml(&deployment)}),
+        );
+    }
+    for address in answers.broker.iter().chain(&answers.grpc) {
+        let rule = json!({"ports": [{"port": kustomize::port(address)}]});
+        let egress = json!([{"op": "add", "path": "/spec/egress/-", "value": rule}]);
+        patches.push(
+            json!({"target": {"kind": "NetworkPolicy", "name": name}, "patch": yaml(&egress)}),
+        );
+    }
+    patches
 }
 
 /// JSON is valid YAML, too.

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use super::answers::{Answers, OWN_TEAM, Plan};
-use crate::cli::join::settings_file;
+use super::answers::{Answers, OWN_TEAM, Plan, Transport};
+use crate::cli::join::settings_file::{self, Works};
 use muster_settings::{Cluster, ClusterAccess};
 
 /// Both units are made from this one, so they share its sandbox.
@@ -19,8 +19,9 @@ pub(super) fn plan(answers: &Answers) -> Plan {
             .push("muster token create --config /etc/muster/hub.toml".to_owned());
         return plan;
     };
-    let settings = agent_settings(name, answers.broker.as_deref())
-        + &settings_file::queries_section(answers.queries.as_deref());
+    let settings = agent_settings(name, answers)
+        + &settings_file::queries_section(answers.queries.as_deref())
+        + &settings_file::telemetry_section();
     let mut plan = service("agent", settings, without(AGENT_UNIT, &["hub.kubeconfig"]));
     let kubeconfig = "/etc/muster/cluster.kubeconfig";
     let join = [
@@ -46,7 +47,7 @@ fn service(role: &str, settings: String, unit: String) -> Plan {
     }
 }
 
-fn agent_settings(name: &str, broker: Option<&str>) -> String {
+fn agent_settings(name: &str, answers: &Answers) -> String {
     let cluster = Cluster {
         name: name.to_owned(),
         access: ClusterAccess::Kubeconfig {
@@ -55,21 +56,29 @@ fn agent_settings(name: &str, broker: Option<&str>) -> String {
         },
         labels: [].into(),
     };
-    let works = broker.map_or(settings_file::Works::Api, settings_file::Works::Mqtt);
+    let works = match (&answers.broker, &answers.grpc) {
+        (Some(broker), _) => Works::Mqtt(broker),
+        (_, Some(server)) => Works::Grpc(server),
+        _ => Works::Api,
+    };
     settings_file::render(Path::new(AGENT_DIR), &cluster, works)
 }
 
 fn hub_settings(answers: &Answers) -> String {
     let host = answers.host.as_deref().unwrap_or_default();
-    let broker = if answers.uses_mqtt {
-        "\n[transport]\ndriver = \"mqtt\"\n\n[broker]\nlisten = \"0.0.0.0:8883\"\nuse_hub_ca = true\n"
-    } else {
-        ""
+    let transport = match answers.transport {
+        Transport::Mqtt => {
+            "\n[transport]\ndriver = \"mqtt\"\n\n[broker]\nlisten = \"0.0.0.0:8883\"\nuse_hub_ca = true\n"
+        }
+        Transport::Grpc => {
+            "\n[transport]\ndriver = \"grpc\"\n\n[grpc]\nlisten = \"0.0.0.0:8090\"\n"
+        }
+        Transport::Kube => "",
     };
     format!(
         "# Start the hub with `muster hub --config` and this file.\n\n[hub]\nlisten = \"0.0.0.0:6443\"\n\
          names = [\"{host}\"]\ndata_dir = \"/var/lib/muster-hub\"\n\
-         require_bindings = true\n{broker}"
+         require_bindings = true\n{transport}"
     )
 }
 
@@ -103,7 +112,7 @@ mod tests {
         let unit = hub_unit();
         for line in [
             "Description=muster hub: keeps the works of a fleet",
-            "ExecStart=/usr/local/bin/muster hub --config /etc/muster/hub.toml",
+            "ExecStart=muster hub --config /etc/muster/hub.toml",
             "StateDirectory=muster-hub",
             "ProtectSystem=strict",
         ] {

@@ -1,0 +1,45 @@
+# Runs the hub with its own API server, on a volume. Set hub.names. List this component last: it
+# removes the hub's roles, because such a hub needs no rights in its cluster.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+resources:
+  - service.yaml
+  - volume.yaml
+patches:
+  - target: {kind: Deployment, name: muster-hub}
+    patch: |
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata:
+        name: muster-hub
+      spec:
+        replicas: 1
+        strategy: {type: Recreate}
+        template:
+          spec:
+            containers:
+              - name: muster
+                env:
+                  - name: MUSTER_CONFIG
+                    value: "/etc/muster/muster.toml"
+                  - name: MUSTER__HUB__API
+                    value: "embedded"
+                  - name: MUSTER__HUB__LISTEN
+                    value: "0.0.0.0:6443"
+                  - name: MUSTER__HUB__DATA_DIR
+                    value: "/var/lib/muster/hub"
+                volumeMounts:
+                  - {name: data, mountPath: /var/lib/muster}
+            securityContext:
+              # Otherwise each start would open the keys to the group.
+              fsGroupChangePolicy: OnRootMismatch
+            volumes:
+              - name: data
+                persistentVolumeClaim: {claimName: muster-hub}
+  - target: {group: rbac.authorization.k8s.io, name: muster-hub.*}
+    patch: |
+      apiVersion: rbac.authorization.k8s.io/v1
+      kind: Role
+      metadata:
+        name: muster-hub
+      $patch: delete
