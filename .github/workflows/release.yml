@@ -37,13 +37,18 @@ jobs:
       - run: rustup toolchain install --no-self-update
       - run: deploy/static out --profile dist
       - run: out/muster demo --once
-      - run: tar -czf "muster-$GITHUB_REF_NAME-linux-$(uname -m).tar.gz" LICENSE -C out muster
+      - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
+      - run: deploy/package . out
       - run: .ci/sbom "muster-$GITHUB_REF_NAME-linux-$(uname -m).cdx.json"
       - uses: actions/upload-artifact@v4
         with:
           name: binary-${{ matrix.runner }}
           path: |
             muster-*.tar.gz
+            muster-*.deb
+            muster-*.oci.tar
             muster-*.cdx.json
 
   reproducible:

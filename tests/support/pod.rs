@@ -36,6 +36,8 @@ pub(crate) struct Container {
     args: Vec<String>,
     env: Vec<(String, String)>,
     mounts: Vec<(String, PathBuf)>,
+    /// The folders of the mounts that it may write to.
+    disks: Vec<PathBuf>,
 }
 
 impl Container {
@@ -55,6 +57,7 @@ impl Container {
             first: container,
             args,
             mounts: Vec::new(),
+            disks: Vec::new(),
         })
     }
 
@@ -86,6 +89,17 @@ impl Container {
         let mode = named(&self.pod["volumes"])?["secret"]["defaultMode"].as_u64();
         let mode = mode.map_or(Ok(0o644), u32::try_from)?;
         self.mount(dir, at, files, mode)?;
+        Ok(self)
+    }
+
+    /// Mounts a folder that the pod's group may write to.
+    pub(crate) fn disk(mut self, at: &str, folder: PathBuf) -> Result<Self> {
+        std::fs::create_dir_all(&folder)?;
+        let group = serde_json::from_value(self.pod["securityContext"]["fsGroup"].clone())?;
+        std::os::unix::fs::chown(&folder, None, group)?;
+        std::fs::set_permissions(&folder, Permissions::from_mode(0o2770))?;
+        self.mounts.push((at.to_owned(), folder.clone()));
+        self.disks.push(folder);
         Ok(self)
     }
 
@@ -126,7 +140,8 @@ impl Container {
         let (of_pod, own) = (&self.pod["securityContext"], &self.first["securityContext"]);
         ensure!(own["capabilities"]["drop"] == json!(["ALL"]), "{own}");
         let ours = self.mounts.iter().map(|(at, folder)| {
-            json!({"destination": at, "type": "bind", "source": folder, "options": ["rbind", "ro"]})
+            let access = if self.disks.contains(folder) { "rw" } else { "ro" };
+            json!({"destination": at, "type": "bind", "source": folder, "options": ["rbind", access]})
         });
         let mounts = [
             json!({"destination": "/proc", "type": "proc", "source": "proc"}),
@@ -246,6 +261,14 @@ pub(crate) struct Pod {
 }
 
 impl Pod {
+    /// Returns the start of a shell command that runs in it, as `kubectl exec` would.
+    pub(crate) fn exec(&self) -> String {
+        let id = self.id;
+        format!(
+            "env $(tr '\\0' ' ' </proc/{id}/environ) nsenter --target {id} --mount --pid --root"
+        )
+    }
+
     /// Returns a field of its `/proc` status, such as `Uid` or `CapBnd`.
     pub(crate) fn status(&self, name: &str) -> Result<String> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.id))?;

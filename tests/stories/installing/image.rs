@@ -37,13 +37,13 @@ const LIMIT: Duration = Duration::from_secs(900);
 const ENTRYPOINT: &str = "/muster";
 
 /// buildah with private storage, configured to need no special kernel or user setup.
-struct Buildah {
+pub(super) struct Buildah {
     program: PathBuf,
     dir: PathBuf,
 }
 
 impl Buildah {
-    async fn new(servers: &Servers) -> Result<Self> {
+    pub(super) async fn new(servers: &Servers) -> Result<Self> {
         let program = servers.part(Part::Buildah)?;
         namespaces::can_be_made().await?;
         let dir = servers.new_dir(&unique_name("image"))?;
@@ -56,7 +56,7 @@ impl Buildah {
     }
 
     /// Runs a line at the root of the repository.
-    async fn types(&self, line: &str) -> Result<String> {
+    pub(super) async fn types(&self, line: &str) -> Result<String> {
         let program = self.program.display();
         let mut command = Command::new("bash");
         command
@@ -93,7 +93,7 @@ impl Buildah {
     }
 
     /// The root of a new container of the image.
-    async fn root(&self) -> Result<PathBuf> {
+    pub(super) async fn root(&self) -> Result<PathBuf> {
         let container = self.types("buildah from muster").await?;
         let root = self.types(&format!("buildah mount {container}")).await?;
         Ok(root.into())

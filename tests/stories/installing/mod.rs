@@ -1,9 +1,13 @@
 //! What `deploy/` offers, installed on real parts.
 
+pub(crate) mod artifacts;
 pub(crate) mod chart;
+pub(crate) mod crd_updates;
 pub(crate) mod crds;
 pub(crate) mod deploy;
 pub(crate) mod image;
 pub(crate) mod mosquitto;
+mod node;
+mod packages;
 pub(crate) mod rights;
 pub(crate) mod systemd;
