@@ -92,9 +92,9 @@ impl Question {
         require(is_type, "type", "expected one, such as pods or deploy")?;
         let is_namespace = self.namespace.is_empty() || is_dns_label(&self.namespace);
         require(is_namespace, "namespace", "it is not a valid name")?;
-        let is_name = self.name.len() <= MAX_NAME_BYTES
-            && !self.name.contains(['/', '%'])
-            && ![".", ".."].contains(&&*self.name);
+        let problem = format!("it is longer than {MAX_NAME_BYTES} bytes");
+        require(self.name.len() <= MAX_NAME_BYTES, "name", &problem)?;
+        let is_name = !self.name.contains(['/', '%']) && ![".", ".."].contains(&&*self.name);
         require(is_name, "name", "it is not a valid name")?;
         for (field, selector) in [("selector", &self.labels), ("field selector", &self.fields)] {
             let problem = format!("it is longer than {MAX_SELECTOR_BYTES} bytes");

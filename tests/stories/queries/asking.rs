@@ -70,7 +70,7 @@ async fn an_incident_is_followed_down_to_the_log(
     has(&ask(0, records).await?, &["appliedmanifestwork"])?;
     has(&ask(1, "get deploy/other").await?, &["not found"])?;
     has(&ask(1, "get gadgets").await?, &["gadgets"])?;
-    has(&bed.exits(0, "get works -A", "").await?, &["web"])?;
+    has(&bed.exits(0, "get works", "").await?, &["web"])?;
 
     has(&ask(0, "events").await?, &["ScalingReplicaSet", "BackOff"])?;
     let log = ask(0, "logs deploy/web --tail 2 --previous").await?;

@@ -18,7 +18,8 @@ pub(super) fn stories() -> Vec<Story> {
 
 async fn drift_is(site: &Site, status: &str) -> Result<()> {
     let is_reported = |all: &Value| {
-        let drift = manifest_condition(&all["items"][0], 0, "Drifted");
+        // The Namespace comes first.
+        let drift = manifest_condition(&all["items"][0], 1, "Drifted");
         drift.is_ok_and(|it| it["status"] == status)
     };
     let works = site.all(EDGE, "manifestworks");
@@ -66,6 +67,10 @@ async fn a_hotfix_survives_until_the_freeze_ends(
     let set = site.on_hub("default", "manifestworkreplicasets", "web");
     let has_thawed = |it: &Value| it["metadata"]["annotations"]["muster.dev/frozen"].is_null();
     set.is("thaw", has_thawed).await?;
+    let is_clean = |it: &Value| !it.to_string().contains(r#""type":"Drifted""#);
+    site.all(EDGE, "manifestworks")
+        .is("forget the drift", is_clean)
+        .await?;
     let too_long = site.bed.exits(2, "rollout freeze web --for 999h", "");
     has(&too_long.await?, &["--for"])
 }

@@ -33,7 +33,7 @@ async fn a_user_sees_only_what_was_granted(servers: Arc<Servers>, hub: HubKind) 
     };
     let setup = Setup {
         hub,
-        hub_settings,
+        hub_settings: &format!("hub.require_bindings = true\n{hub_settings}"),
         ..Setup::default()
     };
     let mut site = start(&servers, setup).await?;

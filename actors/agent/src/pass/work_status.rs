@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions as read;
-use muster_api::constants::{MANIFEST_COMPLETE, STATUS_TRUNCATED, WORK_APPLIED};
+use muster_api::constants::{MANIFEST_COMPLETE, MANIFEST_DRIFTED, STATUS_TRUNCATED, WORK_APPLIED};
 use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
@@ -131,6 +131,13 @@ pub(crate) fn compose(
     let mut manifests = merge_manifest_conditions(&before.resource_status.manifests, applied);
     for (manifest, report) in manifests.iter_mut().zip(reports) {
         record_object(manifest, report, generation, now);
+        // A freeze ends within a generation, and with it the comparison.
+        let derived = report.derived.as_deref().unwrap_or_default();
+        if report.seen == ReadOutcome::Found && read::find(derived, MANIFEST_DRIFTED).is_none() {
+            manifest
+                .conditions
+                .retain(|it| it.type_ != MANIFEST_DRIFTED);
+        }
         if let Some(warnings) = &report.warnings {
             WARNING.set(&mut manifest.conditions, warnings, generation, now);
         }
@@ -233,6 +240,10 @@ fn of_manifests(
         conditions::set(&mut status.conditions, condition);
     }
     prune_rule_conditions(&mut status.conditions, generation);
+    let has_drift = |it: &ManifestCondition| read::find(&it.conditions, MANIFEST_DRIFTED).is_some();
+    if !manifests.iter().any(has_drift) {
+        status.conditions.retain(|it| it.type_ != MANIFEST_DRIFTED);
+    }
     for note in [WARNING, CONTESTED] {
         note.set(
             &mut status.conditions,

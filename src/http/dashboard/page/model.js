@@ -48,7 +48,7 @@ export const PHASES = {
   soaking: "soaking",
   held: "paused",
   waiting: "waiting",
-  earlier: "on the earlier revision",
+  earlier: "restored",
   succeeded: "succeeded",
 };
 
