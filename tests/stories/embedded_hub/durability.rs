@@ -100,6 +100,10 @@ async fn a_backup_can_be_restored_and_applied(servers: Arc<Servers>) -> Result<(
         .await?
         .created()?;
     let path = "/api/v1/namespaces/zoo/configmaps/a";
+    let revisions = "/apis/apps/v1/namespaces/zoo/controllerrevisions";
+    let long =
+        json!({"metadata": {"name": "a"}, "revision": 1, "data": {"?\":\\".repeat(275): "? "}});
+    hub.cluster.rest().post(revisions, &long).await?.created()?;
 
     let ended = muster("backup", "old").await?;
     ensure!(ended.code == Some(0), "{ended:?}");
@@ -120,7 +124,8 @@ async fn a_backup_can_be_restored_and_applied(servers: Arc<Servers>) -> Result<(
             "{name}"
         );
     }
-    let mut restored = Hub::start(&dir.join("new"), "").await?.get(path).await?;
+    let new = Hub::start(&dir.join("new"), "").await?;
+    let mut restored = new.get(path).await?;
     ensure!(
         restored["metadata"]["resourceVersion"].take()
             != created["metadata"]["resourceVersion"].take()
@@ -132,6 +137,9 @@ async fn a_backup_can_be_restored_and_applied(servers: Arc<Servers>) -> Result<(
         .kubectl(&format!("apply --server-side --force-conflicts -f {file}"))
         .await?;
     ensure!(other.get(path).await?["data"] == data);
+    for hub in [new, other] {
+        ensure!(hub.get(&format!("{revisions}/a")).await?["data"] == long["data"]);
+    }
 
     let text = std::fs::read_to_string(&file)?;
     std::fs::write(&file, text.rsplit_once("--- #").unwrap_or_default().0)?;

@@ -1,7 +1,8 @@
 //! Backs up and restores all objects.
 //!
 //! A backup is a YAML stream with one line of JSON per object. The metadata that `kubectl apply`
-//! must not send, such as the UID, is in a comment before each object.
+//! must not send, such as the UID, is in a comment before each object. A very long key has YAML's `? `
+//! before it.
 
 use std::fmt::Write as _;
 use std::io::{self, BufRead};
@@ -23,6 +24,9 @@ pub const BACKUP_PATH: &str = "/backup";
 const HEADER: &str = "# muster-apiserver backup, format 1, revision ";
 const SEPARATOR: &str = "--- # ";
 const TRAILER: &str = "# end of backup, objects: ";
+
+/// YAML parsers look for the colon only within 1,024 characters of an unmarked key.
+const MAX_SIMPLE_KEY_BYTES: usize = 1000;
 
 /// Owner references are among these, because `kubectl apply` gives the owners new UIDs.
 const IDENTITY: [&str; 8] = [
@@ -79,10 +83,34 @@ pub(crate) fn stream(server: &ServerState, budget: Arc<Budget>) -> ApiBody {
     ApiBody::stream(0, enclose(head, objects, tail))
 }
 
+/// Returns the characters of JSON, each with whether it is outside the strings and their quotes.
+fn scan(json: &str) -> impl Iterator<Item = (char, bool)> {
+    let (mut is_quoted, mut is_escaped) = (false, false);
+    json.chars().map(move |c| {
+        is_quoted ^= c == '"' && !is_escaped;
+        is_escaped = c == '\\' && !is_escaped;
+        (c, !is_quoted && c != '"')
+    })
+}
+
+/// Reads what [`line()`] has written.
+fn read_line(line: &str) -> Option<Value> {
+    line.parse().ok().or_else(|| {
+        let json = scan(line).filter(|it| *it != ('?', true));
+        json.map(|(c, _)| c).collect::<String>().parse().ok()
+    })
+}
+
 /// Writes JSON, escaping the characters that YAML forbids or takes for line breaks.
 fn line(value: &Value) -> String {
-    let mut line = String::new();
-    for c in value.to_string().chars() {
+    let (mut line, mut token) = (String::new(), 0);
+    for (c, is_syntax) in scan(&value.to_string()) {
+        if is_syntax {
+            if c == ':' && line.len() - token > MAX_SIMPLE_KEY_BYTES {
+                line.insert_str(token, "? ");
+            }
+            token = line.len() + 1;
+        }
         if c.is_control()
             || matches!(
                 c,
@@ -257,8 +285,8 @@ fn jump(revision: &str) -> Option<u64> {
 }
 
 fn parse(note: &str, object: &str) -> Option<BackupEntry> {
-    let mut note: Value = note.strip_prefix(SEPARATOR)?.parse().ok()?;
-    let mut object: Value = object.parse().ok()?;
+    let mut note = read_line(note.strip_prefix(SEPARATOR)?)?;
+    let mut object = read_line(object)?;
     object["metadata"]["name"].as_str()?;
     let is_name = |field| {
         object[field]
