@@ -128,7 +128,7 @@ impl StreamHandler<SourceMessage> for WorkSource {
         if listed && self.link.is_none() {
             info!(
                 works = self.session.works(),
-                "works listed, connecting to the broker"
+                "works listed, connecting to the agents"
             );
             self.link = Some(self.session.join(&*self.bus));
             self.follow_link(ctx);

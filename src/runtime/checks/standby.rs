@@ -66,7 +66,7 @@ async fn ask_api(settings: &Settings, cluster: &Cluster) -> Result<(), Box<dyn E
         return Ok(());
     };
     // The active agent may renew the certificate, so this copy must not outlast the attempt.
-    muster_privatefiles::create_dir_all(dir)?;
+    muster_privatefiles::create_parents(&dir.join(&cluster.name))?;
     let copy = tempfile::tempdir_in(dir)?;
     let secret = registration
         .secret_name()

@@ -25,7 +25,6 @@ pub(super) fn stories() -> Vec<Story> {
     ]
 }
 
-const WAITING: &str = "waiting for the hub to run: muster ";
 const SECRET: &str = "/api/v1/namespaces/muster-agent/secrets/hub-kubeconfig-secret";
 
 /// Applies what `muster init` writes for Kubernetes, and returns a kubeconfig for its account.
@@ -109,13 +108,12 @@ async fn a_cluster_joins_a_real_hub_and_leaves_its_objects_running(
         spoke.cluster().kubeconfig().display()
     );
     let agent = OwnProcess::of_role("join", &words(&flags))?;
-    let accept = agent.says(WAITING).await?;
-    sign(
-        &hub,
-        &authority,
-        accept.rsplit(' ').next().context("no request")?,
-    )
-    .await?;
+    let request = eventually(LIMIT, "the request", || async {
+        let all = hub.rest.get(REQUESTS).await?.ok()?;
+        let name = all["items"][0]["metadata"]["name"].as_str();
+        name.map(str::to_owned).with_context(|| agent.log())
+    });
+    sign(&hub, &authority, &request.await?).await?;
 
     hub.shows("edge-1", AVAILABLE, "True")
         .await

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::ResourceExt;
+use muster_api::crds;
 use serde_json::Value;
 
 use crate::stories::rollouts::rollout::deployment;
@@ -57,8 +60,9 @@ async fn leftovers(shell: &Shell) -> Result<Vec<String>> {
     Ok(ours.map(str::to_owned).collect())
 }
 
-/// Follows a section of the page, whose first command changes nothing.
-async fn follow(shell: &Shell, heading: &str) -> Result<()> {
+/// Follows a section of the page, whose first command changes nothing. The bed has the CRDs of both
+/// roles, and those of the `other` one must stay.
+async fn follow(shell: &Shell, heading: &str, other: &[CustomResourceDefinition]) -> Result<()> {
     let (lines, before) = (
         section("docs/uninstall.md", heading)?.lines(),
         leftovers(shell).await?,
@@ -69,7 +73,11 @@ async fn follow(shell: &Shell, heading: &str) -> Result<()> {
     let said = shell.run(&lines[1..]).await?;
     eventually(LIMIT, "the last objects to go", || async {
         let left = leftovers(shell).await?;
-        ensure!(left.is_empty(), "{left:?} after {said}");
+        let stays = |name: &String| other.iter().any(|it| name.ends_with(&it.name_any()));
+        ensure!(
+            left.len() == other.len() && left.iter().all(stays),
+            "{left:?} after {said}"
+        );
         Ok(())
     })
     .await?;
@@ -94,7 +102,7 @@ async fn workloads_outlive_their_agent(servers: Arc<Servers>) -> Result<()> {
     ensure!(said.contains("this is an embedded hub"), "{said}");
     let shell = install(&servers, &bed, "agent", bed.cluster().kubeconfig()).await?;
     bed.stop_agent(EDGE).await?;
-    follow(&shell, "An agent").await?;
+    follow(&shell, "An agent", &crds::hub()).await?;
     let left = live.get().await?["metadata"].take();
     ensure!(
         left["uid"] == uid && left["ownerReferences"].is_null(),
@@ -122,7 +130,7 @@ async fn workloads_outlive_their_hub_even_if_an_agent_runs(servers: Arc<Servers>
     bed.start_agent(EDGE).await?;
     bed.stop_hub().await?;
     bed.kubectl("delete leases --all -n edge", "").await?;
-    follow(&shell, "The hub").await?;
+    follow(&shell, "The hub", &[crds::spoke(), crds::rules()].concat()).await?;
     // Longer than the eviction grace.
     tokio::time::sleep(Duration::from_secs(3)).await;
     ensure!(live.get().await?["metadata"]["uid"] == uid);
