@@ -52,6 +52,13 @@ impl fmt::Display for Evidence {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("{what} could not be read: {why}")]
+struct Unread {
+    what: &'static str,
+    why: String,
+}
+
 /// Returns `None` unless the first cause is a workload with a failing pod that the user may see.
 pub(super) async fn gather(
     client: &Client,
@@ -59,9 +66,14 @@ pub(super) async fn gather(
     tree: &Node,
     notes: &mut Notes,
 ) -> Option<Evidence> {
-    let cause = first_cause(tree).filter(|it| pods::has_pods(&it.node.kind))?;
+    // A failed rollout is a cause of its own, above the workload that made it fail.
+    let mut causes = [tree]
+        .into_iter()
+        .chain(&tree.children)
+        .filter_map(first_cause);
+    let cause = causes.find(|it| pods::has_pods(&it.node.kind))?;
     let (cluster, workload) = (cause.cluster?, cause.node);
-    let ask = async |what: &str, question: Question| -> Result<Content, String> {
+    let ask = async |what: &'static str, question: Question| -> Result<Content, Unread> {
         let namespace = workload.namespace.clone();
         let question = Question {
             namespace,
@@ -72,7 +84,7 @@ pub(super) async fn gather(
             Ok((answer, _)) => answer.message,
             Err(error) => error.to_string(),
         };
-        Err(format!("{what} could not be read: {why}"))
+        Err(Unread { what, why })
     };
     let of_workload = Question {
         resource: workload.kind.clone(),
@@ -83,7 +95,7 @@ pub(super) async fn gather(
     };
     let found = ask("its pods", of_workload)
         .await
-        .map_err(|it| notes.push(it))
+        .map_err(|it| notes.push(it.to_string()))
         .ok()?;
     let worst = found.decoded().map(|it| it.object).max_by_key(pods::rank);
     let pod = worst.filter(pods::is_failing)?;
@@ -99,7 +111,10 @@ pub(super) async fn gather(
     };
     let events = ask("the pod's Events", events_of(Some(&name), Some("Warning")));
     let (events, log) = futures::join!(Box::pin(events), Box::pin(ask("the pod's log", log)));
-    let [events, log] = [events, log].map(|it| it.map_err(|it| notes.push(it)).unwrap_or_default());
+    let [events, log] = [events, log].map(|it| {
+        it.map_err(|it| notes.push(it.to_string()))
+            .unwrap_or_default()
+    });
     let mut events: Vec<_> = events.decoded().map(|it| event_cells(&it.object)).collect();
     events.sort();
     let last = events
