@@ -39,6 +39,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          fetch-depth: 0 # --all builds the last release
       - uses: actions/setup-go@v6
         with:
           go-version: stable

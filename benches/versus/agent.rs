@@ -9,7 +9,7 @@ use muster_api::work::ManifestWork;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::mirror::{Mirror, PATIENCE, create, latency, write_all};
+use super::mirror::{CUT_OFF, Mirror, create, latency, write_all};
 use super::subject::{Program, Reading, requests};
 use crate::support::fixtures;
 use crate::support::size::{lasting, sized};
@@ -64,8 +64,8 @@ impl Site<'_> {
     async fn feedback(&self, namespace: &str, index: usize, replicas: usize) -> Result<()> {
         let path =
             format!("/apis/apps/v1/namespaces/{namespace}/deployments/{namespace}-{index}/status");
-        let patch = json!({"status": {"replicas": replicas, "readyReplicas": replicas, "availableReplicas": replicas}});
-        self.server.rest().merge_patch(&path, &patch).await?.ok()?;
+        let change = json!({"status": {"replicas": replicas, "readyReplicas": replicas, "availableReplicas": replicas}});
+        self.server.rest().merge_patch(&path, &change).await?.ok()?;
         let shown = |it: &Value| {
             values(it, 0)[0]["fieldValue"]["integer"].as_u64() >= Some(replicas as u64)
         };
@@ -77,11 +77,11 @@ impl Site<'_> {
     /// Edits one of `SOME` ConfigMaps, which include the first and the last. Returns the wait for its repair.
     async fn drift(&self, index: usize, state: &str) -> Result<impl Future<Output = Result<()>>> {
         let name = format!("poll-{}", index * (WORKS - 1) / (SOME - 1));
-        let (path, patch) = (
+        let (path, change) = (
             format!("/api/v1/namespaces/poll/configmaps/{name}"),
             json!({"data": {"state": state}}),
         );
-        let edited = self.server.rest().merge_patch(&path, &patch).await?.ok()?;
+        let edited = self.server.rest().merge_patch(&path, &change).await?.ok()?;
         let edited = version(&edited).context("no resourceVersion")?;
         let is_repaired =
             move |it: &Value| version(it) > Some(edited) && it["data"]["state"] == "wanted";
@@ -150,7 +150,7 @@ pub(super) async fn measure(program: &Program, server: &Cluster) -> Result<Vec<R
     add("watched feedback beside them, p50", watched, "ms");
     add("polled feedback, p50", polled, "ms");
     add(
-        &format!("drift repair after the creation, p50, cut off at {PATIENCE:?}"),
+        &format!("drift repair after the creation, p50, cut off at {CUT_OFF:?}"),
         drift,
         "ms",
     );

@@ -79,10 +79,10 @@ async fn report(server: &Cluster, work: &str, available: &str) -> Result<()> {
     let path = format!(
         "/apis/work.open-cluster-management.io/v1/namespaces/{cluster}/manifestworks/{name}/status"
     );
-    let patch = json!({"status": {"conditions": conditions}});
+    let change = json!({"status": {"conditions": conditions}});
     server
         .rest()
-        .merge_patch(&path, &patch)
+        .merge_patch(&path, &change)
         .await?
         .ok()
         .map(drop)

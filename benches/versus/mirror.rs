@@ -20,7 +20,7 @@ use crate::tests_support::Cluster;
 
 const LIMIT: Duration = Duration::from_secs(400);
 /// A change that takes longer counts as this long.
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const CUT_OFF: Duration = Duration::from_secs(20);
 
 /// Objects by `namespace/name`.
 pub(super) type Objects = HashMap<String, Value>;
@@ -82,8 +82,8 @@ pub(super) async fn latency(
     let all = (0..count).map(|index| async move {
         let due = began + gap * u32::try_from(index)?;
         sleep_until(due).await;
-        timeout(PATIENCE, change(index)).await.unwrap_or(Ok(()))?;
-        anyhow::Ok(millis(due.elapsed().min(PATIENCE)))
+        timeout(CUT_OFF, change(index)).await.unwrap_or(Ok(()))?;
+        anyhow::Ok(millis(due.elapsed().min(CUT_OFF)))
     });
     Ok(median(&try_join_all(all).await?))
 }

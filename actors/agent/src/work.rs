@@ -141,7 +141,7 @@ impl Work {
     }
 
     /// Returns what it asks, if it carries a query. A set must not ask without the right to.
-    pub(crate) fn request(&self) -> Option<Result<carrier::Request, String>> {
+    pub(crate) fn request(&self) -> Option<Result<carrier::Request, carrier::RequestError>> {
         self.set()
             .map_or_else(|| carrier::request(&self.spec), |_| None)
     }

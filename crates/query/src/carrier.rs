@@ -8,7 +8,7 @@ use muster_work::conditions::{self, Status};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::{Answer, Question, State};
+use crate::{Answer, InvalidQuestion, Question, State};
 
 /// The label of carriers. Its value identifies the query.
 pub const LABEL: &str = "muster.dev/query";
@@ -47,8 +47,19 @@ pub fn spec(question: &Question, clusters: usize, executor: Option<&Value>) -> V
     spec
 }
 
+/// A carrier whose question no agent could answer.
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    /// It is not a question.
+    #[error(transparent)]
+    Decode(#[from] serde_json::Error),
+    /// It exceeds a limit.
+    #[error(transparent)]
+    Question(#[from] InvalidQuestion),
+}
+
 /// Returns `None` unless this is the spec of a carrier.
-pub fn request(spec: &str) -> Option<Result<Request, String>> {
+pub fn request(spec: &str) -> Option<Result<Request, RequestError>> {
     if spec.len() > MAX_SPEC_BYTES || !spec.contains(KIND) {
         return None;
     }
@@ -57,8 +68,8 @@ pub fn request(spec: &str) -> Option<Result<Request, String>> {
         return None;
     };
     (only["apiVersion"] == API_VERSION && only["kind"] == KIND).then(|| {
-        let question = Question::deserialize(&only["question"]).map_err(|it| it.to_string())?;
-        question.validate().map_err(|it| it.to_string())?;
+        let question = Question::deserialize(&only["question"])?;
+        question.validate()?;
         let max_bytes = usize::deserialize(&only["maxBytes"]).unwrap_or(usize::MAX);
         Ok(Request {
             question,
@@ -135,15 +146,15 @@ mod tests {
             let read = request(&spec(&question, clusters, None).to_string());
             let question = question.clone();
             assert_eq!(
-                read,
-                Some(Ok(Request {
+                read.unwrap().unwrap(),
+                Request {
                     question,
                     max_bytes
-                }))
+                }
             );
         }
         let other = json!({"workload": {"manifests": [{"apiVersion": "a/v1", "kind": KIND}]}});
-        assert_eq!(request(&other.to_string()), None);
+        assert!(request(&other.to_string()).is_none());
     }
 
     #[test]

@@ -66,7 +66,7 @@ impl Fanout {
         }
     }
 
-    /// Answers in the place of a cluster.
+    /// Answers instead of a cluster.
     pub fn settle(&mut self, cluster: &str, answer: Answer) {
         self.deadlines.remove(cluster);
         self.on_their_way.retain(|(_, other)| other != cluster);
@@ -89,7 +89,7 @@ impl Fanout {
     }
 
     /// Returns whether there is anything to pass on.
-    pub fn has_news(&self) -> bool {
+    pub fn has_updates(&self) -> bool {
         !self.unsent.is_empty() || self.is_done()
     }
 
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(states(&mut fanout), [State::Answered]);
         fanout.answered("0", answer(), HEARTBEAT);
         fanout.expire(HEARTBEAT + TIMEOUT);
-        assert!(!fanout.has_news());
+        assert!(!fanout.has_updates());
         fanout.expire(2 * HEARTBEAT + TIMEOUT);
         assert_eq!(states(&mut fanout), [State::Silent]);
         fanout.answered("0", answer(), 3 * HEARTBEAT);

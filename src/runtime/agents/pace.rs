@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 const IN_FLIGHT: usize = 16;
 /// The longest that a request waits out refusals. After that it also gives up its slot, so that
 /// requests that hang do not block the others.
-const PATIENCE: Duration = Duration::from_secs(10);
+const MAX_WAIT: Duration = Duration::from_secs(10);
 
 /// Returns a client that follows the server's priority and fairness.
 pub(super) fn paced(client: Client) -> Client {
@@ -38,7 +38,7 @@ async fn send(
     }
     let slot = slots.acquire().await;
     let mut response = pin!(persist(&client, request));
-    if let Ok(response) = timeout(PATIENCE, &mut response).await {
+    if let Ok(response) = timeout(MAX_WAIT, &mut response).await {
         return response;
     }
     drop(slot);
@@ -58,7 +58,7 @@ async fn persist(client: &Client, request: Request<Body>) -> kube::Result<Respon
         match seconds.map(|it| Duration::from_secs(it.max(1).into())) {
             Some(delay)
                 if response.status() == StatusCode::TOO_MANY_REQUESTS
-                    && began.elapsed() + delay < PATIENCE =>
+                    && began.elapsed() + delay < MAX_WAIT =>
             {
                 drop(response);
                 sleep(delay).await;

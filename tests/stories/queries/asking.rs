@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 
-use super::{deployment, has, map, nothing_is_left, pod_of, run_pod, start};
+use super::fixture::{deployment, has, map, nothing_is_left, pod_of, run_pod, start};
 use crate::stories::teams::fixture::{CANARY, Site};
 use crate::support::Driver;
 use crate::support::bed::Setup;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{has, map};
+use super::fixture::{has, map};
 use crate::stories::teams::fixture::Site;
 use crate::support::Driver;
 use crate::support::bed::EDGE;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{has, run_pod, start};
+use super::fixture::{has, run_pod, start};
 use crate::stories::teams::fixture::{Site, on_each_hub};
 use crate::support::bed::{EDGE, HubKind, Setup};
 use crate::support::live::LIMIT;

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use tokio::process::{Child, Command};
 
-use super::{has, map, nothing_is_left, start};
+use super::fixture::{has, map, nothing_is_left, start};
 use crate::stories::teams::fixture::Site;
 use crate::support::Driver;
 use crate::support::bed::{EDGE, HubKind, Setup};

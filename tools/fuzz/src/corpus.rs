@@ -83,7 +83,12 @@ impl Corpus {
     /// Panics with the input if the target panics.
     pub fn fuzz(&self, mut target: impl FnMut(&[u8])) {
         #[cfg(feature = "libfuzzer")]
-        crate::libfuzzer::run(self, &mut target);
+        {
+            let corpus = self.clone();
+            let mutate =
+                move |input: &mut Vec<u8>, random: &mut StdRng| corpus.mutate(input, random);
+            crate::libfuzzer::run(&self.inputs, Box::new(mutate), &mut target);
+        }
         let mutations = self.mutations(0).take(self.short_run);
         for input in self.inputs.iter().cloned().chain(mutations) {
             let returned = catch_unwind(AssertUnwindSafe(|| target(&input))).is_ok();

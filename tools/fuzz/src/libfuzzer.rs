@@ -5,15 +5,14 @@
 
 use std::ffi::{CString, c_char, c_int};
 use std::path::Path;
+use std::sync::OnceLock;
 use std::sync::mpsc::{self, SyncSender};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::Corpus;
 use crate::bytes::MAX_BYTES;
 
 /// The largest budget in `docs/limits.md` is 5 s, and test builds are not optimized.
@@ -22,7 +21,9 @@ const MAX_TIME: Duration = Duration::from_secs(20);
 /// An input, and where to say that the target has returned.
 type Job = (Vec<u8>, SyncSender<()>);
 
-static RUN: OnceLock<(Arc<Corpus>, SyncSender<Job>)> = OnceLock::new();
+type Mutator = Box<dyn Fn(&mut Vec<u8>, &mut StdRng) + Send + Sync>;
+
+static RUN: OnceLock<(Mutator, SyncSender<Job>)> = OnceLock::new();
 
 // The engine's panic hook aborts, even where muster catches the panic of a library.
 fuzz_target!(init: drop(std::panic::take_hook()), |input: &[u8]| {
@@ -38,11 +39,11 @@ fuzz_target!(init: drop(std::panic::take_hook()), |input: &[u8]| {
 // Few of the engine's own mutations leave a JSON document well-formed.
 fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
     let mut random = StdRng::seed_from_u64(seed.into());
-    let Some((corpus, _)) = RUN.get().filter(|_| random.random()) else {
+    let Some((mutate, _)) = RUN.get().filter(|_| random.random()) else {
         return fuzzer_mutate(data, size, max_size);
     };
     let mut input = data[..size].to_vec();
-    corpus.mutate(&mut input, &mut random);
+    mutate(&mut input, &mut random);
     input.truncate(max_size);
     data[..input.len()].copy_from_slice(&input);
     input.len()
@@ -50,11 +51,11 @@ fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
 
 /// Adds the corpus to `$MUSTER_FUZZ_DIR`, and fuzzes with the options in `$MUSTER_FUZZ_OPTIONS`.
 /// The engine ends the process.
-pub(crate) fn run(corpus: &Corpus, mut target: impl FnMut(&[u8])) {
+pub(crate) fn run(corpus: &[Vec<u8>], mutate: Mutator, mut target: impl FnMut(&[u8])) {
     let dir = std::env::var("MUSTER_FUZZ_DIR").expect("tests/fuzz sets the directory");
     let inputs = Path::new(&dir).join("corpus");
     std::fs::create_dir_all(&inputs).expect("the directory is writable");
-    for (index, input) in corpus.inputs.iter().enumerate() {
+    for (index, input) in corpus.iter().enumerate() {
         std::fs::write(inputs.join(format!("seed-{index}")), input).expect("the input is written");
     }
     let mut arguments = vec![
@@ -67,7 +68,7 @@ pub(crate) fn run(corpus: &Corpus, mut target: impl FnMut(&[u8])) {
     arguments.extend(options.split_whitespace().map(str::to_owned));
 
     let (jobs, queue) = mpsc::sync_channel(1);
-    let is_first = RUN.set((Arc::new(corpus.clone()), jobs)).is_ok();
+    let is_first = RUN.set((mutate, jobs)).is_ok();
     assert!(is_first, "a process can fuzz only one target");
     std::thread::spawn(move || drive(arguments));
     for (input, done) in queue {

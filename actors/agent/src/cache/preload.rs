@@ -22,7 +22,7 @@ use crate::client::spoke::{Spoke, Target};
 /// How long after the agent's start its copies are used.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(60);
 /// How long after the start a pass waits for the list of the records.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_RECORDS: usize = 20_000;
 const MAX_BYTES: usize = 32 << 20;
 /// A list has to replace this many reads.
@@ -138,7 +138,7 @@ impl Preload {
         if should_exist {
             let mut has_records = self.has_records.subscribe();
             let listed = async { has_records.wait_for(|it| *it).await.map(drop) };
-            let _ = timeout_at(self.started + PATIENCE, listed).await;
+            let _ = timeout_at(self.started + LIST_TIMEOUT, listed).await;
         }
         self.lock().records.remove(name)
     }

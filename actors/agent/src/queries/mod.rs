@@ -12,7 +12,7 @@ use std::sync::Arc;
 use actix::Addr;
 use muster_api::WorkName;
 use muster_informers::WatchSupervisor;
-use muster_query::carrier::Request;
+use muster_query::carrier::{Request, RequestError};
 use muster_runtime::supervision::Running;
 use tokio::sync::Semaphore;
 
@@ -52,7 +52,7 @@ impl Queries {
     pub(crate) fn seen(
         &mut self,
         work: Work,
-        request: Result<Request, String>,
+        request: Result<Request, RequestError>,
         (deps, env): (&AgentDeps, &Arc<Env>),
         supervisor: Addr<WatchSupervisor>,
     ) {

@@ -13,7 +13,7 @@ use kube::{Api, Client};
 use muster_api::work::RawManifestWork;
 use muster_informers::{Borrow, Loan, WatchSupervisor};
 use muster_kubeclient::{Events, watcher};
-use muster_query::carrier::{self, Request};
+use muster_query::carrier::{self, Request, RequestError};
 use muster_query::fleet_query::MAX_AGE;
 use muster_query::{Answer, HEARTBEAT, Question, State};
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
@@ -52,7 +52,7 @@ struct Trigger {
 }
 
 impl Responder {
-    pub(super) async fn run(self, request: Result<Request, String>) {
+    pub(super) async fn run(self, request: Result<Request, RequestError>) {
         if self.work.deleting {
             // The hub removes a finalizer that is left.
             let _ = self.env.hub.remove_finalizer(&self.work).await;

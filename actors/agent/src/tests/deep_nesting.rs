@@ -92,6 +92,7 @@ async fn an_object_nested_too_deeply_fails_only_its_manifest() {
         let read = *method == http::Method::GET && path.ends_with("/odds/deep");
         read.then_some(Fault::Body(deep_body()))
     });
+    world.cause_pass("w").await;
     let failed = |work: &ManifestWork| manifest_statuses(work, MANIFEST_APPLIED)[2] == "False";
     let work = world.work("w", failed).await;
     assert_eq!(

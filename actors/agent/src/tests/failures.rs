@@ -281,6 +281,7 @@ async fn an_unresponsive_cluster_gets_one_request_per_pass() {
     world
         .spoke_gate
         .fail(|_, path| path.contains("/configmaps/").then_some(Fault::Silent));
+    world.cause_pass("w").await;
     let started = tokio::time::Instant::now();
     let silent = |work: &ManifestWork| has_condition(work, WORK_AVAILABLE, "Unknown");
     eventually_within(

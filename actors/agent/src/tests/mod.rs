@@ -86,6 +86,15 @@ struct AgentFixture {
 }
 
 impl AgentFixture {
+    /// Labels a work, because one whose objects do not change is not polled.
+    async fn cause_pass(&self, name: &str) {
+        let patch = Patch::Merge(json!({"metadata": {"labels": {"pass": "again"}}}));
+        self.works()
+            .patch(name, &PatchParams::default(), &patch)
+            .await
+            .unwrap();
+    }
+
     async fn start() -> Self {
         Self::with(|_| {}).await
     }

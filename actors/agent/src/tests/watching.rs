@@ -550,6 +550,9 @@ async fn replacing_an_informer_causes_no_pass_and_no_status_write() {
         .await
         .unwrap();
     tokio::time::sleep(SOON).await;
+    // New settings schedule a poll.
+    let mut before = before;
+    before["polling"] = true.into();
     assert_eq!(work.send(Snapshot).await.unwrap(), before);
     assert_eq!(world.hub_gate.writes(), []);
     world.set_status(deploy("web"), replicas(2)).await;

@@ -255,7 +255,8 @@ impl Session {
                 asking.push(Box::pin(ask(cluster)));
             }
             let is_read = *self.acknowledged.borrow_and_update() >= self.query.sequence;
-            let is_due = fanout.has_news() || published.is_none_or(|at| at.elapsed() > KEEP_ALIVE);
+            let is_due =
+                fanout.has_updates() || published.is_none_or(|at| at.elapsed() > KEEP_ALIVE);
             // Whatever is ready goes first, so that answers share a batch.
             tokio::select! {
                 biased;

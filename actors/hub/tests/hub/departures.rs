@@ -313,16 +313,27 @@ async fn events_are_recorded_for_sets_and_works() {
     wait_for_events(set, "web", &["Normal RollingOut", "Warning ClustersFailed"]).await;
     hub.report(&work, &[("Applied", "True"), ("Available", "True")], 1)
         .await;
-    wait_for_events("ManifestWork", &name, &["Normal Applied"]).await;
     wait_for_events(set, "web", &["Normal RolledOut"]).await;
-    set_finalizers(&hub, &[names::MANIFEST_WORK_FINALIZER]).await;
-    hub.sets()
-        .delete("web", &DeleteParams::default())
+
+    // Only a work of no set has normal Events.
+    let works: Api<ManifestWork> = Api::namespaced(hub.client.clone(), "c1");
+    let mut alone = ManifestWork::new("alone", work.spec.clone());
+    alone.metadata.finalizers = Some(vec![names::MANIFEST_WORK_FINALIZER.to_owned()]);
+    let alone = works.create(&PostParams::default(), &alone).await.unwrap();
+    hub.report(&alone, &[("Applied", "True"), ("Available", "True")], 1)
+        .await;
+    wait_for_events("ManifestWork", "alone", &["Normal Applied"]).await;
+    works
+        .delete("alone", &DeleteParams::default())
         .await
         .unwrap();
-    wait_for_events("ManifestWork", &name, &["Normal Deleting"]).await;
-    set_finalizers(&hub, &[]).await;
-    wait_for_events("ManifestWork", &name, &["Normal Deleted"]).await;
+    wait_for_events("ManifestWork", "alone", &["Normal Deleting"]).await;
+    let release = Patch::Merge(json!({"metadata": {"finalizers": []}}));
+    works
+        .patch("alone", &PatchParams::default(), &release)
+        .await
+        .unwrap();
+    wait_for_events("ManifestWork", "alone", &["Normal Deleted"]).await;
     assert!(stop(&sets, Duration::from_secs(10)).await);
     assert!(stop(&hub.resolver, Duration::from_secs(10)).await);
     assert_eq!(

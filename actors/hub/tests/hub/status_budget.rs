@@ -25,13 +25,13 @@ async fn changes_are_written_at_once_until_the_budget_is_spent() {
         eventually("the change is written, or the budget is spent", || async {
             let status = json!(hub.status("web").await);
             let is_shown = status["feedback"][0]["values"][0]["sum"] == ready;
-            (is_shown || writes() >= 20).then_some(()).ok_or(status)
+            (is_shown || writes() >= 10).then_some(()).ok_or(status)
         })
         .await;
     }
     // Other sets have their own budget.
     hub.catch_up("other").await;
-    assert_eq!(writes(), 20);
+    assert_eq!(writes(), 10);
     hub.stop().await;
 }
 

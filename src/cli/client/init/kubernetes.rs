@@ -170,8 +170,8 @@ fn patches(role: &str, answers: &Answers) -> Vec<Value> {
         );
     }
     for address in answers.broker.iter().chain(&answers.grpc) {
-        let rule = json!({"ports": [{"port": kustomize::port(address)}]});
-        let egress = json!([{"op": "add", "path": "/spec/egress/-", "value": rule}]);
+        let opening = json!({"ports": [{"port": kustomize::port(address)}]});
+        let egress = json!([{"op": "add", "path": "/spec/egress/-", "value": opening}]);
         patches.push(
             json!({"target": {"kind": "NetworkPolicy", "name": name}, "patch": yaml(&egress)}),
         );

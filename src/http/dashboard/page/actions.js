@@ -7,7 +7,7 @@ import { Dialog, closeButton, command, submitted } from "./parts.js";
 
 /**
  * @typedef {import("./model.js").ReplicaSet} ReplicaSet
- * @typedef {{action: string, group?: string, revision?: number, cluster?: string}} Wish
+ * @typedef {{action: string, group?: string, revision?: number, cluster?: string}} Choice
  */
 
 /**
@@ -30,7 +30,7 @@ const ACTIONS = {
  * Returns the actions that make sense now.
  * @param {ReplicaSet} set
  * @param {import("./model.js").Details} [details]
- * @returns {Wish[]}
+ * @returns {Choice[]}
  */
 export function possible(set, details) {
   const { phase, rollout } = set.status;
@@ -42,44 +42,44 @@ export function possible(set, details) {
     { action: Object.keys(set.frozen).length ? "unfreeze" : "freeze" },
     set.failure ? { action: "retry" } : phase && phase !== "Ready" && { action: "abort" },
     previous && { action: "undo", revision: previous.number },
-  ].flatMap((wish) => (wish ? [wish] : []));
+  ].flatMap((choice) => (choice ? [choice] : []));
 }
 
 /**
- * A button that asks for confirmation. It goes on with the wish and the template that it was clicked for.
- * @param {{set: string, wishes: Wish[], template?: string, user?: string}} props
+ * A button that asks for confirmation. It goes on with the choice and the template that it was clicked for.
+ * @param {{set: string, choices: Choice[], template?: string, user?: string}} props
  */
-export function Actions({ set, wishes, template, user }) {
-  const [open, setOpen] = useState(/** @type {Wish & {template?: string} | undefined} */ (undefined));
+export function Actions({ set, choices, template, user }) {
+  const [open, setOpen] = useState(/** @type {Choice & {template?: string} | undefined} */ (undefined));
   const [done, setDone] = useState("");
   return html`<div class="actions">
-    ${wishes.map((wish) => html`<button key=${wish.action} data-action=${wish.action}
-      class=${wish.action.startsWith("approve") ? "primary" : undefined}
-      onClick=${() => setOpen({ ...wish, template })}>${ACTIONS[wish.action][0]}</button>`)}
+    ${choices.map((choice) => html`<button key=${choice.action} data-action=${choice.action}
+      class=${choice.action.startsWith("approve") ? "primary" : undefined}
+      onClick=${() => setOpen({ ...choice, template })}>${ACTIONS[choice.action][0]}</button>`)}
     <span role="status" class="faint">${done}</span>
-    ${open && html`<${Confirmation} set=${set} wish=${open} user=${user} onDone=${setDone} onClose=${() => setOpen(undefined)} />`}
+    ${open && html`<${Confirmation} set=${set} choice=${open} user=${user} onDone=${setDone} onClose=${() => setOpen(undefined)} />`}
   </div>`;
 }
 
-/** @param {{set: string, wish: Wish, user?: string, onDone: (message: string) => void, onClose: () => void}} props */
-function Confirmation({ set, wish, user, onDone, onClose }) {
+/** @param {{set: string, choice: Choice, user?: string, onDone: (message: string) => void, onClose: () => void}} props */
+function Confirmation({ set, choice, user, onDone, onClose }) {
   const [length, setLength] = useState("2h");
   const [error, setError] = useState("");
-  const [[namespace, name], [label, effect]] = [set.split("/"), ACTIONS[wish.action]];
-  const [verb, flag] = wish.action.split("-");
+  const [[namespace, name], [label, effect]] = [set.split("/"), ACTIONS[choice.action]];
+  const [verb, flag] = choice.action.split("-");
   const words = ["rollout", verb, name, "-n", namespace];
   if (flag) words.push(`--${flag}`);
-  if (wish.group) words.push("--group", wish.group);
-  if (wish.cluster) words.push("--cluster", wish.cluster);
-  if (wish.revision) words.push("--to-revision", String(wish.revision));
+  if (choice.group) words.push("--group", choice.group);
+  if (choice.cluster) words.push("--cluster", choice.cluster);
+  if (choice.revision) words.push("--to-revision", String(choice.revision));
   if (verb === "freeze") words.push("--for", length);
-  const confirm = () => call("steer", { set, ...wish, length }).then(
+  const confirm = () => call("steer", { set, ...choice, length }).then(
     ({ message }) => {
       onDone(message);
       document.querySelector("dialog")?.close();
     },
     (refusal) => setError(textOf(refusal)));
-  const where = [wish.group && `, group ${wish.group}`, wish.cluster && `, on ${wish.cluster}`, wish.revision && `, to revision ${wish.revision}`];
+  const where = [choice.group && `, group ${choice.group}`, choice.cluster && `, on ${choice.cluster}`, choice.revision && `, to revision ${choice.revision}`];
   return html`<${Dialog} title="${label}: ${set}${where.filter(Boolean).join("")}" onClose=${onClose}><form onSubmit=${submitted(confirm)}>
     <p>${effect}</p>
     ${verb === "freeze" && html`<label>For <input name="length" value=${length} required size="8"

@@ -85,10 +85,10 @@ export function ClusterPage({ overview, name, user }) {
   const cluster = read.data?.clusters[0];
   if (!cluster) return read.data ? html`<p class="error">There is no cluster ${name}, or you may not see it.</p>` : pending(read);
   const rows = setsOf(overview).filter((set) => cluster.sets[set.actor]).map(({ actor, frozen }) => {
-    const [cell, wishes] = [cluster.sets[actor], frozen["*"] ? [] : [{ action: frozen[name] ? "unfreeze" : "freeze", cluster: name }]];
+    const [cell, choices] = [cluster.sets[actor], frozen["*"] ? [] : [{ action: frozen[name] ? "unfreeze" : "freeze", cluster: name }]];
     return [setLink(actor), revision(cell), html`${cell.images.join(", ")}<div class="faint">${cell.message}</div>`,
       html`<div class="row"><button aria-expanded=${open === actor} onClick=${() => setOpen(open === actor ? "" : actor)}>Objects</button>
-        <${Actions} set=${actor} wishes=${wishes} user=${user} /></div>`];
+        <${Actions} set=${actor} choices=${choices} user=${user} /></div>`];
   });
   const works = Object.entries(cluster.works).map(([work, cell]) => [work, revision(cell), cell.images.join(", "), cell.message]);
   return html`<section class="card cluster">

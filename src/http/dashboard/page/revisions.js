@@ -28,7 +28,7 @@ export function Revisions({ set, details, user }) {
     html`${it.number} ${it.outcome === "Failed" && chip("failed")} ${it.isRunning && chip("progressing", "current")}`,
     html`<${Age} time=${it.created} />`,
     html`${it.images.join(", ")}<div class="faint">${it.cause}</div>`,
-    !it.isWanted && html`<${Actions} set=${set} wishes=${[{ action: "undo", revision: it.number }]} template=${template} user=${user} />`,
+    !it.isWanted && html`<${Actions} set=${set} choices=${[{ action: "undo", revision: it.number }]} template=${template} user=${user} />`,
   ]);
   /** @type {(name: string, chosen: number) => unknown} */
   const choice = (name, chosen) => html`<label>${name} <select name=${name} key=${revisions[0].number}>${revisions.map((it, at) =>

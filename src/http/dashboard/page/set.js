@@ -50,7 +50,7 @@ export function SetPage({ set, user }) {
   const refused = Object.entries(set.failing);
   return html`<section class="card set">
       <div class="title"><h2>${set.actor}</h2>${chip(kind, words)}${running && html`<span class="faint">revision ${running.number}</span>`}
-        <${Actions} set=${set.actor} wishes=${possible(set, details.data)} template=${template} user=${user} /></div>
+        <${Actions} set=${set.actor} choices=${possible(set, details.data)} template=${template} user=${user} /></div>
       ${set.failure
         ? html`<p class="error">Revision ${wanted?.number} failed <${Age} time=${set.failure.time} /> ago: ${set.failure.reason}.
             ${isRolledBack(set) && running && ` The clusters ${words === "rolled back" ? "are" : "are going"} back on revision ${running.number}.`}</p>`

@@ -10,7 +10,7 @@ use kube::api::PostParams;
 use muster_api::cluster::ManagedCluster;
 use serde_json::json;
 
-use super::{click, count, has_no_complaints, is, look_at, submit, with};
+use super::fixture::{click, count, has_no_complaints, is, look_at, submit, with};
 use crate::stories::rollouts::rollout::{Fleet, config_map, deployment, placement, set};
 use crate::support::agent::Agent;
 use crate::support::{Backend, Servers, Story, World, client_of, within};

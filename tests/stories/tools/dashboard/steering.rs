@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::{click, count, has_no_complaints, is, look_at, submit};
+use super::fixture::{click, count, has_no_complaints, is, look_at, submit};
 use crate::stories::rollouts::rollout::{deployment, placement, set};
 use crate::support::bed::{Bed, Setup};
 use crate::support::browser::Browser;

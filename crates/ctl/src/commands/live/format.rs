@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read;
 
 use jiff::Timestamp;
-use muster_apimachinery::jsonpath::{JsonPath, MAX_PATH_BYTES};
+use muster_apimachinery::jsonpath::{EvalError, JsonPath, MAX_PATH_BYTES, ParseError};
 use muster_apiserver::age;
 use muster_query::Form;
 use serde_json::Value;
@@ -25,33 +25,50 @@ pub(super) enum Format {
     Template(JsonPath),
 }
 
-fn read(file: &str) -> Result<String, String> {
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FormatError {
+    #[error("failed to read {0}: {1}")]
+    Read(String, #[source] std::io::Error),
+    #[error("{0}: {1}")]
+    Column(String, #[source] ParseError),
+    #[error("{0:?} is not HEADER:PATH")]
+    NoHeader(String),
+    #[error("{0}: expected a line of headers and a line of as many paths")]
+    Lines(String),
+    #[error(transparent)]
+    Template(#[from] ParseError),
+    #[error(transparent)]
+    Evaluation(#[from] EvalError),
+    #[error("expected wide, json, yaml, name, custom-columns=… or jsonpath=…")]
+    Unknown,
+}
+
+fn read(file: &str) -> Result<String, FormatError> {
     let mut text = String::new();
     let read = File::open(file).and_then(|it| it.take(MAX_FILE_BYTES).read_to_string(&mut text));
-    read.map_err(|error| format!("failed to read {file}: {error}"))?;
+    read.map_err(|error| FormatError::Read(file.to_owned(), error))?;
     Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
 }
 
 /// A path may lack its braces and its first dot.
-fn column((header, path): (&str, &str)) -> Result<(String, JsonPath), String> {
+fn column((header, path): (&str, &str)) -> Result<(String, JsonPath), FormatError> {
     let bare = path.strip_prefix('{').and_then(|it| it.strip_suffix('}'));
     let bare = bare.unwrap_or(path);
     let path = JsonPath::parse(&format!(".{}", bare.strip_prefix('.').unwrap_or(bare)));
     Ok((
         header.to_owned(),
-        path.map_err(|error| format!("{header}: {error}"))?,
+        path.map_err(|error| FormatError::Column(header.to_owned(), error))?,
     ))
 }
 
-fn template(text: &str) -> Result<Format, String> {
+fn template(text: &str) -> Result<Format, FormatError> {
     // The parser adds a brace at each end, so each gets an empty text to enclose.
     let path = JsonPath::parse(&format!(r#"""}}{text}{{"""#));
-    path.map(Format::Template)
-        .map_err(|error| error.to_string())
+    Ok(Format::Template(path?))
 }
 
 impl Format {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, FormatError> {
         let columns = |all: Result<Vec<_>, _>| all.map(Self::Columns);
         match text.split_once('=').unwrap_or((text, "")) {
             ("wide", "") => Ok(Self::Wide),
@@ -64,7 +81,7 @@ impl Format {
                 let pair = |it: &'_ str| it.split_once(':').map(column);
                 let pairs = spec
                     .split(',')
-                    .map(|it| pair(it).ok_or(format!("{it:?} is not HEADER:PATH"))?);
+                    .map(|it| pair(it).ok_or_else(|| FormatError::NoHeader(it.to_owned()))?);
                 columns(pairs.collect())
             }
             ("custom-columns-file", file) => {
@@ -80,12 +97,10 @@ impl Format {
                             .map(|(a, b)| column((a, b)))
                             .collect(),
                     ),
-                    _ => Err(format!(
-                        "{file}: expected a line of headers and a line of as many paths"
-                    )),
+                    _ => Err(FormatError::Lines(file.to_owned())),
                 }
             }
-            _ => Err("expected wide, json, yaml, name, custom-columns=… or jsonpath=…".to_owned()),
+            _ => Err(FormatError::Unknown),
         }
     }
 
@@ -106,8 +121,12 @@ pub(super) fn text(value: &Value) -> String {
 }
 
 /// Returns the values of each part of a path, joined by `separator`.
-pub(super) fn evaluate(path: &JsonPath, object: &Value, separator: &str) -> Result<String, String> {
-    let parts = path.eval(object).map_err(|error| error.to_string())?;
+pub(super) fn evaluate(
+    path: &JsonPath,
+    object: &Value,
+    separator: &str,
+) -> Result<String, FormatError> {
+    let parts = path.eval(object)?;
     let parts = parts.iter().map(|found| {
         let values: Vec<_> = found.iter().map(|it| text(it.value())).collect();
         values.join(separator)
@@ -154,7 +173,7 @@ mod tests {
 
     use super::*;
 
-    fn shown(format: &str) -> Result<String, String> {
+    fn shown(format: &str) -> Result<String, FormatError> {
         let object = json!({"items": [{"a": "x", "b": [1, 2]}, {"a": "y"}]});
         match Format::parse(format)? {
             Format::Template(path) => evaluate(&path, &object, " "),
@@ -193,7 +212,10 @@ mod tests {
             ("custom-columns=A:.a[", "A: "),
             ("jsonpath-file=", "failed to read"),
         ] {
-            assert!(shown(format).unwrap_err().contains(expected), "{format}");
+            assert!(
+                shown(format).unwrap_err().to_string().contains(expected),
+                "{format}"
+            );
         }
     }
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::audience::Sink;
-use super::format::{EVENT_HEADERS, Format, evaluate, event_cells, text};
+use super::format::{EVENT_HEADERS, Format, FormatError, evaluate, event_cells, text};
 use crate::error::CommandError;
 use crate::output::{Output, document, print_line};
 use crate::print;
@@ -53,7 +53,7 @@ impl Layout {
         cluster: &str,
         content: &Content,
         Row { cells, object }: &Row,
-    ) -> Result<Line, String> {
+    ) -> Result<Line, FormatError> {
         let (meta, mut line) = (&object["metadata"], Line::new());
         let mut add = |header: &str, cell: &str| {
             let cell = if cell.is_empty() { "<none>" } else { cell };
@@ -129,7 +129,7 @@ impl Layout {
                 } else {
                     value
                 };
-                let text = evaluate(path, object, " ").map_err(CommandError::Usage)?;
+                let text = evaluate(path, object, " ").map_err(CommandError::usage)?;
                 Ok(print::bytes(print::escaped(text))?)
             }
             _ => Ok(()),
@@ -273,7 +273,7 @@ impl Sink for Listing {
             let line = self
                 .layout
                 .line(cluster, &content, &row)
-                .map_err(CommandError::Usage)?;
+                .map_err(CommandError::usage)?;
             lines.push((row.object, line));
         }
         if self.layout.is_watch {

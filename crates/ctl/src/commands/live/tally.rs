@@ -15,7 +15,7 @@ pub(super) struct Tally {
     expected: usize,
     answers: BTreeMap<String, Answer>,
     /// What a watch has yet to say.
-    news: BTreeMap<String, BTreeSet<String>>,
+    unshown: BTreeMap<String, BTreeSet<String>>,
     polled: BTreeSet<String>,
     has_progress_line: bool,
 }
@@ -46,7 +46,7 @@ impl Tally {
         self.expected = self.expected.max(clusters);
     }
 
-    /// Returns whether the answer is news. A hub that takes over asks all clusters again.
+    /// Returns whether the answer is new. A hub that takes over asks all clusters again.
     pub(super) fn record(&mut self, cluster: &str, answer: Answer, is_polled: bool) -> bool {
         let before = self.answers.get(cluster);
         if !self.is_watch && before.is_some() {
@@ -62,7 +62,7 @@ impl Tally {
             _ => (before != Some(&answer)).then(|| describe(&answer)),
         };
         if let Some(text) = text.filter(|_| self.is_watch) {
-            self.news
+            self.unshown
                 .entry(text)
                 .or_default()
                 .insert(cluster.to_owned());
@@ -72,7 +72,7 @@ impl Tally {
     }
 
     pub(super) fn show_progress(&mut self) {
-        note_all(std::mem::take(&mut self.news));
+        note_all(std::mem::take(&mut self.unshown));
         self.has_progress_line = self.answers.len() < self.expected && stderr().is_terminal();
         if self.has_progress_line {
             let _ = write!(
@@ -107,12 +107,12 @@ impl Tally {
             .into_iter()
             .filter(|it| it.1.state != State::Answered)
         {
-            self.news
+            self.unshown
                 .entry(describe(&answer))
                 .or_default()
                 .insert(cluster);
         }
-        note_all(self.news);
+        note_all(self.unshown);
         if complete < self.expected.max(1) {
             let why = format!(
                 "the answer is partial: {complete} of {} clusters answered in full",
