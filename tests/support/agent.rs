@@ -348,12 +348,12 @@ impl Agent {
         self.has_passes(work, until + 1 + count).await
     }
 
-    /// Waits until a work has been reconciled and polled, and needs no further poll.
+    /// Waits until a work has been reconciled, and a list or a poll has confirmed its objects.
     pub(crate) async fn stops_polling(&self, work: &str) -> Result<()> {
         eventually(LIMIT, &format!("work {work} to settle"), || async {
             let state = self.state_of(work).await?;
-            let was_polled = state["passes"].as_u64() >= Some(2);
-            ensure!(was_polled && state["polling"] == false, "{state}");
+            let is_done = state["passes"].as_u64() >= Some(1) && state["running"] == false;
+            ensure!(is_done && state["polling"] == false, "{state}");
             Ok(())
         })
         .await

@@ -111,12 +111,14 @@ async fn what_fails_on_every_cluster_is_reported_in_one_line_and_in_events(
     fleet
         .describes(&["mwrs", "web"], &["Normal RolledOut muster-hub"])
         .await?;
-    fleet
-        .describes(
-            &["manifestwork", name, "-n", "west"],
-            &["Normal Applied muster-hub"],
-        )
-        .await
+    let work = fleet
+        .kubectl(&["describe", "manifestwork", name, "-n", "west"])
+        .await?;
+    ensure!(
+        !work.contains("Normal"),
+        "the set sums up its works: {work}"
+    );
+    Ok(())
 }
 
 async fn a_namespace_that_is_missing_on_every_cluster_is_named(world: World) -> Result<()> {

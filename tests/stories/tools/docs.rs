@@ -249,7 +249,9 @@ async fn the_readme_can_be_followed(servers: Arc<Servers>) -> Result<()> {
     };
     // With `--watch` it would never exit.
     let why = readme("Why is it stuck?")?.lines();
-    let why = why.iter().map(|line| line.replace(" --watch", ""));
+    // Live queries need pods with logs, which `queries::asking` has.
+    let why = why.iter().filter(|line| !line.contains(" --cluster"));
+    let why = why.map(|line| line.replace(" --watch", ""));
     shell.run(&why.collect::<Vec<_>>()).await?;
     let line = async |line: &str| {
         let line = format!("{line} --kubeconfig hub.kubeconfig");
