@@ -277,10 +277,12 @@ async fn events_are_recorded_for_sets_and_works() {
     };
     assert!(stop(&hub.sets, Duration::from_secs(10)).await);
     let recorder = Recorder::start(&hub.deps.io, hub.client.clone(), reporter);
-    let sets = ReplicaSets::start(HubDeps {
+    let deps = HubDeps {
         events: Some(recorder),
         ..hub.deps.clone()
-    });
+    };
+    let others = muster_hub::FinishedWorks::start(deps.clone());
+    let sets = ReplicaSets::start(deps);
     hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
     let work = hub.wait_for_works(&["c1"]).await.remove(0);
@@ -334,6 +336,7 @@ async fn events_are_recorded_for_sets_and_works() {
         .await
         .unwrap();
     wait_for_events("ManifestWork", "alone", &["Normal Deleted"]).await;
+    assert!(stop(&others, Duration::from_secs(10)).await);
     assert!(stop(&sets, Duration::from_secs(10)).await);
     assert!(stop(&hub.resolver, Duration::from_secs(10)).await);
     assert_eq!(

@@ -204,7 +204,7 @@ mod tests {
                 "A=x,y;B=[1,2];",
             ),
         ] {
-            assert_eq!(shown(format).as_deref(), Ok(expected), "{format}");
+            assert_eq!(shown(format).unwrap(), expected, "{format}");
         }
         for (format, expected) in [
             ("go-template={{.a}}", "expected wide"),
