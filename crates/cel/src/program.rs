@@ -18,6 +18,8 @@ use crate::value::{Access, TYPES, type_named};
 
 /// Maximum depth of the syntax tree, as in cel-go.
 const MAX_LEVELS: usize = 250;
+/// Each error repeats its line, so a message with all of them would grow quadratically.
+const MAX_SYNTAX_ERRORS: usize = 20;
 /// Stack size of the parser thread. One level takes up to 50 KiB in a debug build, and only used
 /// pages take memory.
 const PARSER_STACK_BYTES: usize = 64 << 20;
@@ -164,8 +166,11 @@ fn parse(source: &str, environment: &Environment) -> Result<Node, Failure> {
         .enable_optional_syntax(true)
         .max_recursion_depth(source::MAX_DEPTH)
         .parse(source)
-        // Upstream indents the source lines.
-        .map_err(|errors| Failure::Error(errors.to_string().replace("\n| ", "\n | ")))?;
+        .map_err(|mut all| {
+            all.errors.truncate(MAX_SYNTAX_ERRORS);
+            // Upstream indents the source lines.
+            Failure::Error(all.to_string().replace("\n| ", "\n | "))
+        })?;
     let mut scope = Scope {
         environment,
         names: Vec::new(),

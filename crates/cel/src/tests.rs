@@ -196,3 +196,9 @@ fn character_classes_are_ascii_as_in_go() {
         assert_eq!(outcome, Ok(expected), "{pattern}");
     }
 }
+
+#[test]
+fn only_the_first_syntax_errors_are_reported() {
+    let failure = Program::compile(&format!("1 {}", "§".repeat(90)), &ENVIRONMENT).unwrap_err();
+    assert_eq!(format!("{failure:?}").matches("ERROR:").count(), 20);
+}
