@@ -124,7 +124,15 @@ async fn follow_the_page(servers: &Servers, transport: &str) -> Result<()> {
     let agent = node.run("muster-agent").await?;
     types(&page("Ship something")?).await?;
     ensure!(types(GREETING).await? == "hello");
+    let upgrade = section("docs/upgrading.md", "The agents")?
+        .lines()
+        .join("\n");
+    types(&upgrade.replace("IMAGE", "REGISTRY/muster:next")).await?;
+    types("kubectl -n muster-agent get deployment muster-agent -o wide | grep muster:next").await?;
     agent.stop().await?;
+    let said = types(&section("docs/uninstall.md", "An agent")?.lines().join("\n")).await?;
+    ensure!(said.contains("delete namespaces muster-agent"), "{said}");
+    ensure!(types(GREETING).await? == "hello");
 
     let process = "systemctl is-active muster-hub; systemctl show -p MainPID muster-hub";
     let before = types(process).await?;

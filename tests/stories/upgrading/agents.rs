@@ -75,13 +75,18 @@ async fn a_broken_image_is_rolled_back_and_a_good_one_arrives(servers: Arc<Serve
     .await?;
     ensure!(image(&agent.get().await?) == "muster:2");
 
-    object["metadata"] = json!({"name": "web", "namespace": namespace});
-    bed.exits(0, "apply web --all-clusters -f -", &object.to_string())
-        .await?;
+    object["metadata"] = json!({"name": "web"});
+    let apply = format!("apply web --all-clusters -f - --wait --target-namespace {namespace}-web");
+    bed.exits(0, &apply, &object.to_string()).await?;
     let said = bed
         .exits(1, "upgrade agents web --image muster:3", "")
         .await?;
     ensure!(said.contains("it does not upgrade agents"), "{said}");
+
+    // The deletion of a namespace takes a while, which is no failure.
+    bed.exits(0, "delete web --yes", "").await?;
+    let log = std::fs::read_to_string(bed.dir().join(EDGE).join("muster.log"))?;
+    ensure!(log.contains("waiting for a deletion"), "{log}");
     Ok(())
 }
 

@@ -418,7 +418,11 @@ impl ManifestWork {
         let (cluster, work) = (&self.env.cluster, &self.work.name);
         match &outcome.error {
             Some(error) if self.last_error.as_ref() != Some(error) => {
-                warn!(cluster = cluster.as_str(), %work, error, "reconcile failed, retrying");
+                if self.work.deleting && outcome.result == ReconcileResult::Pending {
+                    info!(cluster = cluster.as_str(), %work, object = error, "waiting for a deletion");
+                } else {
+                    warn!(cluster = cluster.as_str(), %work, error, "reconcile failed, retrying");
+                }
             }
             None if self.last_error.is_some() => {
                 info!(cluster = cluster.as_str(), %work, "work reconciled");
