@@ -1,6 +1,6 @@
 //! Completes command lines for shells and for kubectl, including the names of objects on the hub.
 //!
-//! A shell's script only calls the program again, with [`VARIABLE`] set and the words so far.
+//! A shell's script only calls the program again, with `VARIABLE` set and the words so far.
 
 use std::ffi::{OsStr, OsString};
 use std::process::ExitCode;
