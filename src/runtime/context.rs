@@ -17,6 +17,10 @@ pub(super) struct Context {
     /// The API of this process's hub, once it has started.
     pub(super) hub: Arc<OnceLock<Client>>,
     /// Where that API is, for the dashboard to call it as a user.
+    #[cfg_attr(
+        not(feature = "hub-core"),
+        allow(dead_code, reason = "only a hub has one")
+    )]
     pub(super) hub_config: Arc<OnceLock<kube::Config>>,
     /// Set when an agent has chosen another hub.
     pub(super) hub_switched: watch::Sender<bool>,
