@@ -38,7 +38,13 @@ pub(super) async fn uninstall(remover: &Remover) -> Result {
         refuse_with_agents(remover).await?;
         installation.stop().await?;
         remove_fleet(remover).await?;
-        remove_access(remover).await?;
+        // Without this CRD the cluster is no hub, so objects with OCM's labels are someone else's.
+        if remover.get(CRDS, ["", &crd_of(CLUSTERS)]).await?.is_some() {
+            remove_access(remover).await?;
+        }
+        for crd in [muster_api::crds::hub(), muster_api::crds::cluster_sets()].concat() {
+            remover.delete_crd(&crd.name_any()).await?;
+        }
     }
     remover
         .delete(CRDS, ["", "fleetqueries.muster.dev"])
@@ -90,9 +96,6 @@ async fn remove_fleet(remover: &Remover) -> Result {
     remover
         .delete_all(["apps", "v1", "controllerrevisions"], PART_OF_LABEL)
         .await?;
-    for crd in [muster_api::crds::hub(), muster_api::crds::cluster_sets()].concat() {
-        remover.delete_crd(&crd.name_any()).await?;
-    }
     Ok(())
 }
 
