@@ -37,7 +37,7 @@ use tracing::warn;
 
 use self::cluster_sets::ClusterSets;
 use self::decision_plan::{DecisionPlan, decide, is_current};
-use self::pause::Pause;
+use self::pause::{FleetChanges, Pause};
 use crate::teams::{TeamRules, watch_teams};
 use crate::views::ObjectName;
 use crate::{HubDeps, Teams};
@@ -109,6 +109,7 @@ pub struct PlacementResolver {
     /// Placements that are being written.
     in_flight: HashSet<ObjectName>,
     pauses: HashMap<ObjectName, Pause>,
+    fleet_changes: FleetChanges,
     backoffs: HashMap<ObjectName, Backoff>,
     scheduled: bool,
 }
@@ -133,6 +134,7 @@ impl PlacementResolver {
             waiting: Coalescer::new(),
             in_flight: HashSet::new(),
             pauses: HashMap::new(),
+            fleet_changes: FleetChanges::new(),
             backoffs: HashMap::new(),
             scheduled: false,
         }
@@ -142,7 +144,7 @@ impl PlacementResolver {
         self.synced.iter().all(|synced| *synced)
     }
 
-    fn cluster_changed(&mut self, cluster: ManagedCluster) {
+    fn cluster_changed(&mut self, cluster: ManagedCluster, ctx: &mut Context<Self>) {
         let (name, sets) = (
             cluster.name_any(),
             self.teams.membership.sets_of(cluster.labels()),
@@ -150,7 +152,17 @@ impl PlacementResolver {
         let facts = ClusterFacts::new(cluster, sets);
         if self.clusters.get(&name) != Some(&facts) {
             self.clusters.insert(name, facts);
-            self.requeue_all();
+            self.fleet_changed(ctx);
+        }
+    }
+
+    fn fleet_changed(&mut self, ctx: &mut Context<Self>) {
+        if let Some(delay) = self.fleet_changes.add() {
+            ctx.run_later(delay, |actor, ctx| {
+                actor.fleet_changes.clear();
+                actor.requeue_all();
+                actor.schedule_reconcile(ctx);
+            });
         }
     }
 
@@ -269,6 +281,7 @@ impl PlacementResolver {
             let started = Instant::now();
             let existing = self.decisions.get(&id).cloned().unwrap_or_default();
             let Some(plan) = self.plan(&id, &existing) else {
+                self.fleet_changes.found_nothing(started.elapsed());
                 continue;
             };
             let large = self.placements.get(&id).and_then(pause::spec_if_large);
@@ -444,10 +457,12 @@ impl StreamHandler<Event> for PlacementResolver {
                 self.synced[0] = false;
                 self.clusters.clear();
             }
-            Event::Cluster(WatchEvent::Item(c) | WatchEvent::Changed(c)) => self.cluster_changed(c),
+            Event::Cluster(WatchEvent::Item(c) | WatchEvent::Changed(c)) => {
+                self.cluster_changed(c, ctx);
+            }
             Event::Cluster(WatchEvent::Gone(c)) => {
                 self.clusters.remove(&c.metadata.name.unwrap_or_default());
-                self.requeue_all();
+                self.fleet_changed(ctx);
             }
             Event::Cluster(WatchEvent::Listed) => {
                 self.synced[0] = true;

@@ -1,4 +1,4 @@
-//! Limits how often changes of the fleet rewrite the decisions of a large placement.
+//! Limits how often changes of the fleet resolve the placements, and rewrite a large one.
 //!
 //! One new cluster can shift all of its decisions, and each changed decision makes every set plan
 //! its rollout again. Without a pause, a fleet that joins would keep the hub busy.
@@ -51,5 +51,65 @@ impl Pause {
     /// An edit of the placement never waits.
     pub(super) fn applies_to(&self, placement: &Placement) -> bool {
         self.spec == spec_version(placement)
+    }
+}
+
+/// Batches changes of clusters. Most select no other cluster, such as the taints of an outage, but
+/// it takes a pass over the fleet for each placement to find that out.
+#[derive(Debug)]
+pub(super) struct FleetChanges {
+    not_before: Instant,
+    is_pending: bool,
+}
+
+impl FleetChanges {
+    pub(super) fn new() -> Self {
+        Self {
+            not_before: Instant::now(),
+            is_pending: false,
+        }
+    }
+
+    /// Adds a change. If it starts a batch, returns how long to collect others.
+    pub(super) fn add(&mut self) -> Option<Duration> {
+        let is_first = !std::mem::replace(&mut self.is_pending, true);
+        is_first.then(|| self.not_before.saturating_duration_since(Instant::now()))
+    }
+
+    /// Ends the batch.
+    pub(super) fn clear(&mut self) {
+        self.is_pending = false;
+    }
+
+    /// Delays the next batch, because a placement that `took` this long was up to date.
+    pub(super) fn found_nothing(&mut self, took: Duration) {
+        let now = Instant::now();
+        self.not_before = (self.not_before.max(now) + took * PAUSE_RATIO).min(now + MAX_PAUSE);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PASS: Duration = Duration::from_millis(100);
+
+    #[tokio::test(start_paused = true)]
+    async fn changes_wait_together_for_the_passes_of_all_placements() {
+        let mut changes = FleetChanges::new();
+        changes.found_nothing(PASS);
+        changes.found_nothing(PASS);
+        assert_eq!(changes.add(), Some(Duration::from_millis(600)));
+        assert_eq!(changes.add(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_wait_is_limited_and_a_quiet_fleet_has_none() {
+        let mut changes = FleetChanges::new();
+        changes.found_nothing(PASS * 1000);
+        assert_eq!(changes.add(), Some(MAX_PAUSE));
+        tokio::time::advance(MAX_PAUSE).await;
+        changes.clear();
+        assert_eq!(changes.add(), Some(Duration::ZERO));
     }
 }
