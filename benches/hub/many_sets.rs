@@ -41,7 +41,7 @@ pub(crate) fn run() -> Result<()> {
             for (sets, rounds) in &sizes {
                 let rounds: Vec<_> = rounds.iter().map(|steps| steps[step]).collect();
                 let (name, cpu) = (format!("CPU of {name}, {sets} sets"), median(&rounds));
-                report.add(Figure::new(name, cpu, "s").params(json!({"rounds": rounds})));
+                report.add(Figure::of_rounds(name, &rounds, "s"));
                 points.push((*sets as f64, cpu));
             }
             let (name, growth) = (

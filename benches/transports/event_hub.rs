@@ -60,10 +60,9 @@ async fn restart(report: &mut Report) -> Result<()> {
     let params = json!({"works": WORKS, "works_in_cluster": 100, "storage": "redb",
         "s_until_opened": median(&of(&joined, |it| it.opened))});
     let ratio = Ratio::of(&seconds(&bare), &seconds(&joined));
-    let took = median(&seconds(&joined));
     let name = format!("start of a hub with {WORKS} works over events, until joined");
     report.add(
-        Figure::new(name, took, "s")
+        Figure::of_rounds(name, &seconds(&joined), "s")
             .in_rounds(
                 median(&seconds(&bare)),
                 "a process that opens the file and lists the works, alternating",

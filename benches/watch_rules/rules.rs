@@ -252,11 +252,10 @@ async fn restart(report: &mut Report, watches: usize) -> Result<()> {
     } else {
         "without room for one more"
     };
-    let value = median(&ours);
     let name = format!("restart of the watches of {TYPES} types, {room}");
     let ratio = Ratio::of(&baselines, &ours);
     report.add(
-        Figure::new(name, value, "ms")
+        Figure::of_rounds(name, &ours, "ms")
             .in_rounds(median(&baselines), "as many bare lists, alternating", ratio)
             .params(json!({"types": TYPES, "objects_each": OBJECTS, "max_watches": watches})),
     );
