@@ -880,6 +880,21 @@ async fn an_agent_tracks_source_presence() {
     seen_since.wait_for(Option::is_some).await.unwrap();
 }
 
+/// Every agent gets a broadcast, so a fleet that connects would cost its size squared.
+#[tokio::test(start_paused = true)]
+async fn a_source_does_not_broadcast_its_presence_for_each_agent() {
+    let bus = Loopback::new();
+    let mut wire = RawClient::open(&bus, &["/sources/hub/clusters/presence"]);
+    let _subscription = source("hub", &store()).subscribe(&bus);
+    wire.next().await;
+    for cluster in CLUSTERS {
+        let agent = RunningAgent::new(&bus, cluster, &store());
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(agent.client.source_seen_since().borrow().is_some());
+    }
+    assert_eq!(wire.next().now_or_never().map(|(topic, _)| topic), None);
+}
+
 /// The deletion can be queued before the client subscribes.
 #[tokio::test(start_paused = true)]
 async fn orphans_are_deleted_from_their_cluster() {

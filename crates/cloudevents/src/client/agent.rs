@@ -392,6 +392,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
 
 impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
     type Resource = C::Resource;
+    const GREETS_PEERS: bool = true;
 
     fn session(&self) -> Session {
         Session {

@@ -470,7 +470,9 @@ impl<S: Side> Core<S> {
     }
 
     async fn resync_peers(&self, publisher: &Publisher, new_peers: &BTreeSet<String>) {
-        self.repeat_presence(publisher).await;
+        if S::GREETS_PEERS {
+            self.repeat_presence(publisher).await;
+        }
         let (all, max_bytes) = (false, self.max_request_bytes());
         let requests = match self.side.requests(Recipients {
             new_peers,

@@ -68,6 +68,8 @@ pub(super) type Requests<'a> = Box<dyn Iterator<Item = Outgoing> + Send + 'a>;
 pub(super) trait Side: Send + Sync + 'static {
     /// The resource type.
     type Resource: Send + Sync;
+    /// Whether to repeat the presence message for each new peer.
+    const GREETS_PEERS: bool;
 
     /// Returns the topic filters and the will.
     fn session(&self) -> Session;

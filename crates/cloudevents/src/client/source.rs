@@ -574,6 +574,8 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
 
 impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S> {
     type Resource = C::Resource;
+    // The whole fleet would get it. The new agent takes its resync request as a sign of presence.
+    const GREETS_PEERS: bool = false;
 
     fn session(&self) -> Session {
         Session {
