@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use k8s_openapi::api::core::v1::ObjectReference;
-use muster_runtime::events::{Recorder, Reporter};
+use muster_runtime::events::{AGENT_COMPONENT, Recorder, Reporter};
 use muster_runtime::supervision::Io;
 use muster_work::event_draft::EventDraft;
 use muster_work::ownership::Owner;
@@ -63,7 +63,7 @@ impl Events {
 
     fn record(&self, about: ObjectReference, draft: EventDraft) {
         let reporter = Reporter {
-            component: "muster-agent",
+            component: AGENT_COMPONENT,
             prunes: false,
         };
         let start = || Recorder::start(&self.io, self.calls.client(), reporter);

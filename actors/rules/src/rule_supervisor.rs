@@ -22,7 +22,7 @@ use kube::Api;
 use kube::core::PartialObjectMeta;
 use kube::runtime::watcher;
 use muster_informers::{AreaCoverageChanged, SetAreas};
-use muster_runtime::events::{Recorder, Reporter};
+use muster_runtime::events::{AGENT_COMPONENT, Recorder, Reporter};
 use muster_runtime::supervision::{Snapshot, Stop, Timer};
 use muster_runtime::watching::watch;
 use muster_watchrules::debouncer::{self, Debouncer};
@@ -98,7 +98,7 @@ pub(crate) struct RuleSupervisor {
 impl RuleSupervisor {
     pub(crate) fn new(deps: ClusterDeps, rules: RulesDeps, slot: RuleReceiver) -> Self {
         let reporter = Reporter {
-            component: "muster-agent",
+            component: AGENT_COMPONENT,
             prunes: false,
         };
         Self {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Client;
 use muster_apiserver::{ApiServer, Authorization, GarbageCollection};
+use muster_runtime::events::{AGENT_COMPONENT, expire};
 use muster_simulator::{FailureRule, SimulatorOptions, WorkloadSimulator};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -67,6 +68,8 @@ impl SimulatedCluster {
         };
         let simulator = WorkloadSimulator::new(api.uncounted_client(), options);
         let workloads = tokio::spawn(simulator.run(stop.clone()));
+        let expiry = expire(api.uncounted_client(), AGENT_COMPONENT);
+        tokio::spawn(stop.clone().run_until_cancelled_owned(expiry));
         Ok(Self {
             api,
             workloads,
@@ -84,5 +87,35 @@ impl SimulatedCluster {
         self.stop.cancel();
         let _ = self.workloads.await; // a panic was logged where it happened
         self.api.shutdown().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::{SignedDuration, Timestamp};
+    use k8s_openapi::api::core::v1::Event;
+    use kube::api::{ListParams, PostParams};
+    use kube::{Api, ResourceExt};
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn events_expire_after_an_hour() {
+        let cluster = SimulatedCluster::start(Duration::from_secs(1))
+            .await
+            .unwrap();
+        let events: Api<Event> = Api::namespaced(cluster.client(), "default");
+        for (name, minutes) in [("old", 70), ("recent", 30)] {
+            let event = json!({"metadata": {"name": name}, "involvedObject": {},
+                "reportingComponent": AGENT_COMPONENT,
+                "lastTimestamp": Timestamp::now() - SignedDuration::from_mins(minutes)});
+            let event = serde_json::from_value(event).unwrap();
+            events.create(&PostParams::default(), &event).await.unwrap();
+        }
+        tokio::time::sleep(Duration::from_secs(11 * 60)).await;
+        let left = events.list(&ListParams::default()).await.unwrap();
+        let names: Vec<_> = left.iter().map(ResourceExt::name_any).collect();
+        assert_eq!(names, ["recent"]);
     }
 }

@@ -8,28 +8,32 @@
 //! Events are best effort: they are written once and nothing waits for them. Those over the limits
 //! are dropped and counted. They use `core/v1`, which `kubectl describe` reads on every server.
 
+mod expiry;
 mod metrics;
 mod series;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Event, ObjectReference};
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{Patch, PatchParams, PostParams};
 use kube::core::ObjectMeta;
 use kube::{Api, Client, ResourceExt};
 use muster_work::event_draft::EventDraft;
 use serde_json::json;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval};
 use tracing::{debug, warn};
 
+pub use expiry::expire;
 pub use metrics::METRICS;
 use series::{Series, Step, is_work};
 
 use crate::supervision::{Io, Running};
 
+/// The reporting component of an agent's Events.
+pub const AGENT_COMPONENT: &str = "muster-agent";
 /// Capacity of the queue. It fits a burst from a set with a few hundred clusters, which is about
 /// what the rate limits admit.
 const QUEUE_CAPACITY: usize = 256;
@@ -37,12 +41,6 @@ const QUEUE_CAPACITY: usize = 256;
 const RESERVED: usize = 64;
 /// How often the counts of repeated Events are written.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
-/// How long Events are kept if the API server does not expire them. Matches kube-apiserver.
-const EVENT_TTL: SignedDuration = SignedDuration::from_hours(1);
-/// How often expired Events are deleted.
-const PRUNE_INTERVAL: Duration = Duration::from_secs(10 * 60);
-/// Page size for listing Events.
-const PAGE_SIZE: u32 = 500;
 
 /// Records Events. Cheap to clone; stops when the last clone is dropped.
 #[derive(Debug, Clone)]
@@ -52,6 +50,7 @@ pub struct Recorder(Arc<Inner>);
 struct Inner {
     sender: mpsc::Sender<(ObjectReference, EventDraft)>,
     _task: Running<()>,
+    _expiry: Option<Running<()>>,
 }
 
 /// The configuration of a [`Recorder`].
@@ -67,10 +66,12 @@ impl Recorder {
     /// Starts a recorder on the workers.
     pub fn start(io: &Io, client: Client, reporter: Reporter) -> Self {
         let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        let expiry = (reporter.prunes).then(|| io.run(expire(client.clone(), reporter.component)));
         let task = io.run(run(client, reporter, receiver));
         Self(Arc::new(Inner {
             sender,
             _task: task,
+            _expiry: expiry,
         }))
     }
 
@@ -99,7 +100,6 @@ async fn run(
     let mut series = Series::new();
     let mut flush = interval(FLUSH_INTERVAL);
     flush.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut pruned = Instant::now();
     let mut writer = Writer {
         client,
         reporter,
@@ -121,10 +121,6 @@ async fn run(
             _ = flush.tick() => {
                 for event in series.due() {
                     writer.update(event).await;
-                }
-                if writer.reporter.prunes && pruned.elapsed() >= PRUNE_INTERVAL {
-                    pruned = Instant::now();
-                    writer.prune(Timestamp::now() - EVENT_TTL).await;
                 }
             }
         }
@@ -182,35 +178,6 @@ impl Writer {
                 }
                 self.refused = Some(text);
                 false
-            }
-        }
-    }
-
-    /// Deletes Events of this reporter that were last seen before `limit`.
-    async fn prune(&self, limit: Timestamp) {
-        let all: Api<Event> = Api::all(self.client.clone());
-        let mut params = ListParams::default().limit(PAGE_SIZE);
-        loop {
-            let Ok(page) = all.list(&params).await else {
-                return; // retried at the next interval
-            };
-            for event in page.items {
-                let ours = event.reporting_component.as_deref() == Some(self.reporter.component);
-                let old = event.last_timestamp.as_ref().is_some_and(|at| at.0 < limit);
-                if ours && old {
-                    let name = event.name_any();
-                    if let Err(error) = self
-                        .api(&event)
-                        .delete(&name, &DeleteParams::default())
-                        .await
-                    {
-                        debug!(%error, "failed to delete an old Event");
-                    }
-                }
-            }
-            match page.metadata.continue_ {
-                Some(token) if !token.is_empty() => params = params.continue_token(&token),
-                _ => return,
             }
         }
     }

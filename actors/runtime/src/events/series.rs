@@ -134,15 +134,13 @@ impl Series {
 
     /// Evicts expired series, then the oldest if the cache is still full.
     fn evict(&mut self, now: Timestamp) {
-        if self.known.len() >= CACHE_CAPACITY {
-            let over = |known: &CachedEvent| now.duration_since(known.last) >= SERIES_TIMEOUT;
-            self.known.retain(|_, known| !over(known));
-            if self.known.len() >= CACHE_CAPACITY
-                && let Some(oldest) = self.known.iter().min_by_key(|(_, known)| known.last)
-            {
-                let oldest = oldest.0.clone();
-                self.known.remove(&oldest);
-            }
+        self.known
+            .retain(|_, known| now.duration_since(known.last) < SERIES_TIMEOUT);
+        if self.known.len() >= CACHE_CAPACITY
+            && let Some(oldest) = self.known.iter().min_by_key(|(_, known)| known.last)
+        {
+            let oldest = oldest.0.clone();
+            self.known.remove(&oldest);
         }
         if self.objects.len() >= CACHE_CAPACITY
             && let Some(oldest) = self.objects.iter().min_by_key(|(_, (_, last))| *last)
@@ -223,6 +221,15 @@ mod tests {
         assert!(series.due().is_empty(), "told");
         let later = series.add(&web, EventDraft::warning("NotApplied", "two"), at(1_000));
         assert!(matches!(later, Step::Create(_)), "a new series");
+    }
+
+    #[test]
+    fn a_series_that_has_ended_is_forgotten() {
+        let mut series = Series::new();
+        for (uid, second) in [("a", 0), ("b", 500), ("c", 1_000)] {
+            series.add(&object(uid), EventDraft::warning("R", ""), at(second));
+        }
+        assert_eq!(series.known.len(), 2);
     }
 
     #[tokio::test(start_paused = true)]
