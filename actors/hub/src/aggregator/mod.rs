@@ -170,7 +170,7 @@ impl Handler<Stop> for ReplicaSetAggregator {
         let flush = self.can_reconcile() && self.status_schedule.dirty && !self.deleting();
         self.stopping = true;
         let next = status_builder::build_status(self.draft(), &self.status, Timestamp::now());
-        let task = (flush && next != self.status).then(|| self.patch_status(next));
+        let task = (flush && !self.is_written(&next)).then(|| self.patch_status(next));
         let flushed = async move {
             if let Some(task) = task
                 && let Err(error) = task.await

@@ -71,10 +71,19 @@ pub(super) struct Freezing {
     pub(super) timer: Timer,
 }
 
+/// What became of the last write of the status.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum LastWrite {
+    Stored,
+    InFlight,
+    /// The server may have stored it nevertheless.
+    Failed,
+}
+
 /// The state that decides when the status is written next.
 #[derive(Debug)]
 pub(super) struct StatusSchedule {
-    pub(super) in_flight: bool,
+    pub(super) last_write: LastWrite,
     /// Whether the status may have changed.
     pub(super) dirty: bool,
     /// Set while a write waits for the budget or a backoff.
@@ -93,7 +102,7 @@ impl StatusSchedule {
     fn new(interval: std::time::Duration) -> Self {
         let backoff = Backoff::new(BackoffPolicy::REQUEST);
         Self {
-            in_flight: false,
+            last_write: LastWrite::Stored,
             dirty: false,
             timer: Timer::default(),
             yields_to_works: false,

@@ -13,7 +13,7 @@ use muster_work::event_draft::EventDraft;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::state::ReplicaSetAggregator;
+use super::state::{LastWrite, ReplicaSetAggregator};
 use super::status_builder::{self, Rollout, StatusPatch};
 use crate::metrics;
 use crate::views::SetView;
@@ -26,7 +26,7 @@ impl ReplicaSetAggregator {
     /// Writes the status as soon as the previous write has returned and the budget allows it. A
     /// quiet set shows each change at once, and a busy one batches what arrives in the meantime.
     pub(super) fn schedule_status(&mut self, ctx: &mut Context<Self>) {
-        if self.status_schedule.in_flight
+        if self.status_schedule.last_write == LastWrite::InFlight
             || self.status_schedule.timer.is_set()
             || !self.status_schedule.dirty
             || self.status_schedule.yields_to_works && self.is_writing_works()
@@ -50,13 +50,18 @@ impl ReplicaSetAggregator {
         timer.set(ctx, delay, Self::schedule_status);
     }
 
+    /// Returns whether `status` needs no write.
+    pub(super) fn is_written(&self, status: &ManifestWorkReplicaSetStatus) -> bool {
+        self.status_schedule.last_write == LastWrite::Stored && *status == self.status
+    }
+
     /// Starts a status patch if the status changed.
     fn write_status(&mut self, ctx: &mut Context<Self>) {
         self.status_schedule.dirty = false;
         let draft = self.draft();
         self.phase_gauge.observe(&draft);
         let next = status_builder::build_status(draft, &self.status, Timestamp::now());
-        if next == self.status {
+        if self.is_written(&next) {
             return;
         }
         self.status_schedule.budget.reserve(Instant::now());
@@ -68,7 +73,7 @@ impl ReplicaSetAggregator {
             });
         }
         let task = self.patch_status(next);
-        self.status_schedule.in_flight = true;
+        self.status_schedule.last_write = LastWrite::InFlight;
         ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
             actor.status_written(result, ctx);
         }));
@@ -101,9 +106,7 @@ impl ReplicaSetAggregator {
     /// Returns whether the last write and the watch agree that the set's status shows `rollout`.
     fn has_stored(&self, rollout: &Rollout<'_>) -> bool {
         let mut watched = self.view.iter().map(|view| Rollout::of(&view.status));
-        // A write that is in flight or has failed may have stored something else.
-        !self.status_schedule.in_flight
-            && self.status_schedule.backoff.failures() == 0
+        self.status_schedule.last_write == LastWrite::Stored
             && Rollout::of(&self.status) == *rollout
             && watched.any(|watched| watched == *rollout)
     }
@@ -121,7 +124,10 @@ impl ReplicaSetAggregator {
         result: Result<ManifestWorkReplicaSetStatus, WriteError>,
         ctx: &mut Context<Self>,
     ) {
-        self.status_schedule.in_flight = false;
+        self.status_schedule.last_write = match result {
+            Ok(_) => LastWrite::Stored,
+            Err(_) => LastWrite::Failed,
+        };
         metrics::status_patched(result.is_ok());
         match result {
             Ok(written) => {
