@@ -1,4 +1,4 @@
-//! Deletes old Events at an embedded API server, which would keep them for ever.
+//! Deletes old Events at an embedded API server, which would keep them forever.
 
 use std::time::Duration;
 
