@@ -12,6 +12,9 @@ use tokio::time::Instant;
 const PAUSE_RATIO: u32 = 3;
 /// The most that a pause delays the next change.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
+/// The longest batch of [`FleetChanges`]. Batches that are `hub.deselect_after` apart would split a
+/// mass removal into parts that each pass the brake, so this is far below its default.
+const MAX_BATCH: Duration = Duration::from_secs(1);
 
 /// The UID and generation of a placement.
 type SpecVersion = (Option<String>, Option<i64>);
@@ -84,7 +87,7 @@ impl FleetChanges {
     /// Delays the next batch, because a placement that `took` this long was up to date.
     pub(super) fn found_nothing(&mut self, took: Duration) {
         let now = Instant::now();
-        self.not_before = (self.not_before.max(now) + took * PAUSE_RATIO).min(now + MAX_PAUSE);
+        self.not_before = (self.not_before.max(now) + took * PAUSE_RATIO).min(now + MAX_BATCH);
     }
 }
 
@@ -107,8 +110,8 @@ mod tests {
     async fn the_wait_is_limited_and_a_quiet_fleet_has_none() {
         let mut changes = FleetChanges::new();
         changes.found_nothing(PASS * 1000);
-        assert_eq!(changes.add(), Some(MAX_PAUSE));
-        tokio::time::advance(MAX_PAUSE).await;
+        assert_eq!(changes.add(), Some(MAX_BATCH));
+        tokio::time::advance(MAX_BATCH).await;
         changes.clear();
         assert_eq!(changes.add(), Some(Duration::ZERO));
     }
