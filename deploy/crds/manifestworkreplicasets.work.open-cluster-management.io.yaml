@@ -738,6 +738,11 @@ spec:
                 minItems: 1
                 type: array
                 x-kubernetes-list-type: atomic
+              protectData:
+                description: >-
+                  Whether data is deleted only with a consent that names it. The default is a
+                  setting of the hub. Not in upstream.
+                type: boolean
               rollbackOrder:
                 description: The order of a rollback. Defaults to Reverse. Not in upstream.
                 enum:
@@ -777,6 +782,11 @@ spec:
               substitute:
                 description: >-
                   Whether variables such as `${cluster.name}` in the template are replaced. Not
+                  in upstream.
+                type: boolean
+              takeOver:
+                description: >-
+                  Whether objects that existed before the set become its own, and go with it. Not
                   in upstream.
                 type: boolean
               updateStrategy:

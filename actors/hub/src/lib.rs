@@ -132,6 +132,8 @@ pub struct HubSettings {
     pub cluster_sets: bool,
     /// Whether sets without `healthCheck` wait for their objects to be healthy.
     pub checks_health: bool,
+    /// Whether sets without `protectData` are protected.
+    pub protects_data: bool,
     /// How long removals wait, unless a set says otherwise.
     pub removal: RemovalRules,
     /// What limits the sets and placements of a namespace.
@@ -148,6 +150,7 @@ impl Default for HubSettings {
             departures_interval: Duration::from_secs(10),
             cluster_sets: false,
             checks_health: false,
+            protects_data: false,
             removal: RemovalRules::default(),
             teams: Teams::default(),
         }

@@ -252,7 +252,7 @@ pub const HOOKS_LABEL: &str = "muster.dev/hooks";
 pub const PART_OF_LABEL: &str = "muster.dev/part-of";
 /// Label on the further works of a large set: the position of the part, from 1.
 pub const PART_LABEL: &str = "muster.dev/part";
-/// Annotation on a work: `true` while its spec is that of an automatic rollback.
+/// Annotation on a work: `true` while its spec is that of a rollback.
 pub const ROLLBACK_ANNOTATION: &str = "muster.dev/rollback";
 /// Annotation on a manifest: `true` deletes and creates the object if a change is immutable.
 pub const RECREATE_ANNOTATION: &str = "muster.dev/recreate";
@@ -386,3 +386,15 @@ pub const SECRET_OF_LABEL: &str = "muster.dev/secret-of";
 pub const SNAPSHOT_OF_LABEL: &str = "muster.dev/snapshot-of";
 /// Annotation on a revision that has replaced another: when that one was created.
 pub const CREATED_ANNOTATION: &str = "muster.dev/created";
+/// Label on a work: the value of its set's `protectData`.
+pub const PROTECT_DATA_LABEL: &str = "muster.dev/protect-data";
+/// Label on a work: the value of its set's `takeOver`.
+pub const TAKE_OVER_LABEL: &str = "muster.dev/take-over";
+/// Annotation on a work that is about to be deleted: why. The objects of a protected set's work
+/// stay if it is deleted without this.
+pub const REMOVAL_ANNOTATION: &str = "muster.dev/removal";
+/// Annotation on a replica set or a work: the data that a user has agreed to delete, as JSON.
+pub const CONSENT_ANNOTATION: &str = "muster.dev/consent";
+/// Annotation on a replica set: the generation that `muster rollout undo` has taken back to an
+/// earlier revision.
+pub const UNDONE_ANNOTATION: &str = "muster.dev/undone";

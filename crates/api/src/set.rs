@@ -97,6 +97,15 @@ pub struct SetOptions {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mass_removal: Option<MassRemoval>,
 
+    /// Whether data is deleted only with a consent that names it. The default is a setting of the
+    /// hub. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protect_data: Option<bool>,
+
+    /// Whether objects that existed before the set become its own, and go with it. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub take_over: Option<bool>,
+
     /// Secrets in this namespace whose data goes into Secrets among the manifests. A change of one
     /// is a new revision. Not in upstream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -134,6 +143,8 @@ impl SetOptions {
             parts: or_annotation(self.parts, "parts", all)?,
             depends_on: or_annotation(self.depends_on, "dependsOn", all)?,
             mass_removal: or_annotation(self.mass_removal, "massRemoval", all)?,
+            protect_data: or_annotation(self.protect_data, "protectData", all)?,
+            take_over: or_annotation(self.take_over, "takeOver", all)?,
             secret_refs: or_annotation(self.secret_refs, "secretRefs", all)?,
             secret_snapshots: or_annotation(self.secret_snapshots, "secretSnapshots", all)?,
         })

@@ -63,6 +63,8 @@ pub struct Hub {
     pub mass_removal_delay: Duration,
     /// Whether a mass removal waits for an approval instead.
     pub mass_removal_require_approval: bool,
+    /// The `protectData` of replica sets that have none.
+    pub protect_data: bool,
     /// The `healthCheck` of replica sets that have none.
     pub health_check: muster_api::set_options::HealthCheck,
     /// The URL that receives the milestones of rollouts.

@@ -356,6 +356,9 @@ impl ReplicaSetAggregator {
         }
         self.set.set_inputs(inputs);
         let mut labels = view.metadata.labels.clone().unwrap_or_default();
+        if self.deps.settings.protects_data {
+            labels.insert(names::PROTECT_DATA_LABEL.to_owned(), "true".to_owned());
+        }
         labels.extend(config.labels.clone());
         let read = if config.on_failure.is_some() {
             Strategy::read_guarded

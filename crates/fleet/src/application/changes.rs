@@ -67,6 +67,10 @@ pub struct Changes {
     pub gates: Edit<Vec<Gate>>,
     /// Its `dependsOn`.
     pub depends_on: Edit<Vec<String>>,
+    /// Its `protectData`.
+    pub protect_data: Option<bool>,
+    /// Its `takeOver`, which no later apply inherits.
+    pub take_over: bool,
 }
 
 impl Changes {

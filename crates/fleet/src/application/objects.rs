@@ -78,6 +78,9 @@ impl Objects {
             options = with_safe_defaults(&options)?;
             set.spec.cascade_deletion_policy = CascadeDeletionPolicy::Foreground;
         }
+        options.protect_data = changes.protect_data.or(options.protect_data).or(Some(true));
+        // A takeover is for the objects of one apply, not for those of a later slip.
+        options.take_over = changes.take_over.then_some(true);
         changes.on_failure.apply(&mut options.on_failure);
         changes.gates.apply(&mut options.gates);
         changes.depends_on.apply(&mut options.depends_on);

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_api::constants::{ADOPTION_POLICY_LABEL, HOOKS_LABEL};
+use muster_api::constants::{
+    ADOPTION_POLICY_LABEL, HOOKS_LABEL, PROTECT_DATA_LABEL, TAKE_OVER_LABEL,
+};
 use muster_api::replicaset::LocalPlacementReference;
 use muster_api::set::{ManifestWorkReplicaSet, SetOptions};
 use muster_api::set_options::{
@@ -58,6 +60,8 @@ pub struct SetConfig {
     pub rollback_order: RollbackOrder,
     /// The labels that its works get in addition to its own.
     pub labels: BTreeMap<String, String>,
+    /// Its `protectData`. `None` leaves that to the hub.
+    pub protects_data: Option<bool>,
     /// The names of the sets that it depends on.
     pub depends_on: Vec<String>,
     mass_removal: MassRemoval,
@@ -74,6 +78,7 @@ impl SetConfig {
             on_failure: None,
             rollback_order: RollbackOrder::default(),
             labels: BTreeMap::new(),
+            protects_data: None,
             depends_on: Vec::new(),
             mass_removal: MassRemoval::default(),
             removal_delay: None,
@@ -139,6 +144,8 @@ impl SetConfig {
                 options.adoption_policy.as_ref().map(AdoptionPolicy::as_str),
             ),
             (HOOKS_LABEL, options.hooks.as_ref().map(Hooks::as_str)),
+            (PROTECT_DATA_LABEL, options.protect_data.map(label_value)),
+            (TAKE_OVER_LABEL, options.take_over.map(label_value)),
         ];
         let depends_on = options.depends_on.clone().unwrap_or_default();
         if depends_on.len() > MAX_DEPENDENCIES {
@@ -157,6 +164,7 @@ impl SetConfig {
                 .into_iter()
                 .filter_map(|(key, value)| Some((key.to_owned(), value?.to_owned())))
                 .collect(),
+            protects_data: options.protect_data,
             depends_on,
             removal_delay: mass_removal
                 .delay
@@ -191,6 +199,10 @@ impl SetConfig {
         let template = template.map_err(BlueprintError::from)?.into();
         Self::new(template, options(set)?, &set.spec.placement_refs, false)
     }
+}
+
+const fn label_value(is_on: bool) -> &'static str {
+    if is_on { "true" } else { "false" }
 }
 
 fn options(set: &ManifestWorkReplicaSet) -> Result<SetOptions, AnnotationError> {

@@ -138,6 +138,7 @@ fn steps(role: &str, components: &[&str]) -> Vec<String> {
 fn patches(role: &str, answers: &Answers) -> Vec<Value> {
     let implied = [
         ("hub.require_bindings", (role == "hub").then_some("true")),
+        ("hub.protect_data", (role == "hub").then_some("true")),
         ("hub.names", answers.host.as_deref()),
         (
             "agent.queries",

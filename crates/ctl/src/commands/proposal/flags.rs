@@ -74,6 +74,13 @@ pub(crate) struct SetFlags {
     /// the dependencies.
     #[arg(long, value_name = "SET", value_parser = dependency, add = completion::sets())]
     depends_on: Vec<Edit<String>>,
+    /// With false, delete data without a consent, as a preview environment should. A set starts
+    /// with true.
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "true|false")]
+    protect_data: Option<bool>,
+    /// Make the objects that exist already the set's own, so that they go with it.
+    #[arg(long)]
+    take_over: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -153,6 +160,8 @@ impl SetFlags {
             },
             gates: list(&self.gates),
             depends_on: list(&self.depends_on),
+            protect_data: self.protect_data,
+            take_over: self.take_over,
         }
     }
 }
