@@ -70,6 +70,7 @@ const KEYS: &[(&str, ValueType)] = &[
     ("hub.mass_removal_percent", ValueType::Count),
     ("hub.mass_removal_delay", ANY_DURATION),
     ("hub.mass_removal_require_approval", ValueType::Boolean),
+    ("hub.protect_data", ValueType::Boolean),
     (
         "hub.health_check",
         ValueType::OneOf(&["Applied", "WellKnown"]),
