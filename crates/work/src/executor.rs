@@ -7,6 +7,7 @@ use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec,
 };
 use muster_api::work::{ManifestWorkExecutor, ManifestWorkExecutorSubjectType};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::ownership::ObjectId;
@@ -29,7 +30,7 @@ pub enum ExecutorError {
 }
 
 /// The service account on the managed cluster on whose behalf a work is applied.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Executor {
     namespace: String,
     name: String,
@@ -87,6 +88,34 @@ impl Executor {
             },
             ..SubjectAccessReview::default()
         }
+    }
+}
+
+/// Whose rights limit a work besides the agent's.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Rights {
+    /// The work has no executor.
+    #[default]
+    Agent,
+    /// Those of its executor.
+    Executor(Executor),
+    /// Its executor is invalid, and may do nothing.
+    Nothing,
+}
+
+impl Rights {
+    /// Reads the executor of a work.
+    pub fn of(executor: Option<&ManifestWorkExecutor>) -> Self {
+        match executor.map(Executor::from_spec) {
+            None => Self::Agent,
+            Some(Ok(executor)) => Self::Executor(executor),
+            Some(Err(_)) => Self::Nothing,
+        }
+    }
+
+    /// Returns whether the work has no executor.
+    pub const fn is_agent(&self) -> bool {
+        matches!(self, Self::Agent)
     }
 }
 

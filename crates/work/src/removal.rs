@@ -77,6 +77,8 @@ pub enum Keep {
     Adopted,
     /// It holds data, and the step is an automatic one.
     HoldsData,
+    /// The work's executor may not delete it.
+    Denied,
     /// It contains something that stays.
     Occupied(String),
 }
@@ -90,6 +92,7 @@ impl fmt::Display for Keep {
             Self::Annotated(key) => write!(f, "it has the annotation {key}"),
             Self::Adopted => f.write_str("it holds data and was adopted"),
             Self::HoldsData => f.write_str("it holds data, which no automatic step deletes"),
+            Self::Denied => f.write_str("the executor may not delete it"),
             Self::Occupied(what) => f.write_str(what),
         }
     }
@@ -121,6 +124,8 @@ pub struct Facts<'a> {
     pub recorded_at: Option<Timestamp>,
     /// Whether the work's delete option orphans the object.
     pub is_orphaned: bool,
+    /// Whether the work's executor lacks the right to delete it.
+    pub is_denied: bool,
     /// What stays inside it, if it is a container.
     pub occupant: Option<&'a Occupant>,
 }
@@ -173,6 +178,7 @@ pub fn decide(facts: &Facts<'_>) -> Removal {
     }
     match facts.occupant {
         _ if metadata["deletionTimestamp"].is_string() => Removal::Wait(None),
+        _ if facts.is_denied => release(Keep::Denied),
         Some(occupant) if occupant.is_leaving => Removal::Wait(Some(occupant.what.clone())),
         Some(occupant) => release(Keep::Occupied(occupant.what.clone())),
         None => Removal::Delete(cause),
@@ -287,6 +293,7 @@ mod tests {
             owner: &owner,
             recorded_at: "2026-01-02T00:00:00Z".parse().ok(),
             is_orphaned: false,
+            is_denied: false,
             occupant: None,
         };
         adjust(&mut facts);

@@ -9,6 +9,8 @@
 use jiff::Timestamp;
 use muster_api::constants::INVENTORY_ANNOTATION;
 use muster_api::work::AppliedManifestWork;
+use muster_work::apply::ledger::{LEDGER_ANNOTATION, Ledger};
+use muster_work::executor::Rights;
 use muster_work::ownership::Orphans;
 use muster_work::removal::{CAUSE_ANNOTATION, Cause};
 use serde_json::json;
@@ -49,7 +51,9 @@ pub(crate) async fn remove_record(
         || env.liveness() == HubLiveness::Always;
     let begun = applied_work::annotation(record, CAUSE_ANNOTATION).and_then(Cause::parse);
     let cause = begun.or(is_missing.then_some(Cause::Evicted));
-    Box::pin(remove(env, record, cause, &Orphans::new(None))).await
+    let ledger = applied_work::annotation(record, LEDGER_ANNOTATION).map(Ledger::parse);
+    let rights = ledger.unwrap_or_default().rights;
+    Box::pin(remove(env, record, cause, &Orphans::new(None), &rights)).await
 }
 
 /// Removes a record, as far as possible now. Without a cause, all its objects stay.
@@ -58,6 +62,7 @@ pub(crate) async fn remove(
     record: &AppliedManifestWork,
     cause: Option<Cause>,
     orphans: &Orphans<'_>,
+    rights: &Rights,
 ) -> Result<Progress, ApiError> {
     let since = record.metadata.deletion_timestamp.as_ref();
     // After a crash, a terminating record without a cause would pass for one that a user has
@@ -79,7 +84,7 @@ pub(crate) async fn remove(
         applied_work::delete(&env.spoke, record).await?;
     }
     let resources = applied_work::recorded(record).to_vec();
-    let sweep = Sweep::new(env, record, cause, orphans, may_wait);
+    let sweep = Sweep::new(env, record, cause, orphans, rights, may_wait);
     let Removed {
         pending,
         waits_for,
@@ -138,9 +143,10 @@ pub(crate) async fn run(env: &Env, work: Work, mut memory: Memory) -> Outcome {
         Ok(Some(record)) if lineage::is_of_another(&record, &work) => Ok(Progress::Gone),
         Ok(Some(record)) => {
             // The option may have changed just before the deletion, without a pass in between.
-            let option = work.spec().unwrap_or_default().delete_option;
+            let spec = work.spec().unwrap_or_default();
+            let (option, rights) = (spec.delete_option, Rights::of(spec.executor.as_ref()));
             let (cause, orphans) = (Some(Cause::WorkDeleted), Orphans::new(option.as_ref()));
-            Box::pin(remove(env, &record, cause, &orphans)).await
+            Box::pin(remove(env, &record, cause, &orphans, &rights)).await
         }
         Err(error) => Err(error),
     };

@@ -171,6 +171,7 @@ impl Pass<'_> {
             owner: &applied_work::owner(&record),
             recorded_at: applied_work::created_at(&record),
             is_orphaned: self.orphans.contains(id),
+            is_denied: false,
             occupant: None,
         };
         let (mut removal, mut contents) = (decide(&facts), Vec::new());

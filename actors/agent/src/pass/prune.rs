@@ -114,7 +114,8 @@ impl Pass<'_> {
             };
             let since = self.memory.pruning.since.get_or_insert_with(Instant::now);
             let may_wait = since.elapsed() < SIBLING_TIMEOUT;
-            let sweep = Sweep::new(self.env, &record, Some(cause), &self.orphans, may_wait);
+            let (orphans, rights) = (&self.orphans, &self.memory.ledger.rights);
+            let sweep = Sweep::new(self.env, &record, Some(cause), orphans, rights, may_wait);
             let removed = Box::pin(sweep.run(left)).await;
             if let Some(error) = &removed.error {
                 self.requeue.retry(error);

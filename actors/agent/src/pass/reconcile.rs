@@ -24,7 +24,7 @@ use muster_api::work::{
 use muster_cloudevents::work::MAX_CONTENT_BYTES;
 use muster_work::apply::hooks::Stage;
 use muster_work::dry_run::DryRun;
-use muster_work::executor::Executor;
+use muster_work::executor::{Executor, Rights};
 use muster_work::feedback::FeedbackLimits;
 use muster_work::inventory::Inventory;
 use muster_work::manifest::{ManifestError, ManifestObjects, ParsedManifest};
@@ -193,6 +193,7 @@ async fn apply_and_report(
         }
         Err(_) => {}
     }
+    memory.ledger.rights = Rights::of(spec.executor.as_ref());
     let mut pass = Pass {
         env,
         work: &work,
@@ -386,7 +387,7 @@ async fn release_and_begin_again(
     memory: Memory,
     record: &AppliedManifestWork,
 ) -> Outcome {
-    let progress = deletion::remove(env, record, None, &Orphans::new(None)).await;
+    let progress = deletion::remove(env, record, None, &Orphans::new(None), &Rights::Nothing).await;
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Pending);
     outcome.memory.applied.clear();
     outcome.memory.record = None;

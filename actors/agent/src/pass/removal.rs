@@ -6,6 +6,7 @@ use std::time::Duration;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_work::apply::runs::without_finalizer;
 use muster_work::event_draft::EventDraft;
+use muster_work::executor::{Rights, Verb};
 use muster_work::ownership::{ObjectId, Orphans, Owner};
 use muster_work::removal::{Cause, Facts, Keep, Removal, decide, holds_data, is_container};
 use serde_json::Value;
@@ -43,6 +44,7 @@ pub(crate) struct Sweep<'a> {
     owner: Owner,
     cause: Option<Cause>,
     orphans: &'a Orphans<'a>,
+    rights: &'a Rights,
     may_wait: bool,
     /// Read for the first container.
     tenants: Option<Vec<Tenant>>,
@@ -70,6 +72,7 @@ impl<'a> Sweep<'a> {
         record: &'a AppliedManifestWork,
         cause: Option<Cause>,
         orphans: &'a Orphans<'a>,
+        rights: &'a Rights,
         may_wait: bool,
     ) -> Self {
         Self {
@@ -78,6 +81,7 @@ impl<'a> Sweep<'a> {
             owner: applied_work::owner(record),
             cause,
             orphans,
+            rights,
             may_wait,
             tenants: None,
             deleted: Vec::new(),
@@ -147,8 +151,11 @@ impl<'a> Sweep<'a> {
         }
         // Unless a work goes on to wait for the Job's result.
         if !matches!(removal, Removal::Release(Keep::NoCause | Keep::Shared, _)) {
-            let finalizers = without_finalizer(&live);
-            changes.extend(finalizers.map(|it| ("finalizers", serde_json::json!(it))));
+            if let Some(others) = without_finalizer(&live)
+                && (self.owner.owns(&live) || env.may(self.rights, Verb::Patch, target).await?)
+            {
+                changes.push(("finalizers", serde_json::json!(others)));
+            }
         }
         for (field, list) in changes {
             let patch = metadata_patch(&live, field, &list);
@@ -195,11 +202,16 @@ impl<'a> Sweep<'a> {
             owner: &self.owner,
             recorded_at: applied_work::created_at(record),
             is_orphaned: self.orphans.contains(id),
+            is_denied: false,
             occupant: None,
         };
         let removal = decide(&facts);
-        if !matches!(removal, Removal::Delete(_)) || !is_container(id) {
+        if !matches!(removal, Removal::Delete(_)) {
             return Ok(removal);
+        }
+        let is_denied = !env.may(self.rights, Verb::Delete, resource.into()).await?;
+        if is_denied || !is_container(id) {
+            return Ok(decide(&Facts { is_denied, ..facts }));
         }
         if self.tenants.is_none() {
             let may_wait = self.may_wait;
@@ -262,6 +274,7 @@ pub(crate) fn recreation(target: Target<'_>, live: &Value, owner: &Owner) -> Rem
         owner,
         recorded_at: None,
         is_orphaned: false,
+        is_denied: false,
         occupant: None,
     })
 }

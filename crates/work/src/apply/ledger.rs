@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::hash::Digest;
 use super::hooks::Release;
 use super::runs::Ended;
+use crate::executor::Rights;
 
 /// The key of the annotation.
 pub const LEDGER_ANNOTATION: &str = "muster.dev/ledger";
@@ -29,6 +30,9 @@ pub struct Ledger {
     /// The current release of a work with hooks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<Release>,
+    /// The work's executor, for a removal that no longer has the work.
+    #[serde(skip_serializing_if = "Rights::is_agent")]
+    pub rights: Rights,
 }
 
 impl Ledger {

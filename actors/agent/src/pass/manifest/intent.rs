@@ -79,7 +79,8 @@ impl Pass<'_> {
                 None => Ok(Intent::Read),
             };
         }
-        let touches = matches!(intent, Ok(Intent::Read | Intent::Write(_)));
+        // Even a complete object gets an owner, and so goes with the work.
+        let touches = intent.is_ok();
         let grants = rights.filter(|_| matches!(intent, Ok(Intent::Write(_))));
         let (allowed, hidden) = self.executor_may(meta, config, touches, grants).await;
         if touches {

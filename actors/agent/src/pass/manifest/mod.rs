@@ -11,7 +11,9 @@ use muster_api::work::{ManifestResourceMeta, UpdateStrategyType};
 use muster_informers::Concern;
 use muster_watchdog::working_on;
 use muster_work::apply::hooks::Stage;
+use muster_work::apply::runs::without_finalizer;
 use muster_work::conditions::ApplyFailure;
+use muster_work::executor::Verb;
 use muster_work::manifest::{ManifestError, ParsedManifest};
 use muster_work::ownership::Owner;
 
@@ -123,7 +125,14 @@ impl Pass<'_> {
         let mut live = self.look_up(&meta).await;
         if let (Stage::Skipped, Live::Found(object)) = (self.stage, &mut live) {
             // No pass waits for its result any longer.
-            self.let_go(Target::from(&meta), object).await;
+            let (rights, target) = (&self.memory.ledger.rights, Target::from(&meta));
+            if without_finalizer(object).is_some() {
+                match self.env.may(rights, Verb::Patch, target).await {
+                    Ok(true) => self.let_go(target, object).await,
+                    Ok(false) => {}
+                    Err(error) => self.failed(&error),
+                }
+            }
         }
         self.reads
             .extend(object_read(&live, &meta, Concern::Nothing));
