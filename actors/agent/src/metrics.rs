@@ -70,6 +70,7 @@ const DELETIONS: Metric = Metric::counter(
         ),
         (Cause::Evicted.as_str(), "the work was missing from the hub"),
         (Cause::Recreated.as_str(), "the object is created again"),
+        (Cause::KeptDeleted.as_str(), "a user deleted what was kept"),
     ],
 )]);
 const STATUS_PATCHES: Metric = Metric::counter(

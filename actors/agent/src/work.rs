@@ -11,16 +11,19 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use muster_api::WorkName;
 use muster_api::constants::{
-    EPOCH_ANNOTATION, HANDOVER_LABEL, HOOKS_LABEL, MANIFEST_WORK_FINALIZER,
-    MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY, ROLLBACK_ANNOTATION,
+    CONSENT_ANNOTATION, EPOCH_ANNOTATION, HANDOVER_LABEL, HOOKS_LABEL, MANIFEST_WORK_FINALIZER,
+    MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY, REMOVAL_ANNOTATION, ROLLBACK_ANNOTATION,
 };
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
-use muster_query::carrier;
+use muster_query::{carrier, kept};
 use muster_work::conditions::notes::EXTENSIONS;
+use muster_work::consent::Consent;
+use muster_work::executor::Rights;
 use muster_work::extensions;
 use muster_work::freeze::FROZEN_UNTIL_ANNOTATION;
 use muster_work::manifest::ParsedManifest;
+use muster_work::protection::Policy;
 use serde_json::value::RawValue;
 
 /// One state of a work. Cheap to clone.
@@ -46,12 +49,16 @@ pub struct Work {
     /// Whether it arrived as a `manifest` event; see
     /// [`is_single_manifest`](muster_cloudevents::work::is_single_manifest).
     pub is_single_manifest: bool,
-    /// Whether its spec is that of an automatic rollback.
+    /// Whether its spec is that of a rollback.
     pub is_rollback: bool,
     /// Its last restore; see [`EPOCH_ANNOTATION`].
     pub(crate) restored: Option<Arc<str>>,
     /// Until when none of its objects is written.
     pub(crate) frozen_until: Option<Timestamp>,
+    /// Why its set is deleting it; see [`REMOVAL_ANNOTATION`].
+    pub(crate) removal: Option<Arc<str>>,
+    /// The data that may be deleted.
+    pub(crate) consent: Option<Arc<Consent>>,
     /// The spec as JSON; `{}` if there is none.
     spec: Arc<str>,
     /// The status as JSON; `{}` if there is none.
@@ -92,10 +99,21 @@ impl From<RawManifestWork> for Work {
                 .and_then(|all| Some(all.get(EPOCH_ANNOTATION)?.as_str().into())),
             frozen_until: (meta.annotations.as_ref())
                 .and_then(|all| all.get(FROZEN_UNTIL_ANNOTATION)?.parse().ok()),
+            removal: (meta.annotations.as_ref())
+                .and_then(|all| Some(all.get(REMOVAL_ANNOTATION)?.as_str().into())),
+            consent: (meta.annotations.as_ref())
+                .and_then(|all| Consent::parse(all.get(CONSENT_ANNOTATION)?).map(Arc::new)),
             spec: json(raw.spec),
             status: json(raw.status),
         }
     }
+}
+
+/// What a carrier asks.
+#[derive(Debug)]
+pub(crate) enum Asked {
+    Live(Result<carrier::Request, carrier::RequestError>),
+    Kept(kept::Request),
 }
 
 /// Why a spec is rejected. The message appears in the work's condition.
@@ -140,10 +158,28 @@ impl Work {
         self.labels.get(label).map(String::as_str)
     }
 
-    /// Returns what it asks, if it carries a query. A set must not ask without the right to.
-    pub(crate) fn request(&self) -> Option<Result<carrier::Request, carrier::RequestError>> {
-        self.set()
-            .map_or_else(|| carrier::request(&self.spec), |_| None)
+    /// Returns whether its spec has this text anywhere, which is much faster than decoding it.
+    pub(crate) fn mentions(&self, text: &str) -> bool {
+        self.spec.contains(text)
+    }
+
+    /// Returns whose rights limit it. With a spec that cannot be read, it has none.
+    pub(crate) fn rights(&self) -> Rights {
+        (self.spec()).map_or(Rights::Nothing, |spec| Rights::of(spec.executor.as_ref()))
+    }
+
+    /// Returns what its labels say about its objects.
+    pub(crate) fn policy(&self) -> Policy<'_> {
+        Policy::of(&self.labels)
+    }
+
+    /// Returns what it asks, if it carries a question. A set must not ask without the right to.
+    pub(crate) fn request(&self) -> Option<Asked> {
+        if self.set().is_some() {
+            return None;
+        }
+        let live = carrier::request(&self.spec).map(Asked::Live);
+        live.or_else(|| kept::Request::of(&self.spec).map(Asked::Kept))
     }
 
     /// Tells the hub which annotations of its manifests this agent follows.

@@ -21,8 +21,8 @@ const MAX_QUERY_BYTES: usize = 64 << 20;
 /// The limit of a condition's message.
 const PART_BYTES: usize = 32 << 10;
 /// A longer spec is not searched for a question.
-const MAX_SPEC_BYTES: usize = 64 << 10;
-const API_VERSION: &str = "muster.dev/v1alpha1";
+pub(crate) const MAX_SPEC_BYTES: usize = 64 << 10;
+pub(crate) const API_VERSION: &str = "muster.dev/v1alpha1";
 const KIND: &str = "ClusterQuery";
 const ANSWERED: &str = "Answered";
 

@@ -12,6 +12,7 @@ mod answer;
 pub mod carrier;
 mod fanout;
 pub mod fleet_query;
+pub mod kept;
 pub mod kinds;
 pub mod pods;
 mod question;

@@ -116,6 +116,43 @@ impl DryRun {
     }
 }
 
+/// The type of the condition with the [`Stake`] of an object that would leave a set.
+const STAKE: &str = "Data";
+
+/// What the removal of an object means for data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stake {
+    /// Nothing.
+    None,
+    /// Data is deleted. In a protected set, that takes a consent.
+    Deleted,
+    /// The object stays, whatever the user says.
+    Kept,
+}
+
+impl Stake {
+    const fn reason(self) -> &'static str {
+        match self {
+            Self::None => "None",
+            Self::Deleted => "Deleted",
+            Self::Kept => "Kept",
+        }
+    }
+
+    /// Returns the condition that reports it.
+    pub fn condition(self, generation: i64, now: Timestamp) -> Condition {
+        let status = (self != Self::None).into();
+        conditions::new(STAKE, status, self.reason(), "", Some(generation), now)
+    }
+
+    /// Reads the conditions of an object. An agent that protects no data reports none.
+    pub fn read(conditions: &[Condition]) -> Option<Self> {
+        let reason = &muster_api::conditions::find(conditions, STAKE)?.reason;
+        let all = [Self::None, Self::Deleted, Self::Kept];
+        all.into_iter().find(|it| it.reason() == reason)
+    }
+}
+
 /// What applying a manifest would do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {

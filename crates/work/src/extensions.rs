@@ -7,19 +7,23 @@ use std::collections::BTreeMap;
 
 use muster_api::Condition;
 use muster_api::conditions::is_true_for;
-use muster_api::constants::{HOOKS_LABEL, KEEP_ANNOTATION, RECREATE_ANNOTATION, WORK_APPLIED};
+use muster_api::constants::{
+    HOOKS_LABEL, KEEP_ANNOTATION, PROTECT_DATA_LABEL, RECREATE_ANNOTATION, WORK_APPLIED,
+};
 
 use crate::conditions::notes::EXTENSIONS;
-use crate::removal::HELM_POLICY_ANNOTATION;
+use crate::protection::{HELM_POLICY_ANNOTATION, Policy};
 
 const SEPARATOR: &str = ", ";
 
-/// Returns those that are keys in a spec, which is compact JSON.
+/// Returns those that are keys in a spec, which is compact JSON, and the label that protects data.
 fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
     let hook = labels.contains_key(HOOKS_LABEL).then_some("helm.sh/hook");
     let all = [KEEP_ANNOTATION, HELM_POLICY_ANNOTATION, RECREATE_ANNOTATION];
     let is_key = |key: &&str| spec.contains(&format!("\"{key}\":"));
-    all.into_iter().chain(hook).filter(is_key).collect()
+    let protection = Policy::of(labels).is_on().then_some(PROTECT_DATA_LABEL);
+    let keys = all.into_iter().chain(hook).filter(is_key);
+    keys.chain(protection).collect()
 }
 
 /// Returns the message of [`EXTENSIONS`] for a work.

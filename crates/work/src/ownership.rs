@@ -14,7 +14,7 @@ const OWNER_KIND: &str = "AppliedManifestWork";
 pub const ANCHOR_NAMESPACE: &str = "kube-system";
 
 /// The `AppliedManifestWork` of a work, as the owner of its objects.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Owner {
     /// Name of the `AppliedManifestWork`.
     pub name: String,
@@ -129,7 +129,8 @@ pub fn is_record(reference: &OwnerReference) -> bool {
     reference.kind == OWNER_KIND && group(&reference.api_version) == WORK_GROUP_NAME
 }
 
-pub(crate) fn is_anchor(reference: &OwnerReference) -> bool {
+/// Returns whether a reference is to [`ANCHOR_NAMESPACE`].
+pub fn is_anchor(reference: &OwnerReference) -> bool {
     reference.api_version == "v1"
         && reference.kind == "Namespace"
         && reference.name == ANCHOR_NAMESPACE

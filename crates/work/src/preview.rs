@@ -1,6 +1,6 @@
 //! What a new spec would change on one cluster, for `muster diff`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::conditions::{FALSE, TRUE, find};
 use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_DRIFTED};
@@ -8,12 +8,14 @@ use muster_api::work::{FieldValue, ManifestCondition, ManifestWorkSpec, Manifest
 use serde_json::Value;
 
 use crate::conditions::notes::WARNING;
+use crate::consent::{key_of, object_key};
 use crate::diff::Diff;
-use crate::dry_run::{Effect, Removals};
+use crate::dry_run::{Effect, Removals, Stake};
 use crate::inventory::Item;
 use crate::manifest::{Gvk, defined_types};
 use crate::manifest_config::wildcard_match;
-use crate::removal::{Keep, keep_annotation};
+use crate::protection::{deletes_its_claims, is_custom, keep_annotation};
+use crate::removal::Keep;
 
 /// The changes on one cluster. Clusters with equal previews are shown together.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,13 +26,21 @@ pub struct Preview {
     pub errors: BTreeMap<String, String>,
     /// Why this rests on what the hub knows instead of a dry run.
     pub estimated: Option<String>,
+    /// The objects among the changes that would be deleted and are data, each with its
+    /// [key](object_key).
+    pub data: BTreeMap<String, String>,
+    /// Those that would leave the set and stay on the cluster, although nobody has asked for that.
+    pub kept: BTreeSet<String>,
+    /// Whether the agent deletes data without a consent, as OCM's and earlier releases do.
+    pub ignores_protection: bool,
 }
 
 /// The manifests of a spec in order, each with the name of its object.
 #[derive(Debug, Clone, Default)]
 pub struct Manifests(Vec<(String, Value)>);
 
-fn object_name(kind: &str, namespace: &str, name: &str) -> String {
+/// Names an object as a diff does.
+pub fn object_name(kind: &str, namespace: &str, name: &str) -> String {
     let slash = if namespace.is_empty() { "" } else { "/" };
     format!("{kind} {namespace}{slash}{name}")
 }
@@ -111,6 +121,19 @@ impl Manifests {
         }
     }
 
+    /// Returns whether there are none.
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns whether one of these objects may be data. Only its cluster knows for sure.
+    pub fn may_hold_data(&self) -> bool {
+        self.0.iter().any(|(name, manifest)| {
+            let Gvk { group, kind, .. } = Gvk::of(manifest);
+            is_one_of(name, &DATA_KINDS) || kind == "StatefulSet" || is_custom(group)
+        })
+    }
+
     /// Puts the values that a work has last reported into its manifests, where a path is a plain field.
     pub fn update_from_feedback(&mut self, spec: &ManifestWorkSpec, status: &ManifestWorkStatus) {
         for ManifestCondition {
@@ -164,30 +187,50 @@ fn scalar(value: &FieldValue) -> Option<Value> {
 impl Preview {
     /// Returns a preview with only the objects that would leave the work, going by their manifests.
     fn removals(old: &Manifests, new: &Manifests) -> Self {
-        let change = |(name, manifest): &(String, Value)| {
+        let mut preview = Self::default();
+        for (name, manifest) in new.left(old) {
             let effect = match keep_annotation(manifest) {
                 Some(key) => Effect::Keep(Keep::Annotated(key).to_string()),
                 None if is_one_of(name, &DATA_KINDS[..2]) => {
                     Effect::Delete(vec!["everything in it".to_owned()])
                 }
+                None if deletes_its_claims(manifest) => {
+                    Effect::Delete(vec!["its claims".to_owned()])
+                }
                 None => Effect::Delete(Vec::new()),
             };
-            Some((name.clone(), effect.text()?))
-        };
-        Self {
-            changes: new.left(old).into_iter().filter_map(change).collect(),
-            ..Self::default()
+            if matches!(effect, Effect::Delete(_))
+                && (is_one_of(name, &DATA_KINDS) || deletes_its_claims(manifest))
+            {
+                preview.data.insert(name.clone(), key_of(manifest));
+            }
+            let text = effect.text().unwrap_or_default();
+            preview.changes.insert(name.clone(), text);
         }
+        preview
     }
 
-    /// Returns the Namespaces, CRDs, claims and volumes that would be deleted.
-    pub fn deleted_data(&self) -> impl Iterator<Item = &str> {
-        let deleted = self
-            .changes
-            .iter()
-            .filter(|(_, it)| it.starts_with("delete"));
-        let names = deleted.map(|(name, _)| &**name);
-        names.filter(|name| is_one_of(name, &DATA_KINDS))
+    /// Corrects an estimate for a protected set, whose Namespaces go only if they are empty.
+    pub fn assume_protection(&mut self) {
+        let is_namespace = |name: &String, _: &mut String| is_one_of(name, &DATA_KINDS[..1]);
+        let mut data = std::mem::take(&mut self.data);
+        data.retain(|name, key| {
+            if is_namespace(name, key) {
+                let change = "delete, if nothing is left in it".to_owned();
+                self.changes.insert(name.clone(), change);
+            }
+            !is_namespace(name, key)
+        });
+        self.data = data;
+    }
+
+    /// Turns the deletions of data into what a protected set does without a consent.
+    pub fn keep_data(&mut self) {
+        for name in std::mem::take(&mut self.data).into_keys() {
+            let kept = Effect::Keep(Keep::NoConsent.to_string()).text();
+            self.changes.extend(kept.map(|text| (name.clone(), text)));
+            self.kept.insert(name);
+        }
     }
 
     /// Turns the errors of objects whose type the cluster lacks into creations, if `new` has their
@@ -225,13 +268,9 @@ impl Preview {
         }
     }
 
-    /// Reads the status of a [dry run](crate::dry_run) of `new`. Returns `None` if the agent did not
-    /// understand it, or its status was cut.
-    pub fn from_dry_run(
-        old: &Manifests,
-        new: &Manifests,
-        status: &ManifestWorkStatus,
-    ) -> Option<Self> {
+    /// Replaces what was estimated with the status of a [dry run](crate::dry_run) of `new`. Returns
+    /// `None` if the agent did not understand it, or its status was cut.
+    pub fn with_dry_run(self, new: &Manifests, status: &ManifestWorkStatus) -> Option<Self> {
         let entries = &status.resource_status.manifests;
         let is_understood = entries
             .iter()
@@ -242,7 +281,7 @@ impl Preview {
         {
             return None;
         }
-        let mut preview = Self::removals(old, new);
+        let mut preview = self;
         let (answers, removals) = entries.split_at(new.0.len());
         let names = new.0.iter().map(|(name, _)| name.clone());
         let removals = removals.iter().map(|entry| {
@@ -251,6 +290,7 @@ impl Preview {
         });
         for (name, entry) in names.zip(answers).chain(removals) {
             preview.changes.remove(&name);
+            preview.take_stake(&name, entry);
             let text = |type_, status| {
                 let found = find(&entry.conditions, type_).filter(|it| it.status == status);
                 found.map(|it| (name.clone(), it.message.clone()))
@@ -265,6 +305,30 @@ impl Preview {
         }
         preview.assume_types_of(new);
         Some(preview)
+    }
+
+    /// Without a word from the agent, an object is data if its manifest looks like it.
+    fn take_stake(&mut self, name: &str, entry: &ManifestCondition) {
+        let Some(stake) = Stake::read(&entry.conditions) else {
+            let has_failed = find(&entry.conditions, MANIFEST_DRIFTED).is_none();
+            self.ignores_protection |= self.data.contains_key(name) && !has_failed;
+            return;
+        };
+        self.data.remove(name);
+        let meta = &entry.resource_meta;
+        let gvk = Gvk {
+            group: &meta.group,
+            version: &meta.version,
+            kind: &meta.kind,
+        };
+        match stake {
+            Stake::None => {}
+            Stake::Kept => self.kept.extend([name.to_owned()]),
+            Stake::Deleted => {
+                let key = object_key(gvk, &meta.namespace, &meta.name);
+                self.data.insert(name.to_owned(), key);
+            }
+        }
     }
 }
 
@@ -305,7 +369,7 @@ mod tests {
         let status = json!({"resourceStatus": {"manifests": [{"resourceMeta": {"ordinal": 0, "group": "muster.dev"}}]}});
         let new = Manifests::of(&spec(&[("a", 1)]));
         assert_eq!(
-            Preview::from_dry_run(&new, &new, &serde_json::from_value(status).unwrap()),
+            Preview::default().with_dry_run(&new, &serde_json::from_value(status).unwrap()),
             None
         );
     }

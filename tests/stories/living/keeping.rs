@@ -171,7 +171,7 @@ async fn data_outlives_its_manifest_and_pruning_waits_for_health(
     is_released(&adopted).await?;
     site.has_event(
         "Kept",
-        &format!("{adopted}, because it holds data and was adopted"),
+        &format!("{adopted}, because muster did not create it"),
     )
     .await?;
     let agent = site.bed.agent(EDGE)?;

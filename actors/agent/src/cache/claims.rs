@@ -9,6 +9,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use muster_api::WorkName;
 use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
+use muster_work::executor::Rights;
+use muster_work::removal::Occupant;
+use serde_json::Value;
 
 use crate::client::spoke::Target;
 use crate::work::Work;
@@ -71,6 +74,41 @@ impl Claims {
     /// Removes the claim of a deleted work.
     pub(crate) fn forget(&self, work: &str) {
         self.lock().remove(work);
+    }
+
+    /// Returns a work besides `own` that has a manifest for an object, and does not own it yet. One
+    /// with other `rights` than the remover's or the agent's could name what is not its business.
+    pub(crate) fn wanting(
+        &self,
+        own: &str,
+        rights: &Rights,
+        object: &AppliedManifestResourceMeta,
+        live: &Value,
+        may_wait: bool,
+    ) -> Option<Occupant> {
+        let may_want = |claim: &&Claim| {
+            let unsettled = claim.unsettled.as_ref();
+            unsettled.is_none_or(|all| all.iter().any(|meta| is(meta, object)))
+                && !claim.work.deleting
+                && &*claim.work.name != own
+        };
+        let open: Vec<_> = (self.lock().values().filter(may_want))
+            .map(|claim| (claim.work.clone(), claim.unsettled.is_none()))
+            .collect();
+        let wants = |work: &Work| {
+            work.mentions(&object.name)
+                && work.manifests().any(|it| {
+                    (it.gvk().group, it.name()) == (&object.group, &object.name)
+                        && live["kind"] == it.gvk().kind
+                        && ["", it.namespace()].contains(&&*object.namespace)
+                })
+                && [&Rights::Agent, rights].contains(&&work.rights())
+        };
+        let (work, is_untried) = open.into_iter().find(|(work, _)| wants(work))?;
+        Some(Occupant {
+            what: format!("work {} wants it", work.name),
+            is_leaving: is_untried && may_wait,
+        })
     }
 
     /// Describes the claim that blocks the eviction of these objects, if any.

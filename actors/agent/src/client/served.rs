@@ -1,6 +1,6 @@
-//! Finds another served version of a type.
+//! Finds another served version of a type, and the types that a namespace can hold.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{APIGroup, APIResourceList};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{APIGroup, APIGroupList, APIResourceList};
 use kube::api::GetParams;
 use kube::core::Request;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -20,14 +20,68 @@ pub(crate) enum Served {
     Unknown,
 }
 
+/// A type whose objects can be listed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ListedType {
+    pub(crate) group: String,
+    pub(crate) version: String,
+    pub(crate) resource: String,
+}
+
+impl ListedType {
+    pub(crate) fn new(group: &str, version: &str, resource: &str) -> Self {
+        Self {
+            group: group.to_owned(),
+            version: version.to_owned(),
+            resource: resource.to_owned(),
+        }
+    }
+}
+
+/// Adds the types that the deletion of a namespace deletes. Returns whether all groups have answered.
+pub(crate) async fn add_namespaced_types(
+    calls: &Calls,
+    types: &mut Vec<ListedType>,
+) -> Result<bool, ApiError> {
+    let groups = get::<APIGroupList>(calls, "", "apis").await?;
+    let mut is_complete = groups.is_some();
+    let mut versions = vec![(String::new(), "v1".to_owned())];
+    for group in groups.unwrap_or_default().groups {
+        let all = group.preferred_version.into_iter().chain(group.versions);
+        versions.extend(all.map(|it| (group.name.clone(), it.version)));
+    }
+    versions.dedup();
+    for (group, version) in versions {
+        let list = match get::<APIResourceList>(calls, &path_of(&group), &version).await {
+            Ok(list) => list.unwrap_or_default(),
+            Err(error) if error.is_unreachable() => return Err(error),
+            Err(_) => {
+                is_complete = false;
+                continue;
+            }
+        };
+        for it in list.resources {
+            let has = |verb: &str| it.verbs.iter().any(|it| it == verb);
+            let is_known = |known: &ListedType| known.group == group && known.resource == it.name;
+            if it.namespaced && has("list") && has("delete") && !types.iter().any(is_known) {
+                types.push(ListedType::new(&group, &version, &it.name));
+            }
+        }
+    }
+    Ok(is_complete)
+}
+
+fn path_of(group: &str) -> String {
+    match group {
+        "" => "/api".to_owned(),
+        group => format!("/apis/{group}"),
+    }
+}
+
 /// Asks the server which versions of a group have a resource, the preferred one first.
 pub(crate) async fn served(calls: &Calls, group: &str, resource: &str) -> Result<Served, ApiError> {
     for version in versions(calls, group).await? {
-        let path = match group {
-            "" => "/api".to_owned(),
-            group => format!("/apis/{group}"),
-        };
-        let Some(list) = get::<APIResourceList>(calls, &path, &version).await? else {
+        let Some(list) = get::<APIResourceList>(calls, &path_of(group), &version).await? else {
             continue;
         };
         if list.resources.iter().any(|known| known.name == resource) {

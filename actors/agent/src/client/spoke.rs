@@ -20,17 +20,17 @@ use muster_api::constants::DEFAULT_FIELD_MANAGER;
 use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
 use muster_work::apply::refusal::shorten;
 use muster_work::ownership::{ANCHOR_NAMESPACE, ObjectId};
-use muster_work::removal::ORIGIN_ANNOTATION;
+use muster_work::protection::MARK_MANAGER;
 use muster_work::secrets;
 use muster_workqueue::{Backoff, BackoffPolicy};
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tracing::warn;
 
 use crate::cache::failures::Failures;
 use crate::client::calls::{ApiError, Calls, Lookup, if_found, within_limit};
 use crate::client::rest_mapper::RestMapper;
-use crate::client::served::{Served, served};
+use crate::client::served::{ListedType, Served, add_namespaced_types, served};
 use crate::metrics;
 use muster_runtime::supervision::{Health, StreamHealth};
 
@@ -92,6 +92,17 @@ impl fmt::Display for Target<'_> {
 }
 
 impl<'a> Target<'a> {
+    /// Names the objects of a type in a namespace, or in all.
+    pub(crate) fn collection(type_: &'a ListedType, namespace: &'a str) -> Self {
+        Self {
+            group: &type_.group,
+            version: &type_.version,
+            resource: &type_.resource,
+            namespace,
+            name: "",
+        }
+    }
+
     /// Returns the object's identity.
     pub(crate) const fn id(self) -> ObjectId<'a> {
         ObjectId {
@@ -292,6 +303,14 @@ impl Spoke {
         self.noted(served(&self.calls, group, resource).await)
     }
 
+    /// Adds the types that a namespace can hold. Returns whether those are all.
+    pub(crate) async fn add_namespaced_types(
+        &self,
+        types: &mut Vec<ListedType>,
+    ) -> Result<bool, ApiError> {
+        self.noted(add_namespaced_types(&self.calls, types).await)
+    }
+
     /// Creates an object.
     pub(crate) async fn create<T: DeserializeOwned>(
         &self,
@@ -371,20 +390,17 @@ impl Spoke {
         Ok((stored, shorten(&warnings)))
     }
 
-    /// Sets the origin of an object that holds data. It is written as a field manager of its own, so
-    /// that no server-side apply removes it.
-    pub(crate) async fn mark_origin(
+    /// Sets some of the [marks](muster_work::protection::MARKS) of an object, and removes those that
+    /// are null.
+    pub(crate) async fn mark(
         &self,
         target: Target<'_>,
         live: &Value,
-        origin: &str,
+        marks: Map<String, Value>,
     ) -> Result<Value, ApiError> {
-        let patch = json!({"metadata": {
-            "uid": live["metadata"]["uid"],
-            "annotations": {ORIGIN_ANNOTATION: origin},
-        }});
+        let patch = json!({"metadata": {"uid": live["metadata"]["uid"], "annotations": marks}});
         let params = PatchParams {
-            field_manager: Some("muster-agent".to_owned()),
+            field_manager: Some(MARK_MANAGER.to_owned()),
             ..PatchParams::default()
         };
         let request = (target.requests()?).patch(target.name, &params, &Patch::Merge(&patch));

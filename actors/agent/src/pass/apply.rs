@@ -9,11 +9,11 @@ use muster_work::apply::server_side::{Intent, IntentPlan, LastIntent};
 use muster_work::apply::sharing::Sharing;
 use muster_work::apply::{Desired, Digest, History, LastApplied, UpdatePlan, plan_update};
 use muster_work::condition_rules::RulePlan;
+use muster_work::executor::Rights;
 use muster_work::manifest::ParsedManifest;
 use muster_work::ownership::{Owner, OwnerChange, is_record, references_of};
-use muster_work::removal::{ADOPTED, CREATED, holds_data, needs_adoption_mark};
 use serde::de::IgnoredAny;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::client::calls::ApiError;
 use crate::client::spoke::{Spoke, Target, Verb};
@@ -22,7 +22,7 @@ use crate::metrics::{self, Write};
 use crate::pass::apply_error::ApplyError;
 use crate::pass::evaluation::derive_conditions;
 use crate::pass::peers::{Peer, peers};
-use crate::pass::removal::make_room;
+use crate::pass::removal::{Replacer, make_room};
 use crate::pass::server_side::{
     CONFLICT_TRIES, Earlier, Written, apply_intent, owner_patch, planned,
 };
@@ -163,6 +163,7 @@ pub(super) struct Request<'a> {
     pub(super) normalized: Option<&'a Digest>,
     pub(super) completion: &'a Completion,
     pub(super) may_recreate: bool,
+    pub(super) rights: &'a Rights,
 }
 
 impl<'a> Request<'a> {
@@ -240,12 +241,19 @@ impl<'a> Request<'a> {
         }
     }
 
+    /// Returns the marks that an object lacks. An orphan goes with no work, so it needs none.
+    fn marks(&self, live: &Value, is_new: bool) -> Map<String, Value> {
+        match self.owner {
+            OwnerChange::Disown(_) if !is_new => Map::new(),
+            _ => self.work.policy().marks(self.target().id(), live, is_new),
+        }
+    }
+
     async fn apply_to(&self, mut live: Value) -> Result<Applied, ApplyError> {
         let (spoke, target) = (&self.env.spoke, self.target());
-        let takes_data = holds_data(target.id()) && matches!(self.owner, OwnerChange::Own(_));
-        if takes_data && needs_adoption_mark(&live) {
-            // Before it gets an owner, which would make it look like one of ours.
-            live = spoke.mark_origin(target, &live, ADOPTED).await?;
+        let marks = self.marks(&live, false);
+        if !marks.is_empty() {
+            live = spoke.mark(target, &live, marks).await?;
         }
         let normalized = (self.normalized).filter(|it| **it == self.wanted.fingerprint(&live));
         let may_write = if normalized.is_some() || matches!(self.wanted, Wanted::CreateOnly(_)) {
@@ -351,7 +359,12 @@ impl<'a> Request<'a> {
         live: &Value,
         change: &(impl ToString + Sync),
     ) -> Result<bool, ApplyError> {
-        let made = Box::pin(make_room(self.env, self.target(), live, self.record())).await?;
+        let replacer = Replacer {
+            owner: self.record(),
+            policy: self.work.policy(),
+            rights: self.rights,
+        };
+        let made = Box::pin(make_room(self.env, self.target(), live, replacer)).await?;
         made.map_err(|why| ApplyError::Kept {
             why,
             change: change.to_string(),
@@ -373,12 +386,12 @@ impl<'a> Request<'a> {
                 .await?
             }
         };
-        if holds_data(target.id()) && written.as_ref().is_some_and(|it| it.before.is_none()) {
-            // Without the mark, the age of its record says the same.
-            live = spoke
-                .mark_origin(target, &live, CREATED)
-                .await
-                .unwrap_or(live);
+        if written.as_ref().is_some_and(|it| it.before.is_none()) {
+            let marks = self.marks(&live, true);
+            if !marks.is_empty() {
+                // Until a later pass succeeds in this, the record says the same.
+                live = spoke.mark(target, &live, marks).await.unwrap_or(live);
+            }
         }
         let last = match self.wanted {
             Wanted::Update(desired) => Some(Last::Update(desired.applied(&live))),

@@ -12,13 +12,16 @@ use muster_api::work::AppliedManifestWork;
 use muster_work::apply::ledger::{LEDGER_ANNOTATION, Ledger};
 use muster_work::executor::Rights;
 use muster_work::ownership::Orphans;
+use muster_work::protection::Policy;
 use muster_work::removal::{CAUSE_ANNOTATION, Cause};
 use serde_json::json;
+use tracing::warn;
 
 use crate::client::calls::{ApiError, if_found};
 use crate::client::{applied_work, inventory};
 use crate::env::{Env, HubLiveness};
 use crate::metrics::ReconcileResult;
+use crate::pass::judge::Terms;
 use crate::pass::lineage;
 use crate::pass::memory::Memory;
 use crate::pass::outcome::Outcome;
@@ -51,40 +54,96 @@ pub(crate) async fn remove_record(
         || env.liveness() == HubLiveness::Always;
     let begun = applied_work::annotation(record, CAUSE_ANNOTATION).and_then(Cause::parse);
     let cause = begun.or(is_missing.then_some(Cause::Evicted));
-    let ledger = applied_work::annotation(record, LEDGER_ANNOTATION).map(Ledger::parse);
-    let rights = ledger.unwrap_or_default().rights;
-    Box::pin(remove(env, record, cause, &Orphans::new(None), &rights)).await
+    Box::pin(remove_without_work(env, record, cause)).await
 }
 
-/// Removes a record, as far as possible now. Without a cause, all its objects stay.
-pub(crate) async fn remove(
+/// Removes a record by what it says itself. Without a cause, all its objects stay.
+pub(crate) async fn remove_without_work(
     env: &Env,
     record: &AppliedManifestWork,
     cause: Option<Cause>,
-    orphans: &Orphans<'_>,
-    rights: &Rights,
+) -> Result<Progress, ApiError> {
+    let terms = Terms {
+        cause,
+        policy: Policy::default(),
+        rights: &recorded_rights(record),
+        orphans: None,
+        consent: None,
+    };
+    Box::pin(remove(env, record, terms, None)).await
+}
+
+fn recorded_rights(record: &AppliedManifestWork) -> Rights {
+    let ledger = applied_work::annotation(record, LEDGER_ANNOTATION).map(Ledger::parse);
+    ledger.unwrap_or_default().rights
+}
+
+/// Removes the record of a work that is being deleted.
+async fn remove_with_work(
+    env: &Env,
+    record: &AppliedManifestWork,
+    work: &Work,
+) -> Result<Progress, ApiError> {
+    // The option may have changed just before the deletion, without a pass in between.
+    let spec = work.spec().unwrap_or_default();
+    let orphans = Orphans::new(spec.delete_option.as_ref());
+    let (policy, order) = (work.policy(), work.removal.as_deref());
+    if policy.is_on() && policy.set.is_some() && order.is_none() && orphans != Orphans::All {
+        // The record waits for the work that the set writes next, or else for its eviction.
+        let (cluster, name) = (env.cluster.as_str(), work.name.as_str());
+        warn!(
+            cluster,
+            work = name,
+            "work was not deleted by its set, keeping its objects"
+        );
+        let lost = json!({CAUSE_ANNOTATION: Cause::WorkLost.as_str()});
+        if_found(applied_work::annotate(&env.spoke, &applied_work::owner(record), lost).await)?;
+        return Ok(Progress::Gone);
+    }
+    // A deletion event has no spec.
+    let rights = if spec.workload.manifests.is_empty() {
+        recorded_rights(record)
+    } else {
+        Rights::of(spec.executor.as_ref())
+    };
+    let is_rollback = order == Some(Cause::RolledBack.as_str());
+    let terms = Terms {
+        cause: Some(if is_rollback {
+            Cause::RolledBack
+        } else {
+            Cause::WorkDeleted
+        }),
+        policy,
+        rights: &rights,
+        orphans: Some(&orphans).filter(|it| **it != Orphans::new(None)),
+        consent: work.consent.as_deref(),
+    };
+    Box::pin(remove(env, record, terms, order)).await
+}
+
+/// Removes a record, as far as possible now.
+async fn remove(
+    env: &Env,
+    record: &AppliedManifestWork,
+    terms: Terms<'_>,
+    order: Option<&str>,
 ) -> Result<Progress, ApiError> {
     let since = record.metadata.deletion_timestamp.as_ref();
     // After a crash, a terminating record without a cause would pass for one that a user has
     // deleted. An eviction has its start time to show, and may still be called off.
-    let is_cause_first = cause == Some(Cause::WorkDeleted);
+    let is_cause_first = matches!(terms.cause, Some(Cause::WorkDeleted | Cause::RolledBack));
     if since.is_none() && !is_cause_first {
         applied_work::delete(&env.spoke, record).await?;
     }
     let may_wait = since.is_none_or(|since| {
         Timestamp::now().duration_since(since.0).unsigned_abs() < SIBLING_TIMEOUT
     });
-    let record = &prepare(
-        env,
-        record,
-        cause.filter(|_| *orphans == Orphans::new(None)),
-    )
-    .await?;
+    let record = &prepare(env, record, terms.cause.filter(|_| terms.orphans.is_none())).await?;
     if since.is_none() && is_cause_first {
         applied_work::delete(&env.spoke, record).await?;
     }
     let resources = applied_work::recorded(record).to_vec();
-    let sweep = Sweep::new(env, record, cause, orphans, rights, may_wait);
+    let sweep = Sweep::new(env, record, terms, order, may_wait);
     let Removed {
         pending,
         waits_for,
@@ -141,13 +200,7 @@ pub(crate) async fn run(env: &Env, work: Work, mut memory: Memory) -> Outcome {
         Ok(None) => Ok(Progress::Gone),
         // A restored hub may repeat the deletion of an earlier work. Eviction decides instead.
         Ok(Some(record)) if lineage::is_of_another(&record, &work) => Ok(Progress::Gone),
-        Ok(Some(record)) => {
-            // The option may have changed just before the deletion, without a pass in between.
-            let spec = work.spec().unwrap_or_default();
-            let (option, rights) = (spec.delete_option, Rights::of(spec.executor.as_ref()));
-            let (cause, orphans) = (Some(Cause::WorkDeleted), Orphans::new(option.as_ref()));
-            Box::pin(remove(env, &record, cause, &orphans, &rights)).await
-        }
+        Ok(Some(record)) => Box::pin(remove_with_work(env, &record, &work)).await,
         Err(error) => Err(error),
     };
     let (what, error) = match progress {

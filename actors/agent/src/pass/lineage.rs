@@ -21,6 +21,16 @@ use crate::work::Work;
 /// Annotation on a record: since when it has had objects that the hub has lost.
 const LOST_ANNOTATION: &str = "muster.dev/lost-since";
 
+/// Whether objects have left a work because the hub has lost them.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Loss {
+    None,
+    /// They have to stay for now. Describes them.
+    Held(String),
+    /// Their grace period is over.
+    Overdue,
+}
+
 /// Returns whether a record has the objects of another work with this name.
 pub(super) fn is_of_another(record: &AppliedManifestWork, work: &Work) -> bool {
     let state = applied_work::annotation(record, WORK_STATE_ANNOTATION);
@@ -47,14 +57,13 @@ fn is_lost(record: &AppliedManifestWork, work: &Work, has_left: bool) -> bool {
 }
 
 /// Updates a record for a work that has these `objects`, and no longer has those that have `left`.
-/// Returns a description of the latter if they have to stay for now.
 pub(super) async fn hold(
     env: &Env,
     work: &Work,
     record: &mut AppliedManifestWork,
     objects: &[AppliedManifestResourceMeta],
     left: &[AppliedManifestResourceMeta],
-) -> Result<Option<String>, ApiError> {
+) -> Result<Loss, ApiError> {
     let (now, has_left) = (Timestamp::now(), !left.is_empty());
     let is_lost = is_lost(record, work, has_left);
     let noted = applied_work::annotation(record, LOST_ANNOTATION).and_then(|it| it.parse().ok());
@@ -76,7 +85,7 @@ pub(super) async fn hold(
             changes.insert(WORK_STATE_ANNOTATION.into(), state.into());
         }
     }
-    // From the interrupted deletion of an earlier work of this name.
+    // From the interrupted or unordered deletion of an earlier work of this name.
     if applied_work::annotation(record, CAUSE_ANNOTATION).is_some() {
         changes.insert(CAUSE_ANNOTATION.into(), Value::Null);
     }
@@ -86,8 +95,10 @@ pub(super) async fn hold(
     }
     let grace = env.settings().eviction_grace;
     let longest = SignedDuration::try_from(grace).unwrap_or(SignedDuration::MAX);
-    let Some(since) = since.filter(|since| now.duration_since(*since) < longest) else {
-        return Ok(None);
+    let since = match since {
+        None => return Ok(Loss::None),
+        Some(since) if now.duration_since(since) >= longest => return Ok(Loss::Overdue),
+        Some(since) => since,
     };
     let names: Vec<_> = left.iter().map(|it| Target::from(it).to_string()).collect();
     let objects = names.join(", ");
@@ -97,7 +108,7 @@ pub(super) async fn hold(
             "hub has an earlier state of a work, evicting what it lacks after the grace period"
         );
     }
-    Ok(Some(format!(
+    Ok(Loss::Held(format!(
         "missing from the hub since {since:.0}, and evicted after the grace period: {objects}"
     )))
 }

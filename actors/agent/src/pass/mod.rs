@@ -2,20 +2,22 @@
 
 pub(crate) mod apply;
 mod apply_error;
+mod contents;
 pub(crate) mod deletion;
 pub(crate) mod evaluation;
 pub(crate) mod health;
+pub(crate) mod judge;
 mod lineage;
 pub(crate) mod manifest;
 pub(crate) mod memory;
-mod occupants;
+pub(crate) mod occupants;
 pub(crate) mod outcome;
 mod peers;
 pub(crate) mod preview;
 mod prune;
 pub(crate) mod reconcile;
 mod record;
-mod removal;
+pub(crate) mod removal;
 pub(crate) mod report;
 mod runs;
 mod sequence;

@@ -1,31 +1,15 @@
-//! Finds what is inside a Namespace or CRD that is about to be deleted.
+//! Finds the works that need a Namespace or CRD that is about to be deleted.
 
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_work::inventory::Item;
 use muster_work::ownership::ObjectId;
-use muster_work::removal::{Occupant, is_adopted, keep_annotation};
+use muster_work::removal::Occupant;
 use serde_json::Value;
 
 use crate::client::applied_work;
 use crate::client::calls::ApiError;
 use crate::client::spoke::{Detail, Target};
 use crate::env::Env;
-
-/// The types that are listed in a Namespace: those whose loss hurts. Finding all would take a
-/// request for each type of the cluster.
-const LISTED: [(&str, &str); 9] = [
-    ("", "persistentvolumeclaims"),
-    ("", "secrets"),
-    ("", "configmaps"),
-    ("", "services"),
-    ("apps", "statefulsets"),
-    ("apps", "deployments"),
-    ("apps", "daemonsets"),
-    ("batch", "cronjobs"),
-    ("batch", "jobs"),
-];
-/// The most names for one type in a description.
-const MAX_NAMES: usize = 5;
 
 /// A Namespace or a CRD.
 #[derive(Debug, Clone, Copy)]
@@ -60,84 +44,6 @@ impl Container<'_> {
         item.namespace() == self.id.name
             && !matches!(env.spoke.mapper.find(gvk).await, Ok(it) if !it.namespaced)
     }
-
-    /// Returns the objects inside by type, as far as the agent may list them.
-    pub(crate) async fn contents(&self, env: &Env) -> Result<Contents, ApiError> {
-        let collection = |group, version, resource, namespace| Target {
-            group,
-            version,
-            resource,
-            namespace,
-            name: "",
-        };
-        let collections: Vec<_> = if self.is_namespace() {
-            let in_it = |(group, resource)| collection(group, "v1", resource, self.id.name);
-            LISTED.map(in_it).into()
-        } else {
-            // The stored version needs no conversion webhook, which may be gone by now.
-            let versions = self.live["spec"]["versions"]
-                .as_array()
-                .into_iter()
-                .flatten();
-            let served = versions.filter(|it| it["served"] == true);
-            let version = served.max_by_key(|it| it["storage"] == true);
-            let version = version.and_then(|it| it["name"].as_str());
-            let both = version.zip(self.id.name.split_once('.'));
-            let of_type = |(version, (resource, group))| collection(group, version, resource, "");
-            both.map(of_type).into_iter().collect()
-        };
-        let mut contents = Vec::new();
-        for collection in collections {
-            let mut objects: Vec<Value> = match env.spoke.list(collection, Detail::Metadata).await {
-                Err(error) if error.is_forbidden() || error.is_not_found() => continue,
-                listed => listed?,
-            };
-            objects.retain(|object| {
-                let metadata = &object["metadata"];
-                metadata["deletionTimestamp"].is_null() && metadata["name"] != "kube-root-ca.crt"
-            });
-            if !objects.is_empty() {
-                contents.push((collection.resource.to_owned(), objects));
-            }
-        }
-        Ok(Contents(contents))
-    }
-}
-
-/// The metadata of the objects in a container, by resource.
-#[derive(Debug)]
-pub(crate) struct Contents(Vec<(String, Vec<Value>)>);
-
-fn name_of(object: &Value) -> &str {
-    object["metadata"]["name"].as_str().unwrap_or_default()
-}
-
-impl Contents {
-    /// Returns an object that asks to be kept, or was adopted.
-    pub(crate) fn protected(&self) -> Option<Occupant> {
-        self.0.iter().find_map(|(resource, objects)| {
-            let is_protected = |it: &&Value| keep_annotation(it).is_some() || is_adopted(it, None);
-            let name = name_of(objects.iter().find(is_protected)?);
-            Some(Occupant {
-                what: format!("it contains {resource} {name}, which is kept"),
-                is_leaving: false,
-            })
-        })
-    }
-
-    /// Returns a line for each type, such as `secrets (2): a, b`.
-    pub(crate) fn describe(&self) -> Vec<String> {
-        let line = |(resource, objects): &(String, Vec<Value>)| {
-            let names: Vec<_> = objects.iter().take(MAX_NAMES).map(name_of).collect();
-            let more = if objects.len() > MAX_NAMES {
-                ", …"
-            } else {
-                ""
-            };
-            format!("{resource} ({}): {}{more}", objects.len(), names.join(", "))
-        };
-        self.0.iter().map(line).collect()
-    }
 }
 
 /// The objects that one work wants, or has on record.
@@ -159,15 +65,23 @@ pub(crate) enum Remover<'a> {
         record: &'a AppliedManifestWork,
         may_wait: bool,
     },
-    /// All works of this set, in a preview.
-    Set(&'a str),
+    /// All works of a set, in a preview.
+    Set {
+        /// Its owner label.
+        label: &'a str,
+        /// The objects that it goes on to want.
+        remaining: &'a [Item],
+    },
+    /// No work lets go of anything.
+    Nobody,
 }
 
 /// Returns the works of the cluster that stay, including those of other agents.
 pub(crate) async fn tenants(env: &Env, remover: Remover<'_>) -> Result<Vec<Tenant>, ApiError> {
     // `None` for a work that does not count.
     let is_leaving = |name: &str, set: Option<&str>, is_evicting: bool| match remover {
-        Remover::Set(own) => (set != Some(own)).then_some(false),
+        Remover::Set { label, .. } => (set != Some(label)).then_some(false),
+        Remover::Nobody => Some(false),
         Remover::Record { record, may_wait } => {
             let is_sibling = set.is_some()
                 && set == applied_work::set_of(record)
@@ -209,6 +123,15 @@ pub(crate) async fn tenants(env: &Env, remover: Remover<'_>) -> Result<Vec<Tenan
         }
     }
     tenants.sort_by(|a, b| (a.is_leaving, &a.name).cmp(&(b.is_leaving, &b.name)));
+    if let Remover::Set { remaining, .. } = remover {
+        let own = Tenant {
+            name: "the set".to_owned(),
+            wanted: remaining.to_vec(),
+            recorded: Vec::new(),
+            is_leaving: false,
+        };
+        tenants.insert(0, own);
+    }
     Ok(tenants)
 }
 

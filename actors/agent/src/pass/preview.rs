@@ -1,8 +1,7 @@
 //! What happens before a write, or in its place: the check of the adoption policy, and the dry run.
 
-use std::collections::HashMap;
-
 use jiff::Timestamp;
+use kube::ResourceExt;
 use muster_api::Condition;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork, ManifestResourceMeta};
 use muster_work::adoption;
@@ -10,18 +9,21 @@ use muster_work::apply::runs::has_finished;
 use muster_work::apply::server_side::{IntentPlan, conflicts_only_with_own_updates};
 use muster_work::apply::{Desired, History, UpdatePlan, plan_update};
 use muster_work::diff::Diff;
-use muster_work::dry_run::{DryRun, Effect, Removals};
-use muster_work::ownership::{ObjectId, Owner, OwnerChange, is_record, references_of};
-use muster_work::removal::{Cause, Facts, Keep, Removal, decide, is_container};
+use muster_work::dry_run::{DryRun, Effect, Removals, Stake};
+use muster_work::ownership::{ObjectId, Owner, OwnerChange, references_of};
+use muster_work::protection::{Policy, deletes_its_claims, holds_data};
+use muster_work::removal::{Cause, Keep, Removal};
 use serde_json::Value;
 
 use crate::client::calls::ApiError;
-use crate::client::spoke::{Spoke, Target, Verb};
+use crate::client::spoke::{Detail, Spoke, Target, Verb};
 use crate::client::{applied_work, inventory};
+use crate::env::Env;
 use crate::object_key::key_of;
 use crate::pass::apply::Wanted;
 use crate::pass::apply_error::ApplyError;
-use crate::pass::occupants::{Container, Remover, Tenant, occupant, tenants};
+use crate::pass::judge::{Holder, Judge, Terms};
+use crate::pass::occupants::Remover;
 use crate::pass::removal::{recreation, removal_order};
 use crate::pass::server_side::planned;
 use crate::pass::state::Pass;
@@ -29,11 +31,58 @@ use crate::pass::work_status::{ManifestReport, ReadOutcome};
 use crate::pass::write::Subject;
 
 /// What the preview of one removal passes on to the next.
-#[derive(Default)]
-struct Findings {
-    records: HashMap<String, Option<AppliedManifestWork>>,
-    tenants: Vec<Tenant>,
-    kept: Vec<AppliedManifestResourceMeta>,
+struct Removing<'a> {
+    env: &'a Env,
+    /// The records of the set.
+    records: &'a [AppliedManifestWork],
+    judge: Judge<'a>,
+}
+
+impl Removing<'_> {
+    async fn preview(
+        &mut self,
+        mut object: AppliedManifestResourceMeta,
+    ) -> Result<(Effect, Stake), ApiError> {
+        let Some(mut live) = self.env.spoke.get::<Value>(Target::from(&object)).await? else {
+            return Ok((Effect::Update(Diff::default()), Stake::None));
+        };
+        // All works of the set let go of it, so they count as one.
+        let (mut record, mut references) = (None, Vec::new());
+        for reference in references_of(&live) {
+            let of_set = (self.records.iter()).find(|it| it.name_any() == reference.name);
+            if of_set.is_none() || record.is_none() {
+                references.push(reference);
+            }
+            record = record.or(of_set);
+        }
+        live["metadata"]["ownerReferences"] = serde_json::json!(references);
+        object.uid = live["metadata"]["uid"].as_str().unwrap_or_default().into();
+        let holder = record.map_or_else(Holder::default, Holder::of);
+        let verdict = self.judge.judge(&object, &live, &holder).await?;
+        let id = ObjectId::from(&object);
+        let delete = Effect::Delete(verdict.contents.describe(id));
+        Ok(match verdict.removal {
+            Removal::Release(Keep::NoConsent, _) => (delete, Stake::Deleted),
+            Removal::Delete(_)
+                if !verdict.is_protected && (holds_data(id) || deletes_its_claims(&live)) =>
+            {
+                (delete, Stake::Deleted)
+            }
+            Removal::Delete(_) | Removal::Wait(_) => (delete, Stake::None),
+            Removal::Forget => (
+                Effect::Keep("the set does not own it".to_owned()),
+                Stake::None,
+            ),
+            Removal::Release(why, _) => {
+                let is_listed = verdict.is_protected && why.is_unasked();
+                self.judge
+                    .kept
+                    .extend((why != Keep::Shared).then_some(object));
+                let stake = if is_listed { Stake::Kept } else { Stake::None };
+                (Effect::Keep(why.to_string()), stake)
+            }
+        })
+    }
 }
 
 impl Pass<'_> {
@@ -84,11 +133,12 @@ impl Pass<'_> {
         )
         .await;
         if let Some(live) = live.filter(|_| subject.may_recreate)
-            && matches!(recreation(target, &live, owner), Removal::Delete(_))
             && match &tried {
                 Ok(_) => is_job && has_finished(&live),
                 Err(error) => error.request().is_some_and(ApiError::is_immutable),
             }
+            && let Removal::Delete(_) =
+                Box::pin(recreation(self.env, target, &live, self.replacer(owner))).await?
         {
             return Ok(Effect::Recreate(manifest.missing_in(&live)));
         }
@@ -111,7 +161,33 @@ impl Pass<'_> {
             }
         }
         objects.sort_by_key(|(object, _)| removal_order(object.into()));
-        let mut known = Findings::default();
+        if objects.is_empty() {
+            return;
+        }
+        let listed = self.env.spoke.list(applied_work::target(""), Detail::Full);
+        let records = listed.await.map(|mut all: Vec<AppliedManifestWork>| {
+            all.retain(|it| applied_work::set_of(it) == Some(&asked.set));
+            all
+        });
+        let known = records.as_deref().unwrap_or_default();
+        let recorded = known.first().map(|it| Policy::of(it.labels()));
+        let (rights, orphans) = (self.memory.ledger.rights.clone(), self.orphans.clone());
+        let terms = Terms {
+            cause: Some(Cause::ManifestRemoved),
+            policy: self.work.policy().or(recorded.unwrap_or_default()),
+            rights: &rights,
+            orphans: Some(&orphans),
+            consent: None,
+        };
+        let remover = Remover::Set {
+            label: &asked.set,
+            remaining: &asked.remaining,
+        };
+        let mut removing = Removing {
+            env: self.env,
+            records: known,
+            judge: Judge::new(self.env, terms, remover),
+        };
         for (object, kind) in objects {
             let meta = ManifestResourceMeta {
                 ordinal: i32::try_from(reports.len()).unwrap_or(i32::MAX),
@@ -122,94 +198,24 @@ impl Pass<'_> {
                 namespace: object.namespace.clone(),
                 name: object.name.clone(),
             };
-            let effect = if self.objects.contains_key(&*key_of(&meta)) {
-                Ok(Effect::Update(Diff::default()))
-            } else {
-                Box::pin(self.try_removal(asked, object, &mut known)).await
+            let outcome = match &records {
+                _ if self.objects.contains_key(&*key_of(&meta)) => {
+                    Ok((Effect::Update(Diff::default()), Stake::None))
+                }
+                Ok(_) => Box::pin(removing.preview(object)).await,
+                Err(error) => Err(error.clone()),
             };
-            let complete = DryRun::complete(self.work.generation, Timestamp::now());
-            let drifted = effect.as_ref().ok().map(|effect| self.drifted(effect));
-            let applied = effect.map(drop).map_err(|it| ApplyError::from(it).into());
+            let (generation, now) = (self.work.generation, Timestamp::now());
+            let mut derived = vec![DryRun::complete(generation, now)];
+            if let Ok((effect, stake)) = &outcome {
+                derived.extend([self.drifted(effect), stake.condition(generation, now)]);
+            }
+            let applied = outcome.map(drop).map_err(|it| ApplyError::from(it).into());
             reports.push(ManifestReport {
-                derived: Some(drifted.into_iter().chain([complete]).collect()),
+                derived: Some(derived),
                 ..ManifestReport::new(meta, applied, ReadOutcome::Found)
             });
         }
-    }
-
-    async fn try_removal(
-        &self,
-        asked: &Removals,
-        object: AppliedManifestResourceMeta,
-        known: &mut Findings,
-    ) -> Result<Effect, ApiError> {
-        let (env, id) = (self.env, ObjectId::from(&object));
-        let Some(mut live) = env.spoke.get::<Value>(Target::from(&object)).await? else {
-            return Ok(Effect::Update(Diff::default()));
-        };
-        // All works of the set let go of it, so they count as one.
-        let (mut record, mut references) = (None::<AppliedManifestWork>, Vec::new());
-        for reference in references_of(&live) {
-            if is_record(&reference) && !known.records.contains_key(&reference.name) {
-                let read = applied_work::get(&env.spoke, &reference.name).await?;
-                known.records.insert(reference.name.clone(), read);
-            }
-            let of_set = known.records.get(&reference.name).and_then(Option::as_ref);
-            let of_set = of_set.filter(|it| applied_work::set_of(it) == Some(&asked.set));
-            if of_set.is_none() || record.is_none() {
-                references.push(reference);
-            }
-            record = record.or_else(|| of_set.cloned());
-        }
-        live["metadata"]["ownerReferences"] = serde_json::json!(references);
-        let record = record.unwrap_or_default();
-        let facts = Facts {
-            cause: Some(Cause::ManifestRemoved),
-            id,
-            live: &live,
-            recorded_uid: live["metadata"]["uid"].as_str().unwrap_or_default(),
-            owner: &applied_work::owner(&record),
-            recorded_at: applied_work::created_at(&record),
-            is_orphaned: self.orphans.contains(id),
-            is_denied: false,
-            occupant: None,
-        };
-        let (mut removal, mut contents) = (decide(&facts), Vec::new());
-        if matches!(removal, Removal::Delete(_)) && is_container(id) {
-            if known.tenants.is_empty() {
-                known.tenants = tenants(env, Remover::Set(&asked.set)).await?;
-                known.tenants.insert(
-                    0,
-                    Tenant {
-                        name: "the set".to_owned(),
-                        wanted: asked.remaining.clone(),
-                        recorded: Vec::new(),
-                        is_leaving: false,
-                    },
-                );
-            }
-            let container = Container { id, live: &live };
-            let inside = container.contents(env).await?;
-            let occupant = occupant(env, container, &known.kept, &known.tenants).await;
-            let occupant = occupant.or_else(|| inside.protected());
-            removal = decide(&Facts {
-                occupant: occupant.as_ref(),
-                ..facts
-            });
-            // An executor may not be allowed to know.
-            contents = match self.executor {
-                None => inside.describe(),
-                Some(_) => vec!["everything in it".to_owned()],
-            };
-        }
-        Ok(match removal {
-            Removal::Delete(_) | Removal::Wait(_) => Effect::Delete(contents),
-            Removal::Forget => Effect::Keep("the set does not own it".to_owned()),
-            Removal::Release(why, _) => {
-                known.kept.extend((why != Keep::Shared).then_some(object));
-                Effect::Keep(why.to_string())
-            }
-        })
     }
 
     /// Returns the condition that reports an effect.

@@ -7,7 +7,8 @@ use muster_api::work::{AppliedManifestResourceMeta, ManifestWorkStatus};
 use muster_work::apply::refusal::shorten;
 use muster_work::conditions::notes::{KEPT, PRUNING_DEFERRED};
 use muster_work::ownership::{ObjectId, untracked};
-use muster_work::removal::{Cause, holds_data};
+use muster_work::protection::holds_data;
+use muster_work::removal::Cause;
 use tokio::time::Instant;
 
 use crate::cache::records::KnownRecord;
@@ -15,7 +16,8 @@ use crate::client::applied_work;
 use crate::client::calls::ApiError;
 use crate::client::spoke::Target;
 use crate::object_key::key_of_id;
-use crate::pass::lineage;
+use crate::pass::judge::Terms;
+use crate::pass::lineage::{self, Loss};
 use crate::pass::memory::Pruning;
 use crate::pass::record::Record;
 use crate::pass::removal::{SIBLING_TIMEOUT, Sweep};
@@ -94,12 +96,15 @@ impl Pass<'_> {
         // be catching up with the record.
         let first_time = read::find(&self.before.conditions, WORK_APPLIED).is_none();
         let held = lineage::hold(self.env, self.work, &mut record, &resources, &left);
-        if let Some(held) = Box::pin(held).await? {
+        let loss = Box::pin(held).await?;
+        if let Loss::Held(held) = &loss {
             self.requeue.pending = true;
-            self.memory.pruning.deferred = shorten(&held);
+            self.memory.pruning.deferred = shorten(held);
             resources.append(&mut left);
         } else if unresolved || first_time {
             self.requeue.pending |= first_time && !unresolved && !left.is_empty();
+            resources.append(&mut left);
+        } else if self.extras.frozen_until.is_some() {
             resources.append(&mut left);
         } else if reports.iter().any(ManifestReport::is_waiting)
             || self.extras.checks_health && !reports.iter().all(is_healthy)
@@ -107,15 +112,23 @@ impl Pass<'_> {
             resources.extend(self.defer(&mut left));
         }
         if !left.is_empty() {
-            let cause = if self.work.is_rollback {
+            let cause = if loss == Loss::Overdue {
+                Cause::Evicted
+            } else if self.work.is_rollback {
                 Cause::RolledBack
             } else {
                 Cause::ManifestRemoved
             };
             let since = self.memory.pruning.since.get_or_insert_with(Instant::now);
             let may_wait = since.elapsed() < SIBLING_TIMEOUT;
-            let (orphans, rights) = (&self.orphans, &self.memory.ledger.rights);
-            let sweep = Sweep::new(self.env, &record, Some(cause), orphans, rights, may_wait);
+            let terms = Terms {
+                cause: Some(cause),
+                policy: self.work.policy(),
+                rights: &self.memory.ledger.rights,
+                orphans: Some(&self.orphans),
+                consent: self.work.consent.as_deref(),
+            };
+            let sweep = Sweep::new(self.env, &record, terms, None, may_wait);
             let removed = Box::pin(sweep.run(left)).await;
             if let Some(error) = &removed.error {
                 self.requeue.retry(error);

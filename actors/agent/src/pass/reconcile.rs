@@ -387,7 +387,7 @@ async fn release_and_begin_again(
     memory: Memory,
     record: &AppliedManifestWork,
 ) -> Outcome {
-    let progress = deletion::remove(env, record, None, &Orphans::new(None), &Rights::Nothing).await;
+    let progress = deletion::remove_without_work(env, record, None).await;
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Pending);
     outcome.memory.applied.clear();
     outcome.memory.record = None;

@@ -1,24 +1,32 @@
-//! Carries out what [`decide`] says. No other code deletes an object of a work.
+//! Carries out what the [`Judge`] says. No other code deletes an object of a work.
 
 use std::borrow::Cow;
 use std::time::Duration;
 
+use jiff::Timestamp;
+use kube::ResourceExt;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_work::apply::runs::without_finalizer;
 use muster_work::event_draft::EventDraft;
 use muster_work::executor::{Rights, Verb};
-use muster_work::ownership::{ObjectId, Orphans, Owner};
-use muster_work::removal::{Cause, Facts, Keep, Removal, decide, holds_data, is_container};
-use serde_json::Value;
+use muster_work::kept::Kept;
+use muster_work::ownership::{ObjectId, Owner, OwnerChange, references_of};
+use muster_work::protection::{
+    MARKS, Origin, Policy, holds_data, is_container, is_namespace, manager_to_withdraw,
+};
+use muster_work::removal::{Cause, Keep, Removal};
+use serde_json::{Value, json};
 use tracing::info;
 
-use crate::client::applied_work::{self, Located, describe_wait, locate};
+use crate::client::applied_work::{Located, describe_wait, locate};
 use crate::client::calls::ApiError;
-use crate::client::spoke::{Target, metadata_patch};
+use crate::client::kept;
+use crate::client::spoke::{self, Target, metadata_patch};
 use crate::env::Env;
 use crate::events;
 use crate::metrics;
-use crate::pass::occupants::{Container, Remover, Tenant, occupant, tenants};
+use crate::pass::judge::{Holder, Judge, Terms};
+use crate::pass::occupants::Remover;
 
 /// How long a Namespace or CRD waits for the other works of its set, which the hub changes one by
 /// one. After that it is kept.
@@ -40,16 +48,12 @@ pub(crate) struct Removed {
 /// The removal of some objects of a record.
 pub(crate) struct Sweep<'a> {
     env: &'a Env,
-    record: &'a AppliedManifestWork,
-    owner: Owner,
-    cause: Option<Cause>,
-    orphans: &'a Orphans<'a>,
-    rights: &'a Rights,
-    may_wait: bool,
-    /// Read for the first container.
-    tenants: Option<Vec<Tenant>>,
+    terms: Terms<'a>,
+    /// The hub's word for the cause, such as `ClusterDeselected`.
+    order: Option<&'a str>,
+    holder: Holder,
+    judge: Judge<'a>,
     deleted: Vec<String>,
-    kept: Vec<AppliedManifestResourceMeta>,
     removed: Removed,
 }
 
@@ -60,9 +64,11 @@ enum Step {
     Pending(Option<String>),
 }
 
-/// Returns a key that sorts containers after what they contain, and after what may keep them.
-pub(crate) fn removal_order(id: ObjectId<'_>) -> (bool, bool) {
-    (is_container(id), id.resource == "namespaces")
+/// Returns a key that sorts containers after what they contain, and after what may keep them. Roles
+/// and bindings go after the objects that an executor may need them for.
+pub(crate) fn removal_order(id: ObjectId<'_>) -> impl Ord + use<> {
+    let grants = id.group == "rbac.authorization.k8s.io";
+    (is_container(id), is_namespace(id), grants)
 }
 
 impl<'a> Sweep<'a> {
@@ -70,22 +76,18 @@ impl<'a> Sweep<'a> {
     pub(crate) fn new(
         env: &'a Env,
         record: &'a AppliedManifestWork,
-        cause: Option<Cause>,
-        orphans: &'a Orphans<'a>,
-        rights: &'a Rights,
+        mut terms: Terms<'a>,
+        order: Option<&'a str>,
         may_wait: bool,
     ) -> Self {
+        terms.policy = terms.policy.or(Policy::of(record.labels()));
         Self {
             env,
-            record,
-            owner: applied_work::owner(record),
-            cause,
-            orphans,
-            rights,
-            may_wait,
-            tenants: None,
+            terms,
+            order,
+            holder: Holder::of(record),
+            judge: Judge::new(env, terms, Remover::Record { record, may_wait }),
             deleted: Vec::new(),
-            kept: Vec::new(),
             removed: Removed::default(),
         }
     }
@@ -118,17 +120,17 @@ impl<'a> Sweep<'a> {
             self.removed.waits_for = self.removed.waits_for.take().or(waits_for);
             self.removed.pending.push(resource);
         }
-        if let Some(cause) = self.cause.filter(|_| !self.deleted.is_empty()) {
+        if let Some(cause) = self.terms.cause.filter(|_| !self.deleted.is_empty()) {
             // What holds data was deleted last, and must not be cut off.
             self.deleted.reverse();
             let note = format!("deleted {}", self.deleted.join(", "));
             let draft = EventDraft::normal(cause.as_str(), note);
-            self.env.events.of_record(&self.owner, draft);
+            self.env.events.of_record(&self.holder.owner, draft);
         }
         if !self.removed.kept.is_empty() {
             let note = format!("kept {}", self.removed.kept.join("; "));
             let draft = EventDraft::normal(events::KEPT, note);
-            self.env.events.of_record(&self.owner, draft);
+            self.env.events.of_record(&self.holder.owner, draft);
         }
         self.removed
     }
@@ -144,18 +146,35 @@ impl<'a> Sweep<'a> {
             }
         };
         let target = Target::from(&served);
-        let removal = self.decide(&served, &live).await?;
-        let mut changes = Vec::new();
-        if let Removal::Release(_, Some(references)) = &removal {
-            changes.push(("ownerReferences", serde_json::json!(references)));
+        let verdict = self.judge.judge(&served, &live, &self.holder).await?;
+        let (removal, mut changes) = (verdict.removal, Vec::new());
+        let is_ours = self.holder.owner.owns(&live);
+        if let Removal::Release(why, references) = &removal {
+            // First, so that no crash leaves an object that nobody can find.
+            if verdict.is_protected && why.is_unasked() {
+                kept::add(&env.spoke, &self.entry(&served, &live, why)).await?;
+            }
+            let mut references = references.clone();
+            if *why == Keep::Adopted
+                && is_ours
+                && let Some(withdrawn) = self.withdraw(target, &live).await?
+            {
+                live = withdrawn;
+                let disown = OwnerChange::Disown(self.holder.owner.clone());
+                references = disown.merge(&references_of(&live));
+                if !holds_data(target.id()) {
+                    let marks = MARKS.map(|key| (key, Value::Null));
+                    changes.push(("annotations", Value::from_iter(marks)));
+                }
+            }
+            changes.splice(..0, references.map(|it| ("ownerReferences", json!(it))));
         }
         // Unless a work goes on to wait for the Job's result.
-        if !matches!(removal, Removal::Release(Keep::NoCause | Keep::Shared, _)) {
-            if let Some(others) = without_finalizer(&live)
-                && (self.owner.owns(&live) || env.may(self.rights, Verb::Patch, target).await?)
-            {
-                changes.push(("finalizers", serde_json::json!(others)));
-            }
+        if !matches!(removal, Removal::Release(Keep::NoCause | Keep::Shared, _))
+            && let Some(others) = without_finalizer(&live)
+            && (is_ours || env.may(self.terms.rights, Verb::Patch, target).await?)
+        {
+            changes.insert(0, ("finalizers", json!(others)));
         }
         for (field, list) in changes {
             let patch = metadata_patch(&live, field, &list);
@@ -177,56 +196,59 @@ impl<'a> Sweep<'a> {
             Removal::Wait(Some(why)) => format!("{target} ({why})"),
             Removal::Wait(None) => describe_wait(target, Some(&live)),
             Removal::Delete(cause) => {
-                let (is_deleted, rest) = delete(env, target, &live, cause).await?;
-                self.deleted.extend(is_deleted.then(|| target.to_string()));
-                if rest.is_none() {
-                    return Ok(Step::Done);
+                let Deleted { is_accepted, rest } = delete(env, target, &live, cause).await?;
+                self.deleted.extend(is_accepted.then(|| target.to_string()));
+                match rest {
+                    None => return Ok(Step::Done),
+                    // It has changed, and may yet turn out to be one that is kept.
+                    Some(_) if !is_accepted => return Ok(Step::Pending(None)),
+                    Some(rest) => describe_wait(target, Some(&rest)),
                 }
-                describe_wait(target, rest.as_ref())
             }
         };
         Ok(Step::Pending(Some(what)))
     }
 
-    async fn decide(
-        &mut self,
-        resource: &AppliedManifestResourceMeta,
-        live: &Value,
-    ) -> Result<Removal, ApiError> {
-        let (env, record, id) = (self.env, self.record, ObjectId::from(resource));
-        let facts = Facts {
-            cause: self.cause,
-            id,
-            live,
-            recorded_uid: &resource.uid,
-            owner: &self.owner,
-            recorded_at: applied_work::created_at(record),
-            is_orphaned: self.orphans.contains(id),
-            is_denied: false,
-            occupant: None,
+    fn entry(&self, resource: &AppliedManifestResourceMeta, live: &Value, why: &Keep) -> Kept {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let cause = self.order.or(self.terms.cause.map(Cause::as_str));
+        Kept {
+            set: self.terms.policy.set.unwrap_or_default().to_owned(),
+            kind: text(&live["kind"]),
+            object: AppliedManifestResourceMeta {
+                uid: text(&live["metadata"]["uid"]),
+                ..resource.clone()
+            },
+            cause: cause.unwrap_or_default().to_owned(),
+            reason: why.to_string(),
+            since: Timestamp::now(),
+            adopted: Origin::of(resource.into(), live, self.holder.since) == Origin::Adopted,
+        }
+    }
+
+    /// Takes the work's fields out of an adopted object where that is safe, by applying none.
+    /// Returns the object if it did.
+    async fn withdraw(&self, target: Target<'_>, live: &Value) -> Result<Option<Value>, ApiError> {
+        let is_rollback = self.terms.cause == Some(Cause::RolledBack);
+        let manager = manager_to_withdraw(target.id(), live, is_rollback);
+        let Some(manager) = manager.filter(|_| self.terms.cause != Some(Cause::WorkLost)) else {
+            return Ok(None);
         };
-        let removal = decide(&facts);
-        if !matches!(removal, Removal::Delete(_)) {
-            return Ok(removal);
+        if !self.env.may(self.terms.rights, Verb::Patch, target).await? {
+            return Ok(None);
         }
-        let is_denied = !env.may(self.rights, Verb::Delete, resource.into()).await?;
-        if is_denied || !is_container(id) {
-            return Ok(decide(&Facts { is_denied, ..facts }));
+        let identity = ["name", "namespace", "uid"].map(|it| (it, live["metadata"][it].clone()));
+        let metadata: Value = identity.into_iter().filter(|it| !it.1.is_null()).collect();
+        let nothing =
+            json!({"apiVersion": live["apiVersion"], "kind": live["kind"], "metadata": metadata});
+        let force = false;
+        let verb = spoke::Verb::Apply { manager, force };
+        match self.env.spoke.write(target, verb, &nothing, false).await {
+            Ok((withdrawn, _)) => Ok(Some(withdrawn)),
+            // The object has come to depend on them.
+            Err(ApiError::Refused(status)) if status.code < 429 => Ok(None),
+            Err(error) => Err(error),
         }
-        if self.tenants.is_none() {
-            let may_wait = self.may_wait;
-            self.tenants = Some(tenants(env, Remover::Record { record, may_wait }).await?);
-        }
-        let (container, tenants) = (Container { id, live }, self.tenants.as_deref());
-        let occupant = match occupant(env, container, &self.kept, tenants.unwrap_or_default()).await
-        {
-            None => container.contents(env).await?.protected(),
-            found => found,
-        };
-        Ok(decide(&Facts {
-            occupant: occupant.as_ref(),
-            ..facts
-        }))
     }
 
     fn note_kept(&mut self, resource: &AppliedManifestResourceMeta, live: &Value, why: &Keep) {
@@ -237,18 +259,24 @@ impl<'a> Sweep<'a> {
             self.env.events.of_object(live, draft);
         }
         self.removed.kept.push(format!("{object}, because {why}"));
-        self.kept.push(resource.clone());
+        self.judge.kept.push(resource.clone());
     }
 }
 
-/// Deletes an object unless it has changed, since another work may have become an owner. Returns
-/// whether it did, and what is left of the object.
-async fn delete(
+/// The result of a request to delete an object.
+pub(crate) struct Deleted {
+    pub(crate) is_accepted: bool,
+    /// What is left of the object.
+    rest: Option<Value>,
+}
+
+/// Deletes an object unless it has changed, since another work may have become an owner.
+pub(crate) async fn delete(
     env: &Env,
     target: Target<'_>,
     live: &Value,
     cause: Cause,
-) -> Result<(bool, Option<Value>), ApiError> {
+) -> Result<Deleted, ApiError> {
     let text = |field| live["metadata"][field].as_str();
     let uid = text("uid").unwrap_or_default();
     let is_deleted = env
@@ -261,22 +289,48 @@ async fn delete(
         metrics::deleted(cause);
     }
     // Most objects disappear immediately. Checking now saves a pass and a short-lived status.
-    Ok((is_deleted, env.spoke.get(target).await?))
+    Ok(Deleted {
+        is_accepted: is_deleted,
+        rest: env.spoke.get(target).await?,
+    })
+}
+
+/// The work that wants to replace an object.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Replacer<'a> {
+    pub(crate) owner: &'a Owner,
+    pub(crate) policy: Policy<'a>,
+    pub(crate) rights: &'a Rights,
 }
 
 /// Decides whether an object may be deleted so that it can be created again.
-pub(crate) fn recreation(target: Target<'_>, live: &Value, owner: &Owner) -> Removal {
-    decide(&Facts {
+pub(crate) async fn recreation(
+    env: &Env,
+    target: Target<'_>,
+    live: &Value,
+    replacer: Replacer<'_>,
+) -> Result<Removal, ApiError> {
+    let terms = Terms {
         cause: Some(Cause::Recreated),
-        id: target.id(),
-        live,
-        recorded_uid: live["metadata"]["uid"].as_str().unwrap_or_default(),
-        owner,
-        recorded_at: None,
-        is_orphaned: false,
-        is_denied: false,
-        occupant: None,
-    })
+        policy: replacer.policy,
+        rights: replacer.rights,
+        orphans: None,
+        consent: None,
+    };
+    let resource = AppliedManifestResourceMeta {
+        group: target.group.to_owned(),
+        version: target.version.to_owned(),
+        resource: target.resource.to_owned(),
+        namespace: target.namespace.to_owned(),
+        name: target.name.to_owned(),
+        uid: live["metadata"]["uid"].as_str().unwrap_or_default().into(),
+    };
+    let holder = Holder {
+        owner: replacer.owner.clone(),
+        since: None,
+    };
+    let mut judge = Judge::new(env, terms, Remover::Nobody);
+    Ok(judge.judge(&resource, live, &holder).await?.removal)
 }
 
 /// Deletes an object so that it can be created again. Returns whether it is gone, or why it stays.
@@ -284,9 +338,9 @@ pub(crate) async fn make_room(
     env: &Env,
     target: Target<'_>,
     live: &Value,
-    owner: &Owner,
+    replacer: Replacer<'_>,
 ) -> Result<Result<bool, Keep>, ApiError> {
-    let removal = recreation(target, live, owner);
+    let removal = Box::pin(recreation(env, target, live, replacer)).await?;
     let mut live = Cow::Borrowed(live);
     if !matches!(removal, Removal::Release(..))
         && let Some(others) = without_finalizer(&live)
@@ -300,10 +354,10 @@ pub(crate) async fn make_room(
         Removal::Release(why, _) => return Ok(Err(why)),
         Removal::Forget | Removal::Wait(_) => return Ok(Ok(false)),
     };
-    let (is_deleted, rest) = delete(env, target, &live, cause).await?;
-    if is_deleted {
+    let Deleted { is_accepted, rest } = delete(env, target, &live, cause).await?;
+    if is_accepted {
         let draft = EventDraft::normal(cause.as_str(), format!("deleted {target}"));
-        env.events.of_record(owner, draft);
+        env.events.of_record(replacer.owner, draft);
     }
     Ok(Ok(rest.is_none()))
 }

@@ -79,7 +79,7 @@ impl Pass<'_> {
         let is_gone = match next {
             Next::Apply | Next::Done(_) => return Ok(()),
             // If it has to stay, the write reports whatever cannot be changed.
-            Next::Restart => make_room(self.env, target, earlier, subject.owner)
+            Next::Restart => make_room(self.env, target, earlier, self.replacer(subject.owner))
                 .await
                 .map(|made| made.unwrap_or(true)),
             Next::Wait => (self.env.spoke.get::<Value>(target).await).map(|it| it.is_none()),

@@ -7,6 +7,7 @@ use muster_work::apply::server_side::{
     require_uid, take_over_earlier_manager, take_over_updates,
 };
 use muster_work::ownership::{OwnerChange, references_of};
+use muster_work::protection::{OVERWRITTEN_ANNOTATION, is_intact};
 use serde_json::Value;
 
 use crate::client::spoke::{Spoke, Target, Verb, metadata_patch};
@@ -86,8 +87,16 @@ pub(super) async fn apply_intent(
             let write = live.as_ref().map_or(Write::Create, |_| Write::Update);
             let manager = intent.manager();
             let apply = |force| spoke.write(target, Verb::Apply { manager, force }, &object, false);
-            let (applied, warnings) = match apply(intent.force()).await {
+            // A value that is replaced cannot be given back, so the object has to know first.
+            let intact = live.as_ref().filter(|it| is_intact(it));
+            let (applied, warnings) = match apply(intent.force() && intact.is_none()).await {
                 Err(error) if conflicts_only_with_own_updates(manager, error.causes()) => {
+                    apply(true).await?
+                }
+                Err(error) if error.is_field_conflict() && intent.force() => {
+                    let mark = [(OVERWRITTEN_ANNOTATION.to_owned(), "true".into())];
+                    let live = intact.ok_or(error)?;
+                    spoke.mark(target, live, mark.into_iter().collect()).await?;
                     apply(true).await?
                 }
                 applied => applied?,

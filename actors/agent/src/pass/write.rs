@@ -8,7 +8,7 @@ use muster_work::apply::drift::Drift;
 use muster_work::conditions::notes::WARNING;
 use muster_work::event_draft::EventDraft;
 use muster_work::ownership::{Owner, OwnerChange};
-use muster_work::removal::holds_data;
+use muster_work::protection::holds_data;
 use serde_json::Value;
 use tracing::info;
 
@@ -19,6 +19,7 @@ use crate::object_key::gvk_of;
 use crate::pass::apply::{Applied, Completion, Request, Wanted, own};
 use crate::pass::apply_error::ApplyError;
 use crate::pass::memory::Repairs;
+use crate::pass::removal::Replacer;
 use crate::pass::state::Pass;
 
 /// An object of the work, with what its manifest asks for besides its content.
@@ -33,6 +34,15 @@ pub(super) struct Subject<'a> {
 }
 
 impl Pass<'_> {
+    /// Describes this work to the judge of a recreation.
+    pub(super) fn replacer<'a>(&'a self, owner: &'a Owner) -> Replacer<'a> {
+        Replacer {
+            owner,
+            policy: self.work.policy(),
+            rights: &self.memory.ledger.rights,
+        }
+    }
+
     /// Writes the object if it needs it, and returns it.
     pub(super) async fn write(
         &mut self,
@@ -62,6 +72,7 @@ impl Pass<'_> {
             normalized: normalized.flatten(),
             completion,
             may_recreate: subject.may_recreate,
+            rights: &self.memory.ledger.rights,
         };
         let is_repeat = request.is_repeat();
         let created = if self.expects_new_objects {
@@ -147,7 +158,9 @@ impl Pass<'_> {
     async fn owner_change(&mut self, subject: Subject<'_>) -> Result<OwnerChange, ApiError> {
         let mut owner = subject.owner.clone();
         // The objects of other works have exactly the owners that OCM gives them.
-        let is_anchored = self.work.set().is_some() || holds_data(Target::from(subject.meta).id());
+        let is_anchored = self.work.set().is_some()
+            || self.work.policy().is_on()
+            || holds_data(Target::from(subject.meta).id());
         if is_anchored && !subject.is_orphan {
             let anchor = self.env.spoke.anchor().await;
             owner.anchor = anchor.inspect_err(|error| self.failed(error))?;

@@ -2,6 +2,7 @@
 //!
 //! A query takes no worker of the works and no token of their rate limits, so it delays none.
 
+mod kept;
 mod reader;
 mod reading;
 mod responder;
@@ -12,14 +13,13 @@ use std::sync::Arc;
 use actix::Addr;
 use muster_api::WorkName;
 use muster_informers::WatchSupervisor;
-use muster_query::carrier::{Request, RequestError};
 use muster_runtime::supervision::Running;
 use tokio::sync::Semaphore;
 
 use self::responder::Responder;
 use crate::AgentDeps;
 use crate::env::Env;
-use crate::work::Work;
+use crate::work::{Asked, Work};
 
 /// The most queries that read at once. Each may hold two answers' worth of JSON.
 const MAX_READS: usize = 2;
@@ -52,7 +52,7 @@ impl Queries {
     pub(crate) fn seen(
         &mut self,
         work: Work,
-        request: Result<Request, RequestError>,
+        request: Asked,
         (deps, env): (&AgentDeps, &Arc<Env>),
         supervisor: Addr<WatchSupervisor>,
     ) {

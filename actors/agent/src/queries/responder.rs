@@ -13,8 +13,9 @@ use kube::{Api, Client};
 use muster_api::work::RawManifestWork;
 use muster_informers::{Borrow, Loan, WatchSupervisor};
 use muster_kubeclient::{Events, watcher};
-use muster_query::carrier::{self, Request, RequestError};
+use muster_query::carrier::{self, Request};
 use muster_query::fleet_query::MAX_AGE;
+use muster_query::kept::Entry;
 use muster_query::{Answer, HEARTBEAT, Question, State};
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use muster_work::executor::Executor;
@@ -24,9 +25,10 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::debug;
 
+use super::kept;
 use super::reader::{Reader, Type};
 use crate::env::Env;
-use crate::work::Work;
+use crate::work::{Asked, Work};
 
 /// The limit for reading one answer, and for writing it.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -52,12 +54,23 @@ struct Trigger {
 }
 
 impl Responder {
-    pub(super) async fn run(self, request: Result<Request, RequestError>) {
+    pub(super) async fn run(self, asked: Asked) {
         if self.work.deleting {
             // The hub removes a finalizer that is left.
             let _ = self.env.hub.remove_finalizer(&self.work).await;
             return;
         }
+        let request = match asked {
+            Asked::Live(request) => request,
+            Asked::Kept(request) => {
+                let rights = self.work.rights();
+                let answer = match Box::pin(kept::answer(&self.env, &request, &rights)).await {
+                    Ok(entries) => Entry::pack(&entries),
+                    Err(error) => Answer::empty(State::Failed, error),
+                };
+                return self.write(&answer).await;
+            }
+        };
         let answered = async {
             let request = request.map_err(|why| Answer::empty(State::Failed, why))?;
             let busy = |_| Answer::empty(State::Refused, "the agent has too many queries");

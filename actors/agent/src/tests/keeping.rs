@@ -7,11 +7,11 @@ use muster_work::preview::{Manifests, Preview};
 use super::apply::{CRD, crd_and_object};
 use super::*;
 
-fn namespace() -> Value {
+pub(super) fn namespace() -> Value {
     json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}})
 }
 
-const SHOP: Target<'static> = Target {
+pub(super) const SHOP: Target<'static> = Target {
     group: "",
     version: "v1",
     resource: "namespaces",
@@ -19,27 +19,27 @@ const SHOP: Target<'static> = Target {
     name: "shop",
 };
 
-fn in_shop(mut object: Value) -> Value {
+pub(super) fn in_shop(mut object: Value) -> Value {
     object["metadata"]["namespace"] = "shop".into();
     object
 }
 
-fn claim(name: &str) -> Value {
+pub(super) fn claim(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "metadata": {"namespace": "ns1", "name": name},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
 }
 
-fn pvc(name: &str) -> Target<'_> {
+pub(super) fn pvc(name: &str) -> Target<'_> {
     target("", "persistentvolumeclaims", name)
 }
 
-fn map(name: &str) -> Value {
+pub(super) fn map(name: &str) -> Value {
     config_map(name, json!({"a": "b"}))
 }
 
 impl AgentFixture {
-    async fn is_released(&self, target: Target<'_>) {
+    pub(super) async fn is_released(&self, target: Target<'_>) {
         let is_released = |live: Option<&Value>| {
             let metadata = &live.expect("it stays")["metadata"];
             assert!(metadata["deletionTimestamp"].is_null(), "{metadata}");
@@ -48,7 +48,7 @@ impl AgentFixture {
         self.object(target, is_released).await;
     }
 
-    async fn is_gone(&self, target: Target<'_>) {
+    pub(super) async fn is_gone(&self, target: Target<'_>) {
         self.object(target, |live| live.is_none()).await;
     }
 }
@@ -133,7 +133,7 @@ async fn adopted_and_annotated_objects_outlive_their_work_and_so_does_their_name
             })
             .await;
         world
-            .event("Kept", "ns1/theirs, because it holds data and was adopted")
+            .event("Kept", "ns1/theirs, because muster did not create it")
             .await;
         world.end().await;
         tokio::time::resume();
@@ -272,16 +272,18 @@ async fn a_preview_says_what_would_be_deleted_and_what_kept() {
         let work = world
             .work(name, |it| has_condition(it, "Complete", "True"))
             .await;
-        Preview::from_dry_run(&old, &new, status(&work)).unwrap()
+        Preview::default()
+            .with_dry_run(&new, status(&work))
+            .unwrap()
     };
 
     let nothing = preview("nothing", workload([])).await;
     let expected = json!({
         "ConfigMap shop/a": "delete",
         "Namespace shop": "delete\n- with configmaps (1): a",
-        "PersistentVolumeClaim ns1/theirs": "keep, because it holds data and was adopted"});
+        "PersistentVolumeClaim ns1/theirs": "keep, because muster did not create it"});
     assert_eq!(json!(nothing.changes), expected);
-    assert!(nothing.deleted_data().eq(["Namespace shop"]));
+    assert!(nothing.data.keys().eq(["Namespace shop"]));
 
     let mut spec = crd_and_object();
     let mut misspelt = in_shop(map("b"));

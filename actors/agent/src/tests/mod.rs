@@ -25,6 +25,7 @@ mod keeping;
 mod new_works;
 mod other_writers;
 mod polling;
+mod protection;
 mod server_side;
 mod watching;
 

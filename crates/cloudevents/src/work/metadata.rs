@@ -5,6 +5,7 @@ use std::fmt::Write;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
+use muster_api::constants::{CONSENT_ANNOTATION, REMOVAL_ANNOTATION};
 use serde::Serialize;
 
 use super::codec_error::{CodecError, MAX_METADATA_BYTES};
@@ -88,11 +89,18 @@ pub(super) fn encode_within(meta: &ObjectMeta, limit: usize) -> Result<String, C
     if text.len() <= limit {
         return Ok(text);
     }
-    ordered.annotations.clear();
-    let text = to_json(&ordered)?;
-    if text.len() <= limit {
-        return Ok(text);
+    // These say what becomes of the objects of a deleted work.
+    for kept in [
+        &[REMOVAL_ANNOTATION, CONSENT_ANNOTATION][..],
+        &[REMOVAL_ANNOTATION],
+    ] {
+        ordered.annotations.retain(|key, _| kept.contains(key));
+        let text = to_json(&ordered)?;
+        if text.len() <= limit {
+            return Ok(text);
+        }
     }
+    ordered.annotations.clear();
     ordered.labels = None;
     ordered.owner_references = None;
     ordered.finalizers = None;

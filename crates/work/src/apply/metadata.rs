@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::ownership::{OwnerChange, references};
-use crate::removal::ORIGIN_ANNOTATION;
+use crate::protection::MARKS;
 
 /// Metadata fields that the server sets. Exported manifests contain them, and the server would
 /// reject them or treat them as failed preconditions.
@@ -24,9 +24,9 @@ pub(super) fn strip_server_fields(metadata: &mut Map<String, Value>) {
     for field in SERVER_FIELDS {
         metadata.remove(field);
     }
-    // In an exported manifest, it describes another cluster's object.
+    // In an exported manifest, they describe another cluster's object.
     if let Some(Value::Object(annotations)) = metadata.get_mut("annotations") {
-        annotations.remove(ORIGIN_ANNOTATION);
+        annotations.retain(|key, _| !MARKS.contains(&key.as_str()));
     }
 }
 

@@ -12,7 +12,7 @@ use muster_work::executor::could_escalate;
 use muster_work::feedback::Feedback;
 use muster_work::manifest::{DuplicateManifest, ParsedManifest};
 use muster_work::manifest_config::EffectiveConfig;
-use muster_work::removal::keep_annotation;
+use muster_work::protection::{is_definition, keep_annotation};
 use serde_json::Value;
 
 use super::live::id_of;
@@ -129,10 +129,7 @@ impl Pass<'_> {
         // CreateOnly does not bring the annotation to an existing object.
         let is_orphan = self.orphans.contains(id_of(meta))
             || is_create_only && keep_annotation(manifest).is_some();
-        // An executor is only checked for the right to delete what goes with its work.
-        let may_delete = self.executor.is_none() || !self.orphans.contains(id_of(meta));
-        let may_recreate =
-            (is_hook || asks_for_recreation(manifest)) && !is_create_only && may_delete;
+        let may_recreate = (is_hook || asks_for_recreation(manifest)) && !is_create_only;
         Traits {
             version: completes(config.condition_rules).then(|| Digest::of(manifest)),
             run: (is_run && self.extras.dry_run.is_none())
@@ -167,7 +164,16 @@ impl Pass<'_> {
         if is_complete {
             return Ok(Intent::Nothing);
         }
-        match Strategy::try_from(config.strategy())? {
+        let strategy = match Strategy::try_from(config.strategy())? {
+            // An older schema would prune the fields that users have written since.
+            Strategy::Update | Strategy::ServerSideApply
+                if self.work.is_rollback && is_definition(id_of(meta)) =>
+            {
+                Strategy::CreateOnly
+            }
+            strategy => strategy,
+        };
+        match strategy {
             Strategy::ReadOnly => Ok(Intent::Read),
             Strategy::Update => Ok(Intent::Write(Wanted::Update(Desired::new(
                 parsed, namespaced,

@@ -1,8 +1,12 @@
 //! Merges a received work into the stored one.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use muster_api::constants::MANIFEST_WORK_FINALIZER;
+use muster_api::constants::{
+    CONSENT_ANNOTATION, MANIFEST_WORK_FINALIZER, PROTECT_DATA_LABEL, REMOVAL_ANNOTATION,
+};
 use muster_api::work::{ManifestWork, ManifestWorkSpec};
 use muster_apiserver::{Mirror, MirrorError, RawObject};
 use muster_cloudevents::resync::Resource;
@@ -107,12 +111,32 @@ impl Incoming {
                 metadata.generation = Some(self.0.version());
             }
         }
+        // The agent may have missed the update that brought these.
+        for key in [REMOVAL_ANNOTATION, CONSENT_ANNOTATION] {
+            copy(key, sent.annotations.as_ref(), &mut metadata.annotations);
+        }
+        copy(
+            PROTECT_DATA_LABEL,
+            sent.labels.as_ref(),
+            &mut metadata.labels,
+        );
         // Without a finalizer, neither the work nor its objects would be cleaned up.
         let finalizers = metadata.finalizers.get_or_insert_default();
         if finalizers.is_empty() {
             finalizers.push(MANIFEST_WORK_FINALIZER.to_owned());
         }
         stored
+    }
+}
+
+fn copy(
+    key: &str,
+    from: Option<&BTreeMap<String, String>>,
+    to: &mut Option<BTreeMap<String, String>>,
+) {
+    if let Some(value) = from.and_then(|all| all.get(key)) {
+        to.get_or_insert_default()
+            .insert(key.to_owned(), value.clone());
     }
 }
 

@@ -1,0 +1,201 @@
+//! Gathers what the [decision about a deletion](muster_work::removal) needs. Pruning, deletion,
+//! eviction, recreation, previews and the deletion of kept objects all ask here.
+
+use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
+use muster_work::consent::Consent;
+use muster_work::executor::{Rights, Verb};
+use muster_work::ownership::{ObjectId, Orphans, Owner};
+use muster_work::protection::{
+    Origin, Policy, is_container, is_namespace, is_storage, keep_annotation,
+};
+use muster_work::removal::{
+    Cause, Contents, Facts, Findings, Occupant, Removal, Screening, screen,
+};
+use serde_json::Value;
+
+use crate::client::applied_work;
+use crate::client::calls::ApiError;
+use crate::env::Env;
+use crate::pass::contents::{Fate, Found, Inspector, name_of};
+use crate::pass::occupants::{Container, Remover, Tenant, occupant, tenants};
+
+/// Why, and on what conditions, objects are removed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Terms<'a> {
+    /// Without one, all objects stay.
+    pub(crate) cause: Option<Cause>,
+    pub(crate) policy: Policy<'a>,
+    pub(crate) rights: &'a Rights,
+    pub(crate) orphans: Option<&'a Orphans<'a>>,
+    pub(crate) consent: Option<&'a Consent>,
+}
+
+/// The record that an object leaves. The default is none.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Holder {
+    pub(crate) owner: Owner,
+    pub(crate) since: Option<jiff::Timestamp>,
+}
+
+impl Holder {
+    pub(crate) fn of(record: &AppliedManifestWork) -> Self {
+        Self {
+            owner: applied_work::owner(record),
+            since: applied_work::created_at(record),
+        }
+    }
+}
+
+/// What happens to an object, and what would go with it.
+#[derive(Debug)]
+pub(crate) struct Verdict {
+    pub(crate) removal: Removal,
+    pub(crate) contents: Contents,
+    pub(crate) is_protected: bool,
+}
+
+/// Decides about the objects of one removal, those inside a container before that.
+pub(crate) struct Judge<'a> {
+    env: &'a Env,
+    terms: Terms<'a>,
+    remover: Remover<'a>,
+    /// Read for the first container.
+    tenants: Option<Vec<Tenant>>,
+    inspector: Inspector,
+    /// The objects that stay, and so keep their containers.
+    pub(crate) kept: Vec<AppliedManifestResourceMeta>,
+}
+
+impl<'a> Judge<'a> {
+    pub(crate) fn new(env: &'a Env, terms: Terms<'a>, remover: Remover<'a>) -> Self {
+        Self {
+            env,
+            terms,
+            remover,
+            tenants: None,
+            inspector: Inspector::default(),
+            kept: Vec::new(),
+        }
+    }
+
+    pub(crate) async fn judge(
+        &mut self,
+        resource: &AppliedManifestResourceMeta,
+        live: &Value,
+        holder: &Holder,
+    ) -> Result<Verdict, ApiError> {
+        let (terms, id) = (self.terms, ObjectId::from(resource));
+        let facts = Facts {
+            cause: terms.cause,
+            id,
+            live,
+            recorded_uid: &resource.uid,
+            owner: &holder.owner,
+            recorded_at: holder.since,
+            is_orphaned: terms.orphans.is_some_and(|it| it.contains(id)),
+            policy: terms.policy,
+            consent: terms.consent,
+        };
+        let candidate = match screen(&facts) {
+            Screening::Open(candidate) => candidate,
+            Screening::Spared(removal) => {
+                return Ok(Verdict {
+                    removal,
+                    contents: Contents::default(),
+                    is_protected: terms.policy.protects(live),
+                });
+            }
+        };
+        let is_protected = candidate.is_protected();
+        let findings = Box::pin(self.inspect(resource, live, is_protected)).await?;
+        Ok(Verdict {
+            removal: candidate.decide(&findings),
+            contents: findings.contents,
+            is_protected,
+        })
+    }
+
+    async fn inspect(
+        &mut self,
+        resource: &AppliedManifestResourceMeta,
+        live: &Value,
+        is_protected: bool,
+    ) -> Result<Findings, ApiError> {
+        let (env, id, rights) = (self.env, ObjectId::from(resource), self.terms.rights);
+        let mut findings = Findings {
+            is_denied: !env.may(rights, Verb::Delete, resource.into()).await?,
+            ..Findings::default()
+        };
+        if let Remover::Record { record, may_wait } = self.remover {
+            let work = &record.spec.manifest_work_name;
+            findings.occupant = env.claims.wanting(work, rights, resource, live, may_wait);
+        }
+        if findings.occupant.is_none() && is_container(id) {
+            if self.tenants.is_none() {
+                self.tenants = Some(tenants(env, self.remover).await?);
+            }
+            let tenants = self.tenants.as_deref().unwrap_or_default();
+            findings.occupant = occupant(env, Container { id, live }, &self.kept, tenants).await;
+        }
+        if findings.is_denied || findings.occupant.is_some() {
+            return Ok(findings);
+        }
+        let mut found = Inspector::inside(&env.spoke, id, live, is_protected).await?;
+        findings.occupant = self.guarded(&found, is_protected);
+        if is_protected {
+            let of_work = self.drop_transient(&mut found).await?;
+            findings.occupant = findings.occupant.or(of_work);
+            if !is_storage(id) && !is_namespace(id) {
+                let spoke = &env.spoke;
+                (self.inspector.add_claims(spoke, id, live, &mut found)).await?;
+            }
+        } else {
+            found.is_partial = false;
+        }
+        findings.contents = found.contents();
+        if !rights.is_agent() && is_container(id) && !findings.contents.lines.is_empty() {
+            // An executor may not be allowed to know.
+            findings.contents.lines = vec!["objects that are not the set's".to_owned()];
+        }
+        Ok(findings)
+    }
+
+    /// Returns an object inside that no deletion of its container may take: it asks to be kept, or
+    /// it is data that no consent could name here.
+    fn guarded(&self, found: &Found, is_protected: bool) -> Option<Occupant> {
+        let is_guarded = |object: &Value| {
+            keep_annotation(object).is_some()
+                || Origin::marked(object) == Some(Origin::Adopted)
+                || !is_protected && self.terms.policy.protects(object)
+        };
+        let (resource, object) = found.all().find(|it| is_guarded(it.1))?;
+        Some(Occupant {
+            what: format!("it contains {resource} {}, which is kept", name_of(object)),
+            is_leaving: false,
+        })
+    }
+
+    /// Drops the objects that do not stay by themselves. Returns one that a work has yet to remove.
+    async fn drop_transient(&mut self, found: &mut Found) -> Result<Option<Occupant>, ApiError> {
+        let mut of_work = None;
+        for (resource, objects) in &mut found.objects {
+            for object in std::mem::take(objects) {
+                match self.inspector.fate(&self.env.spoke, &object).await? {
+                    Fate::Collected => {}
+                    Fate::OfWork => {
+                        let name = name_of(&object);
+                        of_work.get_or_insert_with(|| format!("it contains {resource} {name}"));
+                    }
+                    Fate::Stays => objects.push(object),
+                }
+            }
+        }
+        let is_leaving = match self.remover {
+            // A preview removes nothing. The works that stay are its tenants.
+            Remover::Set { .. } => return Ok(None),
+            Remover::Record { may_wait, .. } => may_wait,
+            Remover::Nobody => false,
+        };
+        Ok(of_work.map(|what| Occupant { what, is_leaving }))
+    }
+}

@@ -1,0 +1,99 @@
+//! Answers `muster kept`: lists, deletes or forgets what protected sets have left on the cluster.
+
+use jiff::Timestamp;
+use muster_query::kept::{Action, Entry, Request};
+use muster_work::consent::{Consent, Scope, key_of};
+use muster_work::executor::Rights;
+use muster_work::kept::Kept;
+use muster_work::ownership::{is_record, references_of};
+use muster_work::protection::Policy;
+use muster_work::removal::{Cause, Removal};
+use serde_json::Value;
+
+use crate::client::applied_work::{Located, locate};
+use crate::client::calls::ApiError;
+use crate::client::kept;
+use crate::client::spoke::Target;
+use crate::env::Env;
+use crate::pass::judge::{Holder, Judge, Terms};
+use crate::pass::occupants::Remover;
+use crate::pass::removal::{delete, removal_order};
+
+/// Carries out a request, and returns the entries that are left of those that it is about.
+pub(super) async fn answer(
+    env: &Env,
+    request: &Request,
+    rights: &Rights,
+) -> Result<Vec<Entry>, ApiError> {
+    let mut all = kept::list(&env.spoke).await?;
+    all.retain(|it| request.is_about(it));
+    all.sort_by_key(|it| removal_order((&it.object).into()));
+    let mut left = Vec::new();
+    for one in all {
+        let entry = match Box::pin(process(env, &request.action, rights, &one)).await {
+            Err(error) if error.is_unreachable() => return Err(error),
+            Err(error) => Some(Entry::blocked(one.clone(), error)),
+            Ok(entry) => entry,
+        };
+        match entry {
+            Some(entry) => left.push(entry),
+            None => kept::remove(&env.spoke, &one).await?,
+        }
+    }
+    Ok(left)
+}
+
+/// Returns whether this is the object that was kept, and no work has adopted it since.
+fn is_still_kept(kept: &Kept, live: &Value) -> bool {
+    live["metadata"]["uid"] == *kept.object.uid
+        && live["metadata"]["deletionTimestamp"].is_null()
+        && !references_of(live).iter().any(is_record)
+}
+
+/// Returns `None` if the object no longer belongs on the list.
+async fn process(
+    env: &Env,
+    action: &Action,
+    rights: &Rights,
+    kept: &Kept,
+) -> Result<Option<Entry>, ApiError> {
+    if matches!(action, Action::Forget { .. }) {
+        return Ok(None);
+    }
+    let (served, live) = match locate(&env.spoke, &kept.object).await? {
+        Located::At(served, Some(live)) if is_still_kept(kept, &live) => (served, live),
+        Located::At(..) | Located::Gone => return Ok(None),
+        Located::OutOfReach => {
+            let why = "no version of it is served";
+            return Ok(Some(Entry::blocked(kept.clone(), why)));
+        }
+    };
+    let time = match action {
+        Action::Delete { time, .. } => *time,
+        Action::Inspect => Timestamp::MAX,
+        Action::List | Action::Forget { .. } => return Ok(Some(Entry::new(kept.clone()))),
+    };
+    let consent = Consent::new(Scope::Cleanup, time, [&key_of(&live)]);
+    let terms = Terms {
+        cause: Some(Cause::KeptDeleted),
+        policy: Policy::default(),
+        rights,
+        orphans: None,
+        consent: Some(&consent),
+    };
+    let mut judge = Judge::new(env, terms, Remover::Nobody);
+    let verdict = judge.judge(&served, &live, &Holder::default()).await?;
+    let changed = || Entry::blocked(kept.clone(), "it has changed meanwhile");
+    Ok(match verdict.removal {
+        Removal::Delete(_) if *action == Action::Inspect => Some(Entry {
+            contents: verdict.contents.describe((&served).into()),
+            ..Entry::new(kept.clone())
+        }),
+        Removal::Delete(cause) => {
+            let deleted = delete(env, Target::from(&served), &live, cause).await?;
+            (!deleted.is_accepted).then(changed)
+        }
+        Removal::Release(why, _) => Some(Entry::blocked(kept.clone(), why)),
+        Removal::Forget | Removal::Wait(_) => Some(changed()),
+    })
+}

@@ -1,0 +1,296 @@
+//! What counts as data, and the marks that let an object speak for itself once its hub, its work or
+//! its record is gone.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use muster_api::constants::{
+    DEFAULT_FIELD_MANAGER, KEEP_ANNOTATION,
+    MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as SET_LABEL, PROTECT_DATA_LABEL,
+    TAKE_OVER_LABEL,
+};
+use serde_json::{Map, Value};
+
+use crate::ownership::{ObjectId, is_anchor, is_record, references_of};
+
+/// Annotation on an object: its [`Origin`].
+pub const ORIGIN_ANNOTATION: &str = "muster.dev/origin";
+/// Annotation on an object that may be data: the protected set that has applied it.
+pub const PROTECTED_ANNOTATION: &str = "muster.dev/protected-by";
+/// Annotation on an adopted object: a work has replaced a value of another writer.
+pub const OVERWRITTEN_ANNOTATION: &str = "muster.dev/overwritten";
+/// All marks.
+pub const MARKS: [&str; 3] = [
+    ORIGIN_ANNOTATION,
+    PROTECTED_ANNOTATION,
+    OVERWRITTEN_ANNOTATION,
+];
+/// The field manager of the marks. It is not that of the manifests, so that no apply removes them.
+pub const MARK_MANAGER: &str = "muster-agent";
+
+pub(crate) const HELM_POLICY_ANNOTATION: &str = "helm.sh/resource-policy";
+const HELM_RELEASE_ANNOTATION: &str = "meta.helm.sh/release-name";
+
+/// The groups of Kubernetes itself that have a dot. Every custom resource has one, too.
+const BUILT_IN_GROUPS: [&str; 16] = [
+    "admissionregistration.k8s.io",
+    "apiextensions.k8s.io",
+    "apiregistration.k8s.io",
+    "authentication.k8s.io",
+    "authorization.k8s.io",
+    "certificates.k8s.io",
+    "coordination.k8s.io",
+    "discovery.k8s.io",
+    "events.k8s.io",
+    "flowcontrol.apiserver.k8s.io",
+    "networking.k8s.io",
+    "node.k8s.io",
+    "rbac.authorization.k8s.io",
+    "resource.k8s.io",
+    "scheduling.k8s.io",
+    "storage.k8s.io",
+];
+
+/// How an object came to a work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// A work has created it.
+    Created,
+    /// It was there before, and is muster's by a takeover or from an earlier work.
+    TakenOver,
+    /// Someone else has created it.
+    Adopted,
+}
+
+impl Origin {
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Created => "created",
+            Self::TakenOver => "taken-over",
+            Self::Adopted => "adopted",
+        }
+    }
+
+    /// Reads the mark of an object. An unknown value is the most careful one.
+    pub fn marked(live: &Value) -> Option<Self> {
+        let text = annotation(live, ORIGIN_ANNOTATION)?;
+        let known = [Self::Created, Self::TakenOver];
+        let known = known.into_iter().find(|it| it.as_str() == text);
+        Some(known.unwrap_or(Self::Adopted))
+    }
+
+    /// Returns the origin of an object whose record was created at `recorded_at`. Without a mark,
+    /// as from OCM or an earlier release, its age and its writers decide.
+    pub fn of(id: ObjectId<'_>, live: &Value, recorded_at: Option<Timestamp>) -> Self {
+        let is_older = created_at(live).zip(recorded_at);
+        match Self::marked(live) {
+            Some(marked) => marked,
+            None if is_older.is_none_or(|(own, its)| own >= its) => Self::Created,
+            None if holds_data(id) || is_foreign(live) => Self::Adopted,
+            None => Self::TakenOver,
+        }
+    }
+}
+
+/// What the labels of a work or its record say about its objects.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Policy<'a> {
+    /// The owner label, if the work is of a set.
+    pub set: Option<&'a str>,
+    /// The set's `protectData`.
+    pub protects_data: Option<bool>,
+    /// The set's `takeOver`.
+    pub takes_over: bool,
+}
+
+impl<'a> Policy<'a> {
+    /// Reads the labels.
+    pub fn of(labels: &'a BTreeMap<String, String>) -> Self {
+        Self {
+            set: labels.get(SET_LABEL).map(String::as_str),
+            protects_data: labels.get(PROTECT_DATA_LABEL).map(|it| it != "false"),
+            takes_over: labels.get(TAKE_OVER_LABEL).is_some_and(|it| it == "true"),
+        }
+    }
+
+    /// Fills in what a work no longer says, and its record still does.
+    #[must_use]
+    pub fn or(self, record: Self) -> Self {
+        Self {
+            set: self.set.or(record.set),
+            protects_data: self.protects_data.or(record.protects_data),
+            ..self
+        }
+    }
+
+    /// Returns whether the set is protected.
+    pub fn is_on(self) -> bool {
+        self.protects_data == Some(true)
+    }
+
+    /// Returns whether an object is protected. Only the set that has marked it can end that.
+    pub fn protects(self, live: &Value) -> bool {
+        let mark = annotation(live, PROTECTED_ANNOTATION);
+        self.is_on() || mark.is_some() && !self.revokes(mark)
+    }
+
+    fn mark(self) -> &'a str {
+        self.set.unwrap_or_default()
+    }
+
+    fn revokes(self, mark: Option<&str>) -> bool {
+        self.protects_data == Some(false) && mark == Some(self.mark())
+    }
+
+    fn takes(self, live: &Value) -> bool {
+        let name = self.set.and_then(|it| Some(it.split_once('.')?.1));
+        let release = annotation(live, HELM_RELEASE_ANNOTATION);
+        self.takes_over || self.is_on() && release.is_some() && release == name
+    }
+
+    /// Returns the annotations that an object lacks, or must lose. One that a work has not just
+    /// created needs them before it gets an owner, which would make it look like the work's own.
+    pub fn marks(self, id: ObjectId<'_>, live: &Value, is_new: bool) -> Map<String, Value> {
+        let is_owned = is_new || has_work(live);
+        let origin = match Origin::marked(live) {
+            _ if is_new => {
+                (holds_data(id) || self.is_on() && may_hold_data(id)).then_some(Origin::Created)
+            }
+            None if is_owned => (self.takes(live) && is_foreign(live)).then_some(Origin::Adopted),
+            marked if is_owned => marked,
+            _ if holds_data(id) && !self.protects(live) => Some(Origin::Adopted),
+            // The objects of other works stay as OCM leaves them.
+            marked if self.set.is_none() && !self.is_on() && !holds_data(id) => marked,
+            // A copy of an object has the mark, but not its writer.
+            Some(marked) if writers(live).any(|it| it["manager"] == MARK_MANAGER) => Some(marked),
+            _ if is_foreign(live) => Some(Origin::Adopted),
+            _ => Some(Origin::TakenOver),
+        };
+        let origin = origin.map(|it| match it {
+            Origin::Adopted if self.takes(live) => Origin::TakenOver,
+            other => other,
+        });
+        let mut marks = Map::new();
+        if let Some(origin) = origin.filter(|it| Some(*it) != Origin::marked(live)) {
+            marks.insert(ORIGIN_ANNOTATION.into(), origin.as_str().into());
+        }
+        let mark = annotation(live, PROTECTED_ANNOTATION);
+        if self.revokes(mark) {
+            marks.insert(PROTECTED_ANNOTATION.into(), Value::Null);
+        } else if self.is_on()
+            && (may_hold_data(id) || origin == Some(Origin::Adopted))
+            && mark.is_none_or(|mark| !is_owned && mark != self.mark())
+        {
+            marks.insert(PROTECTED_ANNOTATION.into(), self.mark().into());
+        }
+        marks
+    }
+}
+
+fn annotation<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
+    object["metadata"]["annotations"][key].as_str()
+}
+
+/// Returns when an object was created.
+pub fn created_at(live: &Value) -> Option<Timestamp> {
+    live["metadata"]["creationTimestamp"].as_str()?.parse().ok()
+}
+
+fn has_work(live: &Value) -> bool {
+    (references_of(live).iter()).any(|it| is_record(it) || is_anchor(it))
+}
+
+/// Returns the entries of `managedFields`, except those of subresources.
+fn writers(live: &Value) -> impl Iterator<Item = &Value> {
+    let all = live["metadata"]["managedFields"].as_array();
+    let all = all.into_iter().flatten();
+    all.filter(|it| it["subresource"].as_str().is_none_or(str::is_empty))
+}
+
+fn is_of_a_work(writer: &Value) -> bool {
+    let manager = writer["manager"].as_str();
+    manager.is_some_and(|it| it.starts_with(DEFAULT_FIELD_MANAGER))
+}
+
+/// Returns whether someone has written an object before any work did.
+fn is_foreign(live: &Value) -> bool {
+    let (ours, others): (Vec<_>, Vec<_>) = writers(live)
+        .filter(|it| it["manager"] != MARK_MANAGER)
+        .partition(|it| is_of_a_work(it));
+    // Times in UTC sort as text.
+    let first = ours.iter().map(|it| it["time"].as_str()).min();
+    first.is_none_or(|first| others.iter().any(|it| it["time"].as_str() < first))
+}
+
+/// Returns whether the fields that a work applies to this object can still be withdrawn: it was
+/// adopted, and has lost no value of another writer.
+pub fn is_intact(live: &Value) -> bool {
+    Origin::marked(live) == Some(Origin::Adopted)
+        && annotation(live, OVERWRITTEN_ANNOTATION).is_none()
+}
+
+/// Returns the field manager whose fields are withdrawn from an adopted object that is released.
+/// Outside a rollback, nothing changes in what may hold data. A CRD or a volume never does.
+pub fn manager_to_withdraw<'a>(
+    id: ObjectId<'_>,
+    live: &'a Value,
+    is_rollback: bool,
+) -> Option<&'a str> {
+    let is_safe = !may_hold_data(id)
+        || is_rollback && !is_definition(id) && id.resource != "persistentvolumes";
+    let ours = writers(live).find(|it| is_of_a_work(it) && it["operation"] == "Apply");
+    ours.filter(|_| is_safe && is_intact(live))?["manager"].as_str()
+}
+
+/// Returns whether an object is a CRD.
+pub fn is_definition(id: ObjectId<'_>) -> bool {
+    (id.group, id.resource) == ("apiextensions.k8s.io", "customresourcedefinitions")
+}
+
+/// Returns whether an object is a Namespace.
+pub fn is_namespace(id: ObjectId<'_>) -> bool {
+    (id.group, id.resource) == ("", "namespaces")
+}
+
+/// Returns whether an object is a Namespace or a CRD, whose deletion takes others with it.
+pub fn is_container(id: ObjectId<'_>) -> bool {
+    is_namespace(id) || is_definition(id)
+}
+
+/// Returns whether an object is a claim or a volume.
+pub fn is_storage(id: ObjectId<'_>) -> bool {
+    id.group.is_empty() && ["persistentvolumeclaims", "persistentvolumes"].contains(&id.resource)
+}
+
+/// Returns whether an object is a container, a claim or a volume.
+pub fn holds_data(id: ObjectId<'_>) -> bool {
+    is_container(id) || is_storage(id)
+}
+
+/// Returns whether an object is taken for data where the agent may not look: besides those that
+/// [hold data](holds_data), a StatefulSet or a custom resource.
+pub fn may_hold_data(id: ObjectId<'_>) -> bool {
+    holds_data(id) || (id.group, id.resource) == ("apps", "statefulsets") || is_custom(id.group)
+}
+
+/// Returns whether a group is not one of Kubernetes itself.
+pub fn is_custom(group: &str) -> bool {
+    group.contains('.') && !BUILT_IN_GROUPS.contains(&group)
+}
+
+/// Returns whether an object or manifest is a StatefulSet whose claims go with it.
+pub fn deletes_its_claims(object: &Value) -> bool {
+    let spec = &object["spec"];
+    object["kind"] == "StatefulSet"
+        && spec["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete"
+        && spec["volumeClaimTemplates"][0].is_object()
+}
+
+/// Returns the annotation by which an object or manifest asks to be kept.
+pub fn keep_annotation(object: &Value) -> Option<&'static str> {
+    let has = |key, value: &str| {
+        let text = annotation(object, key).unwrap_or_default();
+        text.trim().eq_ignore_ascii_case(value).then_some(key)
+    };
+    has(KEEP_ANNOTATION, "true").or_else(|| has(HELM_POLICY_ANNOTATION, "keep"))
+}

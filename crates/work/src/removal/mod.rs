@@ -1,0 +1,342 @@
+//! Decides every deletion on a cluster. Without a [`Cause`], nothing is deleted, and without a
+//! [`Consent`], no data of a protected set.
+
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use serde_json::Value;
+
+use crate::consent::{Consent, Scope};
+use crate::ownership::{ObjectId, Owner, OwnerChange, is_anchor, is_record, references_of};
+use crate::protection::{
+    Origin, Policy, created_at, deletes_its_claims, holds_data, is_namespace, is_storage,
+    keep_annotation, may_hold_data,
+};
+
+/// Annotation on a record that the agent deletes: the [`Cause`].
+pub const CAUSE_ANNOTATION: &str = "muster.dev/deletion-cause";
+
+/// Why an object is deleted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    /// Its work was deleted on the hub.
+    WorkDeleted,
+    /// Its manifest has left the work.
+    ManifestRemoved,
+    /// A rollback has removed its manifest.
+    RolledBack,
+    /// Its work was missing from the hub for the grace period.
+    Evicted,
+    /// It is created again, because it cannot be changed.
+    Recreated,
+    /// It was kept, and a user has deleted it since.
+    KeptDeleted,
+    /// Its work, which is of a protected set, was deleted by someone else. This deletes nothing.
+    WorkLost,
+}
+
+impl Cause {
+    /// Every cause.
+    pub const ALL: [Self; 7] = [
+        Self::WorkDeleted,
+        Self::ManifestRemoved,
+        Self::RolledBack,
+        Self::Evicted,
+        Self::Recreated,
+        Self::KeptDeleted,
+        Self::WorkLost,
+    ];
+
+    /// Returns its name in logs and metrics, which is also the reason of its Events.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::WorkDeleted => "WorkDeleted",
+            Self::ManifestRemoved => "ManifestRemoved",
+            Self::RolledBack => "RolledBack",
+            Self::Evicted => "Evicted",
+            Self::Recreated => "Recreated",
+            Self::KeptDeleted => "KeptDeleted",
+            Self::WorkLost => "WorkLost",
+        }
+    }
+
+    /// Reads what [`Self::as_str`] returns.
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|it| it.as_str() == text)
+    }
+
+    /// Returns the consent that lets it delete data. Nobody is asked about an automatic step.
+    const fn scope(self) -> Option<Scope> {
+        match self {
+            Self::ManifestRemoved => Some(Scope::Pruning),
+            Self::WorkDeleted => Some(Scope::Deletion),
+            Self::KeptDeleted => Some(Scope::Cleanup),
+            Self::RolledBack | Self::Evicted | Self::Recreated | Self::WorkLost => None,
+        }
+    }
+}
+
+/// Why an object stays.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Keep {
+    /// Only its record was deleted.
+    NoCause,
+    /// Another work owns it, too.
+    Shared,
+    /// The work's delete option orphans it.
+    Orphaned,
+    /// It has this annotation.
+    Annotated(&'static str),
+    /// Its set has not ordered the deletion of its work.
+    NoOrder,
+    /// Someone else has created it.
+    Adopted,
+    /// The step is a rollback, and it is older than the failed revision.
+    Earlier,
+    /// It holds data, and the step is an automatic one.
+    HoldsData,
+    /// It holds data, and no consent names it.
+    NoConsent,
+    /// The work's executor may not delete it.
+    Denied,
+    /// Another work wants it, or it contains something that stays.
+    Occupied(String),
+}
+
+impl Keep {
+    /// Returns whether the object stays although nobody has asked for that, so that a user has to be
+    /// able to [find it](crate::kept).
+    pub const fn is_unasked(&self) -> bool {
+        !matches!(
+            self,
+            Self::NoCause | Self::Shared | Self::Orphaned | Self::Annotated(_)
+        )
+    }
+}
+
+impl fmt::Display for Keep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoCause => f.write_str("only its AppliedManifestWork was deleted"),
+            Self::Shared => f.write_str("another work has it, too"),
+            Self::Orphaned => f.write_str("the work's deleteOption orphans it"),
+            Self::Annotated(key) => write!(f, "it has the annotation {key}"),
+            Self::NoOrder => f.write_str("its work was deleted, and not by its set"),
+            Self::Adopted => f.write_str("muster did not create it"),
+            Self::Earlier => f.write_str("it was there before the failed revision"),
+            Self::HoldsData => f.write_str("it holds data, which no automatic step deletes"),
+            Self::NoConsent => f.write_str("it holds data, and nobody has agreed to delete that"),
+            Self::Denied => f.write_str("the executor may not delete it"),
+            Self::Occupied(what) => f.write_str(what),
+        }
+    }
+}
+
+/// Something that needs an object: a work that wants it, or what stays inside it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Occupant {
+    /// A clause that names it, such as `work a has ConfigMap shop/b`.
+    pub what: String,
+    /// Whether it is expected to leave in a moment, as the other works of a deleted set do.
+    pub is_leaving: bool,
+}
+
+/// What would go with an object: the objects inside it, and the claims that it owns.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Contents {
+    /// A line for each type, such as `secrets (2): a, b`.
+    pub lines: Vec<String>,
+    /// When the youngest of them was created.
+    pub newest: Option<Timestamp>,
+    /// Whether there may be more, which the agent may not see.
+    pub is_partial: bool,
+}
+
+impl Contents {
+    /// Returns whether an object with these contents is data.
+    pub fn make_data(&self, id: ObjectId<'_>, live: &Value) -> bool {
+        is_storage(id)
+            || deletes_its_claims(live)
+            || !self.lines.is_empty()
+            || self.is_partial && may_hold_data(id)
+    }
+
+    /// Returns the lines, and one for what may be missing.
+    pub fn describe(&self, id: ObjectId<'_>) -> Vec<String> {
+        let hidden = (self.is_partial && may_hold_data(id))
+            .then(|| "whatever the agent may not list".to_owned());
+        self.lines.iter().cloned().chain(hidden).collect()
+    }
+}
+
+/// What takes requests to find out. It is only asked for when an object is about to be deleted.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// Whether the work's executor lacks the right to delete the object.
+    pub is_denied: bool,
+    /// What needs it.
+    pub occupant: Option<Occupant>,
+    /// What would go with it.
+    pub contents: Contents,
+}
+
+/// Everything that a deletion depends on.
+#[derive(Debug, Clone, Copy)]
+pub struct Facts<'a> {
+    /// Why the object would be deleted.
+    pub cause: Option<Cause>,
+    /// The object.
+    pub id: ObjectId<'a>,
+    /// Its current state.
+    pub live: &'a Value,
+    /// Its UID in the record.
+    pub recorded_uid: &'a str,
+    /// The record.
+    pub owner: &'a Owner,
+    /// When the record was created.
+    pub recorded_at: Option<Timestamp>,
+    /// Whether the work's delete option orphans the object.
+    pub is_orphaned: bool,
+    /// Whether the work is protected.
+    pub policy: Policy<'a>,
+    /// The data that may be deleted.
+    pub consent: Option<&'a Consent>,
+}
+
+/// What happens to an object.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Removal {
+    /// It is not ours: drop it from the record.
+    Forget,
+    /// It stays. Write these owner references, if any, then drop it from the record.
+    Release(Keep, Option<Vec<OwnerReference>>),
+    /// It is terminating, or this is still inside it: decide again later.
+    Wait(Option<String>),
+    /// Delete it.
+    Delete(Cause),
+}
+
+/// An object that nothing about itself keeps. Only [`Candidate::decide`] can delete it.
+#[derive(Debug, Clone, Copy)]
+pub struct Candidate<'a> {
+    facts: &'a Facts<'a>,
+    cause: Cause,
+}
+
+/// The first half of a decision.
+#[derive(Debug)]
+pub enum Screening<'a> {
+    /// The object is not deleted now.
+    Spared(Removal),
+    /// That depends on its surroundings.
+    Open(Candidate<'a>),
+}
+
+/// Decides what an object itself can tell (`ocm`: `pkg/work/helper.DeleteAppliedResources`).
+///
+/// Differs from upstream, which deletes whatever a record alone owns, also if only the record was
+/// deleted.
+pub fn screen<'a>(facts: &'a Facts<'a>) -> Screening<'a> {
+    let references = references_of(facts.live);
+    let is_ours = facts.owner.owns(facts.live);
+    let Some(cause) = facts.cause else {
+        // The anchor stays, and shows the next record that the object is not a stranger's.
+        let others = references.iter().filter(|it| it.uid != facts.owner.uid);
+        let references = is_ours.then(|| others.cloned().collect());
+        return Screening::Spared(Removal::Release(Keep::NoCause, references));
+    };
+    let metadata = &facts.live["metadata"];
+    let is_of_a_work = !matches!(cause, Cause::Recreated | Cause::KeptDeleted);
+    let is_other_work = |it: &OwnerReference| is_record(it) && it.uid != facts.owner.uid;
+    // Without an anchor, the garbage collector takes an object that was replaced behind our back.
+    let is_replaced = metadata["uid"] != facts.recorded_uid && !references.iter().any(is_anchor);
+    let is_data = facts.policy.protects(facts.live) && may_hold_data(facts.id);
+    Screening::Spared(if is_of_a_work && !is_ours && !facts.is_orphaned {
+        Removal::Forget
+    } else if cause != Cause::Recreated && references.iter().any(is_other_work) {
+        facts.release(Keep::Shared)
+    } else if let Some(why) = protection(facts, cause) {
+        facts.release(why)
+    } else if is_replaced && !is_data {
+        Removal::Forget
+    } else if metadata["deletionTimestamp"].is_string() {
+        Removal::Wait(None)
+    } else {
+        return Screening::Open(Candidate { facts, cause });
+    })
+}
+
+impl Facts<'_> {
+    fn release(&self, why: Keep) -> Removal {
+        let disown = OwnerChange::Disown(self.owner.clone());
+        let references = disown.merge(&references_of(self.live));
+        Removal::Release(why, references.filter(|_| self.owner.owns(self.live)))
+    }
+}
+
+fn protection(facts: &Facts<'_>, cause: Cause) -> Option<Keep> {
+    if let Some(key) = keep_annotation(facts.live) {
+        return Some(Keep::Annotated(key));
+    }
+    let (id, live) = (facts.id, facts.live);
+    let origin = Origin::of(id, live, facts.recorded_at);
+    let is_adopted = origin == Origin::Adopted;
+    let is_foreign_data = is_adopted && (holds_data(id) || facts.policy.protects(live));
+    match (cause, (id.group, id.resource)) {
+        // A run is replaced by the next one, whoever has started it.
+        (Cause::KeptDeleted, _) | (Cause::Recreated, ("batch", "jobs") | ("", "pods")) => None,
+        // The retention policy of a StatefulSet may delete its claims.
+        (Cause::Recreated, kind) if holds_data(id) || kind == ("apps", "statefulsets") => {
+            Some(Keep::HoldsData)
+        }
+        (Cause::Recreated, _) => is_foreign_data.then_some(Keep::Adopted),
+        _ if facts.is_orphaned => Some(Keep::Orphaned),
+        _ if is_foreign_data => Some(Keep::Adopted),
+        (Cause::WorkLost, _) => Some(Keep::NoOrder),
+        (Cause::RolledBack, _) if is_adopted => Some(Keep::Adopted),
+        (Cause::RolledBack, _) if holds_data(id) => Some(Keep::HoldsData),
+        (Cause::RolledBack, _) if origin == Origin::TakenOver => Some(Keep::Earlier),
+        _ => None,
+    }
+}
+
+impl Candidate<'_> {
+    /// Returns whether the object is protected, so that all its contents count.
+    pub fn is_protected(&self) -> bool {
+        self.cause == Cause::KeptDeleted || self.facts.policy.protects(self.facts.live)
+    }
+
+    /// Decides whether the object is deleted.
+    pub fn decide(&self, findings: &Findings) -> Removal {
+        let Self { facts, cause } = *self;
+        let contents = &findings.contents;
+        let why = match &findings.occupant {
+            _ if findings.is_denied => Keep::Denied,
+            Some(occupant) if occupant.is_leaving => {
+                return Removal::Wait(Some(occupant.what.clone()));
+            }
+            Some(occupant) => Keep::Occupied(occupant.what.clone()),
+            None if !self.is_protected() || !contents.make_data(facts.id, facts.live) => {
+                return Removal::Delete(cause);
+            }
+            // What is in it is not the set's, so a yes to a change of the set does not reach it.
+            None if is_namespace(facts.id) && cause != Cause::KeptDeleted => {
+                let inside = contents.describe(facts.id).join("; ");
+                Keep::Occupied(format!("it contains {inside}"))
+            }
+            None => {
+                let newest = created_at(facts.live).max(contents.newest);
+                let consent = facts.consent.filter(|it| Some(it.scope) == cause.scope());
+                if consent.is_some_and(|it| it.covers(facts.live, newest)) {
+                    return Removal::Delete(cause);
+                }
+                Keep::NoConsent
+            }
+        };
+        facts.release(why)
+    }
+}
