@@ -47,6 +47,7 @@ pub use notifications::Notification;
 pub use pending_deletions::{ListPendingDeletions, PendingDeletions};
 pub use placement_resolver::PlacementResolver;
 pub use queries::Queries;
+pub use queries::kept::KeptRequests;
 pub use registration::{register_cluster, register_cluster_with};
 pub use router::ReplicaSets;
 pub use work_source::{WorkSource, WorkSourceState};

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use actix::Message;
 use jiff::Timestamp;
 use muster_api::ClusterName;
+use muster_api::constants::UNDONE_ANNOTATION;
 use muster_fleet::blueprint::ClusterValues;
 use muster_fleet::replicaset::{
-    ConfigError, Dependencies, PlacementFacts, Presence, SetConfig, WorkFacts, WorkKey,
+    ConfigError, Dependencies, PlacementFacts, Presence, SetConfig, SetConsent, WorkFacts, WorkKey,
 };
 use tokio::sync::watch;
 
@@ -24,6 +25,9 @@ pub(super) struct Compiled {
     /// Has no options if one is invalid.
     pub(super) config: SetConfig,
     pub(super) error: Option<ConfigError>,
+    pub(super) consent: Option<SetConsent>,
+    /// Whether `muster rollout undo` has written this generation.
+    pub(super) is_undone: bool,
 }
 
 impl Compiled {
@@ -41,15 +45,17 @@ impl Compiled {
                 checks_health,
             )
         };
-        match options.map_err(ConfigError::from).and_then(compile) {
-            Ok(config) => Self {
-                config,
-                error: None,
-            },
-            Err(error) => Self {
-                config: SetConfig::plain(Arc::clone(template)),
-                error: Some(error),
-            },
+        let (config, error) = match options.map_err(ConfigError::from).and_then(compile) {
+            Ok(config) => (config, None),
+            Err(error) => (SetConfig::plain(Arc::clone(template)), Some(error)),
+        };
+        let annotations = set.metadata.annotations.as_ref();
+        let undone = annotations.and_then(|all| all.get(UNDONE_ANNOTATION)?.parse().ok());
+        Self {
+            config,
+            error,
+            consent: SetConsent::read(&set.metadata),
+            is_undone: undone.is_some() && undone == set.metadata.generation,
         }
     }
 }

@@ -32,10 +32,11 @@ rules:
     resources: [placements, placementdecisions, managedclusters]
     verbs: [list, watch]
   # Revision history: actors/hub/src/aggregator/revisions.rs. Without it, rollouts work but
-  # cannot be undone. get is used when a revision already exists.
+  # cannot be undone. get is used when a revision already exists. watch: the requests of
+  # muster kept, actors/hub/src/queries/kept.rs.
   - apiGroups: [apps]
     resources: [controllerrevisions]
-    verbs: [get, list, create, patch, delete]
+    verbs: [get, list, watch, create, patch, delete]
   # The values in revisions and `secretRefs`: actors/hub/src/aggregator/secrets.rs. list, watch:
   # router/watches.rs, watch_secrets. Without it, a set with Secrets cannot be rolled back.
   - apiGroups: [""]

@@ -15,7 +15,7 @@ use clap::{Command, Subcommand};
 
 pub(super) use muster_ctl::commands::completion::complete;
 use muster_ctl::commands::{
-    apply, completion, delete, diff, explain, get, live, rollout, status, upgrade,
+    apply, completion, delete, diff, explain, get, kept, live, rollout, status, upgrade,
 };
 use muster_ctl::output;
 
@@ -76,6 +76,8 @@ pub(super) enum ClientCommand {
     Diff(Box<diff::DiffCommand>),
     /// Delete a ManifestWorkReplicaSet, and its objects on the clusters.
     Delete(delete::DeleteArgs),
+    /// List the data that sets have left on their clusters; exit code 3 if a cluster is missing.
+    Kept(Box<kept::KeptArgs>),
     /// Follow and steer the rollout of a ManifestWorkReplicaSet.
     #[command(subcommand)]
     Rollout(rollout::RolloutCommand),
@@ -155,6 +157,7 @@ impl ClientCommand {
             Self::Kubeconfig { works, config } => kubeconfig::print(&config.sources(), works),
             Self::Apply(args) => args.run(),
             Self::Delete(args) => args.run(),
+            Self::Kept(args) => args.run(),
             Self::Diff(command) => command.run(),
             Self::Rollout(command) => command.run(),
             Self::Explain(command) => command.run(),

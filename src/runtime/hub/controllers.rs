@@ -7,8 +7,8 @@ use std::time::Duration;
 use actix::Addr;
 use kube::Client;
 use muster_hub::{
-    Departures, FinishedWorks, HubDeps, HubSettings, PlacementResolver, Queries, ReplicaSets,
-    Teams, WorkSource,
+    Departures, FinishedWorks, HubDeps, HubSettings, KeptRequests, PlacementResolver, Queries,
+    ReplicaSets, Teams, WorkSource,
 };
 use muster_membership::{Registrar, RegistrarDeps};
 use muster_runtime::events::{Recorder, Reporter};
@@ -122,6 +122,7 @@ impl Plan {
         Controllers {
             registrar: registrar.map(Registrar::start),
             queries: serves_queries.then(|| Queries::start(deps.clone())),
+            kept: KeptRequests::start(deps.clone()),
             resolver,
             sets,
             finished,
@@ -136,6 +137,7 @@ impl Plan {
 pub(super) struct Controllers {
     registrar: Option<Addr<Registrar>>,
     queries: Option<Addr<Queries>>,
+    kept: Addr<KeptRequests>,
     resolver: Option<Addr<PlacementResolver>>,
     sets: Addr<ReplicaSets>,
     finished: Addr<FinishedWorks>,
@@ -149,6 +151,7 @@ impl Controllers {
         if let Some(queries) = &self.queries {
             stop(queries, limit).await;
         }
+        stop(&self.kept, limit).await;
         if let Some(source) = &self.source {
             stop(source, limit).await;
         }

@@ -59,7 +59,7 @@ fn set(value: &str) -> Value {
     json!({
         "apiVersion": "work.open-cluster-management.io/v1alpha1", "kind": "ManifestWorkReplicaSet",
         "metadata": {"namespace": "default", "name": "web"},
-        "spec": {"placementRefs": [{"name": "all"}], "manifestWorkTemplate": {
+        "spec": {"placementRefs": [{"name": "all"}], "protectData": true, "manifestWorkTemplate": {
             "workload": {"manifests": [map]},
             "manifestConfigs": [{
                 "resourceIdentifier": {"group": "", "resource": "configmaps", "name": "web",
@@ -119,7 +119,7 @@ impl Site {
             {"apiGroups": [""], "resources": ["configmaps"],
                 "verbs": ["get", "list", "watch", "create", "update", "patch", "delete"]},
             {"apiGroups": [""], "resources": ["persistentvolumeclaims"],
-                "verbs": ["get", "list", "watch", "create", "update", "patch", "delete"]},
+                "verbs": ["get", "watch", "create", "update", "patch", "delete"]},
             {"apiGroups": ["rbac.authorization.k8s.io"], "resources": ["roles"],
                 "verbs": ["get", "create", "update", "patch", "delete"]}]});
         let role = format!("{ROLES}/clusterroles/muster-agent-works");

@@ -12,9 +12,9 @@ use muster_api::replicaset::CascadeDeletionPolicy;
 use muster_api::set_options::OnFailure;
 use muster_fleet::blueprint::{Blueprint, template_id};
 use muster_fleet::replicaset::{
-    Course, DEFAULT_HISTORY_LIMIT, DesiredHistory, Failure, Outcome, RemovalCause, RevisionWrite,
-    WorkAction, WorkKey, history_limit, last_good, owner_label, plan_revisions, revision_name,
-    unused_parts, used_secrets,
+    Course, DEFAULT_HISTORY_LIMIT, DesiredHistory, Failure, Outcome, RemovalCause, RemovalOrder,
+    RevisionWrite, WorkAction, WorkKey, history_limit, last_good, owner_label, plan_revisions,
+    revision_name, unused_parts, used_secrets,
 };
 use muster_inspect::events::reasons;
 use muster_work::event_draft::EventDraft;
@@ -164,17 +164,21 @@ impl ReplicaSetAggregator {
         let Some(blueprint) = &self.renderer else {
             return;
         };
+        let (key, compiled) = (action.key().clone(), self.compiled.as_deref());
+        let consent = compiled.and_then(|it| it.consent.as_ref());
+        let goes_back = matches!(self.set.course(), Course::Back { .. })
+            || compiled.is_some_and(|it| it.is_undone);
         let template = WorkTemplate {
             values: self.values.borrow().get(&action.key().cluster).cloned(),
             blueprint: Arc::clone(blueprint),
-            goes_back: matches!(self.set.course(), Course::Back { .. }),
+            goes_back,
+            consent: consent.and_then(|it| it.to_prune(&key.cluster)),
             part: match action {
                 WorkAction::Part { part, .. } => *part,
                 _ => 0,
             },
         };
         let request = WorkRequest::new(action, &self.set, template);
-        let key = action.key().clone();
         let kind = match request {
             WorkRequest::Create { .. } => "create",
             WorkRequest::Patch(_) => "patch",
@@ -185,6 +189,14 @@ impl ReplicaSetAggregator {
             // The only other write that can end in a deletion is that of a surplus part.
             _ => RemovalCause::PartRemoved,
         };
+        let order = RemovalOrder {
+            cause,
+            goes_back,
+            consent,
+        };
+        let may_delete = matches!(action, WorkAction::Delete { .. } | WorkAction::Part { .. });
+        let work = self.set.work(&key).filter(|_| may_delete);
+        let order = work.and_then(|it| order.patch(&key.cluster, &it.labels, Timestamp::now()));
         self.in_flight.insert(key.clone());
         debug!(
             replica_set = %self.id, cluster = key.cluster.as_str(), work = key.name.as_str(), kind,
@@ -192,10 +204,13 @@ impl ReplicaSetAggregator {
         );
         let owner = owner_label(&self.id.namespace, &self.id.name);
         let client = self.deps.client.clone();
-        let task = self
-            .deps
-            .io
-            .run(work_requests::send(client, key.clone(), owner, request));
+        let task = self.deps.io.run(work_requests::send(
+            client,
+            key.clone(),
+            owner,
+            request,
+            order,
+        ));
         let outcome = async move { task.await.unwrap_or_else(|error| Err(error.into())) };
         ctx.spawn(outcome.into_actor(self).map(move |result, actor, ctx| {
             if matches!(result, Ok(WriteOutcome::DeleteAccepted { .. })) {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use kube::Api;
-use kube::api::{DeleteParams, PostParams, Request};
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Request};
 use kube::core::Resource;
 use muster_api::constants as names;
 use muster_api::work::{ManifestWork, RawManifestWork};
@@ -113,7 +113,12 @@ impl WorkPatch {
                 None => {
                     // These must not outlive the spec that they describe. Only what exists can be
                     // removed.
-                    for key in [names::RENDERED_ANNOTATION, names::ROLLBACK_ANNOTATION] {
+                    for key in [
+                        names::RENDERED_ANNOTATION,
+                        names::ROLLBACK_ANNOTATION,
+                        names::CONSENT_ANNOTATION,
+                        names::REMOVAL_ANNOTATION,
+                    ] {
                         let path = metadata_path("annotations", key);
                         operations.push(json!({"op": "add", "path": path, "value": ""}));
                         operations.push(json!({"op": "remove", "path": path}));
@@ -201,12 +206,13 @@ fn encode_work(
     serde_json::to_vec(&body)
 }
 
-/// Encodes and sends one write. Runs on a worker.
+/// Encodes and sends one write. If that deletes the work, it gets the `order` first. Runs on a worker.
 pub(super) async fn send(
     client: kube::Client,
     key: WorkKey,
     owner: String,
     request: WorkRequest,
+    order: Option<serde_json::Value>,
 ) -> Result<WriteOutcome, WriteError> {
     let url = ManifestWork::url_path(&(), Some(&key.cluster));
     match request {
@@ -237,7 +243,7 @@ pub(super) async fn send(
             let template = changes.template.as_ref();
             let rendered = template.map(|it| it.render(&key.cluster, status.as_ref()));
             let rendered = match rendered.transpose()? {
-                Some(None) => return delete(client, &key).await,
+                Some(None) => return delete(client, &key, order).await,
                 rendered => rendered.flatten(),
             };
             let path = format!("{url}/{}", key.name);
@@ -252,13 +258,24 @@ pub(super) async fn send(
                 Err(error) => Err(error.into()),
             }
         }
-        WorkRequest::Delete => delete(client, &key).await,
+        WorkRequest::Delete => delete(client, &key, order).await,
     }
 }
 
-async fn delete(client: kube::Client, key: &WorkKey) -> Result<WriteOutcome, WriteError> {
+async fn delete(
+    client: kube::Client,
+    key: &WorkKey,
+    order: Option<serde_json::Value>,
+) -> Result<WriteOutcome, WriteError> {
     let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
-    match works.delete(&key.name, &DeleteParams::default()).await {
+    let deleted = async {
+        if let Some(order) = order {
+            let (params, patch) = (PatchParams::default(), Patch::Merge(order));
+            works.patch_metadata(&key.name, &params, &patch).await?;
+        }
+        works.delete(&key.name, &DeleteParams::default()).await
+    };
+    match deleted.await {
         Ok(answer) => Ok(WriteOutcome::DeleteAccepted {
             is_gone: answer.is_right(),
         }),

@@ -8,6 +8,7 @@ use muster_api::constants as names;
 use muster_api::work::ManifestWorkStatus;
 use muster_fleet::blueprint::{Blueprint, ClusterValues, Patcher, RenderError};
 use muster_fleet::replicaset::Departing;
+use muster_work::consent::Consent;
 use serde_json::value::RawValue;
 
 const PATCHER: Patcher = |object, patch| Ok(muster_apiserver::patch_object(object, patch)?);
@@ -17,8 +18,10 @@ const PATCHER: Patcher = |object, patch| Ok(muster_apiserver::patch_object(objec
 pub(super) struct WorkTemplate {
     pub(super) blueprint: Arc<Blueprint>,
     pub(super) values: Option<Arc<ClusterValues>>,
-    /// Whether the blueprint is that of an automatic rollback.
+    /// Whether the blueprint is that of a rollback.
     pub(super) goes_back: bool,
+    /// The data that may leave the work.
+    pub(super) consent: Option<Consent>,
     /// The position of the work in a large set.
     pub(super) part: usize,
 }
@@ -72,6 +75,8 @@ impl WorkTemplate {
         annotations.extend(stamp.map(|stamp| (names::RENDERED_ANNOTATION, stamp.to_string())));
         if self.goes_back {
             annotations.insert(names::ROLLBACK_ANNOTATION, "true".to_owned());
+        } else if let Some(consent) = &self.consent {
+            annotations.insert(names::CONSENT_ANNOTATION, consent.to_string());
         }
         Ok(Some(Rendered {
             spec,

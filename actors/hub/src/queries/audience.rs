@@ -30,10 +30,68 @@ use crate::Teams;
 pub(super) type Reach = Result<Option<Value>, Answer>;
 
 /// What a namespace opens to its users.
-struct Team {
+pub(super) struct Team {
     membership: Membership,
     bindings: Bindings,
-    executor: Option<Value>,
+    pub(super) executor: Option<Value>,
+}
+
+impl Team {
+    /// Reads the limits of a namespace, with its bindings if it has a `strictness` for them.
+    async fn read(
+        client: &Client,
+        namespace: &str,
+        strictness: Option<bool>,
+    ) -> kube::Result<Self> {
+        let own = ListParams::default().fields(&format!("metadata.name={namespace}"));
+        let own = all::<Namespace>(client, &own).await?;
+        let label = own.first().and_then(|it| it.labels().get(EXECUTOR_LABEL));
+        let (mut sets, mut bindings) = (Vec::new(), Vec::new());
+        if strictness.is_some() {
+            sets = all::<ManagedClusterSet>(client, &ListParams::default()).await?;
+            bindings = all::<ManagedClusterSetBinding>(client, &ListParams::default()).await?;
+        }
+        let bindings = bindings
+            .into_iter()
+            .map(|it| (it.namespace().unwrap_or_default(), it.spec.cluster_set));
+        Ok(Self {
+            membership: Membership::new(&sets),
+            bindings: Bindings::new(bindings, strictness.unwrap_or_default()),
+            executor: label.map(|it| executor(it)),
+        })
+    }
+
+    /// Reads the limits that this hub puts on the sets of a namespace.
+    pub(super) async fn of_sets(
+        client: &Client,
+        namespace: &str,
+        teams: Teams,
+    ) -> kube::Result<Self> {
+        Self::read(client, namespace, teams.bindings.then_some(teams.is_strict)).await
+    }
+
+    /// Returns whether the namespace may use a cluster with these labels.
+    pub(super) fn is_open(&self, namespace: &str, labels: &BTreeMap<String, String>) -> bool {
+        (self.bindings).allows(namespace, &self.membership.sets_of(labels))
+    }
+}
+
+/// A kind that is not served has no objects.
+async fn all<K>(client: &Client, params: &ListParams) -> kube::Result<Vec<K>>
+where
+    K: kube::Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
+{
+    let mut all = Vec::new();
+    match list_each(&Api::all(client.clone()), params, |it| all.push(it)).await {
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(all),
+        listed => listed.map(|()| all),
+    }
+}
+
+/// A user whose rights end at a namespace.
+struct Member {
+    team: Team,
+    /// Whether the user may ask all its clusters.
     has_all: bool,
 }
 
@@ -107,22 +165,20 @@ impl Asker<'_> {
         &self,
         name: &str,
         candidate: Option<Candidate>,
-        team: Option<&Team>,
+        team: Option<&Member>,
     ) -> kube::Result<Option<Reach>> {
         let mut executor = None;
-        if let Some(team) = team
+        if let Some(Member { team, has_all }) = team
             && !self.may("", name).await?
         {
-            let sets = candidate
-                .as_ref()
-                .map(|it| team.membership.sets_of(&it.labels));
-            let is_open = sets.is_some_and(|sets| team.bindings.allows(self.namespace, &sets));
+            let labels = candidate.as_ref().map(|it| &it.labels);
+            let is_open = labels.is_some_and(|it| team.is_open(self.namespace, it));
             if !is_open {
                 let why = format!("it is not open to namespace {}", self.namespace);
                 let is_named = matches!(self.spec.clusters, Clusters::Names(_));
                 return Ok(is_named.then(|| Err(Answer::empty(State::Refused, why))));
             }
-            if !team.has_all && !self.may(self.namespace, name).await? {
+            if !has_all && !self.may(self.namespace, name).await? {
                 let user = self.spec.user.username.as_deref().unwrap_or_default();
                 let why = format!("user {user:?} cannot get managedclusters/{}", self.right());
                 return Ok(Some(Err(Answer::empty(State::Refused, why))));
@@ -153,37 +209,12 @@ impl Asker<'_> {
         Ok(review.status.is_some_and(|it| it.allowed))
     }
 
-    async fn team(&self) -> kube::Result<Team> {
-        let own = ListParams::default().fields(&format!("metadata.name={}", self.namespace));
-        let own = self.all::<Namespace>(&own).await?;
-        let label = own.first().and_then(|it| it.labels().get(EXECUTOR_LABEL));
-        let sets = self
-            .all::<ManagedClusterSet>(&ListParams::default())
-            .await?;
-        let bindings = self
-            .all::<ManagedClusterSetBinding>(&ListParams::default())
-            .await?;
-        let bindings = bindings
-            .into_iter()
-            .map(|it| (it.namespace().unwrap_or_default(), it.spec.cluster_set));
-        Ok(Team {
-            membership: Membership::new(&sets),
-            // Where OCM resolves placements, a namespace has no cluster without a binding.
-            bindings: Bindings::new(bindings, self.teams.is_strict || !self.teams.bindings),
-            executor: label.map(|it| executor(it)),
+    async fn team(&self) -> kube::Result<Member> {
+        // Where OCM resolves placements, a namespace has no cluster without a binding.
+        let is_strict = self.teams.is_strict || !self.teams.bindings;
+        Ok(Member {
+            team: Team::read(self.client, self.namespace, Some(is_strict)).await?,
             has_all: self.may(self.namespace, "").await?,
         })
-    }
-
-    /// A kind that is not served has no objects.
-    async fn all<K>(&self, params: &ListParams) -> kube::Result<Vec<K>>
-    where
-        K: kube::Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
-    {
-        let mut all = Vec::new();
-        match list_each(&Api::all(self.client.clone()), params, |it| all.push(it)).await {
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(all),
-            listed => listed.map(|()| all),
-        }
     }
 }

@@ -36,15 +36,21 @@ fn name(id: &str) -> String {
     format!("muster-query-{id}")
 }
 
+/// Returns a carrier. Its label hides it from the readers of works.
+pub(super) fn work(name: &str, id: &str, spec: &Value) -> DynamicObject {
+    let resource = ApiResource::erase::<ManifestWork>(&());
+    let mut work = DynamicObject::new(name, &resource).data(json!({"spec": spec}));
+    work.labels_mut().insert(LABEL.to_owned(), id.to_owned());
+    work
+}
+
 pub(super) async fn create(
     client: Client,
     id: &str,
     cluster: &str,
     spec: &Value,
 ) -> kube::Result<()> {
-    let resource = ApiResource::erase::<ManifestWork>(&());
-    let mut work = DynamicObject::new(&name(id), &resource).data(json!({"spec": spec}));
-    work.labels_mut().insert(LABEL.to_owned(), id.to_owned());
+    let work = work(&name(id), id, spec);
     let api = api(client, Some(cluster));
     api.create(&PostParams::default(), &work).await.map(drop)
 }

@@ -5,6 +5,7 @@
 
 mod audience;
 mod carriers;
+pub(super) mod kept;
 mod session;
 
 use std::collections::{HashMap, HashSet};

@@ -1,13 +1,23 @@
-//! Asks before a command deletes data.
+//! Lists the data that a command would delete, and turns a yes into a consent.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
-use super::diff::{self, Plan};
+use jiff::Timestamp;
+use muster_api::set::ManifestWorkReplicaSet;
+use muster_fleet::application::Objects;
+use muster_fleet::replicaset::{Change, Listed, SetConfig, SetConsent};
+use muster_work::preview::Preview;
+
+use super::diff::{self, Plan, Report};
 use super::interrupt::interruptible;
 use super::set::Target;
 use crate::error::CommandError;
+use crate::output::print_line;
 use crate::print;
+
+pub(super) const CANCELLED: &str = "cancelled; nothing was changed";
 
 /// The terminal of the user. Standard input may carry the manifests.
 pub(super) struct Terminal(File);
@@ -22,35 +32,15 @@ impl Terminal {
         opened.ok().map(Self)
     }
 
-    /// Fails if the plan deletes data, and the user does not agree.
-    pub(super) async fn confirm(
-        self,
-        target: &Target,
-        plan: Result<Plan, CommandError>,
-    ) -> Result<(), CommandError> {
-        let question = match plan {
-            // A team may not read the works of its clusters.
-            Err(error) if error.is_forbidden() => {
-                format!(
-                    "{}\n\nIt is unknown whether this deletes data. Go on? [y/N] ",
-                    print::escaped(error)
-                )
-            }
-            plan => match diff::deleted_data(target, &plan?).await? {
-                Some(report) => format!("{}\n\nDelete this data? [y/N] ", print::escaped(report)),
-                None => return Ok(()),
-            },
-        };
+    /// Asks whether the listed data may be deleted.
+    pub(super) async fn agrees(self, listed: &str) -> Result<bool, CommandError> {
+        let question = format!("{}\n\nDelete this data? [y/N] ", print::escaped(listed));
         let (sender, answer) = tokio::sync::oneshot::channel();
         // The runtime would wait for a blocking task after Ctrl-C.
         std::thread::spawn(move || sender.send(self.ask(&question)));
         let answer = interruptible(async { Ok(answer.await) }).await?;
         let answer = answer.ok().and_then(Result::ok).unwrap_or_default();
-        if ["y", "yes"].contains(&&*answer.trim().to_lowercase()) {
-            Ok(())
-        } else {
-            Err(target.refused("cancelled; nothing was changed"))
-        }
+        Ok(["y", "yes"].contains(&&*answer.trim().to_lowercase()))
     }
 
     fn ask(mut self, question: &str) -> io::Result<String> {
@@ -59,4 +49,134 @@ impl Terminal {
         BufReader::new(self.0).read_line(&mut answer)?;
         Ok(answer)
     }
+}
+
+/// Prints what `--yes` agrees to. A yes covers only what was listed, so this must not fail.
+pub(super) fn announce(listed: &str) -> Result<(), CommandError> {
+    let printed = print_line(format_args!("deleting this data:\n{listed}"));
+    printed.map_err(|error| CommandError::Refused(format!("{error}; nothing was changed")))
+}
+
+/// A command that is about to change or delete a set.
+pub(super) struct Question<'a> {
+    pub(super) target: &'a Target,
+    pub(super) old: &'a ManifestWorkReplicaSet,
+    /// `None` for a deletion.
+    pub(super) new: Option<&'a Objects>,
+    /// Whether the command has `--yes`.
+    pub(super) yes: bool,
+    /// The generation that the set has after the command's write.
+    pub(super) generation: i64,
+}
+
+impl Question<'_> {
+    /// Returns the annotation with the consent, if data would go and the user agrees. Fails after a
+    /// no on the terminal. Where nobody can be asked, it names the data that stays.
+    pub(super) async fn consent(&self) -> Result<Option<String>, CommandError> {
+        let (target, terminal) = (self.target, Terminal::open(self.yes));
+        let config = SetConfig::of(self.new.map_or(self.old, |it| &it.set));
+        let protects_data = config.ok().and_then(|it| it.protects_data);
+        if terminal.is_none() && protects_data == Some(false) {
+            return Ok(None);
+        }
+        let time = Timestamp::now();
+        let plan = match Box::pin(Plan::of_change(target, self.old, self.new)).await {
+            Err(error) if terminal.is_none() || protects_data == Some(true) => {
+                print::note(format_args!("no consent to delete data is given: {error}"));
+                return Ok(None);
+            }
+            plan => plan?,
+        };
+        let is_protected = plan.is_protected;
+        if terminal.is_none() && !is_protected {
+            return Ok(None);
+        }
+        let previews = diff::removals(target, &plan).await?;
+        let listed = report(&previews, |it, name| it.data.contains_key(name));
+        let mut consent = None;
+        if let Some(listed) = &listed {
+            match (
+                SetConsent::annotation(self.generation, time, self.listed(&plan, &previews)),
+                terminal,
+            ) {
+                (Err(limit), _) if is_protected => {
+                    print::note(format_args!("no data is deleted: {limit}"))
+                }
+                (annotation, Some(terminal)) => {
+                    if !terminal.agrees(listed).await? {
+                        return Err(self.target.refused(CANCELLED));
+                    }
+                    consent = annotation.ok();
+                }
+                (annotation, None) if self.yes => {
+                    announce(listed)?;
+                    consent = annotation.ok();
+                }
+                (_, None) => {}
+            }
+        }
+        if is_protected {
+            self.name_kept(previews, consent.is_some());
+        }
+        Ok(consent)
+    }
+
+    fn listed(
+        &self,
+        plan: &Plan,
+        previews: &BTreeMap<String, Preview>,
+    ) -> BTreeMap<String, Listed> {
+        let with_data = previews.iter().filter(|it| !it.1.data.is_empty());
+        let listed = with_data.map(|(cluster, preview)| {
+            let change = match plan.leaves(cluster) {
+                _ if self.new.is_none() => Change::Deletion,
+                true => Change::Deselection,
+                false => Change::Pruning,
+            };
+            let objects = preview.data.values().cloned().collect();
+            (cluster.clone(), Listed { change, objects })
+        });
+        listed.collect()
+    }
+
+    fn name_kept(&self, mut previews: BTreeMap<String, Preview>, has_consent: bool) {
+        if !has_consent {
+            let lost =
+                |it: &Preview, name: &str| it.ignores_protection && it.data.contains_key(name);
+            if let Some(lost) = report(&previews, lost) {
+                print::note(format_args!(
+                    "these agents do not know protectData:\n{lost}"
+                ));
+            }
+            for preview in previews.values_mut().filter(|it| !it.ignores_protection) {
+                preview.keep_data();
+            }
+        }
+        if let Some(kept) = report(&previews, |it, name| it.kept.contains(name)) {
+            let Target { access, name } = self.target;
+            print::note(format_args!(
+                "keeping these objects:\n{kept}\nto delete them: muster kept delete {name} -n {}",
+                access.namespace
+            ));
+        }
+    }
+}
+
+/// Describes some of the objects of each preview, if there are any.
+fn report(
+    previews: &BTreeMap<String, Preview>,
+    includes: impl Fn(&Preview, &str) -> bool,
+) -> Option<String> {
+    let narrowed = previews.iter().filter_map(|(cluster, preview)| {
+        let mut changes = preview.changes.clone();
+        changes.retain(|name, _| includes(preview, name));
+        let narrowed = Preview {
+            changes,
+            estimated: preview.estimated.clone(),
+            ..Preview::default()
+        };
+        (!narrowed.changes.is_empty()).then(|| (cluster.clone(), narrowed))
+    });
+    let narrowed: BTreeMap<_, _> = narrowed.collect();
+    (!narrowed.is_empty()).then(|| Report::new(narrowed).to_string())
 }

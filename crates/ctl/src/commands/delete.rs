@@ -8,14 +8,14 @@ use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream};
 use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
-use muster_api::constants::PAUSED_ANNOTATION;
+use muster_api::constants::{CONSENT_ANNOTATION, PAUSED_ANNOTATION};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_fleet::replicaset::Progress;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use super::confirm::Terminal;
+use super::confirm::Question;
 use super::diff::{self, Plan};
 use super::interrupt::interruptible;
 use super::set::{CONCURRENT_WRITES, SetArgs, Target};
@@ -37,7 +37,7 @@ pub struct DeleteArgs {
     /// Show what would be deleted in which cluster, and delete nothing.
     #[arg(long, conflicts_with = "orphan")]
     dry_run: bool,
-    /// Do not ask before deleting data.
+    /// Delete its data too, without asking. Otherwise a script keeps it.
     #[arg(short, long)]
     yes: bool,
     /// Wait until its works are gone.
@@ -61,12 +61,35 @@ impl DeleteArgs {
             if self.dry_run {
                 return diff::show(&target, &Plan::of_deletion(&target).await?, None).await;
             }
-            if let Some(terminal) = Terminal::open(self.yes || self.orphan) {
-                let plan = Plan::of_deletion(&target).await;
-                terminal.confirm(&target, plan).await?;
+            if !self.orphan && set.metadata.deletion_timestamp.is_none() {
+                Box::pin(self.ask(&target, &set)).await?;
             }
             interruptible(self.delete(&target, &set)).await
         })))
+    }
+
+    /// Gives the set the consent to delete its data, or takes an earlier one away.
+    async fn ask(&self, target: &Target, set: &ManifestWorkReplicaSet) -> Result<(), CommandError> {
+        let question = Question {
+            target,
+            old: set,
+            new: None,
+            yes: self.yes,
+            generation: set.metadata.generation.unwrap_or_default(),
+        };
+        let consent = question.consent().await?;
+        if consent.as_ref() == set.annotations().get(CONSENT_ANNOTATION) {
+            return Ok(());
+        }
+        let metadata = json!({"uid": set.uid(), "annotations": {CONSENT_ANNOTATION: consent}});
+        let (params, patch) = (
+            PatchParams::default(),
+            Patch::Merge(json!({"metadata": metadata})),
+        );
+        let patched = target.sets().patch(&target.name, &params, &patch).await;
+        patched
+            .map(drop)
+            .map_err(|source| target.failed("change", source))
     }
 
     async fn delete(

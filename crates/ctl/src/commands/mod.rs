@@ -8,6 +8,7 @@ pub mod diff;
 pub mod explain;
 pub mod get;
 mod interrupt;
+pub mod kept;
 pub mod live;
 mod pagination;
 mod proposal;

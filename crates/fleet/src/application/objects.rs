@@ -4,7 +4,8 @@ use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use muster_api::constants::{
-    MANAGED_CLUSTER_TAINT_UNAVAILABLE, MANAGED_CLUSTER_TAINT_UNREACHABLE, PART_OF_LABEL,
+    CONSENT_ANNOTATION, MANAGED_CLUSTER_TAINT_UNAVAILABLE, MANAGED_CLUSTER_TAINT_UNREACHABLE,
+    PART_OF_LABEL, UNDONE_ANNOTATION,
 };
 use muster_api::placement::Placement;
 use muster_api::replicaset::{CascadeDeletionPolicy, LocalPlacementReference};
@@ -68,6 +69,10 @@ impl Objects {
         changes: &Changes,
     ) -> Result<Self, ApplicationError> {
         let earlier_namespace = target_namespace(&set).map(str::to_owned);
+        // These are about the change before this one.
+        for key in [CONSENT_ANNOTATION, UNDONE_ANNOTATION] {
+            set.annotations_mut().remove(key);
+        }
         let mut options = std::mem::take(&mut set.spec.options)
             .with_annotations(set.metadata.annotations.as_ref())?;
         for field in fields(&options).keys() {

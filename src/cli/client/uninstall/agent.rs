@@ -10,6 +10,7 @@ use muster_api::work::AppliedManifestResourceMeta;
 use muster_ctl::error::CommandError;
 use muster_ctl::output::print_line;
 use muster_work::apply::runs;
+use muster_work::kept::KEPT_KEY;
 use muster_work::ownership::{Owner, OwnerChange};
 use serde::Deserialize;
 use serde_json::json;
@@ -27,7 +28,9 @@ fn agent_of(record: &DynamicObject) -> &str {
 
 pub(super) async fn uninstall(remover: &Remover, id: Option<&str>) -> Result {
     let installation = Installation::find(remover, "agent").await?;
-    let records = remover.list(RECORDS, "", "").await?;
+    // The entries of `muster kept` belong to no agent.
+    let of_works = format!("!{KEPT_KEY}");
+    let records = remover.list(RECORDS, "", &of_works).await?;
     let mut others: BTreeSet<_> = records.iter().map(agent_of).collect();
     if id.is_none() && others.len() > 1 {
         return Err(CommandError::usage(format_args!(
@@ -36,7 +39,7 @@ pub(super) async fn uninstall(remover: &Remover, id: Option<&str>) -> Result {
     }
     others.retain(|it| id.is_some_and(|id| id != *it));
     let own = async || {
-        let mut all = remover.list(RECORDS, "", "").await?;
+        let mut all = remover.list(RECORDS, "", &of_works).await?;
         all.retain(|it| !others.contains(agent_of(it)));
         Result::Ok(all)
     };

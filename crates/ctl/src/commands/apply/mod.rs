@@ -6,15 +6,18 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use kube::ResourceExt;
+use muster_api::constants::CONSENT_ANNOTATION;
 use muster_api::set::SetOptions;
 use muster_yaml::documents::Document;
 use serde_json::json;
 
+use super::confirm::Question;
 use super::diff::{self, Plan};
 use super::interrupt::interruptible;
 use super::proposal::{FileArgs, Proposal, SetFlags};
+use super::rollout;
 use super::set::{SetArgs, Target};
-use super::{confirm, rollout};
 use crate::error::{CommandError, finish};
 use crate::output::{Format, print_line, print_objects};
 use crate::value_parsers::duration;
@@ -43,7 +46,7 @@ pub struct ApplyArgs {
     /// With -o, print muster's fields as annotations, for a hub that has OCM's CRDs.
     #[arg(long, requires = "output")]
     as_annotations: bool,
-    /// Do not ask before deleting data.
+    /// Delete the data that leaves the set, without asking. Otherwise a script keeps it.
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -89,16 +92,22 @@ impl ApplyArgs {
     async fn apply(self, documents: Vec<Document>) -> Result<(), CommandError> {
         let target = Target::open(&self.set).await?;
         let mut proposal = Proposal::read(&target, documents, &self.flags).await?;
-        write::check(&target, &mut proposal).await?;
+        let generation = write::check(&target, &mut proposal).await?;
         if self.dry_run {
             let plan = Plan::read(&target, &proposal.objects, &[]).await?;
             return diff::show(&target, &plan, self.timeout).await;
         }
-        if proposal.existing.is_some()
-            && let Some(terminal) = confirm::Terminal::open(self.yes)
-        {
-            let plan = Plan::read(&target, &proposal.objects, &[]).await;
-            terminal.confirm(&target, plan).await?;
+        if let Some(old) = &proposal.existing {
+            let question = Question {
+                target: &target,
+                old,
+                new: Some(&proposal.objects),
+                yes: self.yes,
+                generation,
+            };
+            let consent = Box::pin(question.consent()).await?;
+            let annotations = proposal.objects.set.annotations_mut();
+            annotations.extend(consent.map(|it| (CONSENT_ANNOTATION.to_owned(), it)));
         }
         let verb = interruptible(write::write(&target, &proposal)).await?;
         let (size, works) = (proposal.size, proposal.objects.parts.len() + 1);

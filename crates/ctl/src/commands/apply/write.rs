@@ -5,6 +5,7 @@ use std::time::Duration;
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Resource, ResourceExt};
+use muster_api::constants::{CONSENT_ANNOTATION, UNDONE_ANNOTATION};
 use muster_api::placement::{Placement, PlacementStatus};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::application::CANARY;
@@ -37,10 +38,11 @@ fn patch(dry_run: bool) -> PatchParams {
 }
 
 /// Has the hub validate the set without storing it. Options that its CRD prunes become annotations.
+/// Returns the generation that it would get.
 pub(in crate::commands) async fn check(
     target: &Target,
     proposal: &mut Proposal,
-) -> Result<(), CommandError> {
+) -> Result<i64, CommandError> {
     let existing = proposal.existing.as_ref();
     if existing.is_some_and(|it| it.metadata.deletion_timestamp.is_some()) {
         return Err(target.refused("it is being deleted; apply again once it is gone"));
@@ -52,9 +54,14 @@ pub(in crate::commands) async fn check(
             return Err(target.access.missing(&format!("placement {name}")).await);
         }
     }
-    let stored = write_set(target, proposal, true).await?;
+    let mut stored = write_set(target, proposal, true).await?;
+    let before = proposal.objects.set.spec.clone();
     let annotated = proposal.objects.annotate(&stored.spec.options);
-    annotated.map_err(CommandError::usage)
+    annotated.map_err(CommandError::usage)?;
+    if proposal.objects.set.spec.manifest_work_template != before.manifest_work_template {
+        stored = write_set(target, proposal, true).await?;
+    }
+    Ok(stored.metadata.generation.unwrap_or_default())
 }
 
 /// Returns what has happened to the set, in kubectl's words.
@@ -83,12 +90,18 @@ pub(in crate::commands) async fn write(
     };
     proposal.delete_earlier_secrets(target).await?;
     is_changed |= set.metadata.generation != old.metadata.generation
-        || objects.set.annotations() != old.annotations();
+        || !lasting(&objects.set).eq(lasting(old));
     Ok(if is_changed {
         "configured"
     } else {
         "unchanged"
     })
+}
+
+/// Returns the annotations of a set, except those that are about its last change.
+fn lasting(set: &ManifestWorkReplicaSet) -> impl Iterator<Item = (&String, &String)> {
+    let all = set.annotations().iter();
+    all.filter(|(key, _)| ![CONSENT_ANNOTATION, UNDONE_ANNOTATION].contains(&key.as_str()))
 }
 
 /// The name of a part stands for its content, so one that exists is right.

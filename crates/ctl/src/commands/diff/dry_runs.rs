@@ -74,13 +74,14 @@ pub(super) async fn preview(
         failures: BTreeMap::new(),
     };
     let may_lose_data = |sides: &Sides| {
-        let removals = Preview::estimate(&sides.contents().gone, &Manifests::default(), None);
-        sides.error.is_none() && removals.deleted_data().next().is_some()
+        let gone = sides.contents().gone;
+        let leaves = sides.new.is_empty() && !gone.is_empty();
+        sides.error.is_none() && (gone.may_hold_data() || leaves && plan.is_protected)
     };
     let clusters = plan.clusters.iter().map(|(name, sides)| (&**name, sides));
     let clusters = clusters.filter(|(_, sides)| scope == Scope::All || may_lose_data(sides));
     let clusters: Vec<_> = clusters.collect();
-    if !timeout.is_zero() && !clusters.is_empty() {
+    if !timeout.is_zero() && !plan.is_estimate && !clusters.is_empty() {
         let asked = interruptible(async {
             runs.create(&clusters, MAX_QUESTION_BYTES).await;
             let _ = tokio::time::timeout(timeout, runs.wait()).await;
@@ -239,7 +240,14 @@ impl<'a> DryRuns<'a> {
         let contents = sides.contents();
         match self.combine(cluster, sides, &contents) {
             Ok(preview) => preview,
-            Err(why) => sides.estimate(contents, &why.to_string()),
+            Err(why) => {
+                let mut estimate = sides.estimate(contents, &why.to_string());
+                estimate.ignores_protection = matches!(why, NoAnswer::NotUnderstood);
+                if self.plan.is_protected && !estimate.ignores_protection {
+                    estimate.assume_protection();
+                }
+                estimate
+            }
         }
     }
 
@@ -257,10 +265,8 @@ impl<'a> DryRuns<'a> {
         let mut specs = self.specs(sides).into_iter();
         for answer in answers {
             let new = Manifests::of(&specs.next().unwrap_or_default());
-            let one = Preview::from_dry_run(&none, &new, &answer.ok_or(NoAnswer::Late)?);
-            let one = one.ok_or(NoAnswer::NotUnderstood)?;
-            all.changes.extend(one.changes);
-            all.errors.extend(one.errors);
+            let refined = all.with_dry_run(&new, &answer.ok_or(NoAnswer::Late)?);
+            all = refined.ok_or(NoAnswer::NotUnderstood)?;
         }
         all.assume_types_of(&contents.new);
         Ok(all)

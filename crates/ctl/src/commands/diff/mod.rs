@@ -6,16 +6,18 @@ mod report;
 mod selection;
 mod sides;
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use muster_fleet::application::Objects;
+use muster_work::preview::Preview;
 
 use self::dry_runs::Scope;
 pub(super) use self::plan::Plan;
-use self::report::Report;
+pub(super) use self::report::Report;
 pub(super) use self::sides::parse;
 use super::completion;
 use super::proposal::{self, FileArgs, Proposal, SetFlags};
@@ -24,14 +26,16 @@ use crate::error::CommandError;
 use crate::exit::fail;
 use crate::names::cluster_name;
 use crate::output::print_line;
-use crate::process;
 use crate::value_parsers::duration;
+use crate::{print, process};
 
 /// The exit codes of `kubectl diff`.
 const DIFFERENT: u8 = 1;
 const ERROR: u8 = 2;
 /// How long other commands wait for dry runs.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a change waits for them, before it goes by the manifests.
+const REMOVALS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// `muster diff NAME` or `muster diff mwrs NAME`.
 #[derive(Debug)]
@@ -136,7 +140,11 @@ impl DiffCommand {
 /// A reader that stops early changes no exit code.
 async fn print(target: &Target, plan: &Plan, timeout: Duration) -> Result<Report, CommandError> {
     let report = Report::new(dry_runs::preview(target, plan, Scope::All, timeout).await?);
-    match print_line(&report) {
+    let printed = print_line(&report);
+    if plan.is_protected && report.deletes_data() {
+        print::note("data among these objects is deleted only after a yes, or with --yes");
+    }
+    match printed {
         Err(CommandError::Print(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(report),
         printed => printed.map(|()| report),
     }
@@ -155,16 +163,10 @@ pub(super) async fn show(
     Ok(())
 }
 
-/// Returns a report of the Namespaces, CRDs, claims and volumes that the plan deletes, if any.
-pub(super) async fn deleted_data(
+/// Returns what becomes of the objects that leave, for the clusters where they may be data.
+pub(super) async fn removals(
     target: &Target,
     plan: &Plan,
-) -> Result<Option<String>, CommandError> {
-    let mut previews = dry_runs::preview(target, plan, Scope::Data, DEFAULT_TIMEOUT).await?;
-    previews.retain(|_, preview| {
-        let data: Vec<_> = preview.deleted_data().map(str::to_owned).collect();
-        preview.changes.retain(|name, _| data.contains(name));
-        !data.is_empty()
-    });
-    Ok((!previews.is_empty()).then(|| Report::new(previews).to_string()))
+) -> Result<BTreeMap<String, Preview>, CommandError> {
+    dry_runs::preview(target, plan, Scope::Data, REMOVALS_TIMEOUT).await
 }

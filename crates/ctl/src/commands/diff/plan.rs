@@ -1,6 +1,6 @@
 //! Finds what each cluster has, and what the set would give it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use k8s_openapi::ByteString;
@@ -11,10 +11,12 @@ use kube::api::{Api, ListParams};
 use muster_api::cluster::ManagedCluster;
 use muster_api::conditions;
 use muster_api::constants as names;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_fleet::application::Objects;
 use muster_fleet::blueprint::{ClusterValues, Patcher, Variations};
-use muster_fleet::replicaset::SetConfig;
+use muster_fleet::replicaset::{Progress, SetConfig};
+use muster_work::protection::Policy;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -23,6 +25,7 @@ use super::sides::{Sides, Work};
 use crate::commands::pagination::list_each;
 use crate::commands::set::Target;
 use crate::error::{CommandError, failed_to};
+use crate::fetch;
 
 /// The two sides of a diff.
 #[derive(Default)]
@@ -30,6 +33,10 @@ pub(crate) struct Plan {
     pub(super) clusters: BTreeMap<String, Sides>,
     /// The labels that change how a work is applied.
     pub(super) labels: BTreeMap<String, String>,
+    /// Whether data needs a consent.
+    pub(crate) is_protected: bool,
+    /// Whether it rests on the set alone, so that no agent is asked.
+    pub(super) is_estimate: bool,
 }
 
 /// What the hub knows of the clusters: their values, and whether they are offline.
@@ -75,10 +82,91 @@ impl Plan {
         if let Some(other) = only.iter().find(|it| !clusters.contains_key(*it)) {
             return Err(target.refused(format_args!("cluster {other} is not one of its clusters")));
         }
+        let plan = Self::new(clusters, &known);
         Ok(Self {
             labels: config.labels,
-            ..Self::new(clusters, &known)
+            is_protected: config.protects_data.unwrap_or(plan.is_protected),
+            ..plan
         })
+    }
+
+    /// Returns a plan for asking about data. A user who may not read the works, as a team may not,
+    /// gets an estimate from the templates. So does a change that takes nothing from a set whose
+    /// clusters all have its template, because reading the works of a fleet takes long.
+    pub(crate) async fn of_change(
+        target: &Target,
+        old: &ManifestWorkReplicaSet,
+        new: Option<&Objects>,
+    ) -> Result<Self, CommandError> {
+        let Some(new) = new else {
+            return match Self::of_deletion(target).await {
+                Err(error) if error.is_forbidden() => Self::estimate(target, old, None).await,
+                plan => plan,
+            };
+        };
+        let estimate = Self::estimate(target, old, Some(new)).await;
+        let is_settled = Progress::from_set(old) == Progress::Ready;
+        let takes_nothing = |it: &Self| {
+            let keeps_all = |sides: &Sides| !sides.contents().gone.may_hold_data();
+            let is_left = |sides: &Sides| sides.new.is_empty();
+            !it.clusters.values().any(is_left) && it.clusters.values().take(1).all(keeps_all)
+        };
+        if is_settled && estimate.as_ref().is_ok_and(takes_nothing) {
+            return Ok(Self::default());
+        }
+        match Self::read(target, new, &[]).await {
+            Err(error) if error.is_forbidden() => estimate,
+            plan => plan,
+        }
+    }
+
+    /// Compares two templates as they are written.
+    async fn estimate(
+        target: &Target,
+        old: &ManifestWorkReplicaSet,
+        new: Option<&Objects>,
+    ) -> Result<Self, CommandError> {
+        let stored = Objects {
+            set: old.clone(),
+            placements: Vec::new(),
+            parts: Vec::new(),
+            secrets: Vec::new(),
+        };
+        let (before, had) = (
+            unrendered(target, &stored).await?,
+            decided(target, old).await?,
+        );
+        let (mut after, mut stays) = (Vec::new(), BTreeSet::new());
+        if let Some(new) = new {
+            after = unrendered(target, new).await?;
+            stays = match selected(target, new).await {
+                // Whatever a new selector takes away is then not listed, and so it stays.
+                Err(error) if error.is_forbidden() => had.clone(),
+                selected => selected?,
+            };
+        }
+        let sides = |cluster: &String| Sides {
+            old: Vec::from_iter(before.iter().map(|spec| Work {
+                name: String::new(),
+                spec: Arc::clone(spec),
+                status: None,
+                is_protected: false,
+            })),
+            new: Vec::from_iter(after.iter().filter(|_| stays.contains(cluster)).cloned()),
+            ..Sides::default()
+        };
+        let config = SetConfig::of(new.map_or(old, |it| &it.set));
+        Ok(Self {
+            clusters: had.iter().map(|it| (it.clone(), sides(it))).collect(),
+            labels: BTreeMap::new(),
+            is_protected: config.is_ok_and(|it| it.protects_data == Some(true)),
+            is_estimate: true,
+        })
+    }
+
+    /// Returns whether the set would leave a cluster.
+    pub(crate) fn leaves(&self, cluster: &str) -> bool {
+        (self.clusters.get(cluster)).is_some_and(|it| it.new.is_empty())
     }
 
     /// Returns the plan in which the set leaves every cluster.
@@ -94,7 +182,9 @@ impl Plan {
                 .is_some_and(|(_, is_offline)| *is_offline);
             sides.old.sort_by(|a, b| a.name.cmp(&b.name));
         }
+        let mut works = clusters.values().flat_map(|it| &it.old);
         Self {
+            is_protected: works.any(|it| it.is_protected),
             clusters,
             ..Self::default()
         }
@@ -108,13 +198,19 @@ async fn existing(target: &Target) -> Result<BTreeMap<String, Sides>, CommandErr
     let each = |work: RawManifestWork| {
         let (name, cluster) = (work.name_any(), work.namespace().unwrap_or_default());
         let is_first = !work.labels().contains_key(names::PART_LABEL);
+        let is_protected = Policy::of(work.labels()).is_on();
         let Some(spec) = work.spec else { return };
         let same = last.get(&name).filter(|it| it.get() == spec.get()).cloned();
         let spec = same.unwrap_or_else(|| spec.into());
         last.insert(name.clone(), Arc::clone(&spec));
         let status = work.status.filter(|_| is_first);
         let sides = clusters.entry(cluster).or_default();
-        sides.old.push(Work { name, spec, status });
+        sides.old.push(Work {
+            name,
+            spec,
+            status,
+            is_protected,
+        });
     };
     target.works(each).await?;
     Ok(clusters)
@@ -135,6 +231,39 @@ async fn known(target: &Target) -> Result<Known, CommandError> {
     let listed = list_each(&api, &ListParams::default(), each).await;
     listed.map_err(failed_to("list the ManagedClusters"))?;
     Ok(known)
+}
+
+/// Returns the template and the parts of a set as specs.
+async fn unrendered(
+    target: &Target,
+    objects: &Objects,
+) -> Result<Vec<Arc<RawValue>>, CommandError> {
+    let config = SetConfig::of(&objects.set).map_err(|error| target.refused(error))?;
+    let mut specs = vec![Arc::clone(config.blueprint.template())];
+    for part in contents(target, objects, &config.blueprint.variations().parts).await? {
+        let spec = serde_json::value::to_raw_value(&json!({"workload": part}));
+        specs.push(spec.map_err(|error| target.refused(error))?.into());
+    }
+    Ok(specs)
+}
+
+/// Returns the clusters in the decisions of a set's placements.
+async fn decided(
+    target: &Target,
+    set: &ManifestWorkReplicaSet,
+) -> Result<BTreeSet<String>, CommandError> {
+    let (access, mut clusters) = (&target.access, BTreeSet::new());
+    for name in set.spec.placement_refs.iter().map(|it| &it.name) {
+        let decisions = fetch::decisions(&access.client, &access.namespace, name).await;
+        let decisions = decisions.map_err(failed_to(format!("read placement {name}")))?;
+        let statuses = decisions.into_iter().filter_map(|it| it.status);
+        clusters.extend(
+            statuses
+                .flat_map(|it| it.decisions)
+                .map(|it| it.cluster_name),
+        );
+    }
+    Ok(clusters)
 }
 
 /// Returns the data of each part, from `objects` or else from the hub.

@@ -10,10 +10,10 @@ use muster_work::preview::Preview;
 const MAX_NAMES: usize = 5;
 
 /// The distinct previews, the most common first.
-pub(super) struct Report(Vec<(Preview, Vec<String>)>);
+pub(crate) struct Report(Vec<(Preview, Vec<String>)>);
 
 impl Report {
-    pub(super) fn new(previews: BTreeMap<String, Preview>) -> Self {
+    pub(crate) fn new(previews: BTreeMap<String, Preview>) -> Self {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for (cluster, preview) in previews {
             groups.entry(preview).or_default().push(cluster);
@@ -25,6 +25,10 @@ impl Report {
 
     pub(super) fn has_changes(&self) -> bool {
         self.0.iter().any(|(it, _)| !it.changes.is_empty())
+    }
+
+    pub(super) fn deletes_data(&self) -> bool {
+        self.0.iter().any(|(it, _)| !it.data.is_empty())
     }
 
     pub(super) fn has_errors(&self) -> bool {

@@ -20,6 +20,7 @@ pub(super) struct Work {
     pub(super) name: String,
     pub(super) spec: Arc<RawValue>,
     pub(super) status: Option<Box<RawValue>>,
+    pub(super) is_protected: bool,
 }
 
 #[derive(Default)]
@@ -113,6 +114,7 @@ mod tests {
             name: String::new(),
             spec: spec(it),
             status: None,
+            is_protected: false,
         });
         let sides = Sides {
             old: old.into(),

@@ -169,6 +169,10 @@ pub(super) async fn roll_back(
             }
         };
         let object = found.iter().find(|(known, _)| known.name == to.name);
+        let current = found.iter().find(|it| it.0.template == Some(template));
+        // A return to a newer revision has to bring its CRDs.
+        let goes_back =
+            (object.zip(current)).is_none_or(|(to, from)| created(&to.1) <= created(&from.1));
         let object = match object {
             Some((_, object)) => Some(revealed(target, object).await?),
             None => None,
@@ -178,6 +182,11 @@ pub(super) async fn roll_back(
         let mut operations = replace(set, to, template);
         let variations = object.and_then(stored_variations).unwrap_or_default();
         operations.extend(restore(set, &json!(variations)));
+        if goes_back {
+            let generation = set.metadata.generation.unwrap_or_default() + 1;
+            let path = annotation_path(names::UNDONE_ANNOTATION);
+            operations.push(json!({"op": "add", "path": path, "value": generation.to_string()}));
+        }
         Ok(Change {
             patch: Some(Write::Json(operations)),
             message: format!("{target} rolled back to revision {}", to.number),

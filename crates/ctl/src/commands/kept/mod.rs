@@ -1,0 +1,275 @@
+//! `muster kept`: lists, deletes or forgets what protected sets have left on their clusters.
+
+mod survey;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use jiff::Timestamp;
+use muster_apiserver::age;
+use muster_fleet::replicaset::owner_label;
+use muster_query::kept::{Action, Entry, MAX_UIDS, Order, Request};
+use muster_work::dry_run::Effect;
+use muster_work::kept::Kept;
+use muster_work::preview::{Preview, object_name};
+use serde_json::json;
+
+use self::survey::Survey;
+use super::confirm::{self, Terminal};
+use super::{completion, diff};
+use crate::access::{Access, AccessArgs};
+use crate::error::{CommandError, finish};
+use crate::names::{cluster_name, set_name};
+use crate::output::{Output, document, print_line};
+use crate::table::table;
+use crate::value_parsers::duration;
+use crate::{print, process};
+
+/// The most clusters that an error names.
+const MAX_NAMES: usize = 5;
+
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub struct KeptArgs {
+    #[command(subcommand)]
+    command: Option<KeptCommand>,
+    #[command(flatten)]
+    selection: Selection,
+    /// Output format. wide adds why each object was kept.
+    #[arg(short, long, value_enum, value_name = "FORMAT")]
+    output: Option<Output>,
+}
+
+#[derive(Debug, Subcommand)]
+enum KeptCommand {
+    /// Delete kept objects, after listing them and asking.
+    #[command(mut_arg("name", |it| it.required(true)))]
+    Delete {
+        #[command(flatten)]
+        selection: Selection,
+        /// Also delete the objects that muster did not create.
+        #[arg(long)]
+        adopted: bool,
+        /// Do not ask.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Drop kept objects from the list, and leave them on their clusters.
+    #[command(mut_arg("name", |it| it.required(true)))]
+    Forget {
+        #[command(flatten)]
+        selection: Selection,
+    },
+}
+
+/// Which kept objects are meant.
+#[derive(Debug, Args)]
+struct Selection {
+    /// Name of the ManifestWorkReplicaSet, which need no longer exist.
+    #[arg(value_parser = set_name, add = completion::sets())]
+    name: Option<String>,
+    /// Include the sets of all namespaces of the hub.
+    #[arg(short = 'A', long, conflicts_with = "name")]
+    all_namespaces: bool,
+    /// Ask this cluster only (repeatable).
+    #[arg(long = "cluster", value_name = "CLUSTER", value_parser = cluster_name, add = completion::clusters())]
+    clusters: Vec<String>,
+    /// Include this object only, as the list names it (repeatable).
+    #[arg(long = "object", value_name = "OBJECT")]
+    objects: Vec<String>,
+    /// How long to wait for the clusters.
+    #[arg(long, default_value = "5m", value_parser = duration, value_name = "DURATION")]
+    timeout: Duration,
+    #[command(flatten)]
+    access: AccessArgs,
+}
+
+fn name_of(kept: &Kept) -> String {
+    object_name(&kept.kind, &kept.object.namespace, &kept.object.name)
+}
+
+impl KeptArgs {
+    pub fn run(self) -> ExitCode {
+        finish(process::block_on(Box::pin(async {
+            match &self.command {
+                None => self.selection.list(self.output).await,
+                Some(KeptCommand::Forget { selection }) => selection.forget().await,
+                Some(KeptCommand::Delete {
+                    selection,
+                    adopted,
+                    yes,
+                }) => selection.delete(*adopted, *yes).await,
+            }
+        })))
+    }
+}
+
+impl Selection {
+    async fn ask(
+        &self,
+        access: &Access,
+        action: Action,
+        clusters: Vec<String>,
+    ) -> Result<Survey, CommandError> {
+        let request = Request {
+            namespace: (!self.all_namespaces).then(|| access.namespace.clone()),
+            set: (self.name.as_ref()).map(|name| owner_label(&access.namespace, name)),
+            action,
+        };
+        let order = Order { request, clusters };
+        let mut survey = Box::pin(Survey::take(access, &order, self.timeout)).await?;
+        for entries in survey.entries.values_mut() {
+            entries
+                .retain(|it| self.objects.is_empty() || self.objects.contains(&name_of(&it.kept)));
+        }
+        Ok(survey)
+    }
+
+    /// Carries out an action for some entries. Returns those that are left, and the silent clusters.
+    async fn act(
+        &self,
+        access: &Access,
+        entries: &[(&str, &Entry)],
+        action: impl Fn(Vec<String>) -> Action,
+    ) -> Result<Survey, CommandError> {
+        let mut left = Survey::default();
+        for some in entries.chunks(MAX_UIDS) {
+            let uids = some.iter().map(|it| it.1.kept.object.uid.clone()).collect();
+            let clusters: BTreeSet<_> = some.iter().map(|it| it.0.to_owned()).collect();
+            let survey = self.ask(access, action(uids), Vec::from_iter(clusters));
+            let survey = survey.await?;
+            left.gaps.extend(survey.gaps);
+            for (cluster, entries) in survey.entries {
+                left.entries.entry(cluster).or_default().extend(entries);
+            }
+        }
+        Ok(left)
+    }
+
+    async fn list(&self, output: Option<Output>) -> Result<(), CommandError> {
+        let access = Access::open(&self.access).await?;
+        let survey = self.ask(&access, Action::List, self.clusters.clone());
+        let survey = survey.await?;
+        let set_of = |kept: &Kept| kept.set.replacen('.', "/", 1);
+        if let Some(format @ (Output::Json | Output::Yaml)) = output {
+            let items = survey.all().map(|(cluster, Entry { kept, .. })| {
+                let mut item = json!(kept);
+                (item["cluster"], item["set"]) = (cluster.into(), set_of(kept).into());
+                item
+            });
+            let list = json!({"items": Vec::from_iter(items), "unanswered": survey.gaps});
+            print_line(document(&list, "the kept objects", format)?)?;
+        } else if survey.all().next().is_some() {
+            let (now, columns) = (Timestamp::now(), if output.is_some() { 6 } else { 5 });
+            let rows = survey.all().map(|(cluster, Entry { kept, .. })| {
+                let (cause, reason) = (kept.cause.clone(), kept.reason.clone());
+                let age = age(kept.since, now);
+                [
+                    set_of(kept),
+                    cluster.into(),
+                    name_of(kept),
+                    cause,
+                    age,
+                    reason,
+                ][..columns]
+                    .to_vec()
+            });
+            let header = ["SET", "CLUSTER", "OBJECT", "CAUSE", "AGE", "REASON"];
+            print_line(table(header[..columns].to_vec(), rows))?;
+        } else if survey.gaps.is_empty() {
+            print::note("nothing is kept");
+        }
+        complete(&survey.gaps)
+    }
+
+    async fn forget(&self) -> Result<(), CommandError> {
+        let access = Access::open(&self.access).await?;
+        let survey = self.ask(&access, Action::List, self.clusters.clone());
+        let survey = survey.await?;
+        let entries: Vec<_> = survey.all().collect();
+        let left = self.act(&access, &entries, |uids| Action::Forget { uids });
+        let mut left = left.await?;
+        let done = entries.iter().filter(|it| !left.gaps.contains_key(it.0));
+        print_line(format_args!("kept objects forgotten: {}", done.count()))?;
+        left.gaps.extend(survey.gaps);
+        complete(&left.gaps)
+    }
+
+    async fn delete(&self, takes_adopted: bool, yes: bool) -> Result<(), CommandError> {
+        let (access, time) = (Access::open(&self.access).await?, Timestamp::now());
+        let survey = self.ask(&access, Action::Inspect, self.clusters.clone());
+        let survey = survey.await?;
+        let (mut chosen, mut staying) = (Vec::new(), Vec::new());
+        for (cluster, entry) in survey.all() {
+            let is_spared = entry.kept.adopted && !takes_adopted;
+            let hint = is_spared.then_some("muster did not create it; --adopted deletes it");
+            match hint.or(entry.blocker.as_deref()) {
+                Some(why) => staying.push((cluster, entry, Effect::Keep(why.to_owned()))),
+                None => chosen.push((cluster, entry)),
+            }
+        }
+        if !staying.is_empty() {
+            print::note(format_args!("these objects stay:\n{}", report(staying)));
+        }
+        if chosen.is_empty() {
+            print::note("there is nothing to delete");
+            return complete(&survey.gaps);
+        }
+        let deletions = chosen.iter();
+        let listed =
+            report(deletions.map(|it| (it.0, it.1, Effect::Delete(it.1.contents.clone()))));
+        match Terminal::open(yes) {
+            Some(terminal) => {
+                if !terminal.agrees(&listed).await? {
+                    return Err(CommandError::Refused(confirm::CANCELLED.to_owned()));
+                }
+            }
+            None if yes => confirm::announce(&listed)?,
+            None => {
+                let refusal = format!("nothing was deleted; --yes deletes this data:\n{listed}");
+                return Err(CommandError::Refused(refusal));
+            }
+        }
+        let left = self.act(&access, &chosen, |uids| Action::Delete { uids, time });
+        let mut left = left.await?;
+        let answered = chosen.iter().filter(|it| !left.gaps.contains_key(it.0));
+        let deleted = answered.count().saturating_sub(left.all().count());
+        print_line(format_args!("kept objects deleted: {deleted}"))?;
+        if left.all().next().is_some() {
+            let why = |it: &Entry| Effect::Keep(it.blocker.clone().unwrap_or_default());
+            let stayed = report(left.all().map(|it| (it.0, it.1, why(it.1))));
+            return Err(CommandError::Incomplete(format!(
+                "these objects stay:\n{stayed}"
+            )));
+        }
+        left.gaps.extend(survey.gaps);
+        complete(&left.gaps)
+    }
+}
+
+/// Describes what happens to some entries, as `muster diff` would.
+fn report<'a>(effects: impl IntoIterator<Item = (&'a str, &'a Entry, Effect)>) -> String {
+    let mut previews = BTreeMap::<_, Preview>::new();
+    for (cluster, entry, effect) in effects {
+        let changes = &mut previews.entry(cluster.to_owned()).or_default().changes;
+        changes.extend(effect.text().map(|text| (name_of(&entry.kept), text)));
+    }
+    diff::Report::new(previews).to_string()
+}
+
+/// Fails if some clusters have not answered, and names the first.
+fn complete(gaps: &BTreeMap<String, String>) -> Result<(), CommandError> {
+    if gaps.is_empty() {
+        return Ok(());
+    }
+    let named = gaps.iter().take(MAX_NAMES);
+    let named: Vec<_> = named.map(|(name, why)| format!("{name}: {why}")).collect();
+    let more = if gaps.len() > MAX_NAMES { "; …" } else { "" };
+    Err(CommandError::Incomplete(format!(
+        "clusters without a full answer ({}): {}{more}",
+        gaps.len(),
+        named.join("; ")
+    )))
+}
