@@ -1,13 +1,17 @@
 //! An application of our own, and ways to look at what a set has delivered.
 
+use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
 
 use crate::support::bed::{Bed, EDGE};
 use crate::support::eventually;
 use crate::support::live::LIMIT;
+use crate::support::muster::PROGRAM;
 
 /// Renders `shop.yaml`. From 260,000 bytes of padding on, each CRD needs a work of its own.
 pub(super) fn shop(unique: &str, version: &str, image: &str, padding: usize) -> String {
@@ -76,4 +80,26 @@ async fn writes_within(bed: &Bed, time: Duration) -> Result<Vec<String>> {
     let before = bed.writes()?.len();
     tokio::time::sleep(time).await;
     Ok(bed.writes()?.split_off(before))
+}
+
+/// Runs a shell command on a terminal at which the user types `answer`.
+pub(super) async fn on_terminal(
+    bed: &Bed,
+    line: &str,
+    answer: &str,
+) -> Result<(Option<i32>, String)> {
+    let mut child = Command::new("script")
+        .args(["--quiet", "--return", "--command", line, "/dev/null"])
+        .env("SHELL", "/bin/sh")
+        .env("MUSTER", PROGRAM)
+        .env("KUBECONFIG", bed.hub_file())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .context("failed to start script, of util-linux")?;
+    let mut keyboard = child.stdin.take().context("no stdin")?;
+    keyboard.write_all(answer.as_bytes()).await?;
+    let ended = child.wait_with_output().await?;
+    Ok((ended.status.code(), String::from_utf8(ended.stdout)?))
 }

@@ -1,5 +1,6 @@
 //! `muster apply`, `muster diff` and `muster delete` with whole applications.
 
+mod data;
 mod fixture;
 mod lifecycle;
 mod previews;
@@ -11,6 +12,7 @@ use crate::support::Story;
 pub(crate) fn stories() -> Vec<Story> {
     let all = [
         published::stories(),
+        data::stories(),
         lifecycle::stories(),
         previews::stories(),
         reading::stories(),

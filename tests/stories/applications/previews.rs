@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-use super::fixture::{has, shop};
+use super::fixture::{has, on_terminal, shop};
 use crate::stories::rollouts::rollout::{placement, set};
 use crate::support::bed::{Bed, EDGE, Setup};
 use crate::support::muster::PROGRAM;
@@ -156,24 +156,6 @@ async fn a_narrower_placement_shows_its_deletions(
     )
 }
 
-/// Runs a shell command on a terminal at which the user types `answer`.
-async fn on_terminal(bed: &Bed, line: &str, answer: &str) -> Result<(Option<i32>, String)> {
-    let mut child = Command::new("script")
-        .args(["--quiet", "--return", "--command", line, "/dev/null"])
-        .env("SHELL", "/bin/sh")
-        .env("MUSTER", PROGRAM)
-        .env("KUBECONFIG", bed.hub_file())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .context("failed to start script, of util-linux")?;
-    let mut keyboard = child.stdin.take().context("no stdin")?;
-    keyboard.write_all(answer.as_bytes()).await?;
-    let ended = child.wait_with_output().await?;
-    Ok((ended.status.code(), String::from_utf8(ended.stdout)?))
-}
-
 async fn a_terminal_is_asked_before_data_is_deleted(servers: Arc<Servers>) -> Result<()> {
     const QUESTION: &str = "Delete this data? [y/N]";
     let bed = Bed::start(&servers, Driver::Kube).await?;
@@ -205,8 +187,9 @@ async fn a_terminal_is_asked_before_data_is_deleted(servers: Arc<Servers>) -> Re
         ensure!(code == Some(0) && !printed.contains(QUESTION), "{printed}");
     }
     claim.disappears().await?;
-    let (code, printed) = on_terminal(&bed, "$MUSTER delete web", "y\n").await?;
-    ensure!(code == Some(0) && printed.contains(QUESTION), "{printed}");
+    // Nor is an empty Namespace.
+    let (code, printed) = on_terminal(&bed, "$MUSTER delete web", "\n").await?;
+    ensure!(code == Some(0) && !printed.contains(QUESTION), "{printed}");
     bed.live("/api/v1/namespaces", &name).is_absent().await
 }
 

@@ -14,6 +14,7 @@ pub(super) fn stories() -> Vec<Story> {
     on_each_hub![
         the_page_on_teams_can_be_followed,
         a_binding_closes_a_cluster_to_others_and_deletes_nothing,
+        a_team_deletes_only_what_is_its_own,
     ]
 }
 
@@ -61,6 +62,70 @@ async fn the_page_on_teams_can_be_followed(servers: Arc<Servers>, hub: HubKind) 
             .await?;
     }
     site.on_edge("configmaps", "web").disappears().await
+}
+
+async fn a_team_deletes_only_what_is_its_own(servers: Arc<Servers>, hub: HubKind) -> Result<()> {
+    let site = Site::on(&servers, hub, "").await?;
+    let (team, bed) = (&site.namespace, &site.bed);
+    let create = format!("team create {team} --cluster-set global --user ann");
+    bed.exits(0, &create, "").await?;
+    let ann = async |line: &str, input: &Value| {
+        let line = format!("{line} -n {team}");
+        site.runs("ann", 0, &line, &input.to_string()).await
+    };
+    let flags = format!("-f - --all-clusters --target-namespace {team}");
+
+    // An adopted object is kept, by each of two sets with one name.
+    let [ours, theirs] = ["ours", "theirs"].map(|it| site.on_edge("configmaps", it));
+    ours.create(&map("ours", "one")).await?;
+    theirs.create(&map("theirs", "one")).await?;
+    ann(&format!("apply web {flags} --wait"), &map("ours", "one")).await?;
+    ann("delete web --yes", &Value::Null).await?;
+    bed.exits(
+        0,
+        "team create other --cluster-set global --no-executor",
+        "",
+    )
+    .await?;
+    let line = format!("apply web -n other {flags} --wait");
+    bed.exits(0, &line, &map("theirs", "one").to_string())
+        .await?;
+    bed.exits(0, "delete web -n other --yes", "").await?;
+
+    let listed = ann("kept", &Value::Null).await?;
+    ensure!(
+        listed.contains("/ours") && !listed.contains("/theirs"),
+        "{listed}"
+    );
+    for line in ["kept -A", "kept delete web -n other --adopted --yes"] {
+        site.runs("ann", 1, line, "").await?;
+    }
+    ann("kept delete web --yes", &Value::Null).await?;
+    ours.get().await?;
+    ann("kept delete web --adopted --yes", &Value::Null).await?;
+    ours.disappears().await?;
+
+    // A stub of an object beyond the executor's rights, first as a hook that never runs.
+    let elsewhere = bed.cluster().namespace().await?;
+    let mut stub = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "key", "namespace": elsewhere}});
+    let foreign = bed.live(&path(&elsewhere, "configmaps"), "key");
+    foreign.create(&stub).await?;
+    stub["metadata"]["annotations"] = json!({"helm.sh/hook": "test"});
+    let spec = json!({"placementRefs": [{"name": "all"}], "hooks": "Helm",
+        "manifestWorkTemplate": {"workload": {"manifests": [stub]}}});
+    let placement = site.on_hub(team, "placements", "all");
+    let all = json!({"apiVersion": "cluster.open-cluster-management.io/v1beta1", "kind": "Placement",
+        "metadata": {"name": "all"}, "spec": {}});
+    placement.create(&all).await?;
+    let stubs = site.on_hub(team, SETS, "stubs");
+    stubs.create(&set("stubs", &spec)).await?;
+    reports(&stubs, "edge").await?;
+    stubs.merge(json!({"spec": {"hooks": null}})).await?;
+    reports(&stubs, "not allowed").await?;
+    ann("delete stubs --yes", &Value::Null).await?;
+    let left = foreign.get().await?;
+    ensure!(left["metadata"]["ownerReferences"].is_null(), "{left}");
+    theirs.get().await.map(drop)
 }
 
 async fn a_binding_closes_a_cluster_to_others_and_deletes_nothing(

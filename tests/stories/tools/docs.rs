@@ -87,6 +87,11 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
         By("stores::moves"),
     ),
     ("docs/backup.md", "After a restore", By("store_identity")),
+    (
+        "docs/deletions.md",
+        "What was kept",
+        By("applications::data"),
+    ),
     ("docs/upgrading.md", "The agents", By("upgrading::agents")),
     ("docs/uninstall.md", "An agent", By("upgrading::uninstall")),
     ("docs/uninstall.md", "The hub", By("upgrading::uninstall")),
