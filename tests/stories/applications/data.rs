@@ -24,14 +24,14 @@ pub(super) fn stories() -> Vec<Story> {
 }
 
 const MAP: &str = "{apiVersion: v1, kind: ConfigMap, metadata: {name: app}}";
-const APPLY: &str = "apply web -f - --wait --timeout 2m";
+const APPLY: &str = "apply SET -f - --wait --timeout 2m";
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 fn joined(documents: &[&str]) -> String {
     documents.join("\n---\n")
 }
 
-/// A set whose manifests go to a namespace that it creates.
+/// A set that creates a namespace of its name. Other stories share the cluster's list of kept objects.
 struct Site {
     bed: Bed,
     name: String,
@@ -41,8 +41,15 @@ impl Site {
     async fn start(servers: &Servers, setup: impl Into<Setup<'_>>) -> Result<Self> {
         let (bed, name) = (Bed::start(servers, setup).await?, unique_name("data"));
         let line = format!("{APPLY} --all-clusters --target-namespace {name}");
-        bed.exits(0, &line, MAP).await?;
-        Ok(Self { bed, name })
+        let site = Self { bed, name };
+        site.exits(0, &line, MAP).await?;
+        Ok(site)
+    }
+
+    /// Runs a command in which `SET` stands for the name.
+    async fn exits(&self, code: i32, line: &str, input: &str) -> Result<String> {
+        let line = line.replace("SET", &self.name);
+        self.bed.exits(code, &line, input).await
     }
 
     fn live(&self, resource: &str, name: &str) -> Live {
@@ -81,9 +88,7 @@ impl Site {
     /// Waits until `muster kept` lists exactly these objects, each as `name cause`.
     async fn has_kept(&self, expected: &[&str]) -> Result<()> {
         eventually(LIMIT, "the list of kept objects", || async {
-            let ended = self.bed.run("kept web -o json", "").await?;
-            ensure!(ended.code == Some(0), "{ended:#?}");
-            let list: Value = serde_json::from_str(&ended.stdout)?;
+            let list: Value = self.exits(0, "kept SET -o json", "").await?.parse()?;
             let items = list["items"].as_array().into_iter().flatten();
             let line = |it: &Value| format!("{} {}", it["object"]["name"], it["cause"]);
             let lines = items.map(|it| line(it).replace('"', "").replace(&self.name, "NAME"));
@@ -114,7 +119,7 @@ async fn a_script_keeps_data_until_someone_deletes_what_was_kept(
     let site = Site::start(&servers, setup).await?;
     let (bed, name) = (&site.bed, &site.name);
     let whole = joined(&[MAP, &site.claim("data").await?, &site.definition(&[])]);
-    bed.exits(0, APPLY, &whole).await?;
+    site.exits(0, APPLY, &whole).await?;
     let claim = site.live("persistentvolumeclaims", "data");
     let widget = bed.live(&format!("/apis/{}/v1/widgets", site.group()), "mine");
     let mine = json!({"apiVersion": format!("{}/v1", site.group()), "kind": "Widget",
@@ -123,34 +128,34 @@ async fn a_script_keeps_data_until_someone_deletes_what_was_kept(
     let uids = async || anyhow::Ok([uid(&claim).await?, uid(&widget).await?]);
     let before = uids().await?;
 
-    bed.exits(0, "rollout undo web", "").await?;
+    site.exits(0, "rollout undo SET", "").await?;
     site.has_kept(&["data RolledBack", "widgets.NAME.example.com RolledBack"])
         .await?;
-    bed.exits(0, APPLY, &whole).await?;
+    site.exits(0, APPLY, &whole).await?;
     site.has_kept(&[]).await?;
 
-    let printed = bed.exits(0, APPLY, MAP).await?;
-    has(&printed, &["/data", "widgets.", "muster kept delete web"])?;
+    let printed = site.exits(0, APPLY, MAP).await?;
+    has(&printed, &["/data", "widgets.", "muster kept delete data-"])?;
     let widgets = "widgets.NAME.example.com ManifestRemoved";
     site.has_kept(&["data ManifestRemoved", widgets]).await?;
 
-    bed.exits(0, "delete web --timeout 2m", "").await?;
+    site.exits(0, "delete SET --timeout 2m", "").await?;
     site.live("configmaps", "app").is_absent().await?;
     site.has_kept(&["NAME SetDeleted", "data ManifestRemoved", widgets])
         .await?;
     has(
-        &bed.exits(0, "kept -A", "").await?,
-        &["default/web", EDGE, "SetDeleted"],
+        &site.exits(0, "kept -A", "").await?,
+        &[&format!("default/{name}"), EDGE, "SetDeleted"],
     )?;
     has(
-        &bed.exits(1, "kept delete web", "").await?,
+        &site.exits(1, "kept delete SET", "").await?,
         &["--yes deletes", "widgets (1): mine"],
     )?;
     ensure!(uids().await? == before);
 
-    let forget = format!("kept forget web --object {name}-none");
-    has(&bed.exits(0, &forget, "").await?, &["forgotten: 0"])?;
-    bed.exits(0, "kept delete web --yes", "").await?;
+    let forget = format!("kept forget SET --object {name}-none");
+    has(&site.exits(0, &forget, "").await?, &["forgotten: 0"])?;
+    site.exits(0, "kept delete SET --yes", "").await?;
     bed.live("/api/v1/namespaces", name).disappears().await?;
     widget.disappears().await?;
     site.has_kept(&[]).await
@@ -163,9 +168,9 @@ async fn a_yes_waits_for_an_agent_and_covers_only_what_was_listed(
     let mut site = Site::start(&servers, driver).await?;
     let (listed, renewed) = (site.claim("listed").await?, site.claim("renewed").await?);
     let whole = joined(&[MAP, &listed, &renewed]);
-    site.bed.exits(0, APPLY, &whole).await?;
+    site.exits(0, APPLY, &whole).await?;
     site.bed.stop_agent(EDGE).await?;
-    let printed = site.bed.exits(0, "delete web --yes --wait=false", "");
+    let printed = site.exits(0, "delete SET --yes --wait=false", "");
     has(&printed.await?, &["deleting this data:", "/listed: delete"])?;
 
     // Creation times are whole seconds.
@@ -183,7 +188,7 @@ async fn a_yes_waits_for_an_agent_and_covers_only_what_was_listed(
     site.live("persistentvolumeclaims", "listed")
         .disappears()
         .await?;
-    site.bed.exits(0, "kept forget web", "").await?;
+    site.exits(0, "kept forget SET", "").await?;
     site.has_kept(&[]).await?;
     ensure!(uid(&claim).await? == before);
     Ok(())
@@ -194,7 +199,7 @@ async fn a_failed_release_takes_back_its_fields_but_no_object_or_schema(
 ) -> Result<()> {
     let site = Site::start(&servers, Driver::Kube).await?;
     let first = joined(&[MAP, &site.definition(&["old"])]);
-    site.bed.exits(0, APPLY, &first).await?;
+    site.exits(0, APPLY, &first).await?;
     let theirs = site.live("configmaps", "theirs");
     let object = json!({"metadata": {"name": "theirs"}, "data": {"own": "1"}});
     theirs.create(&object).await?;
@@ -205,15 +210,13 @@ async fn a_failed_release_takes_back_its_fields_but_no_object_or_schema(
         selector: {matchLabels: {app: web}}, template: {metadata: {labels: {app: web}}, \
         spec: {containers: [{name: web, image: 'web:missing'}]}}}}";
     let second = joined(&[MAP, &site.definition(&["old", "new"]), patch, broken]);
-    has(&site.bed.exits(3, APPLY, &second).await?, &["rolled back"])?;
+    has(&site.exits(3, APPLY, &second).await?, &["rolled back"])?;
     theirs.has_data(json!({"own": "1"})).await?;
     let definition = format!("widgets.{}", site.group());
     let definition = site.bed.live(DEFINITIONS, &definition).get().await?;
     has(&definition["spec"].to_string(), &["\"new\""])?;
 
-    site.bed
-        .exits(0, "delete web --yes --timeout 2m", "")
-        .await?;
+    site.exits(0, "delete SET --yes --timeout 2m", "").await?;
     ensure!(uid(&theirs).await? == before);
     Ok(())
 }
@@ -231,12 +234,18 @@ async fn a_piped_terminal_is_asked_about_the_claims_of_a_stateful_set(
             "template": {"metadata": {"labels": labels},
                 "spec": {"containers": [{"name": "db", "image": "web:1"}]}}}});
     let whole = joined(&[MAP, &set.to_string()]);
-    site.bed.exits(0, APPLY, &whole).await?;
+    site.exits(0, APPLY, &whole).await?;
     let claim = site.live("persistentvolumeclaims", "data-db-0");
     let is_owned = |it: &Value| it["metadata"]["ownerReferences"].is_array();
     claim.is("have an owner", is_owned).await?;
 
-    let line = format!("echo '{MAP}' | $MUSTER {APPLY} 2>&1 | cat");
+    let file = site.bed.dir().join("map.yaml");
+    std::fs::write(&file, MAP)?;
+    let line = format!(
+        "$MUSTER apply {} -f {} 2>&1 | cat",
+        site.name,
+        file.display()
+    );
     let printed = on_terminal(&site.bed, &line, "n\n").await?.1;
     has(&printed, &["data-db-0", "[y/N]", "nothing was changed"])?;
     uid(&claim).await?;
@@ -254,7 +263,7 @@ async fn a_restore_keeps_the_claim_that_the_backup_lacks(servers: Arc<Servers>) 
     site.bed.back_up_etcd().await?;
     let later = MAP.replace("app", "later");
     let whole = joined(&[MAP, &later, &site.claim("data").await?]);
-    site.bed.exits(0, APPLY, &whole).await?;
+    site.exits(0, APPLY, &whole).await?;
     let claim = site.live("persistentvolumeclaims", "data");
     let before = uid(&claim).await?;
 
