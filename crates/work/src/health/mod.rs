@@ -1,7 +1,8 @@
 //! Whether a live object works, by fixed rules for its kind.
 //!
 //! The rules are those of kstatus (`kubernetes-sigs/cli-utils`: `pkg/kstatus/status`). Where it
-//! passes anything, they are Argo CD's. `docs/health.md` lists the differences.
+//! passes anything, they are Argo CD's. `docs/health.md` lists the differences. Custom
+//! resources are judged by the conventions of operators, and by a table for widely used kinds.
 //!
 //! A state that Kubernetes can resolve by itself is progressing. The hub's deadline ends the wait.
 //!
@@ -9,6 +10,7 @@
 //! object for that entry, so it is harmless there.
 
 pub mod claims;
+mod custom;
 pub mod history;
 mod kinds;
 mod object;
@@ -30,6 +32,28 @@ use crate::manifest::Gvk;
 /// How long a new custom resource waits for its first status. Some never get one.
 const FIRST_STATUS_GRACE: SignedDuration = SignedDuration::from_secs(30);
 const NO_STATUS: &str = "NoStatus";
+/// The groups of Kubernetes itself under `k8s.io`. Others there, such as `snapshot.storage`, have CRDs.
+const BUILT_IN_GROUPS: &[&str] = &[
+    "admissionregistration",
+    "apiextensions",
+    "apiregistration",
+    "authentication",
+    "authorization",
+    "certificates",
+    "coordination",
+    "discovery",
+    "events",
+    "flowcontrol.apiserver",
+    "internal.apiserver",
+    "lifecycle",
+    "networking",
+    "node",
+    "rbac.authorization",
+    "resource",
+    "scheduling",
+    "storage",
+    "storagemigration",
+];
 
 impl Health {
     /// Judges a live object of this type.
@@ -38,7 +62,11 @@ impl Health {
             return Self::Succeeded;
         }
         let object = Object(object);
-        generic(object).unwrap_or_else(|| rule_for(gvk).unwrap_or(ready_condition)(object))
+        generic(object).unwrap_or_else(|| match rule_for(gvk) {
+            Some(rule) => rule(object),
+            None if is_built_in(gvk) => ready_condition(object),
+            None => custom::judge(gvk, object),
+        })
     }
 
     /// Returns the health of a new custom resource that has no status yet. It applies only if its
@@ -48,7 +76,7 @@ impl Health {
         let age = now.duration_since(created.parse().ok()?);
         // A clock that is far behind must not prolong the wait.
         let is_new = age.abs() < FIRST_STATUS_GRACE;
-        (is_new && !is_built_in(gvk) && !is_ignored(object) && is_empty(&object["status"]))
+        (is_new && !is_built_in(gvk) && !is_ignored(object) && Object(&object["status"]).is_empty())
             .then(|| Self::progressing(NO_STATUS, "its controller has not written a status yet"))
     }
 
@@ -69,16 +97,9 @@ fn is_ignored(object: &Value) -> bool {
     object["metadata"]["annotations"][HEALTH_ANNOTATION] == "ignore"
 }
 
-fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Object(fields) => fields.values().all(is_empty),
-        Value::Array(items) => items.is_empty(),
-        other => other.is_null(),
-    }
-}
-
 fn is_built_in(gvk: Gvk<'_>) -> bool {
-    !gvk.group.contains('.') || gvk.group.ends_with(".k8s.io") && !gvk.group.starts_with("gateway.")
+    let name = gvk.group.strip_suffix(".k8s.io");
+    !gvk.group.contains('.') || name.is_some_and(|it| BUILT_IN_GROUPS.contains(&it))
 }
 
 /// Returns the entry of `manifestConfigs` that asks for the health of all objects.

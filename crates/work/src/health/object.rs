@@ -13,6 +13,15 @@ impl<'a> Object<'a> {
         self.0.pointer(pointer).is_some_and(|it| !it.is_null())
     }
 
+    /// Returns whether it holds nothing but nulls, empty lists and empty objects.
+    pub(super) fn is_empty(self) -> bool {
+        match self.0 {
+            Value::Object(fields) => fields.values().map(Object).all(Object::is_empty),
+            Value::Array(items) => items.is_empty(),
+            other => other.is_null(),
+        }
+    }
+
     pub(super) fn text(self, pointer: &str) -> &'a str {
         self.0
             .pointer(pointer)

@@ -39,6 +39,14 @@ impl Health {
         self
     }
 
+    /// Turns a wait into a failure.
+    pub(super) fn into_failure(self) -> Self {
+        match self {
+            Self::Progressing(text) => Self::Failed(text),
+            other => other,
+        }
+    }
+
     /// Turns a failure into a wait.
     pub(super) fn tolerated(self) -> Self {
         match self {

@@ -6,7 +6,7 @@ use super::*;
 
 /// Builds an object from words such as `spec.replicas=3` and `Available:True:Reason`. The status
 /// is the default parent of a field.
-fn object(kind: &str, words: &str) -> Value {
+pub(super) fn object(kind: &str, words: &str) -> Value {
     let api_version = match kind {
         "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet" => "apps/v1",
         "Job" | "CronJob" => "batch/v1",
@@ -54,7 +54,7 @@ fn object(kind: &str, words: &str) -> Value {
     object
 }
 
-fn judge(object: &Value) -> Health {
+pub(super) fn judge(object: &Value) -> Health {
     Health::of(Gvk::of(object), object)
 }
 

@@ -1,0 +1,162 @@
+//! Judges any custom resource by the names in its status.
+//!
+//! Nothing says whether an unknown operator retries, so nearly every fault is a wait. A name that
+//! the conventions do not know has no effect.
+
+use serde_json::Value;
+
+use super::conditions::{self, Condition};
+use super::fields;
+use super::words::{Meaning, lists};
+use crate::health::object::Object;
+use crate::health::state::Health;
+
+/// The conditions that sum up an object. The first that it has counts.
+const SUMMARIES: [&str; 3] = ["Ready", "Available", "Succeeded"];
+/// The goals and changes that count even if the summary is good. Others may be optional features.
+const ESSENTIALS: &str = "Accepted Available Healthy Programmed Reconciled ResolvedRefs Synced \
+    Progressing RollingOut ScalingDown ScalingUp Updating Upgrading";
+/// The fields that sum up an object.
+const STATE_FIELDS: [&str; 4] = ["phase", "state", "health", "status"];
+/// The states and conditions that an object does not leave by itself.
+const FINAL_STATES: &str = "Aborted Failed";
+/// How many levels of objects below the status are read.
+const MAX_DEPTH: usize = 2;
+
+pub(super) fn judge(object: Object<'_>) -> Health {
+    let status = Object(&object.0["status"]);
+    let own = conditions::own(object);
+    if let Some(stale) = staleness(&own) {
+        return stale;
+    }
+    let is_ready = summary(&own).is_some_and(|it| it.status == Some(true));
+    if !is_ready && let Some(failure) = final_state(status, &own) {
+        return failure;
+    }
+    let is_settled = is_ready
+        || STATE_FIELDS
+            .iter()
+            .any(|name| matches!(state(status, name), Some(Meaning::Goal | Meaning::Steady)));
+    let in_part = |part: Vec<Condition<'_>>| staleness(&part).or_else(|| unmet(&part, false));
+    unmet(&own, is_settled)
+        .or_else(|| conditions::nested(object).find_map(in_part))
+        .or_else(|| {
+            let mut names = STATE_FIELDS.into_iter();
+            let name = names.find(|name| is_bad(state(status, name)))?;
+            Some(fields::progressing(status, name))
+        })
+        .or_else(|| {
+            let details = || detail(status, MAX_DEPTH).or_else(|| lacking_replicas(object));
+            (!is_settled).then(details)?
+        })
+        .unwrap_or(Health::Succeeded)
+}
+
+fn summary<'a>(all: &[Condition<'a>]) -> Option<Condition<'a>> {
+    let find = |type_| all.iter().find(|it| it.type_ == type_).copied();
+    SUMMARIES.into_iter().find_map(find)
+}
+
+fn state(parent: Object<'_>, name: &str) -> Option<Meaning> {
+    Meaning::of(parent.0[name].as_str()?)
+}
+
+fn is_bad(meaning: Option<Meaning>) -> bool {
+    matches!(meaning, Some(Meaning::Change | Meaning::Fault))
+}
+
+/// A condition about one step may keep its generation, so one current condition is enough.
+fn staleness(all: &[Condition<'_>]) -> Option<Health> {
+    let none_is_current = all.iter().all(|it| it.is_stale != Some(false));
+    let is_stale = |it: &Condition<'_>| it.is_stale == Some(true);
+    let stale = match summary(all) {
+        Some(summary) => Some(summary).filter(is_stale),
+        None => all
+            .iter()
+            .copied()
+            .find(|it| none_is_current && is_stale(it)),
+    }?;
+    Some(Health::progressing(
+        "LatestGenerationNotObserved",
+        format_args!("{} is of an earlier generation", stale.type_),
+    ))
+}
+
+fn final_state(status: Object<'_>, own: &[Condition<'_>]) -> Option<Health> {
+    let condition = own.iter().find(|it| {
+        lists(FINAL_STATES, it.type_) && it.status == Some(true) && it.is_stale != Some(true)
+    });
+    let field = STATE_FIELDS
+        .into_iter()
+        .find(|name| lists(FINAL_STATES, &fields::scalar(&status.0[*name])));
+    let cause = condition.map(|it| it.progressing());
+    let cause = cause.or_else(|| Some(fields::progressing(status, field?)));
+    cause.map(Health::into_failure)
+}
+
+/// Returns the first condition that holds an object back.
+fn unmet(all: &[Condition<'_>], is_settled: bool) -> Option<Health> {
+    let summary = summary(all).filter(|it| it.status != Some(true));
+    let other = || all.iter().copied().find(|it| holds_back(it, is_settled));
+    summary.or_else(other).map(Condition::progressing)
+}
+
+fn holds_back(condition: &Condition<'_>, is_settled: bool) -> bool {
+    if is_history(condition.type_) || condition.type_.contains("Warning") {
+        return false;
+    }
+    let reason = Meaning::of(condition.reason);
+    match (Meaning::of(condition.type_), condition.status) {
+        (Some(Meaning::Fault), status) => status == Some(true),
+        _ if is_settled && !lists(ESSENTIALS, condition.type_) => false,
+        (Some(Meaning::Goal), status) => status != Some(true),
+        // As in a Deployment, `Progressing` may stay true, with a reason that says it is done.
+        (Some(Meaning::Change), Some(true)) => reason != Some(Meaning::Goal),
+        (Some(Meaning::Change), _) => condition.reason == "ProgressDeadlineExceeded",
+        // The polarity is unknown, and a good reason may be a negated goal, such as `NotApplied`.
+        (_, Some(false)) => ["Failed", "Failure", "Error"]
+            .iter()
+            .any(|it| condition.reason.contains(it) && reason == Some(Meaning::Fault)),
+        _ => false,
+    }
+}
+
+/// A backup that failed last night says nothing about a new template.
+fn is_history(name: &str) -> bool {
+    let starts = ["last", "Last", "previous"];
+    name != "lastOperation" && starts.iter().any(|it| name.starts_with(it))
+}
+
+/// Searches a status that has no good summary. Lists are left out, because many are histories.
+fn detail(parent: Object<'_>, depth: usize) -> Option<Health> {
+    let entries = parent.0.as_object()?.iter();
+    let mut entries = entries.filter(|(name, _)| !is_history(name));
+    entries.find_map(|(name, value)| {
+        if is_bad_field(name, value) {
+            return Some(fields::progressing(parent, name));
+        }
+        detail(Object(value), depth.checked_sub(1)?)
+    })
+}
+
+fn is_bad_field(name: &str, value: &Value) -> bool {
+    let is_error = lists("error errorMessage failureMessage failureReason", name);
+    match value {
+        Value::Bool(flag) => !flag && lists("ready readyToUse healthy", name),
+        Value::String(text) if is_error => !text.is_empty(),
+        Value::String(text) => {
+            let name = name.to_ascii_lowercase();
+            STATE_FIELDS.iter().any(|it| name.ends_with(it)) && is_bad(Meaning::of(text))
+        }
+        Value::Object(_) => is_error && !Object(value).text("/message").is_empty(),
+        _ => false,
+    }
+}
+
+fn lacking_replicas(object: Object<'_>) -> Option<Health> {
+    let either = |first, second| object.integer(first).or_else(|| object.integer(second));
+    let ready = either("/status/readyReplicas", "/status/availableReplicas")?;
+    let wanted = either("/spec/replicas", "/status/replicas")?;
+    (ready < wanted)
+        .then(|| Health::progressing("", format_args!("{ready} of {wanted} replicas are ready")))
+}

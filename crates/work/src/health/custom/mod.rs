@@ -1,0 +1,24 @@
+//! The health of custom resources: the rule for the kind, if it has one, and then the conventions.
+
+mod conditions;
+mod conventions;
+mod fields;
+mod operators;
+mod rule;
+#[cfg(test)]
+mod tests;
+mod words;
+
+use super::object::Object;
+use super::state::Health;
+use crate::manifest::Gvk;
+
+pub(super) fn judge(gvk: Gvk<'_>, object: Object<'_>) -> Health {
+    match operators::RULES.iter().find(|rule| rule.covers(gvk)) {
+        // A rule lists every state of its kind that the operator does not retry.
+        Some(rule) => rule
+            .verdict(object)
+            .unwrap_or_else(|| conventions::judge(object).tolerated()),
+        None => conventions::judge(object),
+    }
+}

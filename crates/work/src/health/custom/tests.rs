@@ -1,0 +1,328 @@
+//! States of custom resources, with muster's verdict.
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use serde_json::{Value, json};
+
+use super::operators::RULES;
+use super::words::Meaning;
+use crate::health::tests::{judge, object};
+use crate::health::{Health, applies_to};
+use crate::manifest::Gvk;
+
+/// A state, and the start of its verdict. A line without `|` names the type of those that follow.
+const CONVENTIONS: &str = r#"
+example.org Widget
+| Succeeded
+size=3 phase=Shipped Polished:False | Succeeded
+Synced:False:Refused | Progressing("Refused: Synced is false
+DatabaseReady:Unknown | Progressing("DatabaseReady is not true
+Deployed:True Degraded:False | Succeeded
+Degraded:Unknown | Succeeded
+SpecError:True | Progressing
+NotReady:True | Progressing
+NoErrors:True NoWarnings:False | Succeeded
+Upload:False:UploadFailed | Progressing("UploadFailed
+Upload:False:NoFailure | Succeeded
+Running:False Succeeded:True | Succeeded
+Ready:True Degraded:True | Progressing
+Ready:True Synced:False | Progressing
+Ready:True BackupReady:False Warning:True LastBackupFailed:True | Succeeded
+Ready:True Progressing:True:ReplicaSetUpdated | Progressing
+Ready:True Progressing:True:NewReplicaSetAvailable | Succeeded
+Ready:True Progressing:False:ProgressDeadlineExceeded | Progressing
+Ready:False Ready:True | Succeeded
+conditions=[{"type":"Ready","status":"False","lastTransitionTime":"2"},{"type":"Ready","status":"True","lastTransitionTime":"1"}] | Progressing
+conditions=[{"type":"Ready","status":true},{"type":"Synced","status":"true"}] | Succeeded
+conditions=[{"type":"SyncError","message":"why"}] | Progressing("why
+conditions=[{"type":"Synced","status":"True","observedGeneration":1}] | Progressing("LatestGenerationNotObserved
+conditions=[{"type":"Synced","status":"True","observedGeneration":1},{"type":"Valid","status":"True","observedGeneration":2}] | Succeeded
+conditions=[{"type":"Failed","status":"True","observedGeneration":1}] | Progressing
+Failed:True:Broken | Failed("Broken
+phase=Failed message=why | Failed("phase is Failed: why
+phase=Failed Ready:True | Progressing
+state=error | Progressing("state is error
+state=UpdateFailed | Progressing
+phase=Running health=red | Progressing("health is red
+phase=Provisioning Ready:True | Progressing
+phase=Running Ready:False | Progressing
+phase=Running backup.state=Failed readyReplicas=1 replicas=2 | Succeeded
+job.result.status=FAILED | Progressing("status is FAILED
+lastBackup.state=Failed runs=[{"state":"Failed"}] | Succeeded
+lifecycleState=CREATING | Progressing
+readyToUse=false | Progressing("readyToUse is false
+error.message=full | Progressing("error is set
+error="" ready=true | Succeeded
+readyReplicas=1 spec.replicas=2 | Progressing("1 of 2 replicas are ready
+listeners=[{"name":"plain"}] | Succeeded
+Ready:True listeners=[{"name":"web","conditions":[{"type":"Conflicted","status":"True"}]}] | Progressing("at web: Conflicted is true
+ancestors=[{"conditions":[{"type":"Accepted","status":"True","observedGeneration":1}]}] | Progressing("LatestGenerationNotObserved
+snapshot.storage.k8s.io VolumeSnapshot
+readyToUse=false | Progressing
+certificates.k8s.io CertificateSigningRequest
+Denied:True | Succeeded
+monitoring.coreos.com Prometheus
+spec.replicas=2 | Succeeded
+Available:Degraded Reconciled:True | Progressing"#;
+
+const OPERATORS: &str = r#"
+gateway.networking.k8s.io Gateway
+Accepted:True Programmed:True | Succeeded
+Accepted:True | Progressing("its controller has not reported Programmed
+Accepted:False:UnsupportedAddress | Failed("UnsupportedAddress
+Accepted:True Programmed:True listeners=[{"name":"tls","conditions":[{"type":"ResolvedRefs","status":"False","reason":"InvalidCertificateRef"}]}] | Progressing("InvalidCertificateRef: at tls
+gateway.networking.k8s.io GatewayClass
+Accepted:Unknown:Pending | Progressing("Pending
+gateway.networking.k8s.io HTTPRoute
+| Succeeded
+spec.parentRefs=[{"name":"a"}] | Progressing
+spec.parentRefs=[{"name":"a"}] parents=[ACCEPTED,REFUSED] | Succeeded
+spec.parentRefs=[{"name":"a"},{"name":"b"}] parents=[ACCEPTED,REFUSED] | Failed("UnsupportedValue: at b
+spec.parentRefs=[{"name":"b"}] parents=[REFUSED] metadata.generation=3 | Progressing
+spec.parentRefs=[{"name":"c"}] parents=[ACCEPTED] metadata.generation=3 | Progressing
+gateway.networking.k8s.io BackendTLSPolicy
+ancestors=[] | Succeeded
+ancestors=[{"conditions":[]}] | Progressing
+gateway.networking.k8s.io ReferenceGrant
+| Succeeded
+argoproj.io Rollout
+| Progressing
+phase=Healthy Progressing:True:ReplicaSetUpdated | Succeeded
+phase=Paused message=CanaryPauseStep Available:True | Progressing("phase is Paused: CanaryPauseStep
+phase=Degraded Available:True Progressing:False:RolloutAborted | Failed("RolloutAborted
+phase=Degraded observedGeneration="1" | Progressing
+phase=Degraded InvalidSpec:True | Progressing
+phase=Healthy workloadObservedGeneration="1" metadata.annotations={"rollout.argoproj.io/workload-generation":"2"} | Progressing("workloadObservedGeneration is 1, not 2
+Available:True ALL spec.replicas=3 | Succeeded
+Available:True ALL spec.replicas=3 stableRS=a currentPodHash=b | Progressing
+argoproj.io AnalysisRun
+phase=Running | Progressing
+phase=Inconclusive | Progressing
+phase=Error | Failed
+phase=Successful | Succeeded
+flagger.app Canary
+phase=WaitingPromotion | Progressing
+phase=Failed | Failed
+phase=Initialized Promoted:True | Succeeded
+cert-manager.io Certificate
+Ready:True | Succeeded
+Ready:True Issuing:True | Progressing
+Ready:True Issuing:False:Failed | Progressing
+cert-manager.io CertificateRequest
+Ready:False:Pending | Progressing
+Ready:False:Failed | Failed
+external-secrets.io ClusterExternalSecret
+PartiallyReady:True Ready:True failedNamespaces=[] | Succeeded
+Ready:True failedNamespaces=[{}] | Progressing
+keda.sh ScaledObject
+Ready:True Active:False Fallback:Unknown | Succeeded
+Ready:True Fallback:True | Progressing
+Ready:Unknown Paused:True | Succeeded
+source.toolkit.fluxcd.io HelmRepository
+| Progressing
+spec.type=oci | Succeeded
+Ready:False Stalled:True | Failed
+notification.toolkit.fluxcd.io Alert
+| Succeeded
+pkg.crossplane.io Provider
+Installed:True | Progressing
+Installed:True Healthy:True | Succeeded
+apiextensions.crossplane.io CompositeResourceDefinition
+| Progressing
+s3.aws.upbound.io Bucket
+spec.forProvider={} | Progressing
+spec.forProvider={} Ready:True Synced:True atProvider.state=pending | Succeeded
+spec.forProvider={} Ready:True LastAsyncOperation:False | Progressing
+aws.upbound.io ProviderConfig
+users=1 | Succeeded
+cluster.x-k8s.io Cluster
+phase=Provisioned Available:True RollingOut:False | Succeeded
+phase=Provisioned Available:True RollingOut:True | Progressing
+phase=Failed | Failed
+cluster.x-k8s.io MachineDeployment
+phase=Running spec.replicas=3 ALL | Succeeded
+phase=Running spec.replicas=3 ALL updatedReplicas=0 | Progressing("updatedReplicas is 0, not 3
+cluster.x-k8s.io Machine
+phase=Provisioned | Progressing
+cluster.x-k8s.io MachineHealthCheck
+expectedMachines=2 | Progressing
+controlplane.cluster.x-k8s.io KubeadmControlPlane
+spec.replicas=3 ALL Ready:True | Succeeded
+failureReason=InvalidConfiguration | Failed
+postgresql.cnpg.io Cluster
+phase="Cluster\u0020in\u0020healthy\u0020state" Ready:True LastBackupSucceeded:False | Succeeded
+phase="Failing\u0020over" Ready:True | Progressing
+postgres-operator.crunchydata.com PostgresCluster
+spec.instances=[{"replicas":1}] instances=[{"readyReplicas":1}] | Progressing("updatedReplicas is 0, not 1
+spec.instances=[{"replicas":1}] instances=[{"readyReplicas":1,"updatedReplicas":1}] | Succeeded
+acid.zalan.do postgresql
+PostgresClusterStatus=SyncFailed | Progressing
+PostgresClusterStatus=Invalid | Failed
+PostgresClusterStatus=Running | Succeeded
+pxc.percona.com PerconaXtraDBCluster
+state=ready error:True ready:True | Succeeded
+state=error | Progressing
+k8s.mariadb.com MariaDB
+Ready:True Updated:False:Updating | Progressing
+k8s.mariadb.com Backup
+Complete:True:JobFailed | Failed
+spec.schedule={} Complete:False:CronJobScheduled | Succeeded
+mongodbcommunity.mongodb.com MongoDBCommunity
+phase=Failed | Progressing
+elasticsearch.k8s.elastic.co Elasticsearch
+phase=Ready health=red | Progressing("health is red
+phase=Invalid | Failed
+phase=Ready health=green availableNodes=2 spec.nodeSets=[{"count":1},{"count":2}] | Progressing("availableNodes is 2, not 3
+phase=Ready health=green availableNodes=3 spec.nodeSets=[{"count":1},{"count":2}] | Succeeded
+kibana.k8s.elastic.co Kibana
+| Progressing
+health=green | Succeeded
+gloo.solo.io Upstream
+state=1 | Succeeded
+state=2 | Progressing"#;
+
+fn resource(group: &str, kind: &str, words: &str) -> Value {
+    let parent = |name, status, reason| {
+        let accepted = json!({"type": "Accepted", "status": status, "reason": reason, "observedGeneration": 2});
+        json!({"parentRef": {"name": name}, "conditions": [accepted]}).to_string()
+    };
+    let words = words
+        .replace("ACCEPTED", &parent("a", "True", "Accepted"))
+        .replace("REFUSED", &parent("b", "False", "UnsupportedValue"));
+    let mut resource = object(kind, &words);
+    resource["apiVersion"] = format!("{group}/v1").into();
+    resource
+}
+
+fn check(table: &str) {
+    let (mut group, mut kind) = ("", "");
+    let mut wrong = Vec::new();
+    for line in table.lines().skip(1) {
+        let Some((words, expected)) = line.split_once("| ") else {
+            (group, kind) = line.split_once(' ').unwrap();
+            continue;
+        };
+        let health = format!("{:?}", judge(&resource(group, kind, words)));
+        if !health.starts_with(expected) {
+            wrong.push(format!("{kind} {line}: {health}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn an_unknown_kind_is_judged_by_the_conventions() {
+    check(CONVENTIONS);
+}
+
+#[test]
+fn a_widely_used_kind_is_judged_by_its_rule() {
+    check(OPERATORS);
+}
+
+#[test]
+fn every_kind_of_a_rule_is_watched_and_reaches_that_rule() {
+    for (index, rule) in RULES.iter().enumerate() {
+        for group in rule.groups {
+            for kind in rule
+                .kinds
+                .iter()
+                .chain(rule.kinds.is_empty().then_some(&"Any"))
+            {
+                let gvk = Gvk {
+                    group,
+                    version: "v1",
+                    kind,
+                };
+                assert!(applies_to(gvk), "{group}");
+                let first = RULES.iter().position(|it| it.covers(gvk));
+                assert_eq!(first, Some(index), "{group} {kind}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_name_is_read_word_by_word() {
+    use Meaning::{Change, Fault, Goal, Steady};
+    for (name, expected) in [
+        ("APIReady", Some(Goal)),
+        ("ProvisioningSucceeded", Some(Goal)),
+        ("FailureDomainsReady", Some(Goal)),
+        ("NodesUpToDate", Some(Goal)),
+        ("NotDegraded", Some(Goal)),
+        ("RUNNING", Some(Steady)),
+        ("UPDATE_IN_PROGRESS", Some(Change)),
+        ("WaitingForReady", Some(Change)),
+        ("CompletedWithErrors", Some(Fault)),
+        ("OutOfSync", Some(Fault)),
+        ("not-ready", Some(Fault)),
+        ("Error: the pods are all not yet ready", Some(Fault)),
+        ("Shredder", None),
+        ("", None),
+    ] {
+        assert_eq!(Meaning::of(name), expected, "{name}");
+    }
+}
+
+#[test]
+fn only_the_top_of_a_status_and_the_start_of_a_name_are_read() {
+    let is_healthy = |words: &str| judge(&object("Widget", words)) == Health::Succeeded;
+    assert!(!is_healthy("a.b.state=Error"));
+    assert!(is_healthy("a.b.c.state=Error"));
+    assert!(!is_healthy(&format!("state={}Error", "x".repeat(123))));
+    assert!(is_healthy(&format!("state={}Error", "x".repeat(128))));
+}
+
+/// Any JSON, mostly made of the names and values that the rules read.
+fn any_json() -> impl Strategy<Value = Value> {
+    let one_of = |list: &'static str| {
+        let words: Vec<_> = list.split_whitespace().map(str::to_owned).collect();
+        prop_oneof![8 => prop::sample::select(words), 1 => "\\PC{0,12}", 1 => "[aZé ~/]{600}"]
+    };
+    let names = one_of(
+        "conditions type status reason message observedGeneration parents parentRef parentRefs \
+         listeners name phase state health error replicas readyReplicas instances nodeSets count",
+    );
+    let leaf = prop_oneof![
+        one_of("Ready Accepted Failed Progressing True False Unknown NotReady Running red 1")
+            .prop_map(Value::from),
+        prop::sample::select(vec![i64::MIN, -1, 0, 1, i64::MAX]).prop_map(Value::from),
+        any::<f64>().prop_map(Value::from),
+        any::<Option<bool>>().prop_map(Value::from),
+    ];
+    leaf.prop_recursive(4, 48, 6, move |inner| {
+        prop_oneof![
+            1 => prop::collection::vec(inner.clone(), 0..4).prop_map(Value::from),
+            2 => prop::collection::vec((names.clone(), inner), 0..6)
+                .prop_map(|fields| Value::Object(fields.into_iter().collect())),
+        ]
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 256, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn any_json_gets_a_verdict_with_a_short_text(a in any_json(), b in any_json(), c in any_json()) {
+        let condition = json!({"type": "Accepted", "status": b, "reason": c, "message": a});
+        let objects = [
+            json!({"metadata": {"generation": c}, "spec": b, "status": a}),
+            json!({"spec": {"parentRefs": [a], "nodeSets": [{"count": b}, {"count": c}]},
+                "status": {"phase": a, "conditions": [b, condition], "instances": c,
+                    "parents": [c, {"parentRef": a, "conditions": [condition]}]}}),
+            a,
+        ];
+        let known = RULES.iter().map(|it| (it.groups[0], *it.kinds.first().unwrap_or(&"Any")));
+        for (group, kind) in known.chain([("example.org", "Widget")]) {
+            for object in &objects {
+                let health = Health::of(Gvk { group, version: "v1", kind }, object);
+                if let Health::Progressing(text) | Health::Failed(text) = health {
+                    prop_assert!((1..=512).contains(&text.chars().count()), "{}", text);
+                }
+            }
+        }
+    }
+}
