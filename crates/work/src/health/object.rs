@@ -16,7 +16,7 @@ impl<'a> Object<'a> {
     /// Returns whether it holds nothing but nulls, empty lists and empty objects.
     pub(super) fn is_empty(self) -> bool {
         match self.0 {
-            Value::Object(fields) => fields.values().map(Object).all(Object::is_empty),
+            Value::Object(fields) => fields.values().map(Object).all(Self::is_empty),
             Value::Array(items) => items.is_empty(),
             other => other.is_null(),
         }

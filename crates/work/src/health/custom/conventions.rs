@@ -17,7 +17,7 @@ const SUMMARIES: [&str; 3] = ["Ready", "Available", "Succeeded"];
 const ESSENTIALS: &str = "Accepted Available Healthy Programmed Reconciled ResolvedRefs Synced \
     Progressing RollingOut ScalingDown ScalingUp Updating Upgrading";
 /// The fields that sum up an object.
-const STATE_FIELDS: [&str; 4] = ["phase", "state", "health", "status"];
+const STATE_FIELDS: [&str; 5] = ["phase", "state", "health", "status", "compliant"];
 /// The states and conditions that an object does not leave by itself.
 const FINAL_STATES: &str = "Aborted Failed";
 /// How many levels of objects below the status are read.

@@ -42,6 +42,7 @@ Failed:True:Broken | Failed("Broken
 phase=Failed message=why | Failed("phase is Failed: why
 phase=Failed Ready:True | Progressing
 state=error | Progressing("state is error
+compliant=NonCompliant | Progressing
 state=UpdateFailed | Progressing
 phase=Running health=red | Progressing("health is red
 phase=Provisioning Ready:True | Progressing
