@@ -83,6 +83,7 @@ async fn the_crds_of_each_release_are_updated(servers: Arc<Servers>) -> Result<(
         format!("kubectl annotate crds --all --overwrite {REVISION_ANNOTATION}=0"),
         of_release("replace", "068607a"),
         of_release("replace", "aabc36f6"),
+        of_release("replace", "b2d8d8b7"),
     ] {
         shell.run(&[&line]).await?;
         let mut hub = start(&servers, cluster, "hub").await?;

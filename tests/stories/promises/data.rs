@@ -17,13 +17,55 @@ pub(super) fn stories() -> Vec<Story> {
         the_file_of_each_release_opens_whole,
         a_backup_restores_whole,
         a_database_opens_whole,
+        stored_parts_and_secret_snapshots_become_works,
         an_agent_goes_on_with_its_store_its_sink_and_its_records,
     ]
 }
 
-const LATEST: &str = "aabc36f6";
+/// The stores that an archive has as a file, as a backup and as a dump of PostgreSQL.
+const STORES: [Store; 3] = [
+    Store::plain("aabc36f6"),
+    Store::plain("b2d8d8b7"),
+    Store {
+        release: "b2d8d8b7",
+        is_encrypted: true,
+    },
+];
+/// The file of an archive that has the key of its encrypted stores.
+const KEYS: &str = "keys";
 /// The address at which the agent of the archive had its broker.
 const BROKER: &str = "127.0.77.1:18830";
+
+/// A hub's objects, as a release has stored them.
+#[derive(Debug, Clone, Copy)]
+struct Store {
+    release: &'static str,
+    is_encrypted: bool,
+}
+
+impl Store {
+    const fn plain(release: &'static str) -> Self {
+        Self {
+            release,
+            is_encrypted: false,
+        }
+    }
+
+    /// Returns the name that one of its files has in the archive.
+    fn file(self, name: &str) -> String {
+        let prefix = if self.is_encrypted { "encrypted-" } else { "" };
+        format!("{prefix}{name}")
+    }
+
+    /// Returns the settings that a hub needs to read it.
+    fn settings(self, dir: &Path) -> String {
+        if self.is_encrypted {
+            format!("encryption.key_file = '{}'", dir.join(KEYS).display())
+        } else {
+            String::new()
+        }
+    }
+}
 
 async fn unpack(servers: &Servers, release: &str) -> Result<PathBuf> {
     let dir = servers.new_dir(&unique_name(release))?;
@@ -88,12 +130,13 @@ async fn change(hub: &Rest, set: &str) -> Result<()> {
 }
 
 async fn the_file_of_each_release_opens_whole(servers: Arc<Servers>) -> Result<()> {
-    for release in ["068607a", LATEST] {
-        let dir = unpack(&servers, release).await?;
+    for store in [Store::plain("068607a")].into_iter().chain(STORES) {
+        let dir = unpack(&servers, store.release).await?;
         // The second start reads what the first has converted.
         for _ in 0..2 {
-            let (hub, rest) = start(&dir, "hub", "").await?;
-            is_whole(&rest, &dir.join("hub.json")).await?;
+            let (hub, rest) = start(&dir, &store.file("hub"), &store.settings(&dir)).await?;
+            let whole = is_whole(&rest, &dir.join(store.file("hub.json"))).await;
+            whole.with_context(|| format!("{store:?}"))?;
             hub.kill().await?;
         }
     }
@@ -101,32 +144,108 @@ async fn the_file_of_each_release_opens_whole(servers: Arc<Servers>) -> Result<(
 }
 
 async fn a_backup_restores_whole(servers: Arc<Servers>) -> Result<()> {
-    let dir = unpack(&servers, LATEST).await?;
-    let backup = dir.join("backup").display().to_string();
-    let setting = format!("hub.data_dir={}/restored", dir.display());
-    let ended = run_to_end(&["restore", &backup, "--set", &setting]).await?;
-    ensure!(ended.code == Some(0), "{ended:?}");
-    let (_hub, rest) = start(&dir, "restored", "").await?;
-    is_whole(&rest, &dir.join("hub.json")).await
+    for store in STORES {
+        let dir = unpack(&servers, store.release).await?;
+        let [backup, keys] = [&store.file("backup"), KEYS].map(|it| dir.join(it));
+        let [backup, keys] = [backup, keys].map(|it| it.display().to_string());
+        let setting = format!("hub.data_dir={}/restored", dir.display());
+        let mut args = vec!["restore", &backup, "--set", &setting];
+        if store.is_encrypted {
+            let refused = run_to_end(&args).await?;
+            ensure!(refused.code != Some(0), "{store:?} needs no key");
+            args.extend(["--key-file", &keys]);
+        }
+        let ended = run_to_end(&args).await?;
+        ensure!(ended.code == Some(0), "{store:?}: {ended:?}");
+        let (_hub, rest) = start(&dir, "restored", "").await?;
+        let whole = is_whole(&rest, &dir.join("hub.json")).await;
+        whole.with_context(|| format!("{store:?}"))?;
+    }
+    Ok(())
 }
 
 async fn a_database_opens_whole(servers: Arc<Servers>) -> Result<()> {
-    let (dir, database) = (unpack(&servers, LATEST).await?, servers.postgres().await?);
-    let dump = std::fs::read_to_string(dir.join("postgres.sql"))?;
-    database.sql(&format!("SET ROLE muster; {dump}")).await?;
+    let database = servers.postgres().await?;
+    for store in STORES {
+        let dir = unpack(&servers, store.release).await?;
+        let dump = std::fs::read_to_string(dir.join(store.file("postgres.sql")))?;
+        let empty = "DROP SCHEMA public CASCADE; SET ROLE muster; CREATE SCHEMA public";
+        database.sql(&format!("{empty}; {dump}")).await?;
+        let settings = format!(
+            "hub.store = 'postgres://muster@{}/muster'\npostgres.password_file = '{}'\n{}",
+            database.address(),
+            database.password_file().display(),
+            store.settings(&dir)
+        );
+        let (hub, rest) = start(&dir, "postgres", &settings).await?;
+        let whole = is_whole(&rest, &dir.join("hub.json")).await;
+        whole.with_context(|| format!("{store:?}"))?;
+        hub.kill().await?;
+    }
+    Ok(())
+}
+
+/// Returns the manifests of each work in a cluster, by the work's name.
+async fn manifests(hub: &Rest, cluster: &str) -> Result<Map<String, Value>> {
+    let path = format!("/apis/work.open-cluster-management.io/v1/namespaces/{cluster}");
+    let list = hub.get(&format!("{path}/manifestworks")).await?.ok()?;
+    let works = list["items"].as_array().into_iter().flatten();
+    let named = works.map(|work| {
+        let name = work["metadata"]["name"].as_str().unwrap_or_default();
+        (name.to_owned(), work["spec"]["workload"].clone())
+    });
+    Ok(named.collect())
+}
+
+async fn stored_parts_and_secret_snapshots_become_works(servers: Arc<Servers>) -> Result<()> {
+    let dir = unpack(&servers, "b2d8d8b7").await?;
+    let (_hub, hub) = start(&dir, "hub", "").await?;
+    let stored = manifests(&hub, "edge").await?;
+    let has_part = stored.keys().any(|name| name.contains("-part-"));
+    ensure!(has_part, "{:?}", stored.keys());
+    let kubeconfig = hub_kubeconfig(&dir.join("hub"));
+    muster_hub::register_cluster(&client_of(&kubeconfig).await?, "late", &[].into()).await?;
+    // A part is written once the works before it have succeeded.
     let settings = format!(
-        "hub.store = 'postgres://muster@{}/muster'\npostgres.password_file = '{}'",
-        database.address(),
-        database.password_file().display()
+        "transport.driver = 'kube'\nhub.kubeconfig = '{}'\nagent.leader_election = false\n\
+         clusters = [{{ name = 'late', simulated = true }}]",
+        kubeconfig.display()
     );
-    let (_hub, rest) = start(&dir, "postgres", &settings).await?;
-    is_whole(&rest, &dir.join("hub.json")).await
+    let _agent = Muster::start(&dir.join("agent-process"), "agent", &settings).await?;
+    eventually(LIMIT, "the same works in a new cluster", || async {
+        let written = manifests(&hub, "late").await?;
+        ensure!(written == stored, "{:?}", written.keys());
+        Ok(())
+    })
+    .await?;
+
+    // Only a snapshot has the first value.
+    let kubeconfig = kubeconfig.display().to_string();
+    let ended = run_to_end(&["rollout", "undo", "login", "--kubeconfig", &kubeconfig]).await?;
+    ensure!(ended.code == Some(0), "{ended:?}");
+    eventually(LIMIT, "the first password", || async {
+        let works = manifests(&hub, "late").await?;
+        let login = works.iter().find(|(name, _)| name.starts_with("login"));
+        let data = &login.context("no work")?.1["manifests"][0]["data"];
+        ensure!(*data == json!({"password": "Zmlyc3Q="}), "{data}");
+        Ok(())
+    })
+    .await
 }
 
 async fn an_agent_goes_on_with_its_store_its_sink_and_its_records(
     servers: Arc<Servers>,
 ) -> Result<()> {
-    let dir = unpack(&servers, LATEST).await?;
+    // One after the other, because they need the same address.
+    for (release, works) in [("aabc36f6", 3.0), ("b2d8d8b7", 6.0)] {
+        let continued = Box::pin(an_agent_goes_on(&servers, release, works)).await;
+        continued.context(release)?;
+    }
+    Ok(())
+}
+
+async fn an_agent_goes_on(servers: &Servers, release: &str, works: f64) -> Result<()> {
+    let dir = unpack(servers, release).await?;
     let (_spoke, spoke) = start(&dir, "spoke", "").await?;
     let settings = format!(
         "transport.driver = 'mqtt'\nmqtt.broker = '{BROKER}'\nmqtt.data_dir = '{dir}/agent'\n\
@@ -137,12 +256,12 @@ async fn an_agent_goes_on_with_its_store_its_sink_and_its_records(
     );
     // No hub runs yet, so the works can only come from the store.
     let agent = Muster::start_unready(&dir.join("agent-process"), "agent", &settings).await?;
-    agent.metric_is("muster_agent_works", "edge", 3.0).await?;
+    agent.metric_is("muster_agent_works", "edge", works).await?;
     let settings = format!(
         "transport.driver = 'mqtt'\nmqtt.source = 'hub'\nbroker.listen = '{BROKER}'\n\
          broker.allow_anonymous = true"
     );
-    let (_hub, hub) = start(&dir, "hub", &settings).await?;
+    let (hub_process, hub) = start(&dir, "hub", &settings).await?;
     is_whole(&hub, &dir.join("hub.json")).await?;
     is_whole(&spoke, &dir.join("spoke.json")).await?;
 
@@ -163,5 +282,6 @@ async fn an_agent_goes_on_with_its_store_its_sink_and_its_records(
     })
     .await?;
     ensure!(!events.contains("app-2"), "{events}");
-    Ok(())
+    agent.kill().await?;
+    hub_process.kill().await
 }

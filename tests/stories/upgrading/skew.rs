@@ -74,8 +74,8 @@ async fn a_fleet_is_upgraded_in_either_order(servers: Arc<Servers>, driver: Driv
         let message = bed
             .kubectl("get mwrs web -o jsonpath={.status.message}", "")
             .await?;
-        let warns = message.contains("edge: its agent ignores muster.dev/keep");
-        ensure!(warns != is_agent_new, "{image}: {message}");
+        // The agents of both builds follow `muster.dev/keep`.
+        ensure!(!message.contains("its agent ignores"), "{image}: {message}");
     }
     eventually(LIMIT, "the new agent", || is_behind(&bed, driver, false)).await
 }
