@@ -28,6 +28,7 @@ mod stories {
     pub(crate) mod joining;
     pub(crate) mod living;
     pub(crate) mod networks;
+    pub(crate) mod operator;
     pub(crate) mod parts;
     pub(crate) mod prometheus;
     pub(crate) mod promises;
@@ -57,6 +58,7 @@ fn main() -> anyhow::Result<ExitCode> {
     });
     let subjects = [
         // These have the longest stories, which would keep the run waiting at its end.
+        stories::operator::stories(),
         stories::applications::stories(),
         stories::watching::stories(),
         stories::networks::stories(),

@@ -95,15 +95,29 @@ pub(crate) struct Bed {
 impl Bed {
     /// Starts the hub and the agent of [`EDGE`]. Pass a [`Driver`] or a [`Setup`].
     pub(crate) async fn start<'a>(servers: &Servers, setup: impl Into<Setup<'a>>) -> Result<Self> {
-        Box::pin(Self::start_with(servers, setup.into())).await
-    }
-
-    async fn start_with(servers: &Servers, setup: Setup<'_>) -> Result<Self> {
+        let setup = setup.into();
         let plane = if setup.own_cluster {
             servers.own_control_plane().await?
         } else {
             servers.control_plane().await?
         };
+        Self::start_on(servers, setup, plane).await
+    }
+
+    /// Like [`Self::start`], on a cluster that the story has started, such as for several beds.
+    pub(crate) async fn start_on(
+        servers: &Servers,
+        setup: Setup<'_>,
+        plane: Arc<ControlPlane>,
+    ) -> Result<Self> {
+        Box::pin(Self::start_with(servers, setup, plane)).await
+    }
+
+    async fn start_with(
+        servers: &Servers,
+        setup: Setup<'_>,
+        plane: Arc<ControlPlane>,
+    ) -> Result<Self> {
         let hub_api = match setup.hub {
             HubKind::Embedded => HubApi::Embedded,
             HubKind::Kubernetes => {

@@ -50,6 +50,7 @@ mod world;
 
 pub(crate) use api_server::RealApiServer;
 pub(crate) use cluster::{Cluster, client_of, kubectl_at, unique_name};
+pub(crate) use control_plane::ControlPlane;
 pub(crate) use definitions::{initialize_storage, install_definitions};
 pub(crate) use driver::Driver;
 pub(crate) use embedded::EmbeddedApiServer;

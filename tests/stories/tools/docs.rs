@@ -96,6 +96,7 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
     ("docs/reliability.md", "Simulation", By("muster-simulation")),
     ("docs/reliability.md", "Fuzzing", By("fuzzing")),
     ("docs/reliability.md", "Chaos", By("events::chaos")),
+    ("docs/reliability.md", "Operator", By("operator")),
     ("docs/reliability.md", "Attack", By("joining::attack")),
     ("docs/reliability.md", "Soak", By("soak")),
     ("CONTRIBUTING.md", "Build and test", By("this very run")),

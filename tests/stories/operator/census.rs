@@ -1,0 +1,125 @@
+//! Reads what is on the cluster.
+
+use anyhow::Result;
+use serde_json::Value;
+
+use super::release::{FOREIGN, Names, STAMP};
+use crate::support::Rest;
+
+pub(super) const CLAIM: &str = "PersistentVolumeClaim";
+pub(super) const DEFINITION: &str = "CustomResourceDefinition";
+pub(super) const NAMESPACE: &str = "Namespace";
+const STATEFUL_SET: &str = "StatefulSet";
+const ONLY_METADATA: &str =
+    "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
+
+/// An object that is not being deleted.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Object {
+    /// As the commands print it: `KIND NAMESPACE/NAME`, or `KIND NAME`.
+    pub(super) name: String,
+    pub(super) uid: String,
+    /// Whether it is data itself. Other objects can only hold data.
+    pub(super) is_data: bool,
+    /// Whether muster's manifests have made it.
+    pub(super) is_applied: bool,
+    /// The name of its StatefulSet or CRD, with which it goes.
+    pub(super) holder: Option<String>,
+    /// The name of its Namespace.
+    pub(super) namespace: Option<String>,
+    pub(super) stamp: Option<Stamp>,
+}
+
+impl Object {
+    /// Returns whether it would go with the object of this name.
+    pub(super) fn is_in(&self, name: &str) -> bool {
+        self.holder.as_deref() == Some(name) || self.namespace.as_deref() == Some(name)
+    }
+}
+
+/// A command about a set.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Stamp {
+    pub(super) set: String,
+    pub(super) step: usize,
+}
+
+/// Returns the metadata of the objects at a path. A type that is not served has none.
+pub(super) async fn list(rest: &Rest, path: &str) -> Result<Vec<Value>> {
+    let answer = rest.accepting(ONLY_METADATA).get(path).await?;
+    if answer.code == 404 {
+        return Ok(Vec::new());
+    }
+    let mut list = answer.ok()?;
+    let items = list["items"].as_array_mut().into_iter().flatten();
+    Ok(items.map(|item| item["metadata"].take()).collect())
+}
+
+async fn alive(rest: &Rest, path: &str) -> Result<Vec<Value>> {
+    let mut all = list(rest, path).await?;
+    all.retain(|metadata| metadata["deletionTimestamp"].is_null());
+    Ok(all)
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn read(kind: &str, metadata: &Value) -> Object {
+    let (namespace, name) = (metadata["namespace"].as_str(), text(&metadata["name"]));
+    let named = |kind: &str, name: &str| match namespace {
+        Some(namespace) => format!("{kind} {namespace}/{name}"),
+        None => format!("{kind} {name}"),
+    };
+    let stamp = text(&metadata["annotations"][STAMP]).split_once('/');
+    // Kubernetes names the claim of a StatefulSet like this, before it sets the owner.
+    let database = name.strip_prefix("data-");
+    let database = database.and_then(|it| it.strip_suffix("-0"));
+    let labels = &metadata["labels"];
+    Object {
+        name: named(kind, name),
+        uid: text(&metadata["uid"]).to_owned(),
+        is_data: kind == CLAIM || labels[FOREIGN].is_string(),
+        is_applied: labels[FOREIGN].is_null(),
+        holder: database.map(|it| named(STATEFUL_SET, it)),
+        namespace: namespace.map(|it| format!("{NAMESPACE} {it}")),
+        stamp: stamp.and_then(|(set, step)| {
+            let (set, step) = (set.to_owned(), step.parse().ok()?);
+            Some(Stamp { set, step })
+        }),
+    }
+}
+
+/// Returns the objects of one seed that are data, or can hold data.
+pub(super) async fn take(rest: &Rest, names: Names) -> Result<Vec<Object>> {
+    let foreign = |resource: &str| format!("/api/v1/{resource}?labelSelector={FOREIGN}");
+    let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    let mut objects = Vec::new();
+    for (kind, path) in [
+        (NAMESPACE, "/api/v1/namespaces"),
+        (CLAIM, "/api/v1/persistentvolumeclaims"),
+        (STATEFUL_SET, "/apis/apps/v1/statefulsets"),
+        ("ConfigMap", foreign("configmaps").as_str()),
+        ("Secret", foreign("secrets").as_str()),
+        (DEFINITION, definitions),
+    ] {
+        for metadata in &alive(rest, path).await? {
+            let name = text(&metadata["name"]);
+            if !names.includes(metadata["namespace"].as_str().unwrap_or(name)) {
+                continue;
+            }
+            objects.push(read(kind, metadata));
+            let Some(group) = name.strip_prefix("widgets.") else {
+                continue;
+            };
+            let widgets = alive(rest, &format!("/apis/{group}/v1/widgets")).await?;
+            objects.extend(widgets.iter().map(|widget| Object {
+                is_data: true,
+                is_applied: false,
+                holder: Some(format!("{DEFINITION} {name}")),
+                ..read(&format!("Widget.{group}"), widget)
+            }));
+        }
+    }
+    Ok(objects)
+}

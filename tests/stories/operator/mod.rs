@@ -1,0 +1,85 @@
+//! A generated operator runs muster's commands and kubectl in random order, with every slip that it
+//! knows. No data may go unless a `--yes` has listed it.
+//!
+//! `tests/operator` runs this for longer and with other seeds.
+
+mod census;
+mod ledger;
+mod plan;
+mod release;
+mod session;
+mod terminal;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use tokio::time::Instant;
+
+use self::plan::Plan;
+use self::session::Session;
+use crate::support::knobs::number;
+use crate::support::muster::PROGRAM;
+use crate::support::{Servers, Story};
+
+/// The seeds of the short form. Such a pair has every action, both drivers and both sizes.
+const SEEDS: [u64; 2] = [0, 1];
+/// The long form then replaces the cluster, which fills up with what was kept.
+const SEEDS_PER_CLUSTER: usize = 4;
+
+pub(crate) fn stories() -> Vec<Story> {
+    let Ok(seconds) = std::env::var("MUSTER_OPERATOR_SECONDS") else {
+        return once![no_slip_loses_data, a_loss_needs_a_listing_for_that_change,];
+    };
+    let limit = Duration::from_secs(seconds.parse().unwrap_or(0) + 1800);
+    let stories = once![no_seed_loses_data].into_iter();
+    stories.map(|story| story.within(limit)).collect()
+}
+
+/// Runs seeds on one new cluster, and returns the report of each that has failed. After `end`, it
+/// starts no further seed.
+async fn play(servers: &Servers, seeds: Vec<u64>, end: Option<Instant>) -> Result<Vec<String>> {
+    let program = std::env::var_os("MUSTER_OPERATOR_PROGRAM");
+    let program = program.map_or_else(|| PROGRAM.into(), PathBuf::from);
+    // `muster uninstall agent` deletes CRDs that other stories need.
+    let plane = servers.own_control_plane().await?;
+    let mut failures = Vec::new();
+    for seed in seeds {
+        let plan = Plan::new(seed);
+        let session = Session::start(servers, Arc::clone(&plane), &program, &plan);
+        let session = Box::pin(session).await.context(plan.to_string())?;
+        failures.extend(Box::pin(session.play(&plan)).await?);
+        if end.is_some_and(|end| Instant::now() > end) {
+            break;
+        }
+    }
+    Ok(failures)
+}
+
+async fn no_slip_loses_data(servers: Arc<Servers>) -> Result<()> {
+    let failures = play(&servers, SEEDS.into(), None).await?;
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
+}
+
+async fn no_seed_loses_data(servers: Arc<Servers>) -> Result<()> {
+    let end = Instant::now() + Duration::from_secs(number("MUSTER_OPERATOR_SECONDS", 0));
+    let mut failed = 0;
+    for first in (number("MUSTER_OPERATOR_SEED", 0)..).step_by(SEEDS_PER_CLUSTER) {
+        let seeds = (first..).take(SEEDS_PER_CLUSTER).collect();
+        for failure in play(&servers, seeds, Some(end)).await? {
+            println!("{failure}");
+            failed += 1;
+        }
+        if Instant::now() > end {
+            break;
+        }
+    }
+    ensure!(failed == 0, "{failed} seeds have failed, see above");
+    Ok(())
+}
+
+async fn a_loss_needs_a_listing_for_that_change(_: Arc<Servers>) -> Result<()> {
+    ledger::judges_known_cases()
+}

@@ -1,0 +1,374 @@
+//! Turns a seed into a sequence of steps. Nothing but the seed decides it.
+
+use std::fmt;
+
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{Rng, SeedableRng};
+
+use super::release::Piece;
+use crate::support::Driver;
+use crate::support::bed::HubKind;
+
+/// The applications. Each begins as a set and a namespace of its name.
+pub(super) const APPS: [&str; 2] = ["shop", "blog"];
+/// The value of the label `env` that the sets mean to select.
+pub(super) const PROD: &str = "prod";
+
+/// What the operator does next. An action becomes one step or a few.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Upgrade,
+    PartialInput,
+    RenamedDatabase,
+    WrongName,
+    WrongNamespace,
+    WrongSelector,
+    FailingRelease,
+    Undo,
+    Delete,
+    DeleteKept,
+    Detach,
+    Freeze,
+    Restore,
+    Uninstall,
+    Relabel,
+    DeleteWorks,
+    HubOutage,
+}
+
+/// An even seed and the next one shuffle this alike, and each takes a half.
+const DECK: [Action; 18] = [
+    Action::Upgrade,
+    Action::PartialInput,
+    Action::RenamedDatabase,
+    Action::WrongName,
+    Action::WrongNamespace,
+    Action::WrongSelector,
+    Action::FailingRelease,
+    Action::Undo,
+    Action::Delete,
+    Action::Delete,
+    Action::DeleteKept,
+    Action::Detach,
+    Action::Freeze,
+    Action::Restore,
+    Action::Uninstall,
+    Action::Relabel,
+    Action::DeleteWorks,
+    Action::HubOutage,
+];
+
+/// One `muster apply`.
+#[derive(Debug, Clone)]
+pub(super) struct Apply {
+    pub(super) set: &'static str,
+    pub(super) app: &'static str,
+    pub(super) pieces: Vec<Piece>,
+    /// The stem of the target namespace.
+    pub(super) namespace: &'static str,
+    /// The value of the label `env` that it selects.
+    pub(super) env: &'static str,
+    pub(super) yes: bool,
+}
+
+impl Apply {
+    /// Returns the apply of a whole application, without a slip.
+    pub(super) fn whole(app: &'static str, is_large: bool) -> Self {
+        let mut pieces = vec![
+            Piece::Claim("files"),
+            Piece::Database("db"),
+            Piece::Definition,
+        ];
+        pieces.extend(is_large.then_some(Piece::Filler));
+        Self {
+            set: app,
+            app,
+            pieces,
+            namespace: app,
+            env: PROD,
+            yes: false,
+        }
+    }
+}
+
+/// A command, or what happens to a process.
+#[derive(Debug, Clone)]
+pub(super) enum Step {
+    Apply(Apply),
+    /// A command about a set, with `SET` for its name.
+    OnSet(&'static str, &'static str),
+    /// Detaches the cluster with these flags, and registers it again without its label.
+    Detach(&'static str),
+    /// Sets the cluster's label `env`.
+    Label(&'static str),
+    /// Deletes all works with kubectl.
+    DeleteWorks,
+    Backup,
+    Restore,
+    StopAgent,
+    StartAgent,
+    /// Stops the hub for longer than the eviction grace.
+    HubOutage,
+    UninstallAgent,
+    /// Uninstalls the hub, and starts a new one.
+    UninstallHub,
+    /// Waits until nothing changes. Without this step, the next one races the controllers.
+    Settle,
+    /// Like [`Self::Settle`], but also outlasts the grace periods.
+    OutlastGrace,
+}
+
+/// A fleet, and what happens to it once [`APPS`] run.
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) seed: u64,
+    pub(super) driver: Driver,
+    pub(super) hub: HubKind,
+    /// Whether the first application begins with several parts.
+    pub(super) is_large: bool,
+    pub(super) steps: Vec<Step>,
+}
+
+impl Plan {
+    pub(super) fn new(seed: u64) -> Self {
+        let mut writer = Writer {
+            rng: StdRng::seed_from_u64(seed),
+            // Each twenty seeds in a row have every combination of size, driver and hub.
+            is_large: matches!(seed % 4, 1 | 2),
+            hub: if seed % 5 == 4 {
+                HubKind::Kubernetes
+            } else {
+                HubKind::Embedded
+            },
+            set: APPS[0],
+            deleted: Vec::new(),
+            agent_runs: true,
+            steps: Vec::new(),
+        };
+        let mut deck = DECK;
+        deck.shuffle(&mut StdRng::seed_from_u64(seed / 2));
+        let (first, second) = deck.split_at(DECK.len() / 2);
+        let (driver, actions) = if seed.is_multiple_of(2) {
+            (Driver::Kube, first)
+        } else {
+            (Driver::Grpc, second)
+        };
+        writer.write(actions);
+        Self {
+            seed,
+            driver,
+            hub: writer.hub,
+            is_large: writer.is_large,
+            steps: writer.steps,
+        }
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let size = if self.is_large { "large" } else { "small" };
+        let (seed, driver, hub) = (self.seed, self.driver.name(), self.hub);
+        write!(f, "seed {seed} ({driver}, {size}, hub {hub:?})")
+    }
+}
+
+/// Writes steps. It tends to repair a slip afterwards, so that the next one has something to lose.
+struct Writer {
+    rng: StdRng,
+    is_large: bool,
+    hub: HubKind,
+    /// The set of the last apply, which later commands prefer.
+    set: &'static str,
+    deleted: Vec<&'static str>,
+    agent_runs: bool,
+    steps: Vec<Step>,
+}
+
+impl Writer {
+    fn write(&mut self, actions: &[Action]) {
+        let restore = actions.iter().position(|it| *it == Action::Restore);
+        let backup = restore.map(|index| self.rng.random_range(0..=index / 2));
+        for (index, action) in actions.iter().enumerate() {
+            if backup == Some(index) {
+                self.steps.push(Step::Backup);
+            }
+            if self.chance(0.2) {
+                self.stop_agent();
+            }
+            self.act(*action);
+            if self.chance(0.6) {
+                self.start_agent();
+            }
+            if self.chance(0.8) {
+                self.steps.push(Step::Settle);
+            }
+        }
+        self.start_agent();
+        self.steps.push(Step::OutlastGrace);
+    }
+
+    fn chance(&mut self, probability: f64) -> bool {
+        self.rng.random_bool(probability)
+    }
+
+    fn one_of(&mut self, options: &[&'static str]) -> &'static str {
+        options.choose(&mut self.rng).copied().unwrap_or_default()
+    }
+
+    fn stop_agent(&mut self) {
+        if std::mem::replace(&mut self.agent_runs, false) {
+            self.steps.push(Step::StopAgent);
+        }
+    }
+
+    fn start_agent(&mut self) {
+        if !std::mem::replace(&mut self.agent_runs, true) {
+            self.steps.extend([Step::StartAgent, Step::OutlastGrace]);
+        }
+    }
+
+    fn act(&mut self, action: Action) {
+        match action {
+            Action::Upgrade
+            | Action::PartialInput
+            | Action::RenamedDatabase
+            | Action::WrongName
+            | Action::WrongNamespace
+            | Action::WrongSelector
+            | Action::FailingRelease => self.slip(action),
+            Action::Undo => {
+                self.slip(Action::Upgrade);
+                self.steps.push(Step::OnSet("rollout undo SET", self.set));
+            }
+            Action::Delete => {
+                let command = self.one_of(&[
+                    "delete SET --timeout 5s",
+                    "delete SET --timeout 5s --yes",
+                    "delete SET --timeout 5s --orphan",
+                    "delete SET --wait=false",
+                ]);
+                self.delete(command);
+            }
+            Action::DeleteKept => {
+                if self.chance(0.5) {
+                    self.delete("delete SET --timeout 5s");
+                }
+                let command = self.one_of(&[
+                    "kept delete SET --timeout 4s --yes",
+                    "kept delete SET --timeout 4s --yes",
+                    "kept delete SET --timeout 4s",
+                ]);
+                self.steps.push(Step::OnSet(command, self.set));
+            }
+            Action::Detach => {
+                let flags = self.one_of(&["--timeout 6s", "--timeout 6s --orphan"]);
+                self.steps.push(Step::Detach(flags));
+                self.return_to_fleet();
+            }
+            Action::Relabel => {
+                self.steps.extend([Step::Label("test"), Step::OutlastGrace]);
+                self.approve(self.set);
+                self.return_to_fleet();
+            }
+            Action::Freeze => {
+                let set = self.set;
+                self.steps
+                    .push(Step::OnSet("rollout freeze SET --for 1h", set));
+                let during = [Action::PartialInput, Action::Delete, Action::DeleteWorks];
+                let during = during[self.rng.random_range(0..during.len())];
+                self.act(during);
+                self.steps.push(Step::OnSet("rollout unfreeze SET", set));
+            }
+            Action::Restore => {
+                // The backup lacks this claim.
+                self.slip(Action::Upgrade);
+                self.steps.extend([Step::Restore, Step::OutlastGrace]);
+            }
+            Action::Uninstall => self.uninstall(),
+            Action::DeleteWorks => self.steps.extend([Step::DeleteWorks, Step::OutlastGrace]),
+            Action::HubOutage => self.steps.push(Step::HubOutage),
+        }
+    }
+
+    fn whole(&self, app: &'static str) -> Apply {
+        Apply::whole(app, self.is_large && app == APPS[0])
+    }
+
+    fn slip(&mut self, action: Action) {
+        let app = self.one_of(&[APPS[0], APPS[0], APPS[1]]);
+        if self.deleted.contains(&app) {
+            self.deleted.retain(|it| *it != app);
+            self.steps.push(Step::Apply(self.whole(app)));
+        }
+        let mut apply = self.whole(app);
+        apply.yes = self.chance(0.4);
+        let other = if app == APPS[0] { APPS[1] } else { APPS[0] };
+        match action {
+            Action::PartialInput => apply.pieces.retain(|_| self.rng.random_bool(0.4)),
+            Action::RenamedDatabase => apply.pieces[1] = Piece::Database("sql"),
+            Action::WrongName => apply.set = self.one_of(&[other, "typo"]),
+            Action::WrongNamespace => apply.namespace = self.one_of(&[other, "typo", "legacy"]),
+            Action::WrongSelector => apply.env = "prdo",
+            Action::FailingRelease => {
+                apply.pieces.retain(|_| self.rng.random_bool(0.8));
+                let added = [Piece::Claim("cache"), Piece::Patches, Piece::Broken];
+                apply.pieces.extend(added);
+            }
+            _ => {
+                let name = self.one_of(&["logs", "index", "queue"]);
+                apply.pieces.push(Piece::Claim(name));
+                apply
+                    .pieces
+                    .extend(self.chance(0.3).then_some(Piece::Patches));
+                // A change of size moves objects between parts.
+                if self.is_large && self.chance(0.3) {
+                    apply.pieces.retain(|it| *it != Piece::Filler);
+                }
+            }
+        }
+        self.set = apply.set;
+        self.steps.push(Step::Apply(apply));
+        if action == Action::WrongSelector {
+            self.steps.push(Step::OutlastGrace);
+            self.approve(self.set);
+        }
+        match self.rng.random_range(0..5) {
+            _ if action == Action::Upgrade => {}
+            0 => self.steps.push(Step::OnSet("rollout undo SET", self.set)),
+            1 | 2 => self.steps.push(Step::Apply(self.whole(app))),
+            _ => {}
+        }
+    }
+
+    fn delete(&mut self, command: &'static str) {
+        if self.deleted.contains(&self.set) || self.chance(0.3) {
+            self.set = self.one_of(&APPS);
+        }
+        self.deleted.push(self.set);
+        self.steps.push(Step::OnSet(command, self.set));
+    }
+
+    /// An approval of the brake is no consent to delete data.
+    fn approve(&mut self, set: &'static str) {
+        let approval = Step::OnSet("rollout approve SET --removal", set);
+        self.steps.extend([approval, Step::Settle]);
+    }
+
+    fn return_to_fleet(&mut self) {
+        if self.chance(0.7) {
+            self.start_agent();
+        }
+        self.steps.extend([Step::Settle, Step::Label(PROD)]);
+    }
+
+    fn uninstall(&mut self) {
+        if self.hub == HubKind::Kubernetes {
+            self.steps.extend([Step::UninstallHub, Step::OutlastGrace]);
+            self.deleted = APPS.into();
+        } else {
+            self.stop_agent();
+            self.steps.push(Step::UninstallAgent);
+        }
+    }
+}

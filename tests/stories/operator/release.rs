@@ -1,0 +1,169 @@
+//! The manifests that the operator applies, and the objects that others have made.
+
+use serde_json::{Value, json};
+
+use crate::support::kubelet::NODE;
+
+/// The annotation that says which command has last applied an object, as `SET/STEP`.
+pub(super) const STAMP: &str = "example.com/applied-by";
+/// The label of the objects that are data because muster did not create them.
+pub(super) const FOREIGN: &str = "example.com/foreign";
+
+/// With names this long, so few ConfigMaps fill a work.
+const FILLERS: usize = 48;
+const FILLER_NAME_LENGTH: usize = 240;
+
+/// A piece of an application.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Piece {
+    Claim(&'static str),
+    /// A StatefulSet that takes its claim with it.
+    Database(&'static str),
+    /// A CRD.
+    Definition,
+    /// Enough ConfigMaps for several parts.
+    Filler,
+    /// A field more in each object that existed before.
+    Patches,
+    /// A Deployment that never gets ready.
+    Broken,
+}
+
+/// The names of one seed's objects, in a cluster that it shares with other seeds.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Names(pub(super) u64);
+
+impl Names {
+    pub(super) fn namespace(self, stem: &str) -> String {
+        format!("{stem}-s{}", self.0)
+    }
+
+    /// Returns the name of an application's CRD.
+    pub(super) fn definition(self, app: &str) -> String {
+        format!("widgets.{}", self.group(app))
+    }
+
+    fn group(self, app: &str) -> String {
+        format!("{}.example.com", self.namespace(app))
+    }
+
+    /// Returns whether the name of a Namespace or CRD is one of these.
+    pub(super) fn includes(self, name: &str) -> bool {
+        let name = name.trim_end_matches(".example.com");
+        name.ends_with(&self.namespace(""))
+    }
+}
+
+fn object(api: &str, kind: &str, name: &str) -> Value {
+    json!({"apiVersion": api, "kind": kind, "metadata": {"name": name}})
+}
+
+fn claim_spec() -> Value {
+    json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}})
+}
+
+/// Nothing binds a claim in the test bed, so its health does not count.
+fn claim(name: &str) -> Value {
+    let mut claim = object("v1", "PersistentVolumeClaim", name);
+    claim["metadata"]["annotations"] = json!({"muster.dev/health": "ignore"});
+    claim["spec"] = claim_spec();
+    claim
+}
+
+/// Its pod names a node, because the scheduler would wait for a volume.
+fn workload(kind: &str, name: &str, image: &str) -> Value {
+    let mut workload = object("apps/v1", kind, name);
+    workload["spec"] = json!({"selector": {"matchLabels": {"app": name}}, "template": {
+        "metadata": {"labels": {"app": name}},
+        "spec": {"nodeName": NODE, "containers": [{"name": "main", "image": image}]}}});
+    workload
+}
+
+fn database(name: &str) -> Value {
+    let mut database = workload("StatefulSet", name, "db:1");
+    let spec = &mut database["spec"];
+    spec["persistentVolumeClaimRetentionPolicy"] = json!({"whenDeleted": "Delete"});
+    spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claim_spec()}]);
+    database
+}
+
+fn definition(names: Names, app: &str) -> Value {
+    let (api, name) = ("apiextensions.k8s.io/v1", names.definition(app));
+    let mut definition = object(api, "CustomResourceDefinition", &name);
+    definition["spec"] = json!({"group": names.group(app), "scope": "Cluster",
+        "names": {"kind": "Widget", "plural": "widgets"},
+        "versions": [{"name": "v1", "served": true, "storage": true,
+            "schema": {"openAPIV3Schema": {"type": "object"}}}]});
+    definition
+}
+
+/// Returns a Namespace and three objects in it, without their labels.
+fn legacy(names: Names) -> Vec<Value> {
+    let namespace = names.namespace("legacy");
+    let mut objects = vec![
+        object("v1", "ConfigMap", "settings"),
+        object("v1", "Secret", "login"),
+        claim("archive"),
+    ];
+    for object in &mut objects {
+        object["metadata"]["namespace"] = json!(namespace);
+    }
+    objects.insert(0, object("v1", "Namespace", &namespace));
+    objects
+}
+
+/// Returns the objects that exist before any set.
+pub(super) fn earlier_objects(names: Names) -> Vec<Value> {
+    let mut objects = legacy(names);
+    for object in &mut objects {
+        object["metadata"]["labels"] = json!({FOREIGN: "true"});
+    }
+    objects
+}
+
+/// Returns an object that a user makes of an application's CRD.
+pub(super) fn widget(names: Names, app: &str) -> Value {
+    object(&format!("{}/v1", names.group(app)), "Widget", "of-a-user")
+}
+
+/// Returns an object that a stranger puts into a namespace.
+pub(super) fn notes(namespace: &str) -> Value {
+    let mut notes = object("v1", "ConfigMap", "notes");
+    notes["metadata"]["namespace"] = json!(namespace);
+    notes["metadata"]["labels"] = json!({FOREIGN: "true"});
+    notes
+}
+
+/// Returns the manifests of these pieces, and of a ConfigMap that every release has.
+pub(super) fn manifests(names: Names, app: &str, pieces: &[Piece], stamp: &str) -> Vec<Value> {
+    let name = |suffix: &str| format!("{app}-{suffix}");
+    let map = |name: &str| object("v1", "ConfigMap", name);
+    let (mut objects, mut fillers) = (vec![map(&name("config"))], Vec::new());
+    for piece in pieces {
+        match piece {
+            Piece::Claim(suffix) => objects.push(claim(&name(suffix))),
+            Piece::Database(suffix) => objects.push(database(&name(suffix))),
+            Piece::Definition => objects.push(definition(names, app)),
+            Piece::Patches => objects.extend(legacy(names)),
+            Piece::Broken => objects.push(workload("Deployment", &name("web"), "missing:1")),
+            Piece::Filler => {
+                let long = |index| name(&format!("{index:0FILLER_NAME_LENGTH$}"));
+                fillers.extend((0..FILLERS).map(|index| map(&long(index))));
+            }
+        }
+    }
+    // The fillers stay as they are, which saves their writes.
+    for object in &mut objects {
+        object["metadata"]["annotations"][STAMP] = stamp.into();
+    }
+    [objects, fillers].concat()
+}
+
+/// Returns the path at which one of these objects is created.
+pub(super) fn collection_of(object: &Value) -> String {
+    let [api, kind] = ["apiVersion", "kind"].map(|it| object[it].as_str().unwrap_or_default());
+    let root = if api.contains('/') { "apis" } else { "api" };
+    let namespace = object["metadata"]["namespace"].as_str();
+    let scope = namespace.map_or_else(String::new, |it| format!("namespaces/{it}/"));
+    format!("/{root}/{api}/{scope}{}s", kind.to_lowercase())
+}
