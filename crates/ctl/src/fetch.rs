@@ -81,6 +81,12 @@ where
     }
 }
 
+/// Returns the label selector for the works of a set.
+pub fn works_selector(namespace: &str, name: &str) -> String {
+    let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
+    format!("{label}={}", owner_label(namespace, name))
+}
+
 /// Calls `each` with the works of a set.
 pub async fn works(
     client: &Client,
@@ -88,8 +94,7 @@ pub async fn works(
     name: &str,
     each: impl FnMut(RawManifestWork),
 ) -> Result<(), FetchError> {
-    let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
-    let params = ListParams::default().labels(&format!("{label}={}", owner_label(namespace, name)));
+    let params = ListParams::default().labels(&works_selector(namespace, name));
     let listed = list_each(&Api::all(client.clone()), &params, each).await;
     let what = format!("the works of mwrs {namespace}/{name}");
     listed.map_err(|source| FetchError { what, source })

@@ -125,11 +125,14 @@ async fn workloads_outlive_their_hub_even_if_an_agent_runs(servers: Arc<Servers>
     ensure!(said.contains("uninstall the agents first"), "{said}");
 
     bed.stop_agent(EDGE).await?;
+    bed.kubectl("delete leases --all -n edge", "").await?;
+    let said = bed.exits(3, "uninstall hub --yes --timeout 2s", "").await?;
+    ensure!(said.contains("for edge to confirm"), "{said}");
+
     bed.agent_settings
         .push_str("\nregistration.heartbeat = false");
     bed.start_agent(EDGE).await?;
     bed.stop_hub().await?;
-    bed.kubectl("delete leases --all -n edge", "").await?;
     follow(&shell, "The hub", &[crds::spoke(), crds::rules()].concat()).await?;
     // Longer than the eviction grace.
     tokio::time::sleep(Duration::from_secs(3)).await;

@@ -5,35 +5,35 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use futures::{StreamExt, TryStreamExt, stream};
 use kube::ResourceExt;
-use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
-use muster_api::constants::PAUSED_ANNOTATION;
+use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
+use muster_api::constants::{PAUSED_ANNOTATION, REASON_SET_DELETED};
 use muster_api::set::ManifestWorkReplicaSet;
-use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_fleet::replicaset::Progress;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::confirm::Terminal;
 use super::diff::{self, Plan};
 use super::interrupt::interruptible;
-use super::set::{CONCURRENT_WRITES, SetArgs, Target};
+use super::orphan::{GoneArgs, Orphaning, orphaning_spec, some_of};
+use super::set::{SetArgs, Target};
 use crate::error::{CommandError, finish};
 use crate::output::print_line;
 use crate::value_parsers::duration;
 use crate::{fetch, process};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The most cluster names in a message.
-const MAX_NAMES: usize = 5;
 
 #[derive(Debug, Args)]
+#[command(mut_arg("agent_gone", |it| it.requires("orphan")))]
 #[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 pub struct DeleteArgs {
     /// Leave its objects running on the clusters.
     #[arg(long)]
     orphan: bool,
+    #[command(flatten)]
+    gone: GoneArgs,
     /// Show what would be deleted in which cluster, and delete nothing.
     #[arg(long, conflicts_with = "orphan")]
     dry_run: bool,
@@ -74,14 +74,11 @@ impl DeleteArgs {
         target: &Target,
         set: &ManifestWorkReplicaSet,
     ) -> Result<(), CommandError> {
-        if self.orphan {
-            if set.metadata.deletion_timestamp.is_some() {
-                return Err(target.refused("it is being deleted already, too late for --orphan"));
-            }
-            pause_and_orphan(target).await?;
-            let what = "is paused and not deleted, because --orphan is not confirmed";
-            self.wait_for(target, what, || orphan_works(target)).await?;
-        }
+        let kept = if self.orphan {
+            Box::pin(self.orphan(target, set)).await?
+        } else {
+            String::new()
+        };
         let same = DeleteParams::default().preconditions(Preconditions {
             uid: set.uid(),
             resource_version: None,
@@ -92,12 +89,35 @@ impl DeleteArgs {
             let what = "is still being deleted";
             self.wait_for(target, what, || remains(target, set)).await?;
         }
-        let kept = if self.orphan {
-            "; its objects stay"
-        } else {
-            ""
-        };
         print_line(format_args!("{target} deleted{kept}"))
+    }
+
+    /// Deletes the works, and returns what to say about their objects.
+    async fn orphan(
+        &self,
+        target: &Target,
+        set: &ManifestWorkReplicaSet,
+    ) -> Result<String, CommandError> {
+        if set.metadata.deletion_timestamp.is_some() {
+            return Err(target.refused("it is being deleted already, too late for --orphan"));
+        }
+        pause_and_orphan(target).await?;
+        let what = "is paused and not deleted";
+        let unseen = || async {
+            let is_unseen = Progress::from_set(&target.get().await?) == Progress::Unseen;
+            Ok(is_unseen.then(BTreeSet::new))
+        };
+        self.wait_for(target, what, unseen).await?;
+        let orphaning = Orphaning {
+            client: &target.access.client,
+            cluster: None,
+            labels: Some(fetch::works_selector(&target.access.namespace, &target.name)),
+            cause: REASON_SET_DELETED,
+            gone: &self.gone,
+            timeout: self.timeout,
+        };
+        let unconfirmed = orphaning.run(format!("{target} {what}")).await?;
+        Ok(format!("; its objects stay{unconfirmed}"))
     }
 
     /// Polls until `pending` returns `None` instead of the clusters that it waits for.
@@ -119,23 +139,17 @@ impl DeleteArgs {
             Ok(())
         });
         polled.await.unwrap_or_else(|_| {
-            let names: Vec<_> = last.iter().take(MAX_NAMES).map(String::as_str).collect();
-            let more = if last.len() > MAX_NAMES { ", …" } else { "" };
-            let whom = if names.is_empty() {
+            let whom = if last.is_empty() {
                 "the hub".to_owned()
             } else {
-                names.join(", ")
+                some_of(&last)
             };
             Err(CommandError::Incomplete(format!(
-                "{target} {what}: waited {:?} for {whom}{more}",
+                "{target} {what}: waited {:?} for {whom}",
                 self.timeout
             )))
         })
     }
-}
-
-fn orphaning() -> Value {
-    json!({"deleteOption": {"propagationPolicy": "Orphan", "selectivelyOrphans": null}})
 }
 
 /// The pause keeps the hub from rolling anything out. Should the set be resumed, its template
@@ -143,53 +157,13 @@ fn orphaning() -> Value {
 async fn pause_and_orphan(target: &Target) -> Result<(), CommandError> {
     let patch = Patch::Merge(
         json!({"metadata": {"annotations": {PAUSED_ANNOTATION: "true"}},
-        "spec": {"manifestWorkTemplate": orphaning()}}),
+        "spec": {"manifestWorkTemplate": orphaning_spec()}}),
     );
     let (api, params) = (target.sets(), PatchParams::default());
     let patched = api.patch(&target.name, &params, &patch).await;
     patched
         .map(drop)
         .map_err(|source| target.failed("pause", source))
-}
-
-/// Marks the works, and returns the clusters that have not confirmed it. A deletion event has no
-/// spec, so each agent must have this one beforehand.
-async fn orphan_works(target: &Target) -> Result<Option<BTreeSet<String>>, CommandError> {
-    if Progress::from_set(&target.get().await?) == Progress::Unseen {
-        return Ok(Some(BTreeSet::new()));
-    }
-    let (mut pending, mut unmarked) = (BTreeSet::new(), Vec::new());
-    let each = |work: RawManifestWork| {
-        let spec: Value = diff::parse(work.spec.as_deref());
-        let status: ManifestWorkStatus = diff::parse(work.status.as_deref());
-        let cluster = work.namespace().unwrap_or_default();
-        let mut seen = status.conditions.iter().map(|it| it.observed_generation);
-        if work.metadata.deletion_timestamp.is_some() {
-            return;
-        }
-        if spec["deleteOption"]["propagationPolicy"] != "Orphan" {
-            unmarked.push((cluster.clone(), work.name_any()));
-        } else if seen.any(|it| it == work.metadata.generation) {
-            return;
-        }
-        pending.insert(cluster);
-    };
-    target.works(each).await?;
-    let writes = stream::iter(unmarked).map(|(cluster, name)| async move {
-        let api = Api::<RawManifestWork>::namespaced(target.access.client.clone(), &cluster);
-        let patch = Patch::Merge(json!({"spec": orphaning()}));
-        match api.patch(&name, &PatchParams::default(), &patch).await {
-            Err(error) if !fetch::is_missing(&error, &name) => Err(error),
-            _ => Ok(()),
-        }
-    });
-    let written = writes
-        .buffer_unordered(CONCURRENT_WRITES)
-        .try_collect::<()>();
-    written
-        .await
-        .map_err(|source| target.failed("change the works of", source))?;
-    Ok((!pending.is_empty()).then_some(pending))
 }
 
 /// Returns the clusters that still have works, as long as these or the set exist.

@@ -9,6 +9,7 @@ pub mod explain;
 pub mod get;
 mod interrupt;
 pub mod live;
+pub mod orphan;
 mod pagination;
 mod proposal;
 pub mod rollout;

@@ -4,20 +4,21 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
+use kube::core::PartialObjectMeta;
 use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
-use muster_api::constants::{ABANDONED, PAUSED_ANNOTATION};
+use muster_api::constants::{ABANDONED, PAUSED_ANNOTATION, REMOVAL_ANNOTATION};
 use muster_api::work::ManifestWork;
-use muster_inspect::explain::agent_verdict;
 use muster_registration::cluster::was_accepted;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::cluster::get_cluster;
 use crate::runtime;
 use muster_ctl::access::HubArgs;
 use muster_ctl::commands::completion;
+use muster_ctl::commands::orphan::{GoneArgs, Orphaning, Unconfirmed};
 use muster_ctl::error::{CommandError, failed_to, finish};
 use muster_ctl::names::cluster_name;
 use muster_ctl::output::print_line;
@@ -25,8 +26,13 @@ use muster_ctl::value_parsers::duration;
 use muster_kubeclient::list_each;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The value of the removal annotation.
+const CAUSE: &str = "ClusterDetached";
+
+type Works = Api<PartialObjectMeta<ManifestWork>>;
 
 #[derive(Debug, Args)]
+#[command(mut_arg("agent_gone", |it| it.requires("orphan")))]
 pub(in crate::cli) struct DetachArgs {
     /// Name of the cluster.
     #[arg(value_parser = cluster_name, add = completion::clusters())]
@@ -34,6 +40,8 @@ pub(in crate::cli) struct DetachArgs {
     /// Leave the objects of its works running in the cluster.
     #[arg(long)]
     orphan: bool,
+    #[command(flatten)]
+    gone: GoneArgs,
     /// Cut the agent off at once, without letting it clean up. For a stolen key.
     #[arg(long)]
     revoke: bool,
@@ -47,111 +55,100 @@ pub(in crate::cli) struct DetachArgs {
 
 impl DetachArgs {
     pub(in crate::cli) fn run(self) -> ExitCode {
-        finish(runtime::block_on(async {
-            let (client, name) = (self.hub.client().await?, &self.cluster);
-            let cluster = get_cluster(&client, name).await?;
-            let Ok(detached) = timeout(self.timeout, Box::pin(self.detach(client, &cluster))).await
-            else {
-                let hint = if self.orphan {
-                    "its agent must confirm --orphan; if the agent is gone, detach without it"
-                } else {
-                    "the hub removes them after hub.abandon_after"
-                };
-                return Err(CommandError::Incomplete(format!(
-                    "cluster {name} still has works: {hint}"
-                )));
-            };
-            detached.map_err(failed_to("detach the cluster"))?;
-            print_line(format_args!("cluster {name} detached"))
-        }))
+        finish(runtime::block_on(Box::pin(self.detach())))
     }
 
-    async fn detach(&self, client: Client, cluster: &ManagedCluster) -> kube::Result<()> {
+    async fn detach(self) -> Result<(), CommandError> {
+        let (client, name) = (self.hub.client().await?, &self.cluster);
+        let cluster = get_cluster(&client, name).await?;
+        // The pause keeps replica sets from restoring the works before the cluster is gone.
+        let paused = self.annotate(&client, PAUSED_ANNOTATION).await;
+        paused.map_err(failed_to("pause the cluster"))?;
+        let mut unconfirmed = Unconfirmed::default();
+        if self.orphan && was_accepted(&cluster) {
+            let orphaning = Orphaning {
+                client: &client,
+                cluster: Some(name),
+                labels: None,
+                cause: CAUSE,
+                gone: &self.gone,
+                timeout: self.timeout,
+            };
+            let state = format!("cluster {name} is paused and not detached");
+            unconfirmed = orphaning.run(state).await?;
+        }
+        let Ok(removed) = timeout(self.timeout, Box::pin(self.remove(client, &cluster))).await
+        else {
+            return Err(CommandError::Incomplete(format!(
+                "cluster {name} still has works: the hub removes them after hub.abandon_after"
+            )));
+        };
+        removed.map_err(failed_to("detach the cluster"))?;
+        print_line(format_args!("cluster {name} detached{unconfirmed}"))
+    }
+
+    async fn annotate(&self, client: &Client, key: &str) -> kube::Result<()> {
+        let clusters: Api<ManagedCluster> = Api::all(client.clone());
+        let patch = Patch::Merge(json!({"metadata": {"annotations": {key: "true"}}}));
+        let params = PatchParams::default();
+        clusters.patch(&self.cluster, &params, &patch).await.map(drop)
+    }
+
+    /// Deletes the cluster and its works, and waits until they are gone.
+    async fn remove(&self, client: Client, cluster: &ManagedCluster) -> kube::Result<()> {
         let (name, params) = (&self.cluster, PatchParams::default());
         let clusters: Api<ManagedCluster> = Api::all(client.clone());
         // The namespace of a cluster that was never accepted is not its own.
-        let works = was_accepted(cluster).then(|| Api::namespaced(client, name));
-        // The pause keeps replica sets from restoring the works before the cluster is gone.
-        let mut patch = json!({"metadata": {"annotations": {PAUSED_ANNOTATION: "true"}}});
-        if works.is_some() {
-            patch["metadata"]["annotations"][ABANDONED] = json!("true");
+        let works = was_accepted(cluster).then(|| Api::namespaced(client.clone(), name));
+        if let Some(works) = &works {
+            ignore_races(self.annotate(&client, ABANDONED).await)?;
+            self.order_removal(works).await?;
         }
-        clusters.patch(name, &params, &Patch::Merge(patch)).await?;
-        if let Some(works) = works.as_ref().filter(|_| self.orphan) {
-            let is_online = agent_verdict(cluster).is_ok();
-            while self.delete_works(works, is_online).await?.0 > 0 {
-                sleep(POLL_INTERVAL).await;
-            }
-        }
-        clusters.delete(name, &DeleteParams::default()).await?;
+        // A cluster that was deleted before goes with its last work.
+        ignore_races(clusters.delete(name, &DeleteParams::default()).await)?;
         if self.revoke {
             let denial = Patch::Merge(json!({"spec": {"hubAcceptsClient": false}}));
             ignore_races(clusters.patch(name, &params, &denial).await)?;
         }
-        // Until the cluster is gone, the hub deletes its works in the order of their priority.
-        while clusters
-            .get_opt(name)
-            .await?
-            .is_some_and(|found| found.uid() == cluster.uid())
-        {
-            sleep(POLL_INTERVAL).await;
-        }
-        while let Some(works) = &works
-            && self.delete_works(works, false).await?.1 > 0
-        {
-            sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
-    }
-
-    /// Deletes all works. Returns how many were not terminating yet, and how many there were.
-    async fn delete_works(
-        &self,
-        works: &Api<ManifestWork>,
-        await_agent: bool,
-    ) -> kube::Result<(usize, usize)> {
-        let (mut live, mut total) = (Vec::new(), 0);
-        list_each(works, &ListParams::default(), |work| {
-            total += 1;
-            live.extend(
-                work.metadata
-                    .deletion_timestamp
-                    .is_none()
-                    .then(|| work.name_any()),
-            );
-        })
-        .await?;
-        for name in &live {
-            ignore_races(self.delete_work(works, name, await_agent).await)?;
-        }
-        Ok((live.len(), total))
-    }
-
-    async fn delete_work(
-        &self,
-        works: &Api<ManifestWork>,
-        name: &str,
-        await_agent: bool,
-    ) -> kube::Result<()> {
-        let mut preconditions = Preconditions::default();
-        if self.orphan {
-            let option = json!({"propagationPolicy": "Orphan", "selectivelyOrphans": Value::Null});
-            let patch = Patch::Merge(json!({"spec": {"deleteOption": option}}));
-            let work = works.patch(name, &PatchParams::default(), &patch).await?;
-            // A deletion event has no spec, so the agent must have this one beforehand.
-            let mut conditions = work.status.iter().flat_map(|status| &status.conditions);
-            if await_agent
-                && !conditions.any(|it| it.observed_generation == work.metadata.generation)
-            {
+        loop {
+            let found = clusters.get_opt(name).await?;
+            let is_gone = found.is_none_or(|found| found.uid() != cluster.uid());
+            let mut is_done = is_gone;
+            if let Some(works) = &works {
+                let left = self.order_removal(works).await?;
+                is_done &= left.is_empty();
+                // Until the cluster is gone, the hub deletes its works in the order of their priority.
+                for work in left.iter().filter(|it| is_gone && is_live(it)) {
+                    ignore_races(works.delete(&work.name_any(), &DeleteParams::default()).await)?;
+                }
+            }
+            if is_done {
                 return Ok(());
             }
-            preconditions.resource_version = work.resource_version();
+            sleep(POLL_INTERVAL).await;
         }
-        works
-            .delete(name, &DeleteParams::default().preconditions(preconditions))
-            .await
-            .map(drop)
     }
+
+    /// Lets the objects of protected works go with them, unless they are to stay. Returns all works.
+    async fn order_removal(
+        &self,
+        works: &Works,
+    ) -> kube::Result<Vec<PartialObjectMeta<ManifestWork>>> {
+        let mut all = Vec::new();
+        list_each(works, &ListParams::default(), |work| all.push(work)).await?;
+        let patch = Patch::Merge(json!({"metadata": {"annotations": {REMOVAL_ANNOTATION: CAUSE}}}));
+        for work in all.iter().filter(|it| !self.orphan && is_live(it)) {
+            if !work.annotations().contains_key(REMOVAL_ANNOTATION) {
+                let (name, params) = (work.name_any(), PatchParams::default());
+                ignore_races(works.patch(&name, &params, &patch).await)?;
+            }
+        }
+        Ok(all)
+    }
+}
+
+const fn is_live(work: &PartialObjectMeta<ManifestWork>) -> bool {
+    work.metadata.deletion_timestamp.is_none()
 }
 
 fn ignore_races<T>(result: kube::Result<T>) -> kube::Result<()> {

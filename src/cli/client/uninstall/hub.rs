@@ -7,6 +7,7 @@ use muster_api::constants::{
     MANAGED_CLUSTER_FINALIZER, MANIFEST_WORK_FINALIZER, MANIFEST_WORK_REPLICA_SET_FINALIZER,
     PART_OF_LABEL, PAUSED_ANNOTATION, WORK_GROUP_NAME,
 };
+use muster_ctl::commands::orphan::{GoneArgs, Orphaning, Unconfirmed};
 use muster_ctl::error::CommandError;
 use muster_ctl::output::print_line;
 use muster_registration::rbac::{self, CLUSTER_GROUP, WORK_BINDING_FINALIZER};
@@ -27,7 +28,8 @@ fn crd_of([group, _, resource]: Type<'_>) -> String {
     format!("{resource}.{group}")
 }
 
-pub(super) async fn uninstall(remover: &Remover) -> Result {
+pub(super) async fn uninstall(remover: &Remover, gone: &GoneArgs) -> Result<Unconfirmed> {
+    let mut unconfirmed = Unconfirmed::default();
     let installation = Installation::find(remover, "hub").await?;
     let is_ocm =
         remover.is_foreign(&crd_of(CLUSTERS)).await? || remover.is_foreign(&crd_of(WORKS)).await?;
@@ -36,7 +38,13 @@ pub(super) async fn uninstall(remover: &Remover) -> Result {
         installation.stop().await?;
     } else {
         refuse_with_agents(remover).await?;
+        // Over MQTT and gRPC, agents answer through the hub.
+        unconfirmed = orphan_works(remover, gone).await?;
         installation.stop().await?;
+        if remover.acts {
+            // Another client may have written works while the hub was stopping.
+            unconfirmed.extend(orphan_works(remover, gone).await?);
+        }
         remove_fleet(remover).await?;
         // Without this CRD the cluster is no hub, so objects with OCM's labels are someone else's.
         if remover.get(CRDS, ["", &crd_of(CLUSTERS)]).await?.is_some() {
@@ -52,7 +60,8 @@ pub(super) async fn uninstall(remover: &Remover) -> Result {
     for policy in ["bindings", "clusters", "queries", "sets"] {
         remover.delete_policy(&format!("muster-{policy}")).await?;
     }
-    installation.remove(&[(LEASES, HUB_LEASE)]).await
+    installation.remove(&[(LEASES, HUB_LEASE)]).await?;
+    Ok(unconfirmed)
 }
 
 async fn refuse_with_agents(remover: &Remover) -> Result {
@@ -73,15 +82,31 @@ async fn refuse_with_agents(remover: &Remover) -> Result {
 }
 
 /// Works go first, so that a hub that runs outside the cluster has none to delete with their sets.
-async fn remove_fleet(remover: &Remover) -> Result {
-    // A pause keeps such a hub from taking the delete option back.
+async fn orphan_works(remover: &Remover, gone: &GoneArgs) -> Result<Unconfirmed> {
+    // The pause keeps the hub from restoring them.
     let pause = json!({"metadata": {"annotations": {PAUSED_ANNOTATION: "true"}}});
-    let orphan = json!({"spec": {"deleteOption": {"propagationPolicy": "Orphan", "selectivelyOrphans": null}}});
-    for (type_, patch) in [(SETS, pause), (WORKS, orphan)] {
-        for it in remover.list(type_, "", "").await? {
-            remover.edit(type_, place(&it), |_| patch.clone()).await?;
-        }
+    for it in remover.list(SETS, "", "").await? {
+        remover.edit(SETS, place(&it), |_| pause.clone()).await?;
     }
+    if remover.get(CRDS, ["", &crd_of(WORKS)]).await?.is_none() {
+        return Ok(Unconfirmed::default());
+    }
+    if !remover.acts {
+        print_line("wait until each agent has confirmed that the objects of its works stay")?;
+        return Ok(Unconfirmed::default());
+    }
+    let orphaning = Orphaning {
+        client: &remover.client,
+        cluster: None,
+        labels: None,
+        cause: "HubUninstalled",
+        gone,
+        timeout: remover.timeout,
+    };
+    orphaning.run("the sets are paused, and the hub is not uninstalled").await
+}
+
+async fn remove_fleet(remover: &Remover) -> Result {
     for (type_, finalizer) in [
         (WORKS, MANIFEST_WORK_FINALIZER),
         (SETS, MANIFEST_WORK_REPLICA_SET_FINALIZER),

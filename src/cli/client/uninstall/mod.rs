@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use muster_ctl::commands::orphan::{GoneArgs, Unconfirmed};
 use muster_ctl::error::{AccessError, CommandError, failed_to, finish};
 use muster_ctl::output::print_line;
 use muster_ctl::value_parsers::duration;
@@ -36,6 +37,8 @@ pub(in crate::cli) struct UninstallArgs {
     /// Release only the works of this agent, in a cluster that has several.
     #[arg(long, value_name = "ID")]
     agent_id: Option<String>,
+    #[command(flatten)]
+    gone: GoneArgs,
     /// Kubeconfig of the cluster. Defaults to `KUBECONFIG`, then `~/.kube/config`.
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
@@ -71,14 +74,16 @@ impl UninstallArgs {
             acts: self.yes,
             timeout: self.timeout,
         };
-        match self.role {
-            Role::Agent => Box::pin(agent::uninstall(&remover, self.agent_id.as_deref())).await?,
-            Role::Hub => Box::pin(hub::uninstall(&remover)).await?,
+        let unconfirmed = match self.role {
+            Role::Agent => {
+                Box::pin(agent::uninstall(&remover, self.agent_id.as_deref())).await?;
+                Unconfirmed::default()
+            }
+            Role::Hub => Box::pin(hub::uninstall(&remover, &self.gone)).await?,
+        };
+        if !self.yes {
+            return print_line("nothing was changed; pass --yes to do this");
         }
-        print_line(if self.yes {
-            "uninstalled; the workloads keep running"
-        } else {
-            "nothing was changed; pass --yes to do this"
-        })
+        print_line(format_args!("uninstalled; the workloads keep running{unconfirmed}"))
     }
 }
