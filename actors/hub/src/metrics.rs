@@ -84,6 +84,10 @@ const WORK_DELETIONS: Metric = Metric::counter(
             "the set's namespace was deleted",
         ),
         (
+            RemovalCause::DefinitionDeleted.as_str(),
+            "the CRD of the sets was deleted",
+        ),
+        (
             names::REASON_CLUSTER_DESELECTED,
             "no placement selects the cluster anymore",
         ),

@@ -6,7 +6,7 @@ use muster_api::cluster::{ManagedCluster, Taint, TaintEffect};
 use muster_api::constants::{
     MANAGED_CLUSTER_CONDITION_AVAILABLE, MANAGED_CLUSTER_CONDITION_HUB_ACCEPTED,
     MANAGED_CLUSTER_CONDITION_JOINED, MANAGED_CLUSTER_TAINT_UNAVAILABLE,
-    MANAGED_CLUSTER_TAINT_UNREACHABLE,
+    MANAGED_CLUSTER_TAINT_UNREACHABLE, PROTECT_DATA_LABEL, REMOVAL_ANNOTATION,
 };
 use muster_api::{Condition, Time, conditions as read};
 use muster_work::conditions::{Status, new};
@@ -124,6 +124,16 @@ pub fn taints(cluster: &ManagedCluster, now: Timestamp) -> Option<Vec<Taint>> {
     (taints != cluster.spec.taints).then_some(taints)
 }
 
+/// Returns whether a work must outlast the deletion of its cluster. A protected one is removed by its
+/// set, which has a brake, or by `muster detach`.
+pub fn awaits_removal_order(work: &ObjectMeta) -> bool {
+    let label = work
+        .labels
+        .as_ref()
+        .and_then(|it| it.get(PROTECT_DATA_LABEL));
+    label.is_some_and(|it| it == "true") && annotation(work, REMOVAL_ANNOTATION).is_none()
+}
+
 /// Returns the cleanup priority of a work. A missing or invalid one is 0, which goes first.
 pub fn cleanup_priority(work: &ObjectMeta) -> u8 {
     let priority = annotation(work, CLEANUP_PRIORITY).and_then(|text| text.parse().ok());
@@ -174,6 +184,20 @@ mod tests {
                 .collect();
             assert_eq!(keys, expected);
             assert_eq!(taints(&cluster, Timestamp::MAX), None);
+        }
+    }
+
+    #[test]
+    fn only_a_protected_work_without_a_cause_outlasts_its_cluster() {
+        for (label, annotation, expected) in [
+            ("true", "other", true),
+            ("true", REMOVAL_ANNOTATION, false),
+            ("false", "other", false),
+        ] {
+            let work =
+                json!({"labels": {PROTECT_DATA_LABEL: label}, "annotations": {annotation: "x"}});
+            let work = serde_json::from_value(work).unwrap();
+            assert_eq!(awaits_removal_order(&work), expected, "{work:?}");
         }
     }
 

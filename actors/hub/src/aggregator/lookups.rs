@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use k8s_openapi::api::apps::v1::ControllerRevision;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 use kube::api::{ListParams, ObjectMeta, PostParams};
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, Client, CustomResourceExt, ResourceExt};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::replicaset::RemovalCause;
 use muster_runtime::supervision::tell;
 use tracing::warn;
@@ -122,7 +124,7 @@ impl ReplicaSetAggregator {
                 Err(error) => {
                     warn!(
                         replica_set = %actor.id, error = error.text(),
-                        "failed to check whether the namespace is being deleted, retrying"
+                        "failed to check why the set is being deleted, retrying"
                     );
                     actor.status_schedule.backoff.failed()
                 }
@@ -165,9 +167,30 @@ async fn is_current(client: Client, set: Arc<SetView>) -> Result<bool, WriteErro
     Ok(found.any(|it| it.uid() == set.uid() && it.metadata.generation >= set.metadata.generation))
 }
 
+async fn deletion_cause(client: Client, namespace: String) -> Result<RemovalCause, WriteError> {
+    Ok(
+        if is_namespace_terminating(client.clone(), &namespace).await? {
+            RemovalCause::NamespaceDeleted
+        } else if is_crd_terminating(client).await? {
+            RemovalCause::DefinitionDeleted
+        } else {
+            RemovalCause::SetDeleted
+        },
+    )
+}
+
+async fn is_crd_terminating(client: Client) -> Result<bool, WriteError> {
+    let crds: Api<CustomResourceDefinition> = Api::all(client);
+    match crds.get_metadata(ManifestWorkReplicaSet::crd_name()).await {
+        // A missing right must not block every deletion.
+        Err(kube::Error::Api(status)) if status.is_forbidden() => Ok(false),
+        other => Ok(other?.metadata.deletion_timestamp.is_some()),
+    }
+}
+
 /// A terminating namespace refuses new objects. Asking with a dry run needs no right to read
 /// namespaces.
-async fn deletion_cause(client: Client, namespace: String) -> Result<RemovalCause, WriteError> {
+async fn is_namespace_terminating(client: Client, namespace: &str) -> Result<bool, WriteError> {
     let probe = ControllerRevision {
         metadata: ObjectMeta {
             generate_name: Some("muster-".to_owned()),
@@ -180,18 +203,14 @@ async fn deletion_cause(client: Client, namespace: String) -> Result<RemovalCaus
         dry_run: true,
         ..PostParams::default()
     };
-    let api: Api<ControllerRevision> = Api::namespaced(client, &namespace);
+    let api: Api<ControllerRevision> = Api::namespaced(client, namespace);
     match api.create(&params, &probe).await {
         Err(kube::Error::Api(status))
             if status.code < 500 && ![401, 429].contains(&status.code) =>
         {
             let mut causes = status.details.iter().flat_map(|details| &details.causes);
-            Ok(if causes.any(|it| it.reason == "NamespaceTerminating") {
-                RemovalCause::NamespaceDeleted
-            } else {
-                RemovalCause::SetDeleted
-            })
+            Ok(causes.any(|it| it.reason == "NamespaceTerminating"))
         }
-        other => Ok(other.map(|_| RemovalCause::SetDeleted)?),
+        other => Ok(other.map(|_| false)?),
     }
 }

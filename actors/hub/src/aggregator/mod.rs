@@ -18,6 +18,7 @@ mod guard;
 mod history;
 mod lookups;
 mod parts;
+mod peaks;
 mod phase_gauge;
 mod pinning;
 mod reconcile;

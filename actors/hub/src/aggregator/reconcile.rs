@@ -64,6 +64,7 @@ impl ReplicaSetAggregator {
         self.reconcile_failure(ctx);
         self.reconcile_revisions(ctx);
         self.start_writes(ctx);
+        self.store_peaks(Self::reconcile, ctx);
         self.schedule_requeue(ctx);
         self.schedule_status(ctx);
     }

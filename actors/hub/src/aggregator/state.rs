@@ -12,8 +12,9 @@ use muster_api::{conditions, constants as names};
 use muster_apimachinery::interner::Interner;
 use muster_fleet::blueprint::{Blueprint, template_id};
 use muster_fleet::replicaset::{
-    Course, Dependencies, HubState, Inputs, Pause, PlacementRef, Policy, ReplicaSet, StatusDraft,
-    Template, WorkFacts, WorkKey, approved_groups, approved_removal, pending_removal, retried,
+    Course, Dependencies, HubState, Inputs, Pause, Peaks, PlacementRef, Policy, ReplicaSet,
+    StatusDraft, Template, WorkFacts, WorkKey, approved_groups, approved_removal, pending_removal,
+    retried,
 };
 use muster_fleet::rollout::Strategy;
 use muster_fleet::teams::executor;
@@ -69,6 +70,13 @@ pub(super) struct Freezing {
     pub(super) is_busy: bool,
     /// Fires when the next entry ends.
     pub(super) timer: Timer,
+}
+
+/// What the set's annotation knows of its recent sizes.
+#[derive(Debug, Default)]
+pub(super) struct StoredPeaks {
+    pub(super) stored: Peaks,
+    pub(super) is_busy: bool,
 }
 
 /// What became of the last write of the status.
@@ -136,6 +144,7 @@ pub struct ReplicaSetAggregator {
     pub(super) renderer: Option<Arc<Blueprint>>,
     pub(super) guard: Guard,
     pub(super) freezing: Freezing,
+    pub(super) peaks: StoredPeaks,
     pub(super) history: History,
     /// Whether the router has sent the initial state.
     pub(super) router_synced: bool,
@@ -199,6 +208,7 @@ impl ReplicaSetAggregator {
             renderer: None,
             guard: Guard::default(),
             freezing: Freezing::default(),
+            peaks: StoredPeaks::default(),
             history: History::default(),
             router_synced: false,
             listing: if list_works {
@@ -253,6 +263,8 @@ impl ReplicaSetAggregator {
         if self.view.is_none() {
             self.status = view.status.clone();
             self.set.resume(view.status.rollout.clone());
+            self.peaks.stored = Peaks::read(view.metadata.annotations.as_ref());
+            self.set.resume_peaks(self.peaks.stored.clone());
             if let Some(announced) = pending_removal(&view.status) {
                 self.set.resume_removal(announced.last_transition_time.0);
             }

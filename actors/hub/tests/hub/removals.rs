@@ -1,7 +1,8 @@
 //! Mistakes with placements and namespaces, and the brake for mass removal.
 
 use k8s_openapi::api::core::v1::Namespace;
-use muster_fleet::replicaset::{RemovalRules, pending_removal};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use muster_fleet::replicaset::{Peaks, RemovalRules, pending_removal};
 
 use super::*;
 
@@ -171,5 +172,45 @@ async fn deleting_the_namespace_of_a_set_is_announced_and_deleting_the_set_is_no
         .await
         .unwrap();
     hub.wait_for_works(&[]).await;
+    hub.stop().await;
+}
+
+#[actix::test]
+async fn removals_add_up_across_a_restart() {
+    let mut hub = Hub::rolled_out().await;
+    let leave = async |hub: &Hub, cluster| {
+        let clusters: Api<ManagedCluster> = Api::all(hub.client.clone());
+        let params = DeleteParams::default();
+        clusters.delete(cluster, &params).await.unwrap();
+    };
+    leave(&hub, "c1").await;
+    hub.wait_for_works(&ALL[1..]).await;
+    eventually("the set remembers its size", || async {
+        let annotations = hub.sets().get("web").await.unwrap().metadata.annotations;
+        let is_stored = Peaks::read(annotations.as_ref()) != Peaks::default();
+        is_stored.then_some(()).ok_or(annotations)
+    })
+    .await;
+    assert!(stop(&hub.sets, Duration::from_secs(10)).await);
+    hub.sets = ReplicaSets::start(hub.deps.clone());
+    leave(&hub, "c2").await;
+    hub.wait_for_works(&ALL[2..]).await;
+    leave(&hub, "c3").await;
+    hub.says("web", "it has left 2 clusters within an hour")
+        .await;
+    hub.wait_for_works(&ALL[2..]).await;
+    hub.stop().await;
+}
+
+#[actix::test]
+async fn deleting_the_crd_of_the_sets_is_announced() {
+    let hub = Hub::rolled_out().await;
+    let uids = hub.work_uids().await;
+    let crds: Api<CustomResourceDefinition> = Api::all(hub.client.clone());
+    let name = "manifestworkreplicasets.work.open-cluster-management.io";
+    crds.delete(name, &DeleteParams::default()).await.unwrap();
+    hub.says("web", "the CRD of the sets is being deleted")
+        .await;
+    assert_eq!(hub.work_uids().await, uids);
     hub.stop().await;
 }

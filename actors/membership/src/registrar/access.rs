@@ -11,7 +11,7 @@ use kube::core::PartialObjectMeta;
 use kube::{Api, Client, Resource, ResourceExt};
 use muster_api::work::ManifestWork;
 use muster_kubeclient::list_each;
-use muster_registration::cluster::cleanup_priority;
+use muster_registration::cluster::{awaits_removal_order, cleanup_priority};
 use muster_registration::{liveness, names, rbac};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -150,17 +150,18 @@ impl Access<'_> {
     }
 }
 
-/// Deletes the objects with the lowest cleanup priority.
+/// Deletes the objects with the lowest cleanup priority, except those that await an order.
 async fn delete_first<K>(api: &Api<K>) -> kube::Result<Progress>
 where
     K: Resource + Clone + Debug + DeserializeOwned,
 {
     let mut objects = Vec::new();
     list_each(api, &ListParams::default(), |object| {
-        let is_live = object.meta().deletion_timestamp.is_none();
+        let is_due =
+            object.meta().deletion_timestamp.is_none() && !awaits_removal_order(object.meta());
         objects.push((
             cleanup_priority(object.meta()),
-            is_live.then(|| object.name_any()),
+            is_due.then(|| object.name_any()),
         ));
     })
     .await?;

@@ -111,7 +111,10 @@ impl DeleteArgs {
         let orphaning = Orphaning {
             client: &target.access.client,
             cluster: None,
-            labels: Some(fetch::works_selector(&target.access.namespace, &target.name)),
+            labels: Some(fetch::works_selector(
+                &target.access.namespace,
+                &target.name,
+            )),
             cause: REASON_SET_DELETED,
             gone: &self.gone,
             timeout: self.timeout,

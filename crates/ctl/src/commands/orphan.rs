@@ -193,8 +193,9 @@ impl Orphaning<'_> {
             }
             let is_overdue = asked.elapsed() >= ANSWER_TIME;
             let is_gone = |work: &Work| is_overdue && self.gone.contains(&work.cluster);
-            let is_open =
-                |work: &Work| work.step == Step::Unmarked || work.step == Step::Marked && !is_gone(work);
+            let is_open = |work: &Work| {
+                work.step == Step::Unmarked || work.step == Step::Marked && !is_gone(work)
+            };
             let may_delete = !works.iter().any(is_open);
             let open = works.iter().filter(|it| may_delete || is_open(it));
             *awaited = open.map(|it| it.cluster.clone()).collect();
@@ -203,7 +204,9 @@ impl Orphaning<'_> {
             }
             let mut due = Vec::new();
             for work in works {
-                if work.step == Step::TooLate && late.insert((work.cluster.clone(), work.name.clone())) {
+                if work.step == Step::TooLate
+                    && late.insert((work.cluster.clone(), work.name.clone()))
+                {
                     let Work { cluster, name, .. } = &work;
                     print::note(format_args!(
                         "work {cluster}/{name} was deleted before, too late to keep its objects"
@@ -219,7 +222,9 @@ impl Orphaning<'_> {
                 }
                 due.extend(is_due.then_some(work));
             }
-            let asks = due.iter().any(|it| matches!(it.step, Step::Unmarked | Step::Confirmed));
+            let asks = due
+                .iter()
+                .any(|it| matches!(it.step, Step::Unmarked | Step::Confirmed));
             let writes = stream::iter(due).map(|work| self.write(work));
             let written = writes.buffer_unordered(CONCURRENT_WRITES);
             written.try_collect::<()>().await?;
@@ -245,7 +250,9 @@ impl Orphaning<'_> {
     /// Takes a work one step further. The next list shows what became of one that has changed.
     async fn write(&self, work: Work) -> kube::Result<()> {
         match Box::pin(self.step(work)).await {
-            Err(kube::Error::Api(status)) if status.is_conflict() || status.is_not_found() => Ok(()),
+            Err(kube::Error::Api(status)) if status.is_conflict() || status.is_not_found() => {
+                Ok(())
+            }
             written => written,
         }
     }
@@ -304,7 +311,9 @@ mod tests {
             namespaces.create(&params, &namespace).await.unwrap();
             let work = json!({"metadata": {"name": "w", "finalizers": [MANIFEST_WORK_FINALIZER]}, "spec": {}});
             let api = works(&server, cluster);
-            api.create(&params, &from_value(work).unwrap()).await.unwrap();
+            api.create(&params, &from_value(work).unwrap())
+                .await
+                .unwrap();
             answer(&api).await;
         }
         server

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use muster_api::ClusterName;
 use muster_api::constants as names;
 
+use super::peaks::Peaks;
 use super::removal::{RemovalCause, RemovalRules, Selection};
 use super::rollout_summary::{clusters, format_time};
 use super::state::{Placement, ReplicaSet};
@@ -23,10 +24,31 @@ impl ReplicaSet {
         self.removal.announced = Some(announced);
     }
 
+    /// Continues with the sizes that an earlier hub has stored.
+    pub fn resume_peaks(&mut self, peaks: Peaks) {
+        self.removal.peaks = peaks;
+    }
+
+    /// Returns the sizes of the set before its recent removals, for the hub to store.
+    pub const fn peaks(&self) -> &Peaks {
+        &self.removal.peaks
+    }
+
+    fn is_protected(&self) -> bool {
+        let labels = self.template.as_ref().map(|it| &it.labels);
+        let label = labels.and_then(|it| it.get(names::PROTECT_DATA_LABEL));
+        label.is_some_and(|it| it == "true")
+    }
+
     /// Returns whether it would be a mass removal to take the set from all its clusters.
     pub fn is_widespread(&self) -> bool {
         let clusters = self.live_clusters().len();
-        clusters > 0 && self.removal.rules.is_mass_removal(clusters, clusters)
+        let (most, rules) = (
+            self.peaks().most(self.now).max(clusters),
+            self.removal.rules,
+        );
+        clusters > 0
+            && (rules.is_mass_removal(most, most) || self.is_protected() && rules.has_brake())
     }
 
     /// Records why the set is being deleted. While it is, the only actions are deletions. `None` is
@@ -63,6 +85,8 @@ impl ReplicaSet {
         if self.removal.needs_count() {
             self.removal.set_count(self.live_clusters().len());
         }
+        let is_wanted = !self.is_being_deleted() && (self.desired > 0 || !self.barred.is_empty());
+        self.removal.empties_protected_set = !is_wanted && self.is_protected();
         let placements = || self.placements.values();
         let mut facts = placements().filter_map(|it| it.facts.as_ref());
         let selection = if !placements().all(Placement::is_decided) {
@@ -80,14 +104,19 @@ impl ReplicaSet {
         let pending = self.removal.pending()?;
         let why = match pending.cause {
             RemovalCause::NamespaceDeleted => "its namespace is being deleted",
+            RemovalCause::DefinitionDeleted => "the CRD of the sets is being deleted",
             _ => "they are no longer selected",
         };
         let when = pending.until.map_or_else(
             || "once it is approved".to_owned(),
             |until| format!("at {}, or once it is approved", format_time(until)),
         );
+        let lost = match pending.lost {
+            0 => String::new(),
+            lost => format!(", and it has left {} within an hour", clusters(lost)),
+        };
         let message = format!(
-            "the set will be removed from {} of {}, first {}, because {why}: this happens {when} \
+            "the set will be removed from {} of {}, first {}, because {why}{lost}: this happens {when} \
              with muster rollout approve {} -n {} --removal",
             pending.clusters,
             clusters(pending.out_of),

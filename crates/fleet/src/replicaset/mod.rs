@@ -38,6 +38,7 @@ mod milestones;
 mod naming;
 mod overlap;
 mod parts;
+mod peaks;
 mod problems;
 mod progress;
 mod removal;
@@ -68,6 +69,7 @@ pub use inputs::{
 pub use marks::{Approval, Failure, approved_groups, approved_removal, retried};
 pub use milestones::{Milestone, Milestones};
 pub use naming::{MAX_WORK_NAME, owner_label, placement_label, revision_name, work_name};
+pub use peaks::Peaks;
 pub use problems::{MAX_PROBLEM_BYTES, ProblemKind, WorkProblem};
 pub use progress::{NO_ROLLBACK_TARGET, Progress, pending_removal, progress_line};
 pub use removal::{RemovalCause, RemovalRules};

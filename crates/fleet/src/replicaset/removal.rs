@@ -6,6 +6,9 @@
 //!                                                  approval
 //! ```
 //!
+//! "Many" includes the clusters that the set has lost in the last hour. A protected set that would be
+//! left without any cluster always needs the approval.
+//!
 //! While a placement is missing or undecided, nothing settles. A cluster that is selected again
 //! leaves this process at any step.
 //!
@@ -18,6 +21,7 @@ use jiff::Timestamp;
 use muster_api::ClusterName;
 use muster_api::constants as names;
 
+use super::peaks::Peaks;
 use crate::rollout::saturating_add;
 
 /// A placement whose count is ahead of its decisions may be half written, so it settles this many
@@ -26,6 +30,11 @@ const INCONSISTENT_FACTOR: u32 = 4;
 /// In a fleet where some cluster is deselected all the time, removals go on after this many
 /// settling times.
 const MAX_SETTLING_FACTOR: u32 = 12;
+/// A removal from this many clusters may be the start of a mass removal, from a slow loop or through
+/// a slow API server.
+const LARGE_REMOVAL: usize = 10;
+/// So it settles this many times as long.
+const LARGE_FACTOR: u32 = 12;
 
 /// Why a work is deleted. There is no other cause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +43,8 @@ pub enum RemovalCause {
     SetDeleted,
     /// Someone deleted the set's namespace.
     NamespaceDeleted,
+    /// Someone deleted the CRD of the sets.
+    DefinitionDeleted,
     /// No placement of the set selects the cluster anymore.
     ClusterDeselected,
     /// Another work of the set has taken over its objects.
@@ -48,6 +59,7 @@ impl RemovalCause {
         match self {
             Self::SetDeleted => names::REASON_SET_DELETED,
             Self::NamespaceDeleted => names::REASON_NAMESPACE_DELETED,
+            Self::DefinitionDeleted => "DefinitionDeleted",
             Self::ClusterDeselected => names::REASON_CLUSTER_DESELECTED,
             Self::WorkReplaced => names::REASON_WORK_REPLACED,
             Self::PartRemoved => names::REASON_PART_REMOVED,
@@ -92,11 +104,16 @@ impl RemovalRules {
         needs_approval: false,
     };
 
+    /// Returns whether any removal has to wait.
+    pub(super) const fn has_brake(&self) -> bool {
+        self.percent < 100
+    }
+
     /// Returns whether a removal from `clusters` of a set's `out_of` clusters has to wait.
     pub const fn is_mass_removal(&self, clusters: usize, out_of: usize) -> bool {
         clusters >= self.min_clusters as usize
-            && self.percent < 100
-            && clusters * 100 > out_of * self.percent as usize
+            && self.has_brake()
+            && clusters.saturating_mul(100) > out_of.saturating_mul(self.percent as usize)
     }
 }
 
@@ -127,6 +144,8 @@ pub(super) struct PendingRemoval<'a> {
     pub(super) cause: RemovalCause,
     pub(super) clusters: usize,
     pub(super) out_of: usize,
+    /// How many more clusters the set has had within the last hour.
+    pub(super) lost: usize,
     pub(super) first: &'a str,
     /// `None` if only an approval ends the wait.
     pub(super) until: Option<Timestamp>,
@@ -142,6 +161,9 @@ pub(super) struct Removal {
     pub(super) announced: Option<Timestamp>,
     /// Why the whole set is being deleted, if it is.
     pub(super) deletion: Option<RemovalCause>,
+    /// Whether the set is protected, and would be left without any cluster.
+    pub(super) empties_protected_set: bool,
+    pub(super) peaks: Peaks,
     /// The clusters that have a work and are not wanted, and since when.
     leaving: BTreeMap<ClusterName, Timestamp>,
     /// Those that have joined `leaving` since the last review, which gives them their time.
@@ -152,6 +174,8 @@ pub(super) struct Removal {
     span: Option<(Timestamp, Timestamp)>,
     /// The number of the set's clusters before that. A wrong selector can add as many as it drops.
     out_of: Option<usize>,
+    /// How many more clusters than that the set has had within the last hour.
+    lost: usize,
     /// When the next review is due.
     due: Option<Timestamp>,
 }
@@ -163,11 +187,14 @@ impl Removal {
             approved: None,
             announced: None,
             deletion: None,
+            empties_protected_set: false,
+            peaks: Peaks::NONE,
             leaving: BTreeMap::new(),
             unreviewed: Vec::new(),
             released: BTreeSet::new(),
             span: None,
             out_of: None,
+            lost: 0,
             due: None,
         }
     }
@@ -236,8 +263,9 @@ impl Removal {
         self.out_of.is_none() && !self.leaving.is_empty()
     }
 
-    pub(super) const fn set_count(&mut self, clusters: usize) {
-        self.out_of = Some(clusters);
+    /// Takes the number of clusters with a live work.
+    pub(super) fn set_count(&mut self, clusters: usize) {
+        self.out_of = Some(clusters.saturating_sub(self.released.len()));
     }
 
     /// Releases and returns the clusters whose wait is over. Costs O(1) unless there are any.
@@ -262,13 +290,11 @@ impl Removal {
                 (*since, *latest) = (now, now);
             }
         }
-        let settle = match (self.deletion, selection) {
-            (Some(_), _) => Duration::ZERO,
-            (None, Selection::Known) => self.rules.settle,
-            (None, _) => self.rules.settle.saturating_mul(INCONSISTENT_FACTOR),
-        };
-        let quiet = saturating_add(*latest, settle);
-        let overdue = saturating_add(*first, settle.saturating_mul(MAX_SETTLING_FACTOR));
+        let (first, latest) = (*first, *latest);
+        self.remember(now);
+        let settle = self.settling_time(selection);
+        let quiet = saturating_add(latest, settle);
+        let overdue = saturating_add(first, settle.saturating_mul(MAX_SETTLING_FACTOR));
         if now < quiet.min(overdue) {
             self.due = Some(quiet.min(overdue));
             return Vec::new();
@@ -282,17 +308,54 @@ impl Removal {
         let settled: BTreeMap<_, _> = settled;
         self.leaving = recent;
         self.released.extend(settled.keys().cloned());
+        if self.announced.is_some() {
+            // The smaller size is intended, so later removals count against that.
+            self.peaks = Peaks::NONE;
+        }
         (self.out_of, self.announced) = (None, None);
         self.span = (!self.leaving.is_empty()).then_some((now, now));
         self.due = self.span.map(|_| saturating_add(now, settle));
         settled.into_keys().collect()
     }
 
+    /// Notes the size of the set before this removal, and compares it with the earlier ones.
+    fn remember(&mut self, now: Timestamp) {
+        let clusters = self.out_of.unwrap_or_default();
+        // The brake lets a set that is too small go anyway.
+        if self.announced.is_none() && self.rules.is_mass_removal(clusters, clusters) {
+            self.peaks.record(clusters, now);
+        }
+        self.lost = self.peaks.most(now).saturating_sub(clusters);
+    }
+
+    fn settling_time(&self, selection: Selection) -> Duration {
+        let may_grow_to_mass_removal = self.leaving.len() >= LARGE_REMOVAL
+            && self.rules.has_brake()
+            && !self.is_mass_removal();
+        self.rules.settle.saturating_mul(match selection {
+            _ if self.deletion.is_some() => 0,
+            _ if may_grow_to_mass_removal => LARGE_FACTOR,
+            Selection::Known => 1,
+            Selection::Inconsistent | Selection::Unknown => INCONSISTENT_FACTOR,
+        })
+    }
+
+    fn is_mass_removal(&self) -> bool {
+        let out_of = self.out_of.unwrap_or_default().saturating_add(self.lost);
+        let clusters = self.leaving.len().saturating_add(self.lost);
+        self.announced.is_some()
+            || self.empties_protected_set && self.rules.has_brake()
+            || self.rules.is_mass_removal(clusters, out_of)
+    }
+
+    const fn needs_approval(&self) -> bool {
+        self.rules.needs_approval || self.empties_protected_set
+    }
+
     /// Announces a mass removal, and returns whether one has to wait. Once it is announced, it waits
     /// however few clusters remain, so that a change can be undone cluster by cluster.
     fn is_braked(&mut self, now: Timestamp) -> bool {
-        let (clusters, out_of) = (self.leaving.len(), self.out_of.unwrap_or_default());
-        if self.announced.is_none() && self.rules.is_mass_removal(clusters, out_of) {
+        if self.announced.is_none() && self.is_mass_removal() {
             // The condition that announces it has whole seconds.
             self.announced = Timestamp::from_second(now.as_second()).ok();
         }
@@ -300,11 +363,11 @@ impl Removal {
             return false;
         }
         self.due = self.deadline().filter(|until| now < *until);
-        self.due.is_some() || self.rules.needs_approval
+        self.due.is_some() || self.needs_approval()
     }
 
     fn deadline(&self) -> Option<Timestamp> {
-        let announced = self.announced.filter(|_| !self.rules.needs_approval)?;
+        let announced = self.announced.filter(|_| !self.needs_approval())?;
         Some(saturating_add(announced, self.rules.delay))
     }
 
@@ -318,6 +381,7 @@ impl Removal {
             cause: self.cause(),
             clusters: self.leaving.len(),
             out_of: self.out_of.unwrap_or_default().max(self.leaving.len()),
+            lost: self.lost,
             first: self.leaving.keys().next()?,
             until: self.deadline(),
         })

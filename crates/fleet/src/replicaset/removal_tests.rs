@@ -34,6 +34,10 @@ impl Fleet {
         self.set.set_placement("p", Some(selects(clusters)));
     }
 
+    fn keep(&mut self, clusters: &[String]) {
+        self.select(&clusters.iter().map(String::as_str).collect::<Vec<_>>());
+    }
+
     /// Carries out all writes now and at each timer within `seconds`. Returns the deletions.
     fn wait(&mut self, seconds: i64) -> Vec<String> {
         let (end, mut deleted) = (self.now + SignedDuration::from_secs(seconds), Vec::new());
@@ -192,8 +196,8 @@ fn only_a_removal_from_three_clusters_and_more_than_half_is_announced() {
     assert_eq!(
         fleet.announcement().unwrap(),
         "the set will be removed from 3 of 3 clusters, first c4, because they are no longer \
-         selected: this happens at 1970-01-12T13:56:50Z, or once it is approved with muster \
-         rollout approve web -n default --removal"
+         selected, and it has left 3 clusters within an hour: this happens at \
+         1970-01-12T13:56:50Z, or once it is approved with muster rollout approve web -n default --removal"
     );
     assert_eq!(fleet.wait(599), NONE);
     assert_eq!(fleet.wait(1).len(), 3);
@@ -300,6 +304,107 @@ fn constant_deselections_do_not_hold_back_the_earlier_ones() {
         deleted.extend(fleet.wait(2));
     }
     assert_eq!(deleted, ["c1 ClusterDeselected"]);
+}
+
+/// Returns the names of a large fleet, and a set in all its clusters that waits for approvals.
+fn large_fleet(size: usize) -> (Vec<String>, Fleet) {
+    let names: Vec<_> = (0..size).map(|n| format!("d{n}")).collect();
+    let mut fleet = Fleet::new(RemovalRules::IMMEDIATE);
+    fleet.keep(&names);
+    fleet.wait(0);
+    let rules = RemovalRules {
+        needs_approval: true,
+        ..RemovalRules::default()
+    };
+    fleet.set.set_removal_rules(rules, None);
+    (names, fleet)
+}
+
+#[test]
+fn a_slow_loop_and_a_slow_hub_meet_the_brake_before_any_work_goes() {
+    // The size of the fleet, the clusters of each step, and the seconds between two.
+    for (size, step, seconds) in [(100, 1, 2), (1000, 100, 25)] {
+        let (names, mut fleet) = large_fleet(size);
+        for gone in (step..=size).step_by(step) {
+            fleet.keep(&names[gone..]);
+            assert_eq!(fleet.wait(seconds), NONE, "after {gone} of {size}");
+        }
+        assert_eq!(fleet.wait(100_000), NONE);
+        let expected = format!("from {size} of {size} clusters");
+        assert!(fleet.announcement().unwrap().contains(&expected));
+    }
+}
+
+#[test]
+fn a_large_removal_that_is_no_mass_removal_goes_after_a_minute() {
+    let (names, mut fleet) = large_fleet(100);
+    fleet.keep(&names[10..]);
+    assert_eq!(fleet.wait(59), NONE);
+    assert_eq!(fleet.wait(1).len(), 10);
+}
+
+#[test]
+fn removals_add_up_for_an_hour_and_across_restarts() {
+    for (seconds, expected) in [(600, 3), (2000, 6)] {
+        let (names, mut fleet) = large_fleet(7);
+        let mut deleted = 0;
+        for gone in 1..=6 {
+            fleet.keep(&names[gone..]);
+            deleted += fleet.wait(seconds).len();
+            let stored = serde_json::from_value(fleet.set.peaks().patch()).unwrap();
+            fleet.set.resume_peaks(Peaks::read(Some(&stored)));
+            if fleet.announcement().is_some() {
+                break;
+            }
+        }
+        assert_eq!(deleted, expected, "one every {seconds} s");
+    }
+}
+
+#[test]
+fn after_an_approval_removals_count_against_the_new_size() {
+    let (names, mut fleet) = large_fleet(20);
+    fleet.keep(&names[12..]);
+    assert_eq!(fleet.wait(5), NONE);
+    let rules = fleet.set.removal.rules;
+    fleet.set.set_removal_rules(rules, Some(fleet.now));
+    assert_eq!(fleet.wait(1).len(), 12);
+    fleet.keep(&names[13..]);
+    assert_eq!(fleet.wait(5), ["d12 ClusterDeselected"]);
+}
+
+#[test]
+fn a_protected_set_of_any_size_needs_the_approval_to_leave_its_last_cluster() {
+    let causes = [
+        RemovalCause::NamespaceDeleted,
+        RemovalCause::DefinitionDeleted,
+    ];
+    for deletion in causes.map(Some).into_iter().chain([None]) {
+        let mut fleet = Fleet::new(RemovalRules::IMMEDIATE);
+        let mut protected = template(2, NEW, &["p"]);
+        let label = muster_api::constants::PROTECT_DATA_LABEL;
+        protected.labels.insert(label.to_owned(), "true".to_owned());
+        fleet.set.set_template(protected);
+        fleet.select(&ALL[..2]);
+        fleet.wait(0);
+        fleet.set.set_removal_rules(RemovalRules::default(), None);
+        fleet.select(&ALL[..1]);
+        assert_eq!(fleet.wait(5), ["c2 ClusterDeselected"]);
+
+        assert!(fleet.set.is_widespread());
+        match deletion {
+            None => fleet.select(&[]),
+            cause => fleet.set.set_deletion(cause),
+        }
+        assert_eq!(fleet.wait(100_000), NONE);
+        let announcement = fleet.announcement().unwrap();
+        assert!(announcement.contains("happens once it is approved"));
+        let approval = Some(fleet.now);
+        fleet
+            .set
+            .set_removal_rules(RemovalRules::default(), approval);
+        assert_eq!(fleet.wait(0).len(), 1);
+    }
 }
 
 proptest! {

@@ -91,7 +91,10 @@ impl DetachArgs {
         let clusters: Api<ManagedCluster> = Api::all(client.clone());
         let patch = Patch::Merge(json!({"metadata": {"annotations": {key: "true"}}}));
         let params = PatchParams::default();
-        clusters.patch(&self.cluster, &params, &patch).await.map(drop)
+        clusters
+            .patch(&self.cluster, &params, &patch)
+            .await
+            .map(drop)
     }
 
     /// Deletes the cluster and its works, and waits until they are gone.
@@ -119,7 +122,11 @@ impl DetachArgs {
                 is_done &= left.is_empty();
                 // Until the cluster is gone, the hub deletes its works in the order of their priority.
                 for work in left.iter().filter(|it| is_gone && is_live(it)) {
-                    ignore_races(works.delete(&work.name_any(), &DeleteParams::default()).await)?;
+                    ignore_races(
+                        works
+                            .delete(&work.name_any(), &DeleteParams::default())
+                            .await,
+                    )?;
                 }
             }
             if is_done {

@@ -103,7 +103,9 @@ async fn orphan_works(remover: &Remover, gone: &GoneArgs) -> Result<Unconfirmed>
         gone,
         timeout: remover.timeout,
     };
-    orphaning.run("the sets are paused, and the hub is not uninstalled").await
+    orphaning
+        .run("the sets are paused, and the hub is not uninstalled")
+        .await
 }
 
 async fn remove_fleet(remover: &Remover) -> Result {

@@ -84,6 +84,8 @@ impl UninstallArgs {
         if !self.yes {
             return print_line("nothing was changed; pass --yes to do this");
         }
-        print_line(format_args!("uninstalled; the workloads keep running{unconfirmed}"))
+        print_line(format_args!(
+            "uninstalled; the workloads keep running{unconfirmed}"
+        ))
     }
 }
