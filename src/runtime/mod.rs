@@ -52,7 +52,7 @@ pub use events::LinkError;
 pub use file_changes::wait_for_change;
 #[cfg(feature = "hub-core")]
 pub use hub::{
-    MEMORY_METRICS, confirm_store, create_data_dir, hub_config, last_sets, storage,
+    Comparison, LastSets, MEMORY_METRICS, confirm_store, create_data_dir, hub_config, storage,
     temporary_kubeconfig,
 };
 pub use keys::KeyFileError;

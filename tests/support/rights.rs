@@ -66,6 +66,12 @@ impl Right {
         self.verb == "update" && self.resource == "customresourcedefinitions"
     }
 
+    /// Returns whether the hub uses this permission only after twenty minutes, as in its tests
+    /// `leftovers`.
+    pub(crate) fn is_for_leftovers(&self) -> bool {
+        self.verb == "delete" && self.resource == "placements"
+    }
+
     fn gives(&self, request: &Request) -> bool {
         (&self.verb, &self.group, &self.resource)
             == (&request.verb, &request.group, &request.resource)

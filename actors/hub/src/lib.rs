@@ -15,6 +15,7 @@ mod aggregator;
 mod departures;
 mod finished_works;
 mod known_keys;
+mod leftovers;
 mod managed_clusters;
 mod metrics;
 mod notifications;

@@ -73,7 +73,11 @@ impl Reader {
             return Err(InputError::TooLarge(file));
         };
         self.bytes_left = left;
-        self.documents.extend(documents::read(&file, &bytes)?);
+        let documents = documents::read(&file, &bytes)?;
+        if documents.is_empty() {
+            return Err(InputError::Empty(file));
+        }
+        self.documents.extend(documents);
         Ok(())
     }
 
@@ -115,15 +119,17 @@ mod tests {
             let object = format!("{{apiVersion: v1, kind: K, metadata: {{name: {file}}}}}");
             std::fs::write(at(file), object).unwrap();
         }
-        std::fs::write(at("empty.yaml"), "# nothing\n---\n").unwrap();
         let names = |recursive| {
             let all = read(&[at(""), at("b.txt")], recursive).unwrap();
             all.iter().map(Document::name).collect::<Vec<_>>().join(" ")
         };
         assert_eq!(names(false), "a.yml d.json b.txt");
         assert_eq!(names(true), "a.yml c/e.yaml d.json b.txt");
-        let error = read(&[at("a.yml"), at("empty.yaml")], false).unwrap_err();
-        assert!(error.to_string().ends_with("empty.yaml: no objects found"));
+        std::fs::write(at("empty.yaml"), "# nothing\n---\n").unwrap();
+        for path in ["empty.yaml", ""] {
+            let error = read(&[at("a.yml"), at(path)], false).unwrap_err();
+            assert!(error.to_string().ends_with("empty.yaml: no objects found"));
+        }
     }
 
     #[test]

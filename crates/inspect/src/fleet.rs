@@ -11,6 +11,7 @@ use muster_api::replicaset::ReplicaSetPhase;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_fleet::replicaset::{Progress, owner_label, pending_removal};
+use muster_work::conditions::notes::PRUNING_DEFERRED;
 use serde::{Deserialize, Serialize};
 
 use crate::explain::{State, Verdict, reasons, work_verdict};
@@ -29,6 +30,8 @@ pub struct WorkLine {
     pub applied: bool,
     /// Whether its current generation is available.
     pub available: bool,
+    /// What its agent says about objects that are in the cluster and not in the work.
+    pub surplus: Option<String>,
 }
 
 impl WorkLine {
@@ -58,6 +61,7 @@ impl WorkLine {
                     verdict: work_verdict(meta, &all),
                     applied: is_true(names::WORK_APPLIED),
                     available: is_true(names::WORK_AVAILABLE),
+                    surplus: PRUNING_DEFERRED.find(&all).map(|it| it.message.clone()),
                 }
             }
             Err(error) => {
@@ -67,6 +71,7 @@ impl WorkLine {
                     verdict: Verdict::new(State::Unknown, reasons::NOT_READ, message),
                     applied: false,
                     available: false,
+                    surplus: None,
                 }
             }
         }
@@ -123,6 +128,20 @@ pub struct FleetReport {
     pub clusters: Vec<ClusterRow>,
     /// Works that belong to no replica set.
     pub works: Vec<WorkRow>,
+    /// Objects that the clusters still have and the hub does not, as after a restore.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub surplus: Vec<SurplusRow>,
+}
+
+/// The objects that a set or a work without a set has left behind in some clusters.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct SurplusRow {
+    /// `set NAMESPACE/NAME` or `work NAME`.
+    pub owner: String,
+    /// The clusters.
+    pub clusters: BTreeSet<String>,
+    /// What the agent of the first one says. It names the objects.
+    pub message: String,
 }
 
 /// A replica set.
@@ -228,6 +247,32 @@ impl ClusterRow {
     }
 }
 
+impl SurplusRow {
+    fn add(
+        all: &mut BTreeMap<String, Self>,
+        set: Option<&Id>,
+        cluster: &str,
+        work: &str,
+        message: &str,
+    ) {
+        let owner = set.map_or_else(
+            || format!("work {work}"),
+            |(namespace, name)| format!("set {namespace}/{name}"),
+        );
+        let row = all.entry(owner.clone()).or_insert_with(|| Self {
+            owner,
+            clusters: BTreeSet::new(),
+            message: String::new(),
+        });
+        row.clusters.insert(cluster.to_owned());
+        // A large set has several works in a cluster.
+        if row.clusters.len() == 1 {
+            let separator = if row.message.is_empty() { "" } else { "; " };
+            row.message.extend([separator, message]);
+        }
+    }
+}
+
 impl Fleet {
     /// Builds a report for the whole fleet, or for the sets in one namespace and their works.
     pub fn report(&self, namespace: Option<&str>) -> FleetReport {
@@ -248,7 +293,7 @@ impl Fleet {
             }
         }
         let mut failed: BTreeMap<&Id, BTreeSet<&str>> = BTreeMap::new();
-        let mut works = Vec::new();
+        let (mut works, mut surplus) = (Vec::new(), BTreeMap::new());
         for ((cluster, name), work) in &self.works {
             let owner = sets.get(&work.owner).copied();
             if namespace.is_some() && owner.is_none() {
@@ -270,6 +315,9 @@ impl Fleet {
                 if let Some(set) = owner {
                     failed.entry(set).or_default().insert(cluster);
                 }
+            }
+            if let Some(message) = &work.surplus {
+                SurplusRow::add(&mut surplus, owner, cluster, name, message);
             }
             if owner.is_none() {
                 let verdict = work.verdict.clone();
@@ -297,6 +345,7 @@ impl Fleet {
             sets,
             clusters,
             works,
+            surplus: surplus.into_values().collect(),
         }
     }
 }

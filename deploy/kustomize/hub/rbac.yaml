@@ -31,6 +31,10 @@ rules:
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [placements, placementdecisions, managedclusters]
     verbs: [list, watch]
+  # Optional. Placements that muster apply has left behind: actors/hub/src/leftovers.rs.
+  - apiGroups: [cluster.open-cluster-management.io]
+    resources: [placements]
+    verbs: [delete]
   # Revision history: actors/hub/src/aggregator/revisions.rs. Without it, rollouts work but
   # cannot be undone. get is used when a revision already exists.
   - apiGroups: [apps]

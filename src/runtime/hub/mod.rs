@@ -10,6 +10,7 @@ mod controllers;
 #[cfg_attr(not(feature = "hub"), path = "no_grpc.rs")]
 mod grpc;
 mod kubeconfig_writer;
+mod last_sets;
 mod memory;
 mod notifier;
 mod oidc_keys;
@@ -36,9 +37,10 @@ pub(super) use auth::read_auth_files;
 #[cfg(feature = "hub")]
 pub(super) use grpc::check_files as check_grpc_files;
 pub use kubeconfig_writer::temporary_kubeconfig;
+pub use last_sets::{Comparison, LastSets};
 pub use memory::METRICS as MEMORY_METRICS;
 pub use storage::{create_data_dir, storage};
-pub use store_guard::{confirm_store, last_sets};
+pub use store_guard::confirm_store;
 
 use self::api::Api;
 use self::controllers::{Controllers, Plan};

@@ -1,26 +1,25 @@
 //! Keeps a hub from serving an empty or foreign store where it had one.
 //!
-//! The data directory remembers the store's identity, and the names of its sets for a restore. If the
+//! The data directory remembers the store's identity, and the state of its sets for a restore. If the
 //! directory itself is new, only agents can tell that there was a store before.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use muster_api::set::ManifestWorkReplicaSet;
 use muster_apiserver::{ApiServer, Storage};
 use muster_runtime::supervision::Health;
 use muster_workclient::events::Trust;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
+use super::last_sets::SetsFile;
 use crate::runtime::HubError;
 use crate::runtime::context::Context;
 use muster_settings::{HubApi, Settings};
 
 /// The file with the store's identity. It is empty after a confirmation.
 pub(super) const IDENTITY_FILE: &str = "store-id";
-const SETS_FILE: &str = "store-sets";
 /// Stands for the identity of a store that only agents have known.
 const UNKNOWN: &str = "unknown";
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -49,12 +48,6 @@ enum GuardError {
 /// Fails if the directory cannot be written.
 pub fn confirm_store(dir: &Path) -> io::Result<()> {
     muster_privatefiles::replace(&dir.join(IDENTITY_FILE), b"")
-}
-
-/// Returns `namespace/name` for the sets that the hub of this data directory last had, if known.
-pub fn last_sets(dir: &Path) -> Option<Vec<String>> {
-    let text = std::fs::read_to_string(dir.join(SETS_FILE)).ok()?;
-    Some(text.lines().map(str::to_owned).collect())
 }
 
 /// Compares a store with what its data directory remembers.
@@ -142,7 +135,7 @@ impl StoreGuard {
     }
 
     async fn follow(self, api: ApiServer, health: Health) {
-        let (mut sets, mut has_warned) = (last_sets(&self.dir), false);
+        let (mut sets, mut has_warned) = (SetsFile::new(&self.dir), false);
         loop {
             let trust = self.trust.borrow().clone();
             if let Trust::Disputed(cluster) = trust {
@@ -162,19 +155,15 @@ impl StoreGuard {
         }
     }
 
-    fn remember(&self, api: &ApiServer, written: &mut Option<Vec<String>>) -> io::Result<()> {
+    fn remember(&self, api: &ApiServer, sets: &mut SetsFile) -> io::Result<()> {
         let remembered = self.remembered().map_err(io::Error::other)?;
         if remembered.is_none_or(|id| id.is_empty())
             && let Some(identity) = api.identity()
         {
             muster_privatefiles::replace(&self.dir.join(IDENTITY_FILE), identity.as_bytes())?;
         }
-        if self.has_sets
-            && let Ok(sets) = api.mirror::<ManifestWorkReplicaSet>().map(|it| it.names())
-            && written.as_ref() != Some(&sets)
-        {
-            muster_privatefiles::replace(&self.dir.join(SETS_FILE), sets.join("\n").as_bytes())?;
-            *written = Some(sets);
+        if self.has_sets {
+            sets.update(api)?;
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ mod lifecycle;
 mod previews;
 mod published;
 mod reading;
+mod slips;
 
 use crate::support::Story;
 
@@ -14,6 +15,7 @@ pub(crate) fn stories() -> Vec<Story> {
         lifecycle::stories(),
         previews::stories(),
         reading::stories(),
+        slips::stories(),
     ];
     all.into_iter().flatten().collect()
 }

@@ -385,10 +385,9 @@ impl Site {
             let live = rest.get(&path).await?.ok()?;
             let rights = Right::of_role(&live);
             ensure!(!rights.is_empty(), "{role} gives nothing");
-            for right in rights
-                .iter()
-                .filter(|right| !right.is_of_admission() && !right.is_for_upgrades())
-            {
+            for right in rights.iter().filter(|right| {
+                !right.is_of_admission() && !right.is_for_upgrades() && !right.is_for_leftovers()
+            }) {
                 let request = eventually(LIMIT, "a right to be used", || async {
                     let requests = Request::of_account(&self.server.asked()?, account);
                     let needed = right.needed_by(&requests).cloned();

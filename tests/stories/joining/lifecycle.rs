@@ -22,6 +22,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_wrong_or_expired_token_is_reported,
         a_denied_cluster_loses_its_rights_until_it_is_accepted_again,
         a_deleted_cluster_takes_its_works_along_in_order,
+        a_protected_set_outlasts_its_work_its_namespace_and_its_cluster,
         the_certificate_is_the_login_at_the_broker_until_it_is_revoked,
         a_clock_that_is_an_hour_off_is_reported,
         an_agent_with_a_bootstrap_kubeconfig_joins_by_itself,
@@ -418,6 +419,54 @@ async fn a_set_names_a_silent_cluster_and_keeps_its_work(servers: Arc<Servers>) 
     shows(1, "edge-1").await?;
     hub.run("status", 0, "offline").await?;
     hub.run("detach edge-1", 0, "detached").await.map(drop)
+}
+
+async fn a_protected_set_outlasts_its_work_its_namespace_and_its_cluster(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let hub = Hub::start(&servers, "hub.deselect_after = '1s'").await?;
+    let _agent = hub.member("edge-1").await?;
+    let file = hub.dir.join("app.yaml");
+    std::fs::write(
+        &file,
+        "{apiVersion: v1, kind: ConfigMap, metadata: {name: app}}",
+    )?;
+    let apply = format!("apply web -f {} --all-clusters --wait", file.display());
+    hub.run(&apply, 0, "created").await?;
+    let work = async || {
+        anyhow::Ok(hub.rest.get(&works("edge-1")).await?.ok()?["items"][0]["metadata"].take())
+    };
+    let name = muster_fleet::replicaset::work_name("default", "web", "web");
+    for path in [
+        &*format!("{}/{name}", works("edge-1")),
+        "/api/v1/namespaces/edge-1",
+    ] {
+        let before = work().await?;
+        hub.rest.delete(path).await?.ok()?;
+        eventually(LIMIT, "the work to be written again", || async {
+            let now = work().await?;
+            ensure!(
+                now["uid"] != before["uid"] && now["finalizers"].is_array(),
+                "{path}: {now}"
+            );
+            Ok(())
+        })
+        .await?;
+    }
+
+    hub.rest.delete(&format!("{CLUSTERS}/edge-1")).await?.ok()?;
+    eventually(LIMIT, "the removal to wait", || {
+        hub.run("status", 3, "once it is approved")
+    })
+    .await?;
+    let held = work().await?;
+    ensure!(
+        held["name"] == name && held["deletionTimestamp"].is_null(),
+        "{held}"
+    );
+    hub.run("detach edge-1 --timeout 2m", 0, "detached").await?;
+    ensure!(work().await?.is_null());
+    Ok(())
 }
 
 async fn orphaned_objects_stay_when_works_go_over_mqtt(servers: Arc<Servers>) -> Result<()> {

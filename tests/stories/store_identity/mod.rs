@@ -231,8 +231,13 @@ async fn a_restore_deletes_nothing_before_the_grace_period(
     let saved: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     std::fs::write(&backup, saved)?;
     let output = site.succeeds(&["restore", &backup]).await?;
+    let (missing, earlier) = output
+        .split_once("go back to an earlier state")
+        .unwrap_or_default();
     ensure!(
-        output.contains("default/new-") && !output.contains("default/old-"),
+        missing.contains("default/new-")
+            && !missing.contains("default/old-")
+            && earlier.contains("default/old-"),
         "{output}"
     );
     site.bed.start_hub().await?;
@@ -241,6 +246,18 @@ async fn a_restore_deletes_nothing_before_the_grace_period(
     site.is_ready("old", "three").await?;
     site.announces("added").await?;
     site.announces("new").await?;
+    eventually(LIMIT, "the status to name the object", || async {
+        let status = site.bed.run("status", "").await?.stdout;
+        let mut notes = status
+            .lines()
+            .filter(|it| it.starts_with("note: set default/old-"));
+        ensure!(
+            notes.any(|it| it.contains("missing from the hub") && it.contains("added")),
+            "{status}"
+        );
+        Ok(())
+    })
+    .await?;
     ensure!(before == [site.state("added").await?, site.state("new").await?]);
 
     site.bed.stop_agent(EDGE).await?;

@@ -44,6 +44,7 @@ use self::work_owners::WorkOwners;
 use crate::HubDeps;
 use crate::aggregator::ReplicaSetAggregator;
 use crate::known_keys::KnownKeys;
+use crate::leftovers::{self, Unused};
 use crate::managed_clusters::{ClusterEvent, ClusterView};
 use crate::pending_deletions::{DeletionTracker, ListPendingDeletions};
 use crate::set_messages::{Compiled, FromSet, SetUpdate, UpdateKey};
@@ -430,6 +431,17 @@ impl ReplicaSets {
         }));
     }
 
+    /// Schedules the next round of [`leftovers::collect`].
+    fn collect_leftovers(&self, before: Unused, ctx: &mut Context<Self>) {
+        ctx.run_later(self.deps.settings.self_check, |actor, ctx| {
+            let round = leftovers::collect(actor.deps.client.clone(), before);
+            let task = actor.deps.io.run(Box::pin(round)).into_actor(actor);
+            ctx.spawn(task.map(|unused, actor, ctx| {
+                actor.collect_leftovers(unused.unwrap_or_default(), ctx);
+            }));
+        });
+    }
+
     fn send_placement_to(&mut self, set: &ObjectName, name: String) {
         let id = ObjectName {
             namespace: set.namespace.clone(),
@@ -583,6 +595,7 @@ impl Actor for ReplicaSets {
             self.offline_changed(ctx);
         }
         ctx.run_later(self.deps.settings.self_check, Self::check_sets);
+        self.collect_leftovers(Unused::new(), ctx);
     }
 }
 

@@ -13,6 +13,7 @@ mod departures;
 mod failing_writes;
 mod large_placements;
 mod late_responses;
+mod leftovers;
 mod many_placements;
 mod ordering;
 mod removals;

@@ -133,6 +133,14 @@ impl Mirror {
             .collect()
     }
 
+    /// Like [`Self::names`], with the resource version of each object.
+    pub fn versions(&self) -> std::collections::BTreeMap<String, u64> {
+        let (objects, _) = self.server.store.list(&self.resource, &Scope::All);
+        let all = objects.iter();
+        all.map(|it| (format!("{}/{}", it.key.namespace, it.key.name), it.revision))
+            .collect()
+    }
+
     /// Starts a watch on a namespace. Returns `None` if the server has stopped.
     pub fn watch(&self, namespace: &str) -> Option<MirrorWatch> {
         let (scope, server) = (Scope::Namespace(namespace.into()), &self.server);

@@ -1,15 +1,16 @@
 //! `muster delete`: removes a set, with or without the objects on its clusters.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
 use kube::ResourceExt;
-use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
 use muster_api::constants::{PAUSED_ANNOTATION, REASON_SET_DELETED};
 use muster_api::set::ManifestWorkReplicaSet;
-use muster_fleet::replicaset::Progress;
+use muster_fleet::replicaset::{Progress, find_cycle};
+use muster_kubeclient::list_each;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
@@ -58,6 +59,7 @@ impl DeleteArgs {
         finish(process::block_on(Box::pin(async {
             let target = Target::open(&self.set).await?;
             let set = target.get().await?;
+            refuse_with_dependents(&target).await?;
             if self.dry_run {
                 return diff::show(&target, &Plan::of_deletion(&target).await?, None).await;
             }
@@ -153,6 +155,39 @@ impl DeleteArgs {
             )))
         })
     }
+}
+
+/// The hub would keep the works until those sets have left, and a deletion cannot be called off.
+async fn refuse_with_dependents(target: &Target) -> Result<(), CommandError> {
+    let (mut needs, mut dependents) = (BTreeMap::new(), BTreeSet::new());
+    let each = |set: ManifestWorkReplicaSet| {
+        let (name, metadata) = (set.name_any(), set.metadata);
+        let options = set
+            .spec
+            .options
+            .with_annotations(metadata.annotations.as_ref());
+        let own = options
+            .ok()
+            .and_then(|it| it.depends_on)
+            .unwrap_or_default();
+        if own.contains(&target.name) && metadata.deletion_timestamp.is_none() {
+            dependents.insert(name.clone());
+        }
+        needs.insert(name, own);
+    };
+    let listed = list_each(&target.sets(), &ListParams::default(), each).await;
+    fetch::optional(listed, "the other sets", &mut Vec::new())?;
+    // The sets of a cycle do not wait for each other.
+    let cycle = find_cycle(&target.name, |name| {
+        needs.get(name).map_or(&[], Vec::as_slice)
+    });
+    if dependents.is_empty() || cycle.is_some() {
+        return Ok(());
+    }
+    Err(target.refused(format_args!(
+        "it is in the dependsOn of {}; delete those sets first, or apply them with --depends-on=",
+        some_of(&dependents)
+    )))
 }
 
 /// The pause keeps the hub from rolling anything out. Should the set be resumed, its template

@@ -63,7 +63,7 @@ fn gone_cluster(text: &str) -> Result<String, ValueError> {
     cluster_name(text)
 }
 
-/// Returns the first names of some clusters, for a message.
+/// Returns the first of some names, for a message.
 pub(super) fn some_of(clusters: &BTreeSet<String>) -> String {
     let first: Vec<_> = clusters.iter().take(MAX_NAMES).cloned().collect();
     match clusters.len() - first.len() {

@@ -7,6 +7,7 @@
 mod bundle;
 mod changes;
 mod error;
+mod history;
 mod objects;
 mod order;
 mod secrets;
@@ -17,5 +18,6 @@ mod tests;
 pub use self::bundle::Bundle;
 pub use self::changes::{CANARY, Changes, Clusters, Edit};
 pub use self::error::{ApplicationError, MAX_APPLICATION_BYTES, MAX_PARTS};
-pub use self::objects::{Objects, PLACEMENT_OF_LABEL, target_namespace};
+pub use self::history::{History, Settings};
+pub use self::objects::{Objects, PLACEMENT_OF_LABEL, STAGED_LABEL, target_namespace};
 pub use self::secrets::secret_prefix;

@@ -24,8 +24,11 @@ use crate::rollout::{Gates, Strategy};
 
 /// Label on the Placement that a set owns: the set, in the format of the owner label of works.
 pub const PLACEMENT_OF_LABEL: &str = "muster.dev/placement-of";
+/// Label on the parts, Secrets and placements that `muster apply` writes before their set. The hub
+/// deletes those that no set uses.
+pub const STAGED_LABEL: &str = "muster.dev/staged";
 /// Annotation on a set: the namespace of its manifests that had none. Only `muster apply` writes it.
-const TARGET_NAMESPACE_ANNOTATION: &str = "muster.dev/target-namespace";
+pub(super) const TARGET_NAMESPACE_ANNOTATION: &str = "muster.dev/target-namespace";
 /// The group of an entry in `manifestConfigs` that matches no object. See [`Objects::annotate`].
 const MARK_GROUP: &str = "parts.muster.dev";
 const ARGO_OPTIONS: &str = "argocd.argoproj.io/sync-options";
@@ -39,7 +42,7 @@ pub fn target_namespace(set: &ManifestWorkReplicaSet) -> Option<&str> {
 /// A set, and what has to exist before it.
 #[derive(Debug, Clone)]
 pub struct Objects {
-    /// The placements to write.
+    /// The set's own placements. One that exists is never changed.
     pub placements: Vec<Placement>,
     /// The manifests that are not in the template.
     pub parts: Vec<ControllerRevision>,
@@ -50,13 +53,19 @@ pub struct Objects {
 }
 
 impl Objects {
-    /// Returns the name of the placement that `-l` writes for a set.
+    /// Returns the name of the first placement that `-l` writes for a set.
     pub fn placement_name(set: &str) -> String {
         placement_label(set)
     }
 
+    /// Returns whether `-l` has written a placement for a set.
+    pub fn owns(set: &ManifestWorkReplicaSet, placement: &Placement) -> bool {
+        placement.labels().get(PLACEMENT_OF_LABEL) == Some(&owner(set))
+    }
+
     /// Gives `set` the manifests and the changes. A new set has only its name and namespace.
-    /// `placement` is the existing one with [that name](Self::placement_name).
+    /// `placement` is the one that it uses and [owns](Self::owns), or else the existing one with
+    /// [that name](Self::placement_name).
     ///
     /// # Errors
     ///
@@ -93,7 +102,11 @@ impl Objects {
             return Err(ApplicationError::Flags("a set cannot depend on itself"));
         }
 
+        let earlier = placement.as_ref().map(ResourceExt::name_any);
         let placement = own_placement(&set, placement, changes)?;
+        if let Some((earlier, new)) = earlier.zip(placement.as_ref()) {
+            rename_placement(&mut set, &mut options, &earlier, &new.name_any());
+        }
         set.spec.placement_refs = references(&set, placement.as_ref(), changes)?;
         check_gates(&options, &set.spec.placement_refs)?;
 
@@ -159,9 +172,7 @@ impl Objects {
     pub fn annotate(&mut self, kept: &SetOptions) -> Result<(), ApplicationError> {
         let (mut all, kept) = (fields(&self.set.spec.options), fields(kept));
         for (field, value) in all.iter().filter(|(field, _)| !kept.contains_key(*field)) {
-            let text = value
-                .as_str()
-                .map_or_else(|| value.to_string(), str::to_owned);
+            let text = annotation_text(value);
             if field == "parts" || field == "secretRefs" {
                 // An annotation does not count as a new generation, so the status of the previous
                 // parts would pass for that of these.
@@ -200,7 +211,14 @@ fn owner(set: &ManifestWorkReplicaSet) -> String {
     owner_label(&set.namespace().unwrap_or_default(), &set.name_any())
 }
 
-fn fields(options: &SetOptions) -> serde_json::Map<String, Value> {
+/// Returns the value of an option as that of its annotation.
+pub(super) fn annotation_text(value: &Value) -> String {
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
+}
+
+pub(super) fn fields(options: &SetOptions) -> serde_json::Map<String, Value> {
     from_value(json!(options)).unwrap_or_default()
 }
 
@@ -262,28 +280,30 @@ fn part(
     }))
 }
 
-/// Returns the set's own placement with the changes, if the set uses it.
+/// Returns the set's own placement with the changes, if the set uses it. A changed one has a new
+/// name, so that it has no effect until the set refers to it.
 fn own_placement(
     set: &ManifestWorkReplicaSet,
     existing: Option<Placement>,
     changes: &Changes,
 ) -> Result<Option<Placement>, ApplicationError> {
     let (name, owner) = (Objects::placement_name(&set.name_any()), owner(set));
-    let is_own = |it: &Placement| it.labels().get(PLACEMENT_OF_LABEL) == Some(&owner);
-    let is_used = set.spec.placement_refs.iter().any(|it| it.name == name);
-    let mut placement = match (&changes.clusters, existing) {
-        (Some(Clusters::Selector(_)), Some(other)) if !is_own(&other) => {
+    let is_own = |it: &Placement| Objects::owns(set, it);
+    let is_used = |own: &Placement| {
+        let mut all = set.spec.placement_refs.iter();
+        all.any(|it| it.name == own.name_any())
+    };
+    let mut spec = match (&changes.clusters, &existing) {
+        (Some(Clusters::Selector(_)), Some(other)) if !is_own(other) => {
             return Err(ApplicationError::ForeignPlacement(name));
         }
-        (Some(Clusters::Selector(_)), Some(own)) => json!(own),
-        (None, Some(own)) if is_used && is_own(&own) => json!(own),
+        (Some(Clusters::Selector(_)) | None, Some(own)) if is_used(own) && is_own(own) => {
+            json!(own.spec)
+        }
         // Without the tolerations, OCM's scheduler deselects a cluster that is offline.
-        (Some(Clusters::Selector(_)), None) => json!({
-            "metadata": {"namespace": set.namespace(), "name": name,
-                "labels": {PLACEMENT_OF_LABEL: owner}},
-            "spec": {"tolerations": [
-                {"key": MANAGED_CLUSTER_TAINT_UNAVAILABLE, "operator": "Exists"},
-                {"key": MANAGED_CLUSTER_TAINT_UNREACHABLE, "operator": "Exists"}]}}),
+        (Some(Clusters::Selector(_)), _) => json!({"tolerations": [
+            {"key": MANAGED_CLUSTER_TAINT_UNAVAILABLE, "operator": "Exists"},
+            {"key": MANAGED_CLUSTER_TAINT_UNREACHABLE, "operator": "Exists"}]}),
         _ if changes.canary == Edit::Keep => return Ok(None),
         _ => {
             return Err(ApplicationError::Flags(
@@ -291,7 +311,6 @@ fn own_placement(
             ));
         }
     };
-    let spec = &mut placement["spec"];
     if let Some(Clusters::Selector(selector)) = &changes.clusters {
         spec["predicates"] = json!([{"requiredClusterSelector": {"labelSelector": selector}}]);
     }
@@ -308,7 +327,44 @@ fn own_placement(
         }
         *groups = all.into();
     }
-    Ok(Some(from_value(placement)?))
+    let mut new = Placement::new(&name, from_value(spec)?);
+    match existing {
+        Some(same) if same.spec == new.spec => return Ok(Some(same)),
+        // With the generation, a placement that was edited by hand never gets its name again.
+        Some(_) => {
+            let content =
+                digest(&json!([set.uid(), set.metadata.generation, new.spec]).to_string());
+            new.metadata.name = Some(placement_label(&format!("{name}-{}", &content[..8])));
+        }
+        None => {}
+    }
+    new.metadata.namespace = set.namespace();
+    new.labels_mut()
+        .insert(PLACEMENT_OF_LABEL.to_owned(), owner);
+    Ok(Some(new))
+}
+
+/// Gives the strategy and the gates of a set's own placement to its successor. A gate can also call
+/// that placement by its first name.
+fn rename_placement(
+    set: &mut ManifestWorkReplicaSet,
+    options: &mut SetOptions,
+    old: &str,
+    new: &str,
+) {
+    let first = Objects::placement_name(&set.name_any());
+    let references = &mut set.spec.placement_refs;
+    let is_free = references.iter().all(|it| it.name != first);
+    let gates = options
+        .gates
+        .iter_mut()
+        .flatten()
+        .flat_map(|it| &mut it.placement);
+    for name in references.iter_mut().map(|it| &mut it.name).chain(gates) {
+        if name == old || is_free && *name == first {
+            new.clone_into(name);
+        }
+    }
 }
 
 fn references(
@@ -319,7 +375,7 @@ fn references(
     let old = &set.spec.placement_refs;
     let names = match &changes.clusters {
         Some(Clusters::Placements(names)) => names.clone(),
-        Some(Clusters::Selector(_)) => vec![Objects::placement_name(&set.name_any())],
+        Some(Clusters::Selector(_)) => Vec::from_iter(own.map(ResourceExt::name_any)),
         None if old.is_empty() => {
             return Err(ApplicationError::Flags(
                 "a new set needs --placement, -l or --all-clusters",

@@ -234,6 +234,60 @@ fn a_selector_does_not_overwrite_another_placement() {
 }
 
 #[test]
+fn another_selector_gets_another_placement_with_the_same_strategy_and_gates() {
+    let select = |key| Changes {
+        clusters: Some(Clusters::Selector(selector(key))),
+        ..Changes::default()
+    };
+    let gate = json!([{"type": "Manual", "after": "*", "placement": "web"}]);
+    let changes = Changes {
+        canary: Edit::Set(selector("early")),
+        gates: Edit::Set(from_value(gate).unwrap()),
+        ..select("prod")
+    };
+    let before = first(&[config_map("a", 1)], &changes).unwrap();
+    let same = again(&before, &select("prod")).unwrap();
+    assert_eq!(same.placements, before.placements);
+    let [left, right] = ["a", "b"].map(|key| again(&before, &select(key)).unwrap());
+    let name = left.placements[0].name_any();
+    assert!(name.starts_with("web-") && name != right.placements[0].name_any());
+    let renamed = json!(before.set.spec)
+        .to_string()
+        .replace(r#""web""#, &format!("{name:?}"));
+    assert_eq!(json!(left.set.spec).to_string(), renamed);
+    assert_eq!(again(&left, &Changes::default()).unwrap().set, left.set);
+}
+
+#[test]
+fn the_history_is_bounded_and_never_turns_the_protection_off() {
+    let unprotected = Changes {
+        protect_data: Some(false),
+        ..everywhere()
+    };
+    let mut last = first(&[config_map("a", 1)], &unprotected).unwrap();
+    let template = crate::replicaset::revision_hash(&last.set).unwrap();
+    for round in 0..20 {
+        let changes = Changes {
+            clusters: Some(Clusters::Placements(vec![format!("p{round}")])),
+            protect_data: Some(true),
+            ..Changes::default()
+        };
+        let mut next = again(&last, &changes).unwrap();
+        History::record(&last.set, &mut next.set).unwrap();
+        last = next;
+        let earlier = History::read(&last.set.metadata).before_last_change(&last.set, &template);
+        let protection = json!({"op": "add", "path": "/spec/protectData", "value": true});
+        assert!(earlier.unwrap().operations(&last.set).contains(&protection));
+    }
+    let history = History::read(&last.set.metadata);
+    let kept: Vec<_> = history.placements().collect();
+    assert_eq!((kept.len(), &**kept[9]), (10, "p18"));
+    let mut same = last.set.clone();
+    History::record(&last.set, &mut same).unwrap();
+    assert_eq!(same, last.set);
+}
+
+#[test]
 fn options_survive_as_annotations_and_new_parts_are_a_new_generation() {
     let annotated = |last: usize| {
         let input = [config_map("a", 300_000), config_map("b", last)];

@@ -1755,6 +1755,7 @@ hub/rbac-crds.yaml: |
         - placementdecisions.cluster.open-cluster-management.io
         - managedclustersets.cluster.open-cluster-management.io
         - managedclustersetbindings.cluster.open-cluster-management.io
+      # get also tells a deleted set from a deleted CRD: actors/hub/src/aggregator/lookups.rs.
       # update is for muster's own CRDs from an earlier release.
       verbs: [get, update]
     - apiGroups: [apiextensions.k8s.io]
@@ -1807,6 +1808,10 @@ hub/rbac.yaml: |
     - apiGroups: [cluster.open-cluster-management.io]
       resources: [placements, placementdecisions, managedclusters]
       verbs: [list, watch]
+    # Optional. Placements that muster apply has left behind: actors/hub/src/leftovers.rs.
+    - apiGroups: [cluster.open-cluster-management.io]
+      resources: [placements]
+      verbs: [delete]
     # Revision history: actors/hub/src/aggregator/revisions.rs. Without it, rollouts work but
     # cannot be undone. get is used when a revision already exists.
     - apiGroups: [apps]

@@ -1,6 +1,6 @@
 //! Loads a backup into the stores that a hub's settings name.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor};
@@ -13,7 +13,7 @@ use muster_yaml::documents;
 use super::epoch::Epoch;
 use super::kinds::{kinds, resource};
 use super::recreate::Recreation;
-use crate::runtime::{self, crds, keys};
+use crate::runtime::{self, Comparison, LastSets, crds, keys};
 use muster_settings::{HubApi, Settings};
 
 const WORKS: &str = "manifestworks.work.open-cluster-management.io";
@@ -80,7 +80,7 @@ pub(super) async fn import(
             (is_embedded || is_work).then_some(entry)
         };
         // A hub that is running notes the restored sets next.
-        let last_sets = runtime::last_sets(dir);
+        let last_sets = LastSets::read(dir);
         let count = storage.restore_with(backup, &of_store, edit).await?;
         runtime::confirm_store(dir)?;
         match storage {
@@ -88,7 +88,7 @@ pub(super) async fn import(
             _ => writeln!(report, "restored {count} objects to the database")?,
         }
         if is_embedded {
-            report += &missing_sets(last_sets, open()?)?;
+            report += &compare_sets(last_sets, open()?)?;
         }
     }
     Ok(report)
@@ -105,31 +105,43 @@ fn read_text(file: &Path) -> io::Result<Box<dyn BufRead + Send>> {
     Ok(Box::new(Cursor::new(text.into_owned())))
 }
 
-/// Says which of the sets that the hub last had are not in a backup.
-fn missing_sets(
-    last: Option<Vec<String>>,
+/// Says which of the sets that the hub last had are not in a backup, or differ there.
+fn compare_sets(
+    last: Option<LastSets>,
     backup: impl Iterator<Item = Result<BackupEntry, RestoreError>>,
 ) -> Result<String, RestoreError> {
-    const EVICTED: &str =
-        "agents evict their objects after agent.eviction_grace, unless you apply them again";
-    let Some(last) = last else {
+    const EVICTED: &str = "after agent.eviction_grace, unless you apply them again";
+    let Some(mut last) = last else {
         return Ok(format!(
-            "sets that are newer than the backup will be missing; {EVICTED}\n"
+            "sets and revisions that are newer than the backup will be missing; agents evict their \
+             objects {EVICTED}\n"
         ));
     };
-    let mut missing = BTreeSet::from_iter(last);
+    let (mut changed, mut unknown) = (Vec::new(), Vec::new());
     for entry in backup {
         let BackupEntry { resource, object } = entry?;
-        if resource == SETS {
-            let field = |name: &str| object["metadata"][name].as_str().unwrap_or_default();
-            missing.remove(&format!("{}/{}", field("namespace"), field("name")));
+        match (resource == SETS).then(|| last.take(&object["metadata"])) {
+            Some(Comparison::Changed(name)) => changed.push(name),
+            Some(Comparison::Unknown(name)) => unknown.push(name),
+            Some(Comparison::Same) | None => {}
         }
     }
-    if missing.is_empty() {
-        return Ok("the backup has all sets that the hub last had\n".to_owned());
+    let earlier = format!("agents evict the objects that only the later one has {EVICTED}");
+    let mut report = String::new();
+    for (names, heading) in [
+        (
+            last.into_names(),
+            format!("will be missing; agents evict their objects {EVICTED}"),
+        ),
+        (changed, format!("go back to an earlier state; {earlier}")),
+        (unknown, "may differ from what the hub last had".to_owned()),
+    ] {
+        if !names.is_empty() {
+            report.extend(["these sets ", &heading, ":\n  ", &names.join("\n  "), "\n"]);
+        }
     }
-    let names = Vec::from_iter(missing).join("\n  ");
-    Ok(format!(
-        "these sets will be missing; {EVICTED}:\n  {names}\n"
-    ))
+    if report.is_empty() {
+        report += "the backup has all sets as the hub last had them\n";
+    }
+    Ok(report)
 }

@@ -1,5 +1,7 @@
 //! `muster apply`: from rendered manifests to a set on the hub.
 
+#[cfg(test)]
+mod tests;
 pub(super) mod write;
 
 use std::process::ExitCode;

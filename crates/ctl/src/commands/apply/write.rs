@@ -1,5 +1,9 @@
 //! Writes an application to the hub: its parts, its Secrets, its placement, and last the set.
+//!
+//! The write of the set is the commit. What comes before it has a name that the set does not use
+//! yet, and the hub deletes it if the set never does.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
@@ -7,7 +11,7 @@ use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Resource, ResourceExt};
 use muster_api::placement::{Placement, PlacementStatus};
 use muster_api::set::ManifestWorkReplicaSet;
-use muster_fleet::application::CANARY;
+use muster_fleet::application::{CANARY, History, Objects, STAGED_LABEL};
 use serde_json::{Value, json};
 
 use crate::access::is_missing;
@@ -17,9 +21,12 @@ use crate::error::{CommandError, failed_to};
 use crate::{fetch, print};
 
 const MANAGER: &str = "muster-apply";
+const CHANGED_MEANWHILE: &str = "another client has changed it meanwhile; apply again";
 /// How long the set waits for the decisions of its placement.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a set without annotations is written while its status keeps changing.
+const MAX_ATTEMPTS: usize = 20;
 
 fn post(dry_run: bool) -> PostParams {
     PostParams {
@@ -36,7 +43,8 @@ fn patch(dry_run: bool) -> PatchParams {
     }
 }
 
-/// Has the hub validate the set without storing it. Options that its CRD prunes become annotations.
+/// Has the hub validate the set without storing it. Options that its CRD prunes become annotations,
+/// and the set notes what an undo would restore.
 pub(in crate::commands) async fn check(
     target: &Target,
     proposal: &mut Proposal,
@@ -54,7 +62,11 @@ pub(in crate::commands) async fn check(
     }
     let stored = write_set(target, proposal, true).await?;
     let annotated = proposal.objects.annotate(&stored.spec.options);
-    annotated.map_err(CommandError::usage)
+    annotated.map_err(CommandError::usage)?;
+    let Some(old) = &proposal.existing else {
+        return Ok(());
+    };
+    History::record(old, &mut proposal.objects.set).map_err(CommandError::usage)
 }
 
 /// Returns what has happened to the set, in kubectl's words.
@@ -67,17 +79,16 @@ pub(in crate::commands) async fn write(
     proposal.write_secrets(target, existing).await?;
     let mut is_changed = false;
     for placement in &objects.placements {
-        let written = write_placement(target, placement, existing).await?;
-        is_changed |= written.metadata.generation != placement.metadata.generation;
-        await_decisions(target, &written).await;
+        is_changed |= placement.uid().is_none();
+        await_decisions(target, &stage_placement(target, placement, existing).await?).await;
     }
     let set = write_set(target, proposal, false).await?;
-    // Meanwhile the hub may have removed a part that an old revision had left behind.
+    // Meanwhile the hub may have removed what an old revision or an earlier attempt had left behind.
     write_parts(target, &objects.parts).await?;
+    for placement in &objects.placements {
+        own_placement(target, placement, Some(&set)).await?;
+    }
     let Some(old) = existing else {
-        for placement in &objects.placements {
-            write_placement(target, placement, Some(&set)).await?;
-        }
         proposal.write_secrets(target, Some(&set)).await?;
         return Ok("created");
     };
@@ -99,7 +110,10 @@ async fn write_parts(target: &Target, parts: &[ControllerRevision]) -> Result<()
         if api.get_metadata(&name).await.is_ok() {
             continue;
         }
-        match api.create(&post(false), part).await {
+        let mut part = part.clone();
+        part.labels_mut()
+            .insert(STAGED_LABEL.to_owned(), "true".to_owned());
+        match api.create(&post(false), &part).await {
             Err(kube::Error::Api(status)) if status.is_already_exists() => {}
             created => drop(created.map_err(failed_to(format!("create part {name}")))?),
         }
@@ -107,27 +121,60 @@ async fn write_parts(target: &Target, parts: &[ControllerRevision]) -> Result<()
     Ok(())
 }
 
-/// Without an owner, it also drops the reference to an earlier set of the same name.
-async fn write_placement(
+/// Makes sure that a placement exists, and changes the spec of none.
+async fn stage_placement(
+    target: &Target,
+    placement: &Placement,
+    set: Option<&ManifestWorkReplicaSet>,
+) -> Result<Placement, CommandError> {
+    let name = placement.name_any();
+    if placement.uid().is_some() {
+        // This drops the reference to an earlier set of the same name, which would take it along.
+        return own_placement(target, placement, set).await;
+    }
+    match create_placement(target, placement, set).await {
+        // Only the first name does not stand for its content.
+        Err(kube::Error::Api(status)) if status.is_already_exists() => {
+            if name == Objects::placement_name(&target.name) {
+                return Err(target.refused(CHANGED_MEANWHILE));
+            }
+            Ok(placement.clone())
+        }
+        created => created.map_err(failed_to(format!("write placement {name}"))),
+    }
+}
+
+async fn create_placement(
+    target: &Target,
+    placement: &Placement,
+    owner: Option<&ManifestWorkReplicaSet>,
+) -> kube::Result<Placement> {
+    let mut new = Placement::new(&placement.name_any(), placement.spec.clone());
+    new.labels_mut().clone_from(placement.labels());
+    new.labels_mut()
+        .insert(STAGED_LABEL.to_owned(), "true".to_owned());
+    new.owner_references_mut()
+        .extend(owner.and_then(|it| it.owner_ref(&())));
+    target.api().create(&post(false), &new).await
+}
+
+/// Gives a placement this owner or none, and creates it if it is missing.
+async fn own_placement(
     target: &Target,
     placement: &Placement,
     owner: Option<&ManifestWorkReplicaSet>,
 ) -> Result<Placement, CommandError> {
     let (api, name): (Api<Placement>, _) = (target.api(), placement.name_any());
-    let mut new = Placement::new(&name, placement.spec.clone());
-    new.labels_mut().clone_from(placement.labels());
-    new.owner_references_mut()
-        .extend(owner.and_then(|it| it.owner_ref(&())));
-    let operations = json!([{"op": "add", "path": "/spec", "value": new.spec},
-        {"op": "add", "path": "/metadata/ownerReferences", "value": new.owner_references()}]);
+    let owners = Vec::from_iter(owner.and_then(|it| it.owner_ref(&())));
+    let operations = json!([{"op": "add", "path": "/metadata/ownerReferences", "value": owners}]);
     let written = match json_patch(&api, &name, operations, false).await {
-        Err(error) if is_missing(&error, &name) => api.create(&post(false), &new).await,
+        Err(error) if is_missing(&error, &name) => create_placement(target, placement, owner).await,
         patched => patched,
     };
     written.map_err(failed_to(format!("write placement {name}")))
 }
 
-/// Keeps the new template from starting on the old decisions, which may lack the canary group.
+/// Keeps the new template from starting on half of the decisions, which may lack the canary group.
 async fn await_decisions(target: &Target, placement: &Placement) {
     let (api, name) = (target.api::<Placement>(), placement.name_any());
     // OCM's scheduler reports no generation.
@@ -178,9 +225,6 @@ async fn write_set(
         json!({"op": "add", "path": "/spec", "value": new.spec}),
     ];
     let (before, after) = (old.annotations(), new.annotations());
-    if before.is_empty() {
-        operations.push(json!({"op": "add", "path": "/metadata/annotations", "value": {}}));
-    }
     let path = |key: &str| format!("/metadata/annotations/{}", key.replace('/', "~1"));
     for key in before.keys().filter(|key| !after.contains_key(*key)) {
         operations.push(json!({"op": "remove", "path": path(key)}));
@@ -188,15 +232,30 @@ async fn write_set(
     for (key, value) in after.iter().filter(|it| before.get(it.0) != Some(it.1)) {
         operations.push(json!({"op": "add", "path": path(key), "value": value}));
     }
-    let source = match json_patch(&api, &target.name, operations.into(), dry_run).await {
-        Ok(set) => return Ok(set),
-        Err(source) => source,
-    };
-    let now = target.get().await?.metadata;
-    if (&now.uid, now.generation) == (&old.metadata.uid, old.metadata.generation) {
-        Err(target.failed("change", source))
-    } else {
-        Err(target.refused("another client has changed it meanwhile; apply again"))
+    let (mut seen, mut attempts) = (old.metadata.clone(), 1);
+    loop {
+        let mut all = Vec::new();
+        let is_bare = seen.annotations.as_ref().is_none_or(BTreeMap::is_empty);
+        if is_bare {
+            // The new map must not replace one that has come since, with a pause in it.
+            all.extend([
+                json!({"op": "test", "path": "/metadata/resourceVersion", "value": seen.resource_version}),
+                json!({"op": "add", "path": "/metadata/annotations", "value": {}}),
+            ]);
+        }
+        all.extend_from_slice(&operations);
+        let source = match json_patch(&api, &target.name, all.into(), dry_run).await {
+            Ok(set) => return Ok(set),
+            Err(source) => source,
+        };
+        let now = target.get().await?.metadata;
+        if (&now.uid, now.generation) != (&old.metadata.uid, old.metadata.generation) {
+            return Err(target.refused(CHANGED_MEANWHILE));
+        }
+        if !is_bare || now.resource_version == seen.resource_version || attempts == MAX_ATTEMPTS {
+            return Err(target.failed("change", source));
+        }
+        (seen, attempts) = (now, attempts + 1);
     }
 }
 

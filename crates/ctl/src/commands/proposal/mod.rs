@@ -83,6 +83,26 @@ pub(super) fn of_set(
     })
 }
 
+/// Returns the placement that a set uses and owns, or else the one with the set's name.
+async fn own_placement(
+    target: &Target,
+    set: Option<&ManifestWorkReplicaSet>,
+) -> Result<Option<Placement>, CommandError> {
+    let read = async |name: &str| {
+        let found = fetch::get(&target.api::<Placement>(), name).await;
+        found.map_err(failed_to(format!("read placement {name}")))
+    };
+    if let Some(set) = set {
+        for reference in &set.spec.placement_refs {
+            let found = read(&reference.name).await?;
+            if found.as_ref().is_some_and(|it| Objects::owns(set, it)) {
+                return Ok(found);
+            }
+        }
+    }
+    read(&Objects::placement_name(&target.name)).await
+}
+
 impl Proposal {
     /// Makes the manifests the next version of the set on the hub, which need not exist.
     pub(super) async fn read(
@@ -93,10 +113,7 @@ impl Proposal {
         let (client, namespace) = (&target.access.client, &target.access.namespace);
         let existing = fetch::get(&target.sets(), &target.name).await;
         let existing = existing.map_err(|source| target.failed("read", source))?;
-        let placements: Api<Placement> = Api::namespaced(client.clone(), namespace);
-        let name = Objects::placement_name(&target.name);
-        let placement = fetch::get(&placements, &name).await;
-        let placement = placement.map_err(failed_to(format!("read placement {name}")))?;
+        let placement = own_placement(target, existing.as_ref()).await?;
         let own = Api::<Namespace>::all(client.clone())
             .get_metadata(namespace)
             .await
@@ -114,7 +131,7 @@ impl Proposal {
         Ok(proposal)
     }
 
-    /// Like [`Self::read`], with the set and the placement of its name as given. `home` is the
+    /// Like [`Self::read`], with the set and its placement as given. `home` is the
     /// namespace of its executor.
     pub(super) fn new(
         (namespace, name): (&str, &str),

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
 use muster_api::set::ManifestWorkReplicaSet;
-use muster_fleet::application::secret_prefix;
+use muster_fleet::application::{STAGED_LABEL, secret_prefix};
 use muster_fleet::replicaset::Pins;
 
 use super::Proposal;
@@ -60,6 +60,9 @@ impl Proposal {
     ) -> Result<(), CommandError> {
         let params = PatchParams::apply("muster-apply").force();
         for mut secret in self.objects.secrets.iter().cloned() {
+            secret
+                .labels_mut()
+                .insert(STAGED_LABEL.to_owned(), "true".to_owned());
             secret.metadata.owner_references =
                 owner.and_then(|it| it.owner_ref(&())).map(|it| vec![it]);
             let (api, name) = (target.api::<Secret>(), secret.name_any());

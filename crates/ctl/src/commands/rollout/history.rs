@@ -16,6 +16,7 @@ use muster_fleet::replicaset::{
 use serde_json::{Value, json};
 
 use super::args::HistoryArgs;
+use super::settings;
 use super::update::{Change, Write, update_set};
 use crate::commands::set::Target;
 use crate::error::CommandError;
@@ -154,6 +155,14 @@ pub(super) async fn roll_back(
         if Pause::with_freeze(set.metadata.annotations.as_ref()).all {
             return Err(target.refused("cannot roll back a frozen set; unfreeze it first"));
         }
+        if number.is_none()
+            && let Some(operations) = settings::undo_last_change(target, set).await?
+        {
+            return Ok(Change {
+                patch: Some(Write::Json(operations)),
+                message: format!("{target} has its earlier clusters and options again"),
+            });
+        }
         let found = revisions(target, set).await?;
         let known: Vec<Revision> = found.iter().map(|(known, _)| known.clone()).collect();
         let template = target.revision(set)?;
@@ -178,6 +187,7 @@ pub(super) async fn roll_back(
         let mut operations = replace(set, to, template);
         let variations = object.and_then(stored_variations).unwrap_or_default();
         operations.extend(restore(set, &json!(variations)));
+        operations.extend(settings::restore(target, set, &known, to).await?);
         Ok(Change {
             patch: Some(Write::Json(operations)),
             message: format!("{target} rolled back to revision {}", to.number),

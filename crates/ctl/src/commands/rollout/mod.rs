@@ -10,6 +10,7 @@ mod pause;
 mod progress;
 mod removal;
 mod restart;
+mod settings;
 mod update;
 mod waves;
 

@@ -5,7 +5,7 @@ use std::io::IsTerminal as _;
 use jiff::Timestamp;
 use muster_apiserver::age;
 use muster_inspect::explain::State;
-use muster_inspect::fleet::{ClusterRow, FleetReport, SetRow, WorkRow};
+use muster_inspect::fleet::{ClusterRow, FleetReport, SetRow, SurplusRow, WorkRow};
 
 use crate::error::CommandError;
 use crate::output::{Output, document, print_line};
@@ -83,12 +83,30 @@ fn text(
     if !report.works.is_empty() {
         parts.push(works(&report.works, wide, now));
     }
-    let notes = notes.iter().map(|note| format!("note: {note}"));
+    let notes = report
+        .surplus
+        .iter()
+        .map(surplus)
+        .chain(notes.iter().cloned());
+    let notes = notes.map(|note| format!("note: {note}"));
     let notes: Vec<String> = notes.collect();
     if !notes.is_empty() {
         parts.push(notes.join("\n"));
     }
     parts.join("\n\n")
+}
+
+fn surplus(row: &SurplusRow) -> String {
+    let first = row.clusters.first().map_or("", String::as_str);
+    let others = match row.clusters.len() {
+        0 | 1 => String::new(),
+        all => format!(" and {} more", all - 1),
+    };
+    let message = one_line(&row.message);
+    format!(
+        "{} has surplus objects in {first}{others}, {message}",
+        row.owner
+    )
 }
 
 fn sets(rows: &[SetRow], namespace: Option<&str>) -> String {
@@ -192,6 +210,11 @@ mod tests {
         let since = "2026-01-02T00:00:00Z".parse().ok();
         FleetReport {
             state: State::Failed,
+            surplus: vec![SurplusRow {
+                owner: "set default/web".to_owned(),
+                clusters: ["c1".to_owned(), "c2".to_owned()].into(),
+                message: "missing from the hub: data".to_owned(),
+            }],
             sets: vec![SetRow {
                 namespace: "default".to_owned(),
                 name: "web".to_owned(),
@@ -255,6 +278,7 @@ mod tests {
 
                         1 work not owned by a set is fine
 
+                        note: set default/web has surplus objects in c1 and 1 more, missing from the hub: data
                         note: clusters could not be read";
         assert_eq!(lines(&shown), lines(expected));
         let wide = text(&report(), None, &[], true, now);
@@ -272,6 +296,7 @@ mod tests {
             sets: Vec::new(),
             clusters: Vec::new(),
             works: Vec::new(),
+            surplus: Vec::new(),
         };
         let now = Timestamp::UNIX_EPOCH;
         let text = |namespace| text(&none, namespace, &[], false, now);

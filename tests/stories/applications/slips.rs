@@ -1,0 +1,96 @@
+//! A slip with a command can be undone, or is refused.
+
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+
+use super::fixture::has;
+use crate::support::bed::{Bed, EDGE};
+use crate::support::live::LIMIT;
+use crate::support::{Driver, Servers, Story, eventually};
+
+pub(super) fn stories() -> Vec<Story> {
+    once![
+        undo_restores_all_that_an_apply_has_changed,
+        an_offline_agent_is_not_detached_until_it_has_confirmed,
+    ]
+}
+
+const MAP: &str = "{apiVersion: v1, kind: ConfigMap, metadata: {name: app}}";
+const APPLY: &str = "apply web -f - --wait --timeout 2m";
+
+async fn undo_restores_all_that_an_apply_has_changed(servers: Arc<Servers>) -> Result<()> {
+    let bed = Bed::start(&servers, Driver::Kube).await?;
+    let right = bed.cluster().namespace().await?;
+    let first = format!("{APPLY} -l name={EDGE} --target-namespace {right}");
+    bed.exits(0, &first, MAP).await?;
+    let spec = async || bed.kubectl("get mwrs web -o jsonpath={.spec}", "").await;
+    let before = spec().await?;
+    let undo = async || {
+        bed.exits(0, "rollout undo web", "").await?;
+        bed.exits(0, APPLY, MAP).await?;
+        let after = spec().await?;
+        ensure!(after == before, "{after}\n{before}");
+        Ok(())
+    };
+
+    let map = bed.live(&format!("/api/v1/namespaces/{right}/configmaps"), "app");
+    let uid = map.get().await?["metadata"]["uid"].take();
+    bed.exits(0, "apply web -f - -l name=typo", MAP).await?;
+    eventually(LIMIT, "the removal to wait", || async {
+        has(&bed.exits(3, "status", "").await?, &["once it is approved"])
+    })
+    .await?;
+    undo().await?;
+    ensure!(map.get().await?["metadata"]["uid"] == uid);
+
+    let wrong = bed.cluster().namespace().await?;
+    let flags = "--all-clusters --on-failure wait --max-failures 1";
+    bed.exits(
+        0,
+        &format!("{APPLY} {flags} --target-namespace {wrong}"),
+        MAP,
+    )
+    .await?;
+    undo().await?;
+    map.appears().await?;
+
+    let other = MAP.replace("app", "other");
+    let line =
+        format!("apply shop -f - --all-clusters --target-namespace {right} --depends-on web");
+    bed.exits(0, &line, &other).await?;
+    has(
+        &bed.exits(1, "delete web", "").await?,
+        &["dependsOn of shop"],
+    )?;
+    bed.exits(0, "delete shop", "").await?;
+    bed.exits(0, "delete web", "").await.map(drop)
+}
+
+async fn an_offline_agent_is_not_detached_until_it_has_confirmed(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let mut bed = Bed::start(&servers, Driver::Grpc).await?;
+    let namespace = bed.cluster().namespace().await?;
+    let flags = format!("--all-clusters --protect-data=false --target-namespace {namespace}");
+    bed.exits(0, &format!("{APPLY} {flags}"), MAP).await?;
+    let map = bed.live(&format!("/api/v1/namespaces/{namespace}/configmaps"), "app");
+    let uid = map.get().await?["metadata"]["uid"].take();
+    bed.stop_agent(EDGE).await?;
+    let printed = bed
+        .exits(3, "detach edge --orphan --timeout 2s", "")
+        .await?;
+    has(
+        &printed,
+        &["paused and not detached", "for edge to confirm"],
+    )?;
+    bed.start_agent(EDGE).await?;
+    bed.exits(0, "detach edge --orphan --timeout 2m", "")
+        .await?;
+    let left = map.get().await?["metadata"].take();
+    ensure!(
+        left["uid"] == uid && left["ownerReferences"].is_null(),
+        "{left}"
+    );
+    Ok(())
+}
