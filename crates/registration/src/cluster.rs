@@ -126,6 +126,8 @@ pub fn taints(cluster: &ManagedCluster, now: Timestamp) -> Option<Vec<Taint>> {
 
 /// Returns whether a work must outlast the deletion of its cluster. A protected one is removed by its
 /// set, which has a brake, or by `muster detach`.
+///
+/// Differs from upstream, which deletes every work of a deleted cluster.
 pub fn awaits_removal_order(work: &ObjectMeta) -> bool {
     let label = work
         .labels
