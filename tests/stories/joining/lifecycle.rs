@@ -434,7 +434,8 @@ async fn a_protected_set_outlasts_its_work_its_namespace_and_its_cluster(
     let apply = format!("apply web -f {} --all-clusters --wait", file.display());
     hub.run(&apply, 0, "created").await?;
     let work = async || {
-        anyhow::Ok(hub.rest.get(&works("edge-1")).await?.ok()?["items"][0]["metadata"].take())
+        let all = hub.rest.get(&works("edge-1")).await?.ok()?;
+        anyhow::Ok(all["items"][0]["metadata"].clone())
     };
     let name = muster_fleet::replicaset::work_name("default", "web", "web");
     for path in [

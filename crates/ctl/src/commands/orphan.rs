@@ -159,6 +159,16 @@ pub struct Orphaning<'a> {
     pub timeout: Duration,
 }
 
+/// Omits the client.
+impl fmt::Debug for Orphaning<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Orphaning")
+            .field("cluster", &self.cluster)
+            .field("labels", &self.labels)
+            .finish_non_exhaustive()
+    }
+}
+
 impl Orphaning<'_> {
     /// Returns once the works are gone.
     ///

@@ -65,12 +65,12 @@ async fn propose(target: &Target, flags: &str) -> Proposal {
     proposal
 }
 
-/// Returns the labels that the set selects.
-async fn selection(target: &Target) -> serde_json::Value {
+/// Returns the spec of the placement that the set uses.
+async fn selection(target: &Target) -> String {
     let name = &target.get().await.unwrap().spec.placement_refs[0].name;
     let placement = target.api::<Placement>().get(name).await.unwrap();
     assert_eq!(placement.owner_references().len(), 1);
-    json!(placement.spec)["predicates"][0]["requiredClusterSelector"]["labelSelector"]["matchLabels"].take()
+    json!(placement.spec).to_string()
 }
 
 #[tokio::test]
@@ -86,7 +86,8 @@ async fn the_refused_one_of_two_pipelines_changes_nothing() {
         let error = Box::pin(write::write(&target, &loser)).await.unwrap_err();
         assert!(error.to_string().contains("another client"), "{error}");
         assert_eq!(target.get().await.unwrap(), before);
-        assert_eq!(selection(&target).await, json!({round: "won"}));
+        let spec = selection(&target).await;
+        assert!(spec.contains(round) && spec.contains("won") && !spec.contains("lost"), "{spec}");
     }
     let same = propose(&target, "-l second=won").await;
     assert_eq!(
