@@ -87,7 +87,10 @@ async fn the_refused_one_of_two_pipelines_changes_nothing() {
         assert!(error.to_string().contains("another client"), "{error}");
         assert_eq!(target.get().await.unwrap(), before);
         let spec = selection(&target).await;
-        assert!(spec.contains(round) && spec.contains("won") && !spec.contains("lost"), "{spec}");
+        assert!(
+            spec.contains(round) && spec.contains("won") && !spec.contains("lost"),
+            "{spec}"
+        );
     }
     let same = propose(&target, "-l second=won").await;
     assert_eq!(
