@@ -6,6 +6,7 @@ mod lifecycle;
 mod previews;
 mod published;
 mod reading;
+mod slips;
 
 use crate::support::Story;
 
@@ -16,6 +17,7 @@ pub(crate) fn stories() -> Vec<Story> {
         lifecycle::stories(),
         previews::stories(),
         reading::stories(),
+        slips::stories(),
     ];
     all.into_iter().flatten().collect()
 }

@@ -10,6 +10,7 @@ pub mod get;
 mod interrupt;
 pub mod kept;
 pub mod live;
+pub mod orphan;
 mod pagination;
 mod proposal;
 pub mod rollout;
