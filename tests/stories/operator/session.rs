@@ -14,7 +14,7 @@ use super::plan::{APPS, Apply, PROD, Plan, Step};
 use super::release::{self, Names, Piece};
 use super::terminal::Terminal;
 use crate::support::bed::{Bed, EDGE, HubKind, Setup};
-use crate::support::live::LIMIT;
+use crate::support::live::{LIMIT, Live};
 use crate::support::{ControlPlane, Rest, Servers, eventually};
 
 const HUB_SETTINGS: &str = "hub.deselect_after = '500ms'\nhub.abandon_after = '1s'\n\
@@ -23,6 +23,7 @@ const HUB_SETTINGS: &str = "hub.deselect_after = '500ms'\nhub.abandon_after = '1
 const AGENT_SETTINGS: &str = "agent.eviction_grace = '1s'\nregistration.heartbeat = false";
 
 const WORKS: &str = "/apis/work.open-cluster-management.io/v1/namespaces/edge/manifestworks";
+const CLUSTERS: &str = "/apis/cluster.open-cluster-management.io/v1/managedclusters";
 const RECORDS: &str = "/apis/work.open-cluster-management.io/v1/appliedmanifestworks";
 
 // These times decide how much a sequence provokes. The invariant holds with any of them.
@@ -120,6 +121,12 @@ impl Session {
             Box::pin(self.take(step)).await?;
             self.observe().await?;
         }
+        // A fleet that had stopped working would have lost nothing.
+        let last = Apply {
+            pieces: Vec::new(),
+            ..Apply::whole("last", false)
+        };
+        ensure!(self.apply(&last, CERTAIN).await?, "the fleet is stuck");
         // Kubernetes takes seconds to empty a Namespace, so this check has waited until now.
         let notes = format!("ConfigMap {}/notes", self.names.namespace("demo"));
         self.until("the listed Namespace to go", |ledger| !ledger.has(&notes))
@@ -316,9 +323,23 @@ impl Session {
     /// Takes the cluster into the fleet again, also after a `muster detach` that has timed out.
     async fn register(&mut self) -> Result<()> {
         self.terminal.note("Register the cluster again.")?;
-        eventually(LIMIT, "the hub", || self.bed.register(EDGE)).await?;
+        let cluster = Live::new(self.hub.clone(), CLUSTERS, EDGE);
+        eventually(LIMIT, "a ManagedCluster that stays", || async {
+            self.bed.register(EDGE).await?;
+            let metadata = cluster.get().await?["metadata"].take();
+            ensure!(metadata["deletionTimestamp"].is_null(), "{metadata}");
+            Ok(())
+        })
+        .await?;
         self.run("kubectl annotate managedcluster edge muster.dev/paused- muster.dev/abandoned-")
-            .await
+            .await?;
+        // A detach revokes the agent's certificate, and each start issues a new one.
+        if self.bed.agent(EDGE).is_ok() {
+            self.terminal.note("Restart the agent.")?;
+            self.bed.stop_agent(EDGE).await?;
+            self.bed.start_agent(EDGE).await?;
+        }
+        Ok(())
     }
 
     async fn stop_hub(&mut self) -> Result<()> {
