@@ -1,5 +1,6 @@
 //! Carries out the steps of one seed on a test bed, and shows the cluster to the ledger.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,6 +50,8 @@ pub(super) struct Session {
     step: usize,
     /// The number of applies that the hub has taken.
     applies: usize,
+    /// The stamp of each application's last apply.
+    stamps: BTreeMap<&'static str, String>,
 }
 
 impl Session {
@@ -74,6 +77,7 @@ impl Session {
             ledger: Ledger::default(),
             step: 0,
             applies: 0,
+            stamps: BTreeMap::new(),
             bed,
         })
     }
@@ -256,8 +260,10 @@ impl Session {
             format!("{step}.json"),
             self.names.namespace(apply.namespace),
         );
-        let manifests =
-            release::manifests(self.names, app, &apply.pieces, &format!("{set}/{step}"));
+        // A wrong name comes with the same manifests, so both sets can share their objects.
+        let last = self.stamps.get(app).filter(|_| set != app);
+        let stamp = last.cloned().unwrap_or_else(|| format!("{set}/{step}"));
+        let manifests = release::manifests(self.names, app, &apply.pieces, &stamp);
         self.terminal.save(&file, &manifests)?;
         self.terminal
             .note(&format!("{file} is {app} with {:?}", apply.pieces))?;
@@ -265,7 +271,10 @@ impl Session {
         let command =
             format!("apply SET -f {file} -l env={env} --target-namespace {namespace} {flags}{yes}");
         let code = self.on_set(&command, set).await?;
-        self.applies += usize::from(matches!(code, Some(0 | 3)));
+        if matches!(code, Some(0 | 3)) {
+            self.applies += 1;
+            self.stamps.insert(app, stamp);
+        }
         let has_rolled_out = code == Some(0) && flags.contains("--wait");
         if has_rolled_out {
             self.add_data(app, &namespace).await?;
