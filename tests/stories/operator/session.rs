@@ -1,5 +1,6 @@
 //! Carries out the steps of one seed on a test bed, and shows the cluster to the ledger.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use super::plan::{APPS, Apply, PROD, Plan, Step};
 use super::release::{self, Names, Piece};
 use super::terminal::Terminal;
 use crate::support::bed::{Bed, EDGE, HubKind, Setup};
-use crate::support::live::LIMIT;
+use crate::support::live::{LIMIT, Live};
 use crate::support::{ControlPlane, Rest, Servers, eventually};
 
 const HUB_SETTINGS: &str = "hub.deselect_after = '500ms'\nhub.abandon_after = '1s'\n\
@@ -23,6 +24,7 @@ const HUB_SETTINGS: &str = "hub.deselect_after = '500ms'\nhub.abandon_after = '1
 const AGENT_SETTINGS: &str = "agent.eviction_grace = '1s'\nregistration.heartbeat = false";
 
 const WORKS: &str = "/apis/work.open-cluster-management.io/v1/namespaces/edge/manifestworks";
+const CLUSTERS: &str = "/apis/cluster.open-cluster-management.io/v1/managedclusters";
 const RECORDS: &str = "/apis/work.open-cluster-management.io/v1/appliedmanifestworks";
 
 // These times decide how much a sequence provokes. The invariant holds with any of them.
@@ -48,6 +50,8 @@ pub(super) struct Session {
     step: usize,
     /// The number of applies that the hub has taken.
     applies: usize,
+    /// The stamp of each application's last apply.
+    stamps: BTreeMap<&'static str, String>,
 }
 
 impl Session {
@@ -73,6 +77,7 @@ impl Session {
             ledger: Ledger::default(),
             step: 0,
             applies: 0,
+            stamps: BTreeMap::new(),
             bed,
         })
     }
@@ -120,6 +125,12 @@ impl Session {
             Box::pin(self.take(step)).await?;
             self.observe().await?;
         }
+        // A fleet that had stopped working would have lost nothing.
+        let last = Apply {
+            pieces: Vec::new(),
+            ..Apply::whole("last", false)
+        };
+        ensure!(self.apply(&last, CERTAIN).await?, "the fleet is stuck");
         // Kubernetes takes seconds to empty a Namespace, so this check has waited until now.
         let notes = format!("ConfigMap {}/notes", self.names.namespace("demo"));
         self.until("the listed Namespace to go", |ledger| !ledger.has(&notes))
@@ -249,8 +260,10 @@ impl Session {
             format!("{step}.json"),
             self.names.namespace(apply.namespace),
         );
-        let manifests =
-            release::manifests(self.names, app, &apply.pieces, &format!("{set}/{step}"));
+        // A wrong name comes with the same manifests, so both sets can share their objects.
+        let last = self.stamps.get(app).filter(|_| set != app);
+        let stamp = last.cloned().unwrap_or_else(|| format!("{set}/{step}"));
+        let manifests = release::manifests(self.names, app, &apply.pieces, &stamp);
         self.terminal.save(&file, &manifests)?;
         self.terminal
             .note(&format!("{file} is {app} with {:?}", apply.pieces))?;
@@ -258,7 +271,10 @@ impl Session {
         let command =
             format!("apply SET -f {file} -l env={env} --target-namespace {namespace} {flags}{yes}");
         let code = self.on_set(&command, set).await?;
-        self.applies += usize::from(matches!(code, Some(0 | 3)));
+        if matches!(code, Some(0 | 3)) {
+            self.applies += 1;
+            self.stamps.insert(app, stamp);
+        }
         let has_rolled_out = code == Some(0) && flags.contains("--wait");
         if has_rolled_out {
             self.add_data(app, &namespace).await?;
@@ -316,9 +332,23 @@ impl Session {
     /// Takes the cluster into the fleet again, also after a `muster detach` that has timed out.
     async fn register(&mut self) -> Result<()> {
         self.terminal.note("Register the cluster again.")?;
-        eventually(LIMIT, "the hub", || self.bed.register(EDGE)).await?;
+        let cluster = Live::new(self.hub.clone(), CLUSTERS, EDGE);
+        eventually(LIMIT, "a ManagedCluster that stays", || async {
+            self.bed.register(EDGE).await?;
+            let metadata = cluster.get().await?["metadata"].take();
+            ensure!(metadata["deletionTimestamp"].is_null(), "{metadata}");
+            Ok(())
+        })
+        .await?;
         self.run("kubectl annotate managedcluster edge muster.dev/paused- muster.dev/abandoned-")
-            .await
+            .await?;
+        // A detach revokes the agent's certificate, and each start issues a new one.
+        if self.bed.agent(EDGE).is_ok() {
+            self.terminal.note("Restart the agent.")?;
+            self.bed.stop_agent(EDGE).await?;
+            self.bed.start_agent(EDGE).await?;
+        }
+        Ok(())
     }
 
     async fn stop_hub(&mut self) -> Result<()> {
