@@ -28,4 +28,5 @@ pub mod preview;
 pub mod protection;
 mod recent;
 pub mod removal;
+pub mod scaling;
 pub mod secrets;

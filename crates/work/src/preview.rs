@@ -16,6 +16,7 @@ use crate::manifest::{Gvk, defined_types};
 use crate::manifest_config::wildcard_match;
 use crate::protection::{deletes_its_claims, is_custom, keep_annotation};
 use crate::removal::Keep;
+use crate::scaling::Scaling;
 
 /// The changes on one cluster. Clusters with equal previews are shown together.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,6 +30,8 @@ pub struct Preview {
     /// The objects among the changes that would be deleted and are data, each with its
     /// [key](object_key).
     pub data: BTreeMap<String, String>,
+    /// The custom resources of an estimate, each with its key. They are data if they own claims.
+    pub unsure: BTreeMap<String, String>,
     /// Those that would leave the set and stay on the cluster, although nobody has asked for that.
     pub kept: BTreeSet<String>,
     /// Whether the agent deletes data without a consent, as OCM's and earlier releases do.
@@ -121,6 +124,18 @@ impl Manifests {
         }
     }
 
+    /// Names the claims that go out of use when these replace `old`; see [`Scaling`].
+    pub fn scaled_claims(&self, old: &Self) -> Vec<String> {
+        let (old, mut claims) = (old.by_name(), Vec::new());
+        for (name, manifest) in &self.0 {
+            let namespace = manifest["metadata"]["namespace"].as_str().unwrap_or("");
+            let scaling = old.get(&**name).map(|it| Scaling::between(it, manifest));
+            let leaving = scaling.unwrap_or_default().leaving.into_iter();
+            claims.extend(leaving.map(|it| object_name("PersistentVolumeClaim", namespace, &it)));
+        }
+        claims
+    }
+
     /// Returns whether there are none.
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -199,10 +214,11 @@ impl Preview {
                 }
                 None => Effect::Delete(Vec::new()),
             };
-            if matches!(effect, Effect::Delete(_))
-                && (is_one_of(name, &DATA_KINDS) || deletes_its_claims(manifest))
-            {
+            let is_deleted = matches!(effect, Effect::Delete(_));
+            if is_deleted && (is_one_of(name, &DATA_KINDS) || deletes_its_claims(manifest)) {
                 preview.data.insert(name.clone(), key_of(manifest));
+            } else if is_deleted && is_custom(Gvk::of(manifest).group) {
+                preview.unsure.insert(name.clone(), key_of(manifest));
             }
             let text = effect.text().unwrap_or_default();
             preview.changes.insert(name.clone(), text);
@@ -222,12 +238,34 @@ impl Preview {
             !is_namespace(name, key)
         });
         self.data = data;
+        for (name, key) in &self.unsure {
+            let delete = Effect::Delete(vec!["any claims that it owns".to_owned()]).text();
+            self.changes.extend(delete.map(|text| (name.clone(), text)));
+            self.data.insert(name.clone(), key.clone());
+        }
+    }
+
+    /// Adds the claims that StatefulSets no longer use, and that only a protected set keeps.
+    pub fn add_scaling(&mut self, old: &Manifests, new: &Manifests, is_protected: bool) {
+        for name in new.scaled_claims(old) {
+            let effect = if is_protected {
+                self.kept.insert(name.clone());
+                Effect::Keep(Keep::NoConsent.to_string())
+            } else {
+                Effect::Delete(Vec::new())
+            };
+            self.changes.extend(effect.text().map(|text| (name, text)));
+        }
     }
 
     /// Turns the deletions of data into what a protected set does without a consent.
     pub fn keep_data(&mut self) {
         for name in std::mem::take(&mut self.data).into_keys() {
-            let kept = Effect::Keep(Keep::NoConsent.to_string()).text();
+            let kept = if self.unsure.contains_key(&name) {
+                Some("keep, if it owns claims".to_owned())
+            } else {
+                Effect::Keep(Keep::NoConsent.to_string()).text()
+            };
             self.changes.extend(kept.map(|text| (name.clone(), text)));
             self.kept.insert(name);
         }
@@ -315,6 +353,7 @@ impl Preview {
             return;
         };
         self.data.remove(name);
+        self.unsure.remove(name);
         let meta = &entry.resource_meta;
         let gvk = Gvk {
             group: &meta.group,
@@ -362,6 +401,19 @@ mod tests {
         let expected = json!({"K a": "update\n- spec.n[0]: 7\n+ spec.n[0]: 2", "K c": "delete",
             "K d": "create\n+ metadata.name: \"d\"\n+ spec.n[0]: 1"});
         assert_eq!(json!(Preview::estimate(&old, &new, None).changes), expected);
+    }
+
+    #[test]
+    fn an_estimate_for_a_protected_set_takes_a_custom_resource_for_data() {
+        let database =
+            json!({"apiVersion": "db.example.com/v1", "kind": "Db", "metadata": {"name": "a"}});
+        let old = Manifests::of(&json!({"workload": {"manifests": [database]}}));
+        let mut preview = Preview::estimate(&old, &Manifests::default(), None);
+        assert!(preview.data.is_empty());
+        preview.assume_protection();
+        assert_eq!(preview.data["Db a"], "Db.db.example.com a");
+        preview.keep_data();
+        assert_eq!(preview.changes["Db a"], "keep, if it owns claims");
     }
 
     #[test]

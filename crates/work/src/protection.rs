@@ -167,7 +167,8 @@ impl<'a> Policy<'a> {
             _ => Some(Origin::TakenOver),
         };
         let origin = origin.map(|it| match it {
-            Origin::Adopted if self.takes(live) => Origin::TakenOver,
+            // `muster apply` adds the target namespace by itself, so a takeover cannot mean that.
+            Origin::Adopted if self.takes(live) && !is_namespace(id) => Origin::TakenOver,
             other => other,
         });
         let mut marks = Map::new();
@@ -201,13 +202,13 @@ fn has_work(live: &Value) -> bool {
 }
 
 /// Returns the entries of `managedFields`, except those of subresources.
-fn writers(live: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn writers(live: &Value) -> impl Iterator<Item = &Value> {
     let all = live["metadata"]["managedFields"].as_array();
     let all = all.into_iter().flatten();
     all.filter(|it| it["subresource"].as_str().is_none_or(str::is_empty))
 }
 
-fn is_of_a_work(writer: &Value) -> bool {
+pub(crate) fn is_of_a_work(writer: &Value) -> bool {
     let manager = writer["manager"].as_str();
     manager.is_some_and(|it| it.starts_with(DEFAULT_FIELD_MANAGER))
 }

@@ -19,6 +19,8 @@ pub(super) fn stories() -> Vec<Story> {
         a_failed_release_takes_back_its_fields_but_no_object_or_schema,
         a_piped_terminal_is_asked_about_the_claims_of_a_stateful_set,
         a_restore_keeps_the_claim_that_the_backup_lacks,
+        a_smaller_stateful_set_keeps_its_claims,
+        a_takeover_leaves_the_namespace_and_a_detach_names_the_data,
     ]);
     stories
 }
@@ -29,6 +31,19 @@ const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitio
 
 fn joined(documents: &[&str]) -> String {
     documents.join("\n---\n")
+}
+
+fn stateful_set(deletes: &str, replicas: u8) -> String {
+    let labels = json!({"app": "db"});
+    let claim =
+        json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"},
+        "spec": {"replicas": replicas, "selector": {"matchLabels": labels},
+            "persistentVolumeClaimRetentionPolicy": {deletes: "Delete"},
+            "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}],
+            "template": {"metadata": {"labels": labels},
+                "spec": {"containers": [{"name": "db", "image": "web:1"}]}}}})
+    .to_string()
 }
 
 /// A set that creates a namespace of its name. Other stories share the cluster's list of kept objects.
@@ -225,15 +240,8 @@ async fn a_piped_terminal_is_asked_about_the_claims_of_a_stateful_set(
     servers: Arc<Servers>,
 ) -> Result<()> {
     let site = Site::start(&servers, Driver::Kube).await?;
-    let template: Value = serde_json::from_str(&site.claim("data-db-0").await?)?;
-    let labels = json!({"app": "db"});
-    let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db"},
-        "spec": {"selector": {"matchLabels": labels},
-            "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"},
-            "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": template["spec"]}],
-            "template": {"metadata": {"labels": labels},
-                "spec": {"containers": [{"name": "db", "image": "web:1"}]}}}});
-    let whole = joined(&[MAP, &set.to_string()]);
+    site.claim("data-db-0").await?;
+    let whole = joined(&[MAP, &stateful_set("whenDeleted", 1)]);
     site.exits(0, APPLY, &whole).await?;
     let claim = site.live("persistentvolumeclaims", "data-db-0");
     let is_owned = |it: &Value| it["metadata"]["ownerReferences"].is_array();
@@ -272,4 +280,45 @@ async fn a_restore_keeps_the_claim_that_the_backup_lacks(servers: Arc<Servers>) 
     site.has_kept(&["data Evicted"]).await?;
     ensure!(uid(&claim).await? == before);
     Ok(())
+}
+
+async fn a_smaller_stateful_set_keeps_its_claims(servers: Arc<Servers>) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    site.claim("data-db-0").await?;
+    site.claim("data-db-1").await?;
+    let [one, two] = [1, 2].map(|replicas| stateful_set("whenScaled", replicas));
+    site.exits(0, APPLY, &two).await?;
+    let claim = site.live("persistentvolumeclaims", "data-db-1");
+    let before = uid(&claim).await?;
+
+    has(&site.exits(0, APPLY, &one).await?, &["/data-db-1: keep"])?;
+    site.live("pods", "db-1").disappears().await?;
+    site.has_kept(&["data-db-1 ScaledDown"]).await?;
+    site.exits(0, APPLY, &two).await?;
+    site.has_kept(&[]).await?;
+    ensure!(uid(&claim).await? == before);
+
+    site.exits(0, "rollout undo SET", "").await?;
+    site.live("pods", "db-1").disappears().await?;
+    site.has_kept(&["data-db-1 ScaledDown"]).await?;
+    site.exits(0, "kept delete SET --yes", "").await?;
+    claim.disappears().await
+}
+
+async fn a_takeover_leaves_the_namespace_and_a_detach_names_the_data(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let bed = Bed::start(&servers, Driver::Kube).await?;
+    let name = bed.cluster().namespace().await?;
+    let site = Site { bed, name };
+    let apply = format!("{APPLY} --all-clusters --target-namespace SET --take-over");
+    site.exits(0, &apply, MAP).await?;
+    site.exits(0, "delete SET --yes --timeout 2m", "").await?;
+    uid(&site.bed.live("/api/v1/namespaces", &site.name)).await?;
+
+    site.exits(0, &apply, &site.claim("data").await?).await?;
+    has(&site.exits(0, "detach edge", "").await?, &["/data: keep"])?;
+    uid(&site.live("persistentvolumeclaims", "data"))
+        .await
+        .map(drop)
 }

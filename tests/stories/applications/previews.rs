@@ -130,7 +130,7 @@ async fn a_narrower_placement_shows_its_deletions(
     let name = install(&bed).await?;
     let deletions = [
         "in 1 cluster (edge):",
-        &format!("Namespace {name}: delete\n    - with "),
+        &format!("Namespace {name}: delete"),
         &format!("PersistentVolumeClaim {name}/data: delete"),
     ];
     has(

@@ -119,7 +119,7 @@ async fn a_team_deletes_only_what_is_its_own(servers: Arc<Servers>, hub: HubKind
     placement.create(&all).await?;
     let stubs = site.on_hub(team, SETS, "stubs");
     stubs.create(&set("stubs", &spec)).await?;
-    reports(&stubs, "edge").await?;
+    reports(&stubs, "1/1").await?;
     stubs.merge(json!({"spec": {"hooks": null}})).await?;
     reports(&stubs, "not allowed").await?;
     ann("delete stubs --yes", &Value::Null).await?;

@@ -23,6 +23,7 @@ use crate::pass::apply_error::ApplyError;
 use crate::pass::evaluation::derive_conditions;
 use crate::pass::peers::{Peer, peers};
 use crate::pass::removal::{Replacer, make_room};
+use crate::pass::scaling::keep_claims;
 use crate::pass::server_side::{
     CONFLICT_TRIES, Earlier, Written, apply_intent, owner_patch, planned,
 };
@@ -380,10 +381,7 @@ impl<'a> Request<'a> {
             }
             Wanted::ServerSideApply(intent) => {
                 let earlier = self.earlier(live.as_ref());
-                Box::pin(apply_intent(
-                    spoke, target, intent, live, self.owner, earlier,
-                ))
-                .await?
+                Box::pin(apply_intent(self, intent, live, earlier)).await?
             }
         };
         if written.as_ref().is_some_and(|it| it.before.is_none()) {
@@ -433,7 +431,10 @@ impl<'a> Request<'a> {
                 metrics::applied(Write::None);
                 return Ok((live.unwrap_or_default(), None));
             }
-            (UpdatePlan::Replace(object), _) => (Verb::Replace, object, Write::Update),
+            (UpdatePlan::Replace(object), live) => {
+                keep_claims(self, live.as_ref().unwrap_or(&Value::Null), &object).await?;
+                (Verb::Replace, object, Write::Update)
+            }
             (UpdatePlan::Recreate(object), Some(live)) => {
                 // If a finalizer holds the old object, the create fails and a later pass retries.
                 self.make_room(live, &"the change is immutable").await?;

@@ -67,8 +67,13 @@ pub(crate) enum ApplyError {
     #[error("conflict with set {set}, whose manifest for this object differs at {field}")]
     Conflict { set: String, field: String },
     /// The change is immutable, and the object may not be deleted.
-    #[error("not recreated, because {why}: {change}")]
+    #[error("not recreated, because {why}; give it another name, or delete it yourself: {change}")]
     Kept { why: Keep, change: String },
+    /// The update would delete this claim, and the agent or the executor may not change its owners.
+    #[error(
+        "not scaled down, because that deletes claim {0}; allow get and patch on claims, so that it can be kept, or set whenScaled to Retain"
+    )]
+    ClaimAtRisk(String),
     /// The earlier object of this name has not gone yet.
     #[error("waiting for the deletion of the earlier {0}")]
     Terminating(String),

@@ -292,6 +292,32 @@ async fn read_owner(
     }))
 }
 
+/// Returns the name of a pod that runs with a claim, as far as the agent may see.
+pub(super) async fn user_of_claim(
+    spoke: &Spoke,
+    claim: ObjectId<'_>,
+) -> Result<Option<String>, ApiError> {
+    if claim.resource != CLAIMS {
+        return Ok(None);
+    }
+    let type_ = ListedType::new("", "v1", "pods");
+    let listed = spoke.list(Target::collection(&type_, claim.namespace), Detail::Full);
+    let pods: Vec<Value> = match listed.await {
+        Err(error) if error.is_forbidden() || error.is_not_found() => return Ok(None),
+        listed => listed?,
+    };
+    let uses = |pod: &&Value| {
+        let mut volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
+        !is_terminating(pod)
+            && !matches!(
+                pod["status"]["phase"].as_str(),
+                Some("Succeeded" | "Failed")
+            )
+            && volumes.any(|it| it["persistentVolumeClaim"]["claimName"] == claim.name)
+    };
+    Ok(pods.iter().find(uses).map(|it| name_of(it).to_owned()))
+}
+
 /// Returns the type of a CRD. Its stored version needs no conversion webhook, which may be gone.
 fn defined_type(name: &str, definition: &Value) -> Option<ListedType> {
     let versions = definition["spec"]["versions"].as_array()?.iter();

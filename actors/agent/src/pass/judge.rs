@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::client::applied_work;
 use crate::client::calls::ApiError;
 use crate::env::Env;
-use crate::pass::contents::{Fate, Found, Inspector, name_of};
+use crate::pass::contents::{Fate, Found, Inspector, name_of, user_of_claim};
 use crate::pass::occupants::{Container, Remover, Tenant, occupant, tenants};
 
 /// Why, and on what conditions, objects are removed.
@@ -136,6 +136,12 @@ impl<'a> Judge<'a> {
             }
             let tenants = self.tenants.as_deref().unwrap_or_default();
             findings.occupant = occupant(env, Container { id, live }, &self.kept, tenants).await;
+        }
+        if self.terms.cause == Some(Cause::KeptDeleted) && is_storage(id) {
+            findings.occupant = user_of_claim(&env.spoke, id).await?.map(|pod| Occupant {
+                what: format!("pod {pod} uses it"),
+                is_leaving: false,
+            });
         }
         if findings.is_denied || findings.occupant.is_some() {
             return Ok(findings);

@@ -20,6 +20,7 @@ mod record;
 pub(crate) mod removal;
 pub(crate) mod report;
 mod runs;
+mod scaling;
 mod sequence;
 mod server_side;
 pub(crate) mod state;

@@ -17,8 +17,8 @@ use tokio::time::{sleep, timeout};
 use super::cluster::get_cluster;
 use crate::runtime;
 use muster_ctl::access::HubArgs;
-use muster_ctl::commands::completion;
 use muster_ctl::commands::orphan::{GoneArgs, Orphaning, Unconfirmed};
+use muster_ctl::commands::{completion, kept};
 use muster_ctl::error::{CommandError, failed_to, finish};
 use muster_ctl::names::cluster_name;
 use muster_ctl::output::print_line;
@@ -76,6 +76,9 @@ impl DetachArgs {
             };
             let state = format!("cluster {name} is paused and not detached");
             unconfirmed = orphaning.run(state).await?;
+        } else if was_accepted(&cluster) {
+            let named = kept::name_what_stays(client.clone(), name).await;
+            named.map_err(failed_to("list the works"))?;
         }
         let Ok(removed) = timeout(self.timeout, Box::pin(self.remove(client, &cluster))).await
         else {

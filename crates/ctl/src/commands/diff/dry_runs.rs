@@ -46,6 +46,8 @@ pub(super) enum Scope {
 enum NoAnswer {
     #[error("no dry run was asked for")]
     NotAsked,
+    #[error("a dry run needs rights to works")]
+    NoRight,
     #[error("the agent is offline")]
     Offline,
     #[error("the dry runs of all clusters would be too large; use --cluster")]
@@ -74,9 +76,11 @@ pub(super) async fn preview(
         failures: BTreeMap::new(),
     };
     let may_lose_data = |sides: &Sides| {
-        let gone = sides.contents().gone;
+        let Contents { old, new, gone } = sides.contents();
         let leaves = sides.new.is_empty() && !gone.is_empty();
-        sides.error.is_none() && (gone.may_hold_data() || leaves && plan.is_protected)
+        let is_scaled = || !new.scaled_claims(&old).is_empty();
+        sides.error.is_none()
+            && (gone.may_hold_data() || leaves && plan.is_protected || is_scaled())
     };
     let clusters = plan.clusters.iter().map(|(name, sides)| (&**name, sides));
     let clusters = clusters.filter(|(_, sides)| scope == Scope::All || may_lose_data(sides));
@@ -238,17 +242,20 @@ impl<'a> DryRuns<'a> {
             };
         }
         let contents = sides.contents();
-        match self.combine(cluster, sides, &contents) {
+        let mut preview = match self.combine(cluster, sides, &contents) {
             Ok(preview) => preview,
             Err(why) => {
-                let mut estimate = sides.estimate(contents, &why.to_string());
+                let mut estimate = sides.estimate(sides.contents(), &why.to_string());
                 estimate.ignores_protection = matches!(why, NoAnswer::NotUnderstood);
                 if self.plan.is_protected && !estimate.ignores_protection {
                     estimate.assume_protection();
                 }
                 estimate
             }
-        }
+        };
+        let is_protected = self.plan.is_protected && !preview.ignores_protection;
+        preview.add_scaling(&contents.old, &contents.new, is_protected);
+        preview
     }
 
     fn combine(
@@ -258,6 +265,9 @@ impl<'a> DryRuns<'a> {
         contents: &Contents,
     ) -> Result<Preview, NoAnswer> {
         self.failures.remove(cluster).map_or(Ok(()), Err)?;
+        if self.plan.is_estimate {
+            return Err(NoAnswer::NoRight);
+        }
         let answers = self.asked.remove(cluster).ok_or(NoAnswer::NotAsked)?;
         let none = Manifests::default();
         // An earlier agent does not answer for these.

@@ -8,12 +8,17 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
+use kube::api::ListParams;
+use kube::{Api, Client};
+use muster_api::constants::PROTECT_DATA_LABEL;
+use muster_api::work::RawManifestWork;
 use muster_apiserver::age;
 use muster_fleet::replicaset::owner_label;
+use muster_kubeclient::list_each;
 use muster_query::kept::{Action, Entry, MAX_UIDS, Order, Request};
 use muster_work::dry_run::Effect;
 use muster_work::kept::Kept;
-use muster_work::preview::{Preview, object_name};
+use muster_work::preview::{Manifests, Preview, object_name};
 use serde_json::json;
 
 use self::survey::Survey;
@@ -45,7 +50,7 @@ pub struct KeptArgs {
 #[derive(Debug, Subcommand)]
 enum KeptCommand {
     /// Delete kept objects, after listing them and asking.
-    #[command(mut_arg("name", |it| it.required(true)))]
+    #[command(mut_arg("name", |it| it.required(true)), mut_arg("all_namespaces", |it| it.hide(true)))]
     Delete {
         #[command(flatten)]
         selection: Selection,
@@ -57,7 +62,7 @@ enum KeptCommand {
         yes: bool,
     },
     /// Drop kept objects from the list, and leave them on their clusters.
-    #[command(mut_arg("name", |it| it.required(true)))]
+    #[command(mut_arg("name", |it| it.required(true)), mut_arg("all_namespaces", |it| it.hide(true)))]
     Forget {
         #[command(flatten)]
         selection: Selection,
@@ -247,6 +252,35 @@ impl Selection {
         left.gaps.extend(survey.gaps);
         complete(&left.gaps)
     }
+}
+
+/// Names the data that stays in a cluster when all its works are removed. Afterwards, no agent can
+/// be asked.
+///
+/// # Errors
+///
+/// Fails if the works cannot be listed.
+pub async fn name_what_stays(client: Client, cluster: &str) -> kube::Result<()> {
+    let api = Api::<RawManifestWork>::namespaced(client, cluster);
+    let protected = ListParams::default().labels(&format!("{PROTECT_DATA_LABEL}=true"));
+    let mut all = Preview::default();
+    let each = |work: RawManifestWork| {
+        let manifests = Manifests::of(&diff::parse(work.spec.as_deref()));
+        let mut preview = Preview::estimate(&manifests, &Manifests::default(), None);
+        preview.assume_protection();
+        preview.keep_data();
+        let changes = preview.changes.into_iter();
+        all.changes
+            .extend(changes.filter(|it| preview.kept.contains(&it.0)));
+    };
+    list_each(&api, &protected, each).await?;
+    if !all.changes.is_empty() {
+        let kept = diff::Report::new([(cluster.to_owned(), all)].into());
+        print::note(format_args!(
+            "keeping these objects:\n{kept}\ndelete them in the cluster, or join it again and run muster kept"
+        ));
+    }
+    Ok(())
 }
 
 /// Describes what happens to some entries, as `muster diff` would.
