@@ -59,7 +59,11 @@ impl Access<'_> {
             metadata: names::metadata(cluster, cluster),
             ..Namespace::default()
         };
-        ensure(&self.global(), namespace, |_, _| {}).await?;
+        let namespace = ensure(&self.global(), namespace, |_, _| {}).await?;
+        if namespace.metadata.deletion_timestamp.is_some() {
+            // The steps below fail until the namespace is gone, and this binding would keep it.
+            self.remove_work_binding().await?;
+        }
         for role in rbac::shared_roles() {
             self.ensure_role(role).await?;
         }
