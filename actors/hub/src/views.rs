@@ -389,6 +389,15 @@ mod tests {
     }
 
     #[test]
+    fn an_agent_that_names_no_extensions_is_said_to_ignore_them() {
+        let manifest = json!({"metadata": {"annotations": {names::KEEP_ANNOTATION: "true"}}});
+        let view = work(2, &json!({"workload": {"manifests": [manifest]}}));
+        let expected = work_unsupported(names::KEEP_ANNOTATION);
+        assert_eq!(view.facts.problem.as_deref(), Some(&expected));
+        assert_eq!(work(2, &json!({})).facts.problem, None);
+    }
+
+    #[test]
     fn a_malformed_status_counts_as_none() {
         let json = r#"{"metadata": {"name": "a"}, "status": {"conditions": 7}}"#;
         let view: WorkView = serde_json::from_str(json).unwrap();

@@ -395,6 +395,6 @@ pub const TAKE_OVER_LABEL: &str = "muster.dev/take-over";
 pub const REMOVAL_ANNOTATION: &str = "muster.dev/removal";
 /// Annotation on a replica set or a work: the data that a user has agreed to delete, as JSON.
 pub const CONSENT_ANNOTATION: &str = "muster.dev/consent";
-/// Annotation on a replica set: the generation that `muster rollout undo` has taken back to an
+/// Annotation on a replica set: the generation that `muster rollout undo` has reverted to an
 /// earlier revision.
 pub const UNDONE_ANNOTATION: &str = "muster.dev/undone";

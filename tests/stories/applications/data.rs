@@ -16,7 +16,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_yes_waits_for_an_agent_and_covers_only_what_was_listed,
     ];
     stories.extend(once![
-        a_failed_release_takes_back_its_fields_but_no_object_or_schema,
+        a_failed_release_withdraws_its_fields_and_leaves_objects_and_schemas,
         a_piped_terminal_is_asked_about_the_claims_of_a_stateful_set,
         a_restore_keeps_the_claim_that_the_backup_lacks,
         a_smaller_stateful_set_keeps_its_claims,
@@ -209,7 +209,7 @@ async fn a_yes_waits_for_an_agent_and_covers_only_what_was_listed(
     Ok(())
 }
 
-async fn a_failed_release_takes_back_its_fields_but_no_object_or_schema(
+async fn a_failed_release_withdraws_its_fields_and_leaves_objects_and_schemas(
     servers: Arc<Servers>,
 ) -> Result<()> {
     let site = Site::start(&servers, Driver::Kube).await?;

@@ -23,7 +23,7 @@ use crate::pass::apply_error::ApplyError;
 use crate::pass::evaluation::derive_conditions;
 use crate::pass::peers::{Peer, peers};
 use crate::pass::removal::{Replacer, make_room};
-use crate::pass::scaling::keep_claims;
+use crate::pass::scaling::ClaimKeeper;
 use crate::pass::server_side::{
     CONFLICT_TRIES, Earlier, Written, apply_intent, owner_patch, planned,
 };
@@ -170,6 +170,15 @@ pub(super) struct Request<'a> {
 impl<'a> Request<'a> {
     fn target(&self) -> Target<'a> {
         self.meta.into()
+    }
+
+    fn claim_keeper(&self) -> ClaimKeeper<'a> {
+        ClaimKeeper {
+            env: self.env,
+            work: self.work,
+            rights: self.rights,
+            namespace: &self.meta.namespace,
+        }
     }
 
     const fn record(&self) -> &'a Owner {
@@ -381,7 +390,11 @@ impl<'a> Request<'a> {
             }
             Wanted::ServerSideApply(intent) => {
                 let earlier = self.earlier(live.as_ref());
-                Box::pin(apply_intent(self, intent, live, earlier)).await?
+                let claims = self.claim_keeper();
+                Box::pin(apply_intent(
+                    spoke, target, intent, live, self.owner, earlier, claims,
+                ))
+                .await?
             }
         };
         if written.as_ref().is_some_and(|it| it.before.is_none()) {
@@ -432,7 +445,8 @@ impl<'a> Request<'a> {
                 return Ok((live.unwrap_or_default(), None));
             }
             (UpdatePlan::Replace(object), live) => {
-                keep_claims(self, live.as_ref().unwrap_or(&Value::Null), &object).await?;
+                let before = live.as_ref().unwrap_or(&Value::Null);
+                self.claim_keeper().keep(before, &object).await?;
                 (Verb::Replace, object, Write::Update)
             }
             (UpdatePlan::Recreate(object), Some(live)) => {

@@ -10,12 +10,11 @@ use muster_work::ownership::{OwnerChange, references_of};
 use muster_work::protection::{OVERWRITTEN_ANNOTATION, is_intact};
 use serde_json::Value;
 
-use crate::client::spoke::{Target, Verb, metadata_patch};
+use crate::client::spoke::{Spoke, Target, Verb, metadata_patch};
 use crate::metrics::{self, Write};
-use crate::pass::apply::Request;
 use crate::pass::apply_error::ApplyError;
 use crate::pass::evaluation::blocking;
-use crate::pass::scaling::keep_claims;
+use crate::pass::scaling::ClaimKeeper;
 
 /// Maximum number of attempts on conflicts. Upstream allows as many for a whole pass.
 pub(super) const CONFLICT_TRIES: usize = 4;
@@ -43,13 +42,14 @@ pub(super) struct Earlier {
 
 /// Applies to the object as it was read. A conflict with another manager is not retried.
 pub(super) async fn apply_intent(
-    request: &Request<'_>,
+    spoke: &Spoke,
+    target: Target<'_>,
     intent: &Arc<Intent>,
     live: Option<Value>,
+    owner: &OwnerChange,
     earlier: Earlier,
+    claims: ClaimKeeper<'_>,
 ) -> Result<(Value, Option<Written>), ApplyError> {
-    let (spoke, owner) = (&request.env.spoke, request.owner);
-    let target = Target::from(request.meta);
     let (mut live, mut plan) = planned(intent, live, earlier.last).await;
     let mut written = None;
 
@@ -86,7 +86,7 @@ pub(super) async fn apply_intent(
                 None => add_owner(&mut object, owner),
                 Some(live) => {
                     require_uid(&mut object, live);
-                    keep_claims(request, live, &object).await?;
+                    claims.keep(live, &object).await?;
                 }
             }
             let write = live.as_ref().map_or(Write::Create, |_| Write::Update);

@@ -287,7 +287,7 @@ fn protection(facts: &Facts<'_>, cause: Cause) -> Option<Keep> {
     let is_adopted = origin == Origin::Adopted;
     let is_foreign_data = is_adopted && (holds_data(id) || facts.policy.protects(live));
     match (cause, (id.group, id.resource)) {
-        // A run is replaced by the next one, whoever has started it.
+        // A run is replaced by the next one, also if another client has started it.
         (Cause::KeptDeleted, _) | (Cause::Recreated, ("batch", "jobs") | ("", "pods")) => None,
         // The retention policy of a StatefulSet may delete its claims.
         (Cause::Recreated, kind) if holds_data(id) || kind == ("apps", "statefulsets") => {
