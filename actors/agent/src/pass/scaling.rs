@@ -12,6 +12,7 @@ use muster_work::protection::Origin;
 use muster_work::removal::Keep;
 use muster_work::scaling::Scaling;
 use serde_json::Value;
+use tracing::info;
 
 use crate::client::kept;
 use crate::client::spoke::{Target, metadata_patch};
@@ -97,6 +98,8 @@ impl ClaimKeeper<'_> {
         };
         if is_kept {
             kept::add(spoke, &entry).await?;
+            let (cluster, object) = (env.cluster.as_str(), Target::from(&entry.object));
+            info!(cluster, %object, why = entry.reason, "kept object");
             references.push(anchor);
         } else {
             kept::remove(spoke, &entry).await?;

@@ -76,11 +76,9 @@ pub(super) async fn preview(
         failures: BTreeMap::new(),
     };
     let may_lose_data = |sides: &Sides| {
-        let Contents { old, new, gone } = sides.contents();
-        let leaves = sides.new.is_empty() && !gone.is_empty();
-        let is_scaled = || !new.scaled_claims(&old).is_empty();
-        sides.error.is_none()
-            && (gone.may_hold_data() || leaves && plan.is_protected || is_scaled())
+        let contents = sides.contents();
+        let leaves = sides.new.is_empty() && !contents.gone.is_empty();
+        sides.error.is_none() && (contents.risk_data() || leaves && plan.is_protected)
     };
     let clusters = plan.clusters.iter().map(|(name, sides)| (&**name, sides));
     let clusters = clusters.filter(|(_, sides)| scope == Scope::All || may_lose_data(sides));

@@ -107,7 +107,7 @@ impl Plan {
         let estimate = Self::estimate(target, old, Some(new)).await;
         let is_settled = Progress::from_set(old) == Progress::Ready;
         let takes_nothing = |it: &Self| {
-            let keeps_all = |sides: &Sides| !sides.contents().gone.may_hold_data();
+            let keeps_all = |sides: &Sides| !sides.contents().risk_data();
             let is_left = |sides: &Sides| sides.new.is_empty();
             !it.clusters.values().any(is_left) && it.clusters.values().take(1).all(keeps_all)
         };

@@ -43,6 +43,13 @@ pub(super) struct Contents {
     pub(super) gone: Manifests,
 }
 
+impl Contents {
+    /// Returns whether the change may take data away. Only the cluster knows for sure.
+    pub(super) fn risk_data(&self) -> bool {
+        self.gone.may_hold_data() || !self.new.scaled_claims(&self.old).is_empty()
+    }
+}
+
 impl Sides {
     pub(super) fn contents(&self) -> Contents {
         let mut old = manifests(self.old.iter().map(|it| &it.spec));
