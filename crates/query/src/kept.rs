@@ -36,8 +36,11 @@ const KIND: &str = "KeptQuery";
 pub enum Action {
     /// List them.
     List,
-    /// Also find out what would go with them.
-    Inspect,
+    /// Find out what the deletion of some would do.
+    Inspect {
+        /// Their UIDs.
+        uids: Vec<String>,
+    },
     /// Delete some.
     Delete {
         /// Their UIDs.
@@ -156,10 +159,10 @@ impl Request {
         // The label is `namespace.name`, and a namespace has no dot.
         let namespace = kept.set.split_once('.').map(|it| it.0);
         let is_named = match &self.action {
-            Action::Delete { uids, .. } | Action::Forget { uids } => {
+            Action::Inspect { uids } | Action::Delete { uids, .. } | Action::Forget { uids } => {
                 uids.contains(&kept.object.uid)
             }
-            Action::List | Action::Inspect => true,
+            Action::List => true,
         };
         is_named
             && (self.namespace.as_deref()).is_none_or(|it| Some(it) == namespace)

@@ -20,6 +20,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_piped_terminal_is_asked_about_the_claims_of_a_stateful_set,
         a_restore_keeps_the_claim_that_the_backup_lacks,
         a_smaller_stateful_set_keeps_its_claims,
+        a_kept_namespace_stays_with_what_stays_in_it,
         a_takeover_leaves_the_namespace_and_a_detach_names_the_data,
     ]);
     stories
@@ -321,4 +322,35 @@ async fn a_takeover_leaves_the_namespace_and_a_detach_names_the_data(
     uid(&site.live("persistentvolumeclaims", "data"))
         .await
         .map(drop)
+}
+
+async fn a_kept_namespace_stays_with_what_stays_in_it(servers: Arc<Servers>) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    let (theirs, pod) = (
+        site.live("configmaps", "theirs"),
+        site.live("pods", "reader"),
+    );
+    theirs
+        .create(&json!({"metadata": {"name": "theirs"}}))
+        .await?;
+    let whole = joined(&[&MAP.replace("app", "theirs"), &site.claim("data").await?]);
+    site.exits(0, APPLY, &whole).await?;
+    let reader = json!({"metadata": {"name": "reader"}, "spec": {
+        "containers": [{"name": "reader", "image": "web:1"}],
+        "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
+    pod.create(&reader).await?;
+    site.exits(0, "delete SET --timeout 2m", "").await?;
+
+    let printed = site.exits(0, "kept delete SET --yes", "").await?;
+    has(
+        &printed,
+        &["pod reader uses it", "there is nothing to delete"],
+    )?;
+    pod.delete().await?;
+    pod.disappears().await?;
+    site.exits(0, "kept delete SET --yes", "").await?;
+    site.has_kept(&["NAME SetDeleted", "theirs SetDeleted"])
+        .await?;
+    site.exits(0, "kept delete SET --yes --adopted", "").await?;
+    theirs.disappears().await
 }

@@ -202,6 +202,8 @@ async fn orphaned_objects_outlive_their_set(
     bed.stop_agent(EDGE).await?;
     let printed = bed.exits(3, "delete web --orphan --timeout 1s", "").await?;
     has(&printed, &["paused and not deleted"])?;
+    let printed = bed.exits(0, "apply web -f - --yes", MAP).await?;
+    has(&printed, &["nothing is deleted", "deleteOption"])?;
     bed.start_agent(EDGE).await?;
     bed.exits(0, "delete web --orphan --timeout 2m", "").await?;
     ensure!(

@@ -80,6 +80,10 @@ async fn a_team_deletes_only_what_is_its_own(servers: Arc<Servers>, hub: HubKind
     ours.create(&map("ours", "one")).await?;
     theirs.create(&map("theirs", "one")).await?;
     ann(&format!("apply web {flags} --wait"), &map("ours", "one")).await?;
+    let orphan = format!("delete web --orphan -n {team}");
+    site.runs("ann", 1, &orphan, "").await?;
+    let web = site.on_hub(team, SETS, "web").get().await?;
+    ensure!(web["metadata"]["generation"] == 1, "{web}");
     ann("delete web --yes", &Value::Null).await?;
     bed.exits(
         0,

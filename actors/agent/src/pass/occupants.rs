@@ -23,7 +23,7 @@ impl Container<'_> {
         self.id.resource == "namespaces"
     }
 
-    fn contains(&self, object: &AppliedManifestResourceMeta) -> bool {
+    pub(crate) fn contains(&self, object: &AppliedManifestResourceMeta) -> bool {
         if self.is_namespace() {
             object.namespace == self.id.name
         } else {

@@ -6,7 +6,7 @@ use muster_work::consent::{Consent, Scope, key_of};
 use muster_work::executor::Rights;
 use muster_work::kept::Kept;
 use muster_work::ownership::{is_record, references_of};
-use muster_work::protection::Policy;
+use muster_work::protection::{Policy, is_container};
 use muster_work::removal::{Cause, Removal};
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ use crate::client::kept;
 use crate::client::spoke::Target;
 use crate::env::Env;
 use crate::pass::judge::{Holder, Judge, Terms};
-use crate::pass::occupants::Remover;
+use crate::pass::occupants::{Container, Remover};
 use crate::pass::removal::{delete, removal_order};
 
 /// Carries out a request, and returns the entries that are left of those that it is about.
@@ -25,18 +25,21 @@ pub(super) async fn answer(
     request: &Request,
     rights: &Rights,
 ) -> Result<Vec<Entry>, ApiError> {
-    let mut all = kept::list(&env.spoke).await?;
-    all.retain(|it| request.is_about(it));
-    all.sort_by_key(|it| removal_order((&it.object).into()));
+    let all = kept::list(&env.spoke).await?.into_iter();
+    let (mut meant, mut staying): (Vec<_>, Vec<_>) = all.partition(|it| request.is_about(it));
+    meant.sort_by_key(|it| removal_order((&it.object).into()));
     let mut left = Vec::new();
-    for one in all {
-        let entry = match Box::pin(process(env, &request.action, rights, &one)).await {
+    for one in meant {
+        let entry = match Box::pin(process(env, &request.action, rights, &one, &staying)).await {
             Err(error) if error.is_unreachable() => return Err(error),
             Err(error) => Some(Entry::blocked(one.clone(), error)),
             Ok(entry) => entry,
         };
         match entry {
-            Some(entry) => left.push(entry),
+            Some(entry) => {
+                staying.extend(entry.blocker.is_some().then_some(one));
+                left.push(entry);
+            }
             None => kept::remove(&env.spoke, &one).await?,
         }
     }
@@ -50,12 +53,14 @@ fn is_still_kept(kept: &Kept, live: &Value) -> bool {
         && !references_of(live).iter().any(is_record)
 }
 
-/// Returns `None` if the object no longer belongs on the list.
+/// Returns `None` if the object no longer belongs on the list. No container goes with an entry that
+/// is `staying`.
 async fn process(
     env: &Env,
     action: &Action,
     rights: &Rights,
     kept: &Kept,
+    staying: &[Kept],
 ) -> Result<Option<Entry>, ApiError> {
     if matches!(action, Action::Forget { .. }) {
         return Ok(None);
@@ -70,7 +75,7 @@ async fn process(
     };
     let time = match action {
         Action::Delete { time, .. } => *time,
-        Action::Inspect => Timestamp::MAX,
+        Action::Inspect { .. } => Timestamp::MAX,
         Action::List | Action::Forget { .. } => return Ok(Some(Entry::new(kept.clone()))),
     };
     let consent = Consent::new(Scope::Cleanup, time, [&key_of(&live)]);
@@ -82,10 +87,22 @@ async fn process(
         consent: Some(&consent),
     };
     let mut judge = Judge::new(env, terms, Remover::Nobody);
+    let container = Container {
+        id: (&served).into(),
+        live: &live,
+    };
+    let inside = |it: &&Kept| is_container(container.id) && container.contains(&it.object);
+    for other in staying.iter().filter(inside) {
+        let found = locate(&env.spoke, &other.object).await?;
+        if matches!(found, Located::At(_, Some(live)) if is_still_kept(other, &live)) {
+            judge.kept.push(other.object.clone());
+            break;
+        }
+    }
     let verdict = judge.judge(&served, &live, &Holder::default()).await?;
     let changed = || Entry::blocked(kept.clone(), "it has changed meanwhile");
     Ok(match verdict.removal {
-        Removal::Delete(_) if *action == Action::Inspect => Some(Entry {
+        Removal::Delete(_) if matches!(action, Action::Inspect { .. }) => Some(Entry {
             contents: verdict.contents.describe((&served).into()),
             ..Entry::new(kept.clone())
         }),

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::application::Objects;
 use muster_fleet::replicaset::{Change, Listed, SetConfig, SetConsent};
+use muster_work::ownership::Orphans;
 use muster_work::preview::Preview;
 
 use super::diff::{self, Plan, Report};
@@ -92,6 +93,13 @@ impl Question<'_> {
             return Ok(None);
         }
         let previews = diff::removals(target, &plan).await?;
+        if !previews.is_empty() && orphans_all(self.new.map_or(self.old, |it| &it.set)) {
+            print::note(format_args!(
+                "nothing is deleted, because {target} orphans its objects; \
+                 to end that, remove spec.manifestWorkTemplate.deleteOption from it"
+            ));
+            return Ok(None);
+        }
         let listed = report(&previews, |it, name| it.data.contains_key(name));
         let mut consent = None;
         if let Some(listed) = &listed {
@@ -160,6 +168,12 @@ impl Question<'_> {
             ));
         }
     }
+}
+
+/// Returns whether a set has the option that an unfinished `delete --orphan` leaves in it.
+fn orphans_all(set: &ManifestWorkReplicaSet) -> bool {
+    let option = set.spec.manifest_work_template.delete_option.as_ref();
+    Orphans::new(option) == Orphans::All
 }
 
 /// Describes some of the objects of each preview, if there are any.

@@ -126,13 +126,6 @@ impl DeleteArgs {
         if set.metadata.deletion_timestamp.is_some() {
             return Err(target.refused("it is being deleted already, too late for --orphan"));
         }
-        pause_and_orphan(target).await?;
-        let what = "is paused and not deleted";
-        let unseen = || async {
-            let is_unseen = Progress::from_set(&target.get().await?) == Progress::Unseen;
-            Ok(is_unseen.then(BTreeSet::new))
-        };
-        self.wait_for(target, what, unseen).await?;
         let orphaning = Orphaning {
             client: &target.access.client,
             cluster: None,
@@ -144,7 +137,17 @@ impl DeleteArgs {
             gone: &self.gone,
             timeout: self.timeout,
         };
-        let unconfirmed = orphaning.run(format!("{target} {what}")).await?;
+        // First, so that a user without rights to works changes nothing.
+        let decided = diff::decided(target, set).await?;
+        let mut unconfirmed = orphaning.without_works(decided).await?;
+        pause_and_orphan(target).await?;
+        let what = "is paused and not deleted";
+        let unseen = || async {
+            let is_unseen = Progress::from_set(&target.get().await?) == Progress::Unseen;
+            Ok(is_unseen.then(BTreeSet::new))
+        };
+        self.wait_for(target, what, unseen).await?;
+        unconfirmed.extend(orphaning.run(format!("{target} {what}")).await?);
         Ok(format!("; its objects stay{unconfirmed}"))
     }
 

@@ -192,6 +192,17 @@ impl Orphaning<'_> {
         }))
     }
 
+    /// Returns those of some clusters that have no work, through which their agent could confirm.
+    pub(super) async fn without_works(
+        &self,
+        mut clusters: BTreeSet<String>,
+    ) -> Result<Unconfirmed, CommandError> {
+        for work in self.list().await.map_err(failed_to("list the works"))? {
+            clusters.remove(&work.cluster);
+        }
+        Ok(Unconfirmed(clusters))
+    }
+
     /// Keeps `awaited` up to date with the clusters that it waits for.
     async fn advance(&self, awaited: &mut BTreeSet<String>) -> kube::Result<Unconfirmed> {
         let (mut unconfirmed, mut late) = (BTreeSet::new(), BTreeSet::new());

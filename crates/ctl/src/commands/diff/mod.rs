@@ -16,7 +16,7 @@ use muster_fleet::application::Objects;
 use muster_work::preview::Preview;
 
 use self::dry_runs::Scope;
-pub(super) use self::plan::Plan;
+pub(super) use self::plan::{Plan, decided};
 pub(super) use self::report::Report;
 pub(super) use self::sides::parse;
 use super::completion;

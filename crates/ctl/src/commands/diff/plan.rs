@@ -248,7 +248,7 @@ async fn unrendered(
 }
 
 /// Returns the clusters in the decisions of a set's placements.
-async fn decided(
+pub(crate) async fn decided(
     target: &Target,
     set: &ManifestWorkReplicaSet,
 ) -> Result<BTreeSet<String>, CommandError> {

@@ -204,14 +204,19 @@ impl Selection {
 
     async fn delete(&self, takes_adopted: bool, yes: bool) -> Result<(), CommandError> {
         let (access, time) = (Access::open(&self.access).await?, Timestamp::now());
-        let survey = self.ask(&access, Action::Inspect, self.clusters.clone());
-        let survey = survey.await?;
-        let (mut chosen, mut staying) = (Vec::new(), Vec::new());
+        let listed = self.ask(&access, Action::List, self.clusters.clone());
+        let listed = listed.await?;
+        let (spared, meant): (Vec<_>, Vec<_>) =
+            (listed.all()).partition(|it| it.1.kept.adopted && !takes_adopted);
+        let survey = self.act(&access, &meant, |uids| Action::Inspect { uids });
+        let mut survey = survey.await?;
+        survey.gaps.extend(listed.gaps.clone());
+        let hint = || Effect::Keep("muster did not create it; --adopted deletes it".to_owned());
+        let mut staying = Vec::from_iter(spared.into_iter().map(|it| (it.0, it.1, hint())));
+        let mut chosen = Vec::new();
         for (cluster, entry) in survey.all() {
-            let is_spared = entry.kept.adopted && !takes_adopted;
-            let hint = is_spared.then_some("muster did not create it; --adopted deletes it");
-            match hint.or(entry.blocker.as_deref()) {
-                Some(why) => staying.push((cluster, entry, Effect::Keep(why.to_owned()))),
+            match &entry.blocker {
+                Some(why) => staying.push((cluster, entry, Effect::Keep(why.clone()))),
                 None => chosen.push((cluster, entry)),
             }
         }
