@@ -71,9 +71,11 @@ impl KnownRecord {
         record: &AppliedManifestWork,
         labels: &Arc<BTreeMap<String, String>>,
     ) -> Self {
+        // A pass that began with an outdated record has missed the eviction. The next one ends it.
+        let is_evicting = applied_work::eviction_start(record).is_some();
         Self {
             owner: applied_work::owner(record),
-            version: version_of(record),
+            version: if is_evicting { 0 } else { version_of(record) },
             labels: Arc::clone(labels),
             resources: hash_of(applied_work::recorded(record)),
             inventory: hash_of(applied_work::inventory(record)),
@@ -153,6 +155,11 @@ mod tests {
         let odd = KnownRecord::new(&record("x"), &labels);
         records.seen(&"h-w".into(), 0);
         assert!(!odd.holds(&records, &labels), "no version to compare");
+        let mut evicting = record("7");
+        evicting.status.as_mut().unwrap().eviction_start_time = Some(jiff::Timestamp::now().into());
+        records.seen(&"h-w".into(), 7);
+        let known = KnownRecord::new(&evicting, &labels);
+        assert!(!known.holds(&records, &labels), "its eviction must end");
     }
 
     #[tokio::test]
