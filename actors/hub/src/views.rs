@@ -391,10 +391,11 @@ mod tests {
     #[test]
     fn an_agent_that_names_no_extensions_is_said_to_ignore_them() {
         let manifest = json!({"metadata": {"annotations": {names::KEEP_ANNOTATION: "true"}}});
-        let view = work(2, &json!({"workload": {"manifests": [manifest]}}));
+        let problem = |spec| OwnedWork::new(work(2, &spec)).unwrap().facts.problem;
+        let found = problem(json!({"workload": {"manifests": [manifest]}}));
         let expected = work_unsupported(names::KEEP_ANNOTATION);
-        assert_eq!(view.facts.problem.as_deref(), Some(&expected));
-        assert_eq!(work(2, &json!({})).facts.problem, None);
+        assert_eq!(found.as_deref(), Some(&expected));
+        assert_eq!(problem(json!({})), None);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use super::{duration, list};
 
 /// The hub and its API server.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[allow(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Hub {
     /// The API server that stores the hub's objects.
     pub api: HubApi,

@@ -91,7 +91,7 @@ impl Site {
 
     fn definition(&self, fields: &[&str]) -> String {
         let fields = fields.iter().map(|it| (*it, json!({"type": "string"})));
-        let schema = json!({"type": "object", "properties": Value::from_iter(fields)});
+        let schema = json!({"type": "object", "properties": fields.collect::<Value>()});
         json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
             "metadata": {"name": format!("widgets.{}", self.group())},
             "spec": {"group": self.group(), "scope": "Cluster",

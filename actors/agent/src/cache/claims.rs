@@ -86,13 +86,13 @@ impl Claims {
         live: &Value,
         may_wait: bool,
     ) -> Option<Occupant> {
-        let may_want = |claim: &&Claim| {
+        let is_candidate = |claim: &&Claim| {
             let unsettled = claim.unsettled.as_ref();
             unsettled.is_none_or(|all| all.iter().any(|meta| is(meta, object)))
                 && !claim.work.deleting
                 && &*claim.work.name != own
         };
-        let open: Vec<_> = (self.lock().values().filter(may_want))
+        let open: Vec<_> = (self.lock().values().filter(is_candidate))
             .map(|claim| (claim.work.clone(), claim.unsettled.is_none()))
             .collect();
         let wants = |work: &Work| {

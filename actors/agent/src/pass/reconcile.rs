@@ -235,12 +235,7 @@ async fn apply_and_report(
             None
         });
     }
-    let Pass {
-        mut memory,
-        requeue,
-        reads,
-        ..
-    } = pass;
+    let (mut memory, requeue, reads) = (pass.memory, pass.requeue, pass.reads);
     memory.reconciled_generation = Some(work.generation);
 
     let mut tried = reports.iter().filter(|report| !report.is_waiting());

@@ -59,7 +59,9 @@ impl AgentFixture {
     /// Returns the entries of the list of kept objects as `name cause`.
     async fn kept(&self) -> Vec<String> {
         let all = kept::list(&self.spoke).await.unwrap().into_iter();
-        let mut all = Vec::from_iter(all.map(|it| format!("{} {}", it.object.name, it.cause)));
+        let mut all: Vec<_> = all
+            .map(|it| format!("{} {}", it.object.name, it.cause))
+            .collect();
         all.sort();
         all
     }

@@ -234,15 +234,13 @@ impl Task {
         };
         let answer = timeout(ANSWER_TIMEOUT, Box::pin(asked)).await;
         let _ = api.delete(&name, &DeleteParams::default()).await;
-        match answer {
-            Ok(answer) => answer.unwrap_or_else(|it| Answer::empty(State::Failed, Error::Api(it))),
-            Err(_) => {
-                // It has no objects, so it need not wait for its agent.
-                let patch = Patch::Merge(json!({"metadata": {"finalizers": null}}));
-                let _ = (api.patch_metadata(&name, &PatchParams::default(), &patch)).await;
-                Answer::empty(State::Silent, "its agent did not answer in time")
-            }
-        }
+        let Ok(answer) = answer else {
+            // It has no objects, so it need not wait for its agent.
+            let patch = Patch::Merge(json!({"metadata": {"finalizers": null}}));
+            let _ = (api.patch_metadata(&name, &PatchParams::default(), &patch)).await;
+            return Answer::empty(State::Silent, "its agent did not answer in time");
+        };
+        answer.unwrap_or_else(|it| Answer::empty(State::Failed, Error::Api(it)))
     }
 }
 

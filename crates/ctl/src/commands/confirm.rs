@@ -108,7 +108,7 @@ impl Question<'_> {
                 terminal,
             ) {
                 (Err(limit), _) if is_protected => {
-                    print::note(format_args!("no data is deleted: {limit}"))
+                    print::note(format_args!("no data is deleted: {limit}"));
                 }
                 (annotation, Some(terminal)) => {
                     if !terminal.agrees(listed).await? {

@@ -119,10 +119,10 @@ impl DetachArgs {
         loop {
             let found = clusters.get_opt(name).await?;
             let is_gone = found.is_none_or(|found| found.uid() != cluster.uid());
-            let mut is_done = is_gone;
+            let mut has_ended = is_gone;
             if let Some(works) = &works {
                 let left = self.order_removal(works).await?;
-                is_done &= left.is_empty();
+                has_ended &= left.is_empty();
                 // Until the cluster is gone, the hub deletes its works in the order of their priority.
                 for work in left.iter().filter(|it| is_gone && is_live(it)) {
                     ignore_races(
@@ -132,7 +132,7 @@ impl DetachArgs {
                     )?;
                 }
             }
-            if is_done {
+            if has_ended {
                 return Ok(());
             }
             sleep(POLL_INTERVAL).await;

@@ -145,14 +145,15 @@ impl Plan {
                 selected => selected?,
             };
         }
+        let work = |spec| Work {
+            name: String::new(),
+            spec: Arc::clone(spec),
+            status: None,
+            is_protected: false,
+        };
         let sides = |cluster: &String| Sides {
-            old: Vec::from_iter(before.iter().map(|spec| Work {
-                name: String::new(),
-                spec: Arc::clone(spec),
-                status: None,
-                is_protected: false,
-            })),
-            new: Vec::from_iter(after.iter().filter(|_| stays.contains(cluster)).cloned()),
+            old: before.iter().map(work).collect(),
+            new: (after.iter().filter(|_| stays.contains(cluster)).cloned()).collect(),
             ..Sides::default()
         };
         let config = SetConfig::of(new.map_or(old, |it| &it.set));

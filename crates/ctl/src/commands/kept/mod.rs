@@ -164,7 +164,7 @@ impl Selection {
                 (item["cluster"], item["set"]) = (cluster.into(), set_of(kept).into());
                 item
             });
-            let list = json!({"items": Vec::from_iter(items), "unanswered": survey.gaps});
+            let list = json!({"items": items.collect::<Vec<_>>(), "unanswered": survey.gaps});
             print_line(document(&list, "the kept objects", format)?)?;
         } else if survey.all().next().is_some() {
             let (now, columns) = (Timestamp::now(), if output.is_some() { 6 } else { 5 });
@@ -212,7 +212,7 @@ impl Selection {
         let mut survey = survey.await?;
         survey.gaps.extend(listed.gaps.clone());
         let hint = || Effect::Keep("muster did not create it; --adopted deletes it".to_owned());
-        let mut staying = Vec::from_iter(spared.into_iter().map(|it| (it.0, it.1, hint())));
+        let mut staying: Vec<_> = spared.into_iter().map(|it| (it.0, it.1, hint())).collect();
         let mut chosen = Vec::new();
         for (cluster, entry) in survey.all() {
             match &entry.blocker {
