@@ -8,7 +8,7 @@ use clap::{Command, Subcommand};
 use crate::features::Feature;
 use muster_ctl::exit::{USAGE_ERROR, fail};
 
-const OTHER_NAMES: [&str; 25] = [
+const OTHER_NAMES: [&str; 26] = [
     "accept",
     "apply",
     "backup",
@@ -23,6 +23,7 @@ const OTHER_NAMES: [&str; 25] = [
     "explain",
     "get",
     "init",
+    "kept",
     "kubeconfig",
     "logs",
     "man",
