@@ -348,6 +348,7 @@ mod tests {
             "adoptionPolicy": "Never", "gates": [{"type": "Manual", "after": "canary"}],
             "substitute": true, "updateStrategy": {"type": "ServerSideApply"}, "hooks": "Helm",
             "secretRefs": [{"name": "a", "target": {"name": "b"}}],
+            "protectData": true, "takeOver": true,
             "parts": ["a"], "dependsOn": ["b"], "massRemoval": {"requireApproval": true},
             "overrides": [{"target": {"kind": "K", "name": "n"}, "strategicMerge": {"a": 1}}]});
         let schema = schema::structural::<SetOptions>();
