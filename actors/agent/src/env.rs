@@ -17,6 +17,7 @@ use crate::client::calls::ApiError;
 use crate::client::hub_works::Hub;
 use crate::client::spoke::{Spoke, Target};
 use crate::events::Events;
+use crate::gate::writer::Writer;
 use crate::workers::Workers;
 use crate::{AgentDeps, AgentSettings};
 
@@ -26,6 +27,7 @@ pub(crate) struct Env {
     pub(crate) cluster: ClusterName,
     pub(crate) hub: Hub,
     pub(crate) spoke: Spoke,
+    pub(crate) writer: Writer,
     pub(crate) identity: Identity,
     pub(crate) records: Records,
     pub(crate) preload: Preload,
@@ -89,10 +91,12 @@ impl Env {
             None => HubLiveness::Always,
             Some(_) => HubLiveness::Unknown,
         };
+        let spoke = Spoke::new(&deps.cluster, deps.spoke.clone(), deps.health.clone());
         Self {
             cluster: deps.cluster.clone(),
             hub: Hub::new(deps.hub.clone(), &deps.cluster),
-            spoke: Spoke::new(&deps.cluster, deps.spoke.clone(), deps.health.clone()),
+            writer: Writer::new(deps.spoke.clone(), spoke.clone()),
+            spoke,
             identity: Identity {
                 agent_id: deps.agent_id.clone().unwrap_or_else(|| hub_hash.clone()),
                 hub_hash,

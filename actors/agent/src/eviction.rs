@@ -156,7 +156,7 @@ async fn step(env: &Env, name: &str) -> Result<Next, ApiError> {
         let now = Timestamp::now();
         match plan_with_liveness(env.liveness(), began, env.settings().eviction_grace, now) {
             Plan::Clear => {
-                applied_work::set_eviction_start(&env.spoke, &record, None).await?;
+                applied_work::set_eviction_start(&env.writer, &record, None).await?;
                 return Ok(Next::Stays);
             }
             Plan::Stays => return Ok(Next::Stays),
@@ -169,7 +169,7 @@ async fn step(env: &Env, name: &str) -> Result<Next, ApiError> {
                     grace = ?env.settings().eviction_grace,
                     "work not found on the hub, evicting after the grace period"
                 );
-                applied_work::set_eviction_start(&env.spoke, &record, Some(now)).await?;
+                applied_work::set_eviction_start(&env.writer, &record, Some(now)).await?;
                 return Ok(Next::Due(due));
             }
             Plan::Wait(left) => return Ok(Next::Due(left)),

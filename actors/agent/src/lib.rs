@@ -15,6 +15,8 @@
 //! | `eviction` | actor: removes a record without a work |
 //! | `access_watch` | actor: detects RBAC changes |
 //! | `pass` | reconcile, deletion and status, on the workers |
+//! | `application` | the works that carry one application |
+//! | `gate` | every write to the spoke |
 //! | `queries` | answers to live queries |
 //! | `cache` | access reviews, record versions and claims |
 //! | `observe` | subscriptions, filters and pending observations |
@@ -26,6 +28,8 @@
 //! Pure functions in `muster-work` decide what to write and what to report.
 
 mod access_watch;
+mod application;
+mod apply_error;
 mod cache;
 mod client;
 mod cluster_agent;
@@ -33,6 +37,7 @@ mod deps;
 mod env;
 mod events;
 mod eviction;
+mod gate;
 mod manifest_work;
 mod metrics;
 mod object_key;
@@ -53,7 +58,8 @@ pub use cluster_agent::{ChangeSettings, ClusterAgent, ClusterAgentState};
 pub use deps::AgentDeps;
 pub use eviction::{Eviction, EvictionState, Recheck};
 pub use manifest_work::{
-    ExecutorUsed, ManifestWork, ManifestWorkState, RecordSeen, SettingsChanged, WorkChanged,
+    ExecutorUsed, ManifestWork, ManifestWorkState, PartChanged, RecordSeen, SettingsChanged,
+    WorkChanged,
 };
 pub use metrics::METRICS;
 #[doc(hidden)]

@@ -70,6 +70,10 @@ const DELETIONS: Metric = Metric::counter(
         ),
         (Cause::Evicted.as_str(), "the work was missing from the hub"),
         (Cause::Recreated.as_str(), "the object is created again"),
+        (
+            Cause::HookFinished.as_str(),
+            "the delete policy of a hook says so",
+        ),
         (Cause::KeptDeleted.as_str(), "a user deleted what was kept"),
     ],
 )]);

@@ -12,7 +12,8 @@ use jiff::Timestamp;
 use muster_api::WorkName;
 use muster_api::constants::{
     CONSENT_ANNOTATION, EPOCH_ANNOTATION, HANDOVER_LABEL, HOOKS_LABEL, MANIFEST_WORK_FINALIZER,
-    MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY, REMOVAL_ANNOTATION, ROLLBACK_ANNOTATION,
+    MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY, PART_LABEL, REMOVAL_ANNOTATION,
+    ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION,
 };
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
@@ -23,6 +24,8 @@ use muster_work::executor::Rights;
 use muster_work::extensions;
 use muster_work::freeze::FROZEN_UNTIL_ANNOTATION;
 use muster_work::manifest::ParsedManifest;
+use muster_work::parts::{Header, split_name};
+use muster_work::plan::hook::{NO_HOOKS_ANNOTATION, UNDO_ANNOTATION};
 use muster_work::protection::Policy;
 use serde_json::value::RawValue;
 
@@ -59,10 +62,25 @@ pub struct Work {
     pub(crate) removal: Option<Arc<str>>,
     /// The data that may be deleted.
     pub(crate) consent: Option<Arc<Consent>>,
+    /// Its place in a large set.
+    pub(crate) header: Option<Arc<Header>>,
+    /// Set if Helm's hook annotations order its manifests.
+    pub(crate) hooks: Option<Arc<Hooks>>,
     /// The spec as JSON; `{}` if there is none.
     spec: Arc<str>,
     /// The status as JSON; `{}` if there is none.
     status: Arc<str>,
+}
+
+/// What the annotations of a work say about its hooks.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Hooks {
+    /// When the hub has written its spec.
+    pub(crate) written: Option<String>,
+    /// Whether a user has brought that spec back.
+    pub(crate) is_undo: bool,
+    /// Whether its deletion runs none.
+    pub(crate) are_skipped: bool,
 }
 
 /// Omits the spec and status, which can contain Secrets.
@@ -81,29 +99,39 @@ impl fmt::Debug for Work {
 impl From<RawManifestWork> for Work {
     fn from(raw: RawManifestWork) -> Self {
         let json = |part: Option<Box<RawValue>>| part.map_or("{}".into(), |raw| raw.get().into());
-        let meta = raw.metadata;
+        let (meta, spec): (_, Arc<str>) = (raw.metadata, json(raw.spec));
+        let labels = meta.labels.unwrap_or_default();
+        let annotation = |key: &str| meta.annotations.as_ref()?.get(key).map(String::as_str);
+        let is_set = |key| annotation(key) == Some("true");
+        let hooks = labels
+            .get(HOOKS_LABEL)
+            .filter(|it| *it == "Helm")
+            .map(|_| Hooks {
+                written: annotation(ROLLOUT_STARTED_ANNOTATION).map(str::to_owned),
+                is_undo: is_set(UNDO_ANNOTATION),
+                are_skipped: is_set(NO_HOOKS_ANNOTATION),
+            });
+        let set = labels.get(MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY);
         Self {
             name: meta.name.unwrap_or_default().into(),
             uid: meta.uid.unwrap_or_default().into(),
             generation: meta.generation.unwrap_or_default(),
             resource_version: meta.resource_version.unwrap_or_default().into(),
             epoch: 0,
-            labels: Arc::new(meta.labels.unwrap_or_default()),
+            header: set.and_then(|_| Header::find(&spec)).map(Arc::new),
+            hooks: hooks.map(Arc::new),
+            labels: Arc::new(labels),
             finalizers: meta.finalizers.unwrap_or_default().into(),
             deleting: meta.deletion_timestamp.is_some(),
             is_single_manifest: is_single_manifest(meta.annotations.as_ref()),
-            is_rollback: (meta.annotations.as_ref())
-                .and_then(|all| all.get(ROLLBACK_ANNOTATION))
-                .is_some_and(|value| value == "true"),
-            restored: (meta.annotations.as_ref())
-                .and_then(|all| Some(all.get(EPOCH_ANNOTATION)?.as_str().into())),
-            frozen_until: (meta.annotations.as_ref())
-                .and_then(|all| all.get(FROZEN_UNTIL_ANNOTATION)?.parse().ok()),
-            removal: (meta.annotations.as_ref())
-                .and_then(|all| Some(all.get(REMOVAL_ANNOTATION)?.as_str().into())),
-            consent: (meta.annotations.as_ref())
-                .and_then(|all| Consent::parse(all.get(CONSENT_ANNOTATION)?).map(Arc::new)),
-            spec: json(raw.spec),
+            is_rollback: is_set(ROLLBACK_ANNOTATION),
+            restored: annotation(EPOCH_ANNOTATION).map(Into::into),
+            frozen_until: annotation(FROZEN_UNTIL_ANNOTATION).and_then(|it| it.parse().ok()),
+            removal: annotation(REMOVAL_ANNOTATION).map(Into::into),
+            consent: annotation(CONSENT_ANNOTATION)
+                .and_then(Consent::parse)
+                .map(Arc::new),
+            spec,
             status: json(raw.status),
         }
     }
@@ -123,6 +151,8 @@ pub(crate) enum SpecError {
     Decode(#[from] serde_json::Error),
     #[error(transparent)]
     Manifests(#[from] muster_cloudevents::work::ManifestsError),
+    #[error("executor: differs from that of the first work of the application")]
+    Executor,
 }
 
 impl Work {
@@ -188,9 +218,10 @@ impl Work {
         EXTENSIONS.set(&mut status.conditions, &followed, self.generation, now);
     }
 
-    /// Returns whether Helm's hook annotations order its manifests.
-    pub(crate) fn has_hooks(&self) -> bool {
-        self.labels.get(HOOKS_LABEL).is_some_and(|it| it == "Helm")
+    /// Returns the name of the first work and its own position, if it is a further work of a set.
+    pub(crate) fn place(&self) -> Option<(&str, usize)> {
+        self.labels.get(PART_LABEL).and(self.set())?;
+        split_name(&self.name)
     }
 
     /// Returns whether it has stubs for objects that leave it for another part of its set.
@@ -260,6 +291,7 @@ impl Work {
             || self.generation != newer.generation
             || self.spec != newer.spec
             || self.labels != newer.labels
+            || self.hooks != newer.hooks
             || self.frozen_until != newer.frozen_until
             || self.deleting != newer.deleting
             || (!newer.deleting && !newer.has_finalizer())

@@ -132,6 +132,8 @@ pub enum Verb {
     Get,
     /// Delete it.
     Delete,
+    /// List its type, as the health check does with pods.
+    List,
 }
 
 impl Verb {
@@ -143,6 +145,7 @@ impl Verb {
             Self::Patch => "patch",
             Self::Get => "get",
             Self::Delete => "delete",
+            Self::List => "list",
         }
     }
 }

@@ -12,9 +12,12 @@ use muster_api::constants::{
 };
 
 use crate::conditions::notes::EXTENSIONS;
+use crate::parts::Header;
 use crate::protection::{HELM_POLICY_ANNOTATION, Policy};
 
 const SEPARATOR: &str = ", ";
+/// An agent that treats each work of a large set by itself runs the wrong hooks.
+const PARTS: &str = "the order of hooks across parts";
 
 /// Returns those that are keys in a spec, which is compact JSON, and the label that protects data.
 fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
@@ -23,7 +26,8 @@ fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
     let is_key = |key: &&str| spec.contains(&format!("\"{key}\":"));
     let protection = Policy::of(labels).is_on().then_some(PROTECT_DATA_LABEL);
     let keys = all.into_iter().chain(hook).filter(is_key);
-    keys.chain(protection).collect()
+    let has_parts = hook.is_some_and(|it| is_key(&it)) && Header::find(spec).is_some();
+    (keys.chain(protection).chain(has_parts.then_some(PARTS))).collect()
 }
 
 /// Returns the message of [`EXTENSIONS`] for a work.

@@ -24,6 +24,8 @@ pub mod kept;
 pub mod manifest;
 pub mod manifest_config;
 pub mod ownership;
+pub mod parts;
+pub mod plan;
 pub mod preview;
 pub mod protection;
 mod recent;

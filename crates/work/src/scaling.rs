@@ -10,7 +10,7 @@ use crate::protection::{is_of_a_work, writers};
 const MAX_PODS: usize = 10_000;
 
 /// The claims that an update takes out of use, and those that it puts into use.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Scaling {
     /// Kubernetes would delete these.
     pub leaving: Vec<String>,

@@ -46,9 +46,22 @@ impl Claims {
     pub(crate) fn refresh(&self, work: &Work) {
         if let Some(claim) = self.lock().get_mut(&work.name)
             && !claim.work.needs_pass(work)
+            && !work.is_older_than(&claim.work)
         {
             claim.work = work.clone();
         }
+    }
+
+    /// Takes any state of a work. Returns whether that needs a pass.
+    pub(crate) fn seen(&self, work: &Work) -> bool {
+        let known = self.work(&work.name);
+        let is_new = known.is_none_or(|it| !work.is_older_than(&it) && it.needs_pass(work));
+        if is_new {
+            self.expect(work);
+        } else {
+            self.refresh(work);
+        }
+        is_new
     }
 
     /// Returns the latest state of a work.
@@ -80,7 +93,7 @@ impl Claims {
     /// with other `rights` than the remover's or the agent's could name what is not its business.
     pub(crate) fn wanting(
         &self,
-        own: &str,
+        own: &[WorkName],
         rights: &Rights,
         object: &AppliedManifestResourceMeta,
         live: &Value,
@@ -90,7 +103,7 @@ impl Claims {
             let unsettled = claim.unsettled.as_ref();
             unsettled.is_none_or(|all| all.iter().any(|meta| is(meta, object)))
                 && !claim.work.deleting
-                && &*claim.work.name != own
+                && !own.contains(&claim.work.name)
         };
         let open: Vec<_> = (self.lock().values().filter(is_candidate))
             .map(|claim| (claim.work.clone(), claim.unsettled.is_none()))

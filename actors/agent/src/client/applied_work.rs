@@ -16,13 +16,13 @@ use muster_api::constants::{
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork, AppliedManifestWorkSpec};
 use muster_work::applied_work::applied_work_name;
 use muster_work::ownership::Owner;
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tracing::warn;
 
 use crate::client::calls::{ApiError, Lookup};
 use crate::client::served::Served;
 use crate::client::spoke::{Spoke, Target};
+use crate::gate::writer::Writer;
 use crate::work::Work;
 
 /// Annotation on a record: the [state](Work::state) of the work that last added objects to it.
@@ -40,21 +40,11 @@ pub(crate) fn name_of(identity: &Identity, work: &str) -> String {
     applied_work_name(&identity.hub_hash, work)
 }
 
-pub(crate) fn target(name: &str) -> Target<'_> {
-    Target {
-        group: "work.open-cluster-management.io",
-        version: "v1",
-        resource: "appliedmanifestworks",
-        namespace: "",
-        name,
-    }
-}
-
 pub(crate) async fn get(
     spoke: &Spoke,
     name: &str,
 ) -> Result<Option<AppliedManifestWork>, ApiError> {
-    spoke.get(target(name)).await
+    spoke.get(Target::record(name)).await
 }
 
 /// Creates or updates the record of a work. Also returns whether it was created. One that is
@@ -63,7 +53,7 @@ pub(crate) async fn get(
 /// Differs from upstream: labels that the work got later are added here, too; upstream copies
 /// them only on creation.
 pub(crate) async fn ensure(
-    spoke: &Spoke,
+    spoke: &Writer,
     identity: &Identity,
     work: &Work,
     inventory: &str,
@@ -83,7 +73,7 @@ pub(crate) async fn ensure(
         .into(),
     );
     record.metadata.finalizers = Some(vec![APPLIED_MANIFEST_WORK_FINALIZER.to_owned()]);
-    let existing = match spoke.create(target(&name), &record).await {
+    let existing = match spoke.create_record(&record).await {
         Err(error) if error.is_already_exists() => get(spoke, &name).await?.ok_or(error)?,
         created => return Ok((created?, true)),
     };
@@ -100,7 +90,7 @@ fn spec_of(identity: &Identity, work: &Work) -> AppliedManifestWorkSpec {
 
 /// Brings a record that has been read up to date.
 pub(crate) async fn update(
-    spoke: &Spoke,
+    spoke: &Writer,
     identity: &Identity,
     work: &Work,
     record: AppliedManifestWork,
@@ -117,7 +107,7 @@ pub(crate) async fn update(
     };
     match correction(&record, &spec_of(identity, work), &work.labels) {
         None => Ok(record),
-        Some(patch) => spoke.merge(target(&name), &patch).await,
+        Some(patch) => spoke.patch_record(&name, &patch).await,
     }
 }
 
@@ -186,32 +176,25 @@ pub(crate) fn annotation<'a>(record: &'a AppliedManifestWork, key: &str) -> Opti
 
 /// Sets annotations of a record, and removes those that are null.
 pub(crate) async fn annotate(
-    spoke: &Spoke,
+    spoke: &Writer,
     record: &Owner,
     annotations: Value,
 ) -> Result<AppliedManifestWork, ApiError> {
     let patch = json!({"metadata": {"uid": record.uid, "annotations": annotations}});
-    spoke.merge(target(&record.name), &patch).await
+    spoke.patch_record(&record.name, &patch).await
 }
 
 /// Creates the CRD of records. Returns whether it exists now.
-pub(crate) async fn restore_definition(spoke: &Spoke) -> bool {
-    let definitions = Target {
-        group: "apiextensions.k8s.io",
-        resource: "customresourcedefinitions",
-        ..target("")
-    };
-    for definition in muster_api::crds::spoke() {
-        match spoke.create::<IgnoredAny>(definitions, &definition).await {
-            Ok(_) => warn!(
-                cluster = spoke.cluster(),
-                "the CRD of AppliedManifestWorks was missing, created it"
-            ),
-            Err(error) if error.is_already_exists() => {}
-            Err(_) => return false,
-        }
+pub(crate) async fn restore_definition(spoke: &Writer) -> bool {
+    let defined = spoke.define_records().await;
+    if defined.is_ok() {
+        let cluster = spoke.cluster();
+        warn!(
+            cluster,
+            "the CRD of AppliedManifestWorks was missing, created it"
+        );
     }
-    true
+    defined.err().is_none_or(|error| error.is_already_exists())
 }
 
 /// The objects on record.
@@ -229,7 +212,7 @@ pub(crate) fn inventory(record: &AppliedManifestWork) -> &str {
 
 /// Writes the sorted, deduplicated list of objects if it has changed. Returns the updated record.
 pub(crate) async fn record_resources(
-    spoke: &Spoke,
+    spoke: &Writer,
     record: AppliedManifestWork,
     mut resources: Vec<AppliedManifestResourceMeta>,
 ) -> Result<AppliedManifestWork, ApiError> {
@@ -243,7 +226,7 @@ pub(crate) async fn record_resources(
         "status": {"appliedResources": resources},
     });
     let name = record.metadata.name.as_deref().unwrap_or_default();
-    spoke.merge_status(target(name), &patch).await
+    spoke.patch_record(name, &patch).await
 }
 
 /// Returns when the record's eviction started.
@@ -254,7 +237,7 @@ pub(crate) fn eviction_start(record: &AppliedManifestWork) -> Option<Timestamp> 
 
 /// Sets or clears the start of the eviction.
 pub(crate) async fn set_eviction_start(
-    spoke: &Spoke,
+    spoke: &Writer,
     record: &AppliedManifestWork,
     start: Option<Timestamp>,
 ) -> Result<AppliedManifestWork, ApiError> {
@@ -266,19 +249,19 @@ pub(crate) async fn set_eviction_start(
         "status": {"evictionStartTime": start.map(Time)},
     });
     let name = record.metadata.name.as_deref().unwrap_or_default();
-    spoke.merge_status(target(name), &patch).await
+    spoke.patch_record(name, &patch).await
 }
 
 /// Asks for the deletion of a record; its finalizer holds it until its objects are gone.
-pub(crate) async fn delete(spoke: &Spoke, record: &AppliedManifestWork) -> Result<(), ApiError> {
+pub(crate) async fn delete(spoke: &Writer, record: &AppliedManifestWork) -> Result<(), ApiError> {
     let name = record.metadata.name.as_deref().unwrap_or_default();
     let uid = record.metadata.uid.as_deref().unwrap_or_default();
-    spoke.delete(target(name), uid, None).await.map(drop)
+    spoke.delete_record(name, uid).await
 }
 
 /// Removes our finalizer from a record. Returns a description of anything else that blocks it.
 pub(crate) async fn release(
-    spoke: &Spoke,
+    spoke: &Writer,
     record: &AppliedManifestWork,
 ) -> Result<Option<String>, ApiError> {
     let mut finalizers = record.metadata.finalizers.clone().unwrap_or_default();
@@ -288,8 +271,11 @@ pub(crate) async fn release(
         "uid": record.metadata.uid,
         "finalizers": finalizers,
     }});
-    let target = target(name);
-    match spoke.merge::<AppliedManifestWork>(target, &patch).await {
+    let target = Target::record(name);
+    match spoke
+        .patch_record::<AppliedManifestWork>(name, &patch)
+        .await
+    {
         Err(error) if error.is_not_found() => Ok(None),
         Err(error) => Err(error),
         Ok(_) => Ok(finalizers

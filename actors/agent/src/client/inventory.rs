@@ -15,12 +15,13 @@ use crate::client::applied_work;
 use crate::client::calls::ApiError;
 use crate::client::rest_mapper::MapError;
 use crate::client::spoke::{Spoke, Target};
+use crate::gate::writer::Writer;
 use crate::requeue::RequeueReasons;
 
 /// Replaces the inventory of a record. The objects that leave it are recorded first, so that they
 /// are removed like any other. One that cannot be read stays in the inventory for a retry.
 pub(crate) async fn replace(
-    spoke: &Spoke,
+    spoke: &Writer,
     mut record: AppliedManifestWork,
     mut inventory: Inventory,
     requeue: &mut RequeueReasons,

@@ -1,4 +1,4 @@
-//! An untyped client for the managed cluster.
+//! An untyped client that reads the managed cluster. Only the [gate](crate::gate) writes to it.
 //!
 //! Objects are plain JSON values: what is read is compared and written back whole, and typed
 //! structs would drop the fields they do not know.
@@ -10,21 +10,16 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use http::HeaderValue;
 use http_body_util::{BodyExt, Limited};
 use k8s_openapi::api::authorization::v1::SubjectAccessReview;
-use kube::api::{
-    DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Preconditions,
-};
+use kube::api::{GetParams, ListParams, PostParams};
 use kube::client::Body;
 use kube::core::Request;
 use muster_api::ClusterName;
 use muster_api::constants::DEFAULT_FIELD_MANAGER;
 use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
-use muster_work::apply::refusal::shorten;
 use muster_work::ownership::{ANCHOR_NAMESPACE, ObjectId};
-use muster_work::protection::MARK_MANAGER;
-use muster_work::secrets;
 use muster_workqueue::{Backoff, BackoffPolicy};
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 use tracing::warn;
 
 use crate::cache::failures::Failures;
@@ -103,6 +98,29 @@ impl<'a> Target<'a> {
         }
     }
 
+    /// Names a record, or all.
+    pub(crate) const fn record(name: &'a str) -> Self {
+        Self {
+            group: "work.open-cluster-management.io",
+            version: "v1",
+            resource: "appliedmanifestworks",
+            namespace: "",
+            name,
+        }
+    }
+
+    /// Returns the entry of this object in a record.
+    pub(crate) fn entry(self, live: &Value) -> AppliedManifestResourceMeta {
+        AppliedManifestResourceMeta {
+            group: self.group.to_owned(),
+            version: self.version.to_owned(),
+            resource: self.resource.to_owned(),
+            namespace: self.namespace.to_owned(),
+            name: self.name.to_owned(),
+            uid: live["metadata"]["uid"].as_str().unwrap_or_default().into(),
+        }
+    }
+
     /// Returns the object's identity.
     pub(crate) const fn id(self) -> ObjectId<'a> {
         ObjectId {
@@ -119,7 +137,7 @@ impl<'a> Target<'a> {
     ///
     /// Fails if the name or namespace is not a valid path segment, which would address another
     /// object.
-    fn requests(&self) -> Result<Request, ApiError> {
+    pub(crate) fn requests(&self) -> Result<Request, ApiError> {
         check_segment("metadata.name", self.name)?;
         check_segment("metadata.namespace", self.namespace)?;
         let mut path = match self.group {
@@ -147,35 +165,11 @@ fn check_segment(field: &str, text: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// A way to write a whole object.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Verb<'a> {
-    Create,
-    /// Conditional on the resource version.
-    Replace,
-    /// By server-side apply, which creates a missing object.
-    Apply {
-        manager: &'a str,
-        force: bool,
-    },
-}
-
 /// How much of each object a list returns.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Detail {
     Full,
     Metadata,
-}
-
-/// Returns a patch that replaces a whole list in the metadata, and therefore holds only for the
-/// object as it was read.
-pub(crate) fn metadata_patch(live: &Value, field: &str, list: &impl serde::Serialize) -> Value {
-    let metadata = &live["metadata"];
-    json!({"metadata": {
-        "uid": metadata["uid"],
-        "resourceVersion": metadata["resourceVersion"],
-        field: list,
-    }})
 }
 
 /// One managed cluster. Cheap to clone.
@@ -216,21 +210,7 @@ impl Reachability {
     }
 }
 
-fn posted() -> PostParams {
-    PostParams {
-        field_manager: Some(DEFAULT_FIELD_MANAGER.to_owned()),
-        ..PostParams::default()
-    }
-}
-
-fn patched() -> PatchParams {
-    PatchParams {
-        field_manager: Some(DEFAULT_FIELD_MANAGER.to_owned()),
-        ..PatchParams::default()
-    }
-}
-
-fn encoded(object: &impl serde::Serialize) -> Result<Vec<u8>, ApiError> {
+pub(crate) fn encoded(object: &impl serde::Serialize) -> Result<Vec<u8>, ApiError> {
     serde_json::to_vec(object).map_err(|error| ApiError::Malformed(error.to_string()))
 }
 
@@ -311,16 +291,6 @@ impl Spoke {
         self.noted(add_namespaced_types(&self.calls, types).await)
     }
 
-    /// Creates an object.
-    pub(crate) async fn create<T: DeserializeOwned>(
-        &self,
-        target: Target<'_>,
-        object: &impl serde::Serialize,
-    ) -> Result<T, ApiError> {
-        let request = target.requests()?.create(&posted(), encoded(object)?);
-        self.written(target, object, self.calls.send(request).await)
-    }
-
     /// Asks the cluster's authorizer.
     pub(crate) async fn review(
         &self,
@@ -343,68 +313,14 @@ impl Spoke {
     ) -> Result<(), ApiError> {
         let params = PostParams {
             dry_run: true,
-            ..posted()
+            field_manager: Some(DEFAULT_FIELD_MANAGER.to_owned()),
         };
         let mut request = target.requests()?.create(&params, encoded(object)?)?;
         let account = HeaderValue::from_str(account)
             .map_err(|_| ApiError::Malformed(format!("{account:?} cannot be a user")))?;
         request.headers_mut().insert("Impersonate-User", account);
         let answer = self.calls.send::<IgnoredAny>(Ok(request)).await;
-        self.written(target, object, answer).map(|_| ())
-    }
-
-    /// Writes an object. Returns it as it is stored, or would be without `dry_run`, and the server's
-    /// warnings as one text.
-    pub(crate) async fn write(
-        &self,
-        target: Target<'_>,
-        verb: Verb<'_>,
-        object: &Value,
-        dry_run: bool,
-    ) -> Result<(Value, String), ApiError> {
-        let (requests, params) = (
-            target.requests()?,
-            PostParams {
-                dry_run,
-                ..posted()
-            },
-        );
-        let request = match verb {
-            Verb::Create => requests.create(&params, encoded(object)?),
-            Verb::Replace => requests.replace(target.name, &params, encoded(object)?),
-            Verb::Apply { manager, force } => {
-                let params = PatchParams {
-                    force,
-                    dry_run,
-                    ..PatchParams::apply(manager)
-                };
-                requests.patch(target.name, &params, &Patch::Apply(object))
-            }
-        };
-        let answer = self.calls.send_for_warnings(request).await;
-        let (stored, warnings) = self.written(target, object, answer)?;
-        let mut warnings = warnings.join("; ");
-        if (target.group, target.resource) == ("", "secrets") {
-            warnings = secrets::redact(&warnings, object);
-        }
-        Ok((stored, shorten(&warnings)))
-    }
-
-    /// Sets some of the [marks](muster_work::protection::MARKS) of an object, and removes those that
-    /// are null.
-    pub(crate) async fn mark(
-        &self,
-        target: Target<'_>,
-        live: &Value,
-        marks: Map<String, Value>,
-    ) -> Result<Value, ApiError> {
-        let patch = json!({"metadata": {"uid": live["metadata"]["uid"], "annotations": marks}});
-        let params = PatchParams {
-            field_manager: Some(MARK_MANAGER.to_owned()),
-            ..PatchParams::default()
-        };
-        let request = (target.requests()?).patch(target.name, &params, &Patch::Merge(&patch));
-        self.noted(self.calls.send(request).await)
+        self.noted(answer).map(drop)
     }
 
     /// Returns the UID of the Namespace that anchors objects, unless it cannot be read.
@@ -510,91 +426,8 @@ impl Spoke {
         Ok(self.noted(self.calls.send::<List>(request).await)?.items)
     }
 
-    /// Applies an object as another client would.
-    #[cfg(test)]
-    pub(crate) async fn apply(
-        &self,
-        target: Target<'_>,
-        object: &Value,
-        manager: &str,
-        force: bool,
-    ) -> Result<Value, ApiError> {
-        let verb = Verb::Apply { manager, force };
-        Ok(self.write(target, verb, object, false).await?.0)
-    }
-
-    /// Changes an object by a JSON merge patch.
-    pub(crate) async fn merge<T: DeserializeOwned>(
-        &self,
-        target: Target<'_>,
-        patch: &Value,
-    ) -> Result<T, ApiError> {
-        let requests = target.requests()?;
-        let request = requests.patch(target.name, &patched(), &Patch::Merge(patch));
-        self.written(target, patch, self.calls.send(request).await)
-    }
-
-    /// Changes the status of an object by a JSON merge patch.
-    pub(crate) async fn merge_status<T: DeserializeOwned>(
-        &self,
-        target: Target<'_>,
-        patch: &Value,
-    ) -> Result<T, ApiError> {
-        let requests = target.requests()?;
-        let patch = Patch::Merge(patch);
-        let request = requests.patch_subresource("status", target.name, &patched(), &patch);
-        self.noted(self.calls.send(request).await)
-    }
-
-    /// Deletes the object with background propagation, if it still has this UID and `version`.
-    /// Returns whether it did.
-    pub(crate) async fn delete(
-        &self,
-        target: Target<'_>,
-        uid: &str,
-        version: Option<&str>,
-    ) -> Result<bool, ApiError> {
-        let params = DeleteParams {
-            preconditions: Some(Preconditions {
-                uid: Some(uid.to_owned()),
-                resource_version: version.map(str::to_owned),
-            }),
-            ..DeleteParams::background()
-        };
-        let request = target.requests()?.delete(target.name, &params);
-        match self.noted(self.calls.delete(request).await) {
-            Err(error) if error.is_missing_route() => Err(error),
-            Err(error) if error.is_not_found() || error.is_conflict() => Ok(false),
-            answer => answer.map(|()| true),
-        }
-    }
-
-    /// Like [`Self::noted`]. The refusal of a Secret may quote it, and ends up in statuses and logs.
-    fn written<T>(
-        &self,
-        target: Target<'_>,
-        body: &impl serde::Serialize,
-        answer: Result<T, ApiError>,
-    ) -> Result<T, ApiError> {
-        match self.noted(answer) {
-            Err(ApiError::Refused(mut status))
-                if (target.group, target.resource) == ("", "secrets") =>
-            {
-                let secret = serde_json::to_value(body).unwrap_or_default();
-                let causes = status.details.iter_mut().flat_map(|it| &mut it.causes);
-                for message in causes
-                    .map(|it| &mut it.message)
-                    .chain([&mut status.message])
-                {
-                    *message = secrets::redact(message, &secret);
-                }
-                Err(ApiError::Refused(status))
-            }
-            other => other,
-        }
-    }
-
-    fn noted<T>(&self, answer: Result<T, ApiError>) -> Result<T, ApiError> {
+    /// Takes note of whether the cluster has answered.
+    pub(crate) fn noted<T>(&self, answer: Result<T, ApiError>) -> Result<T, ApiError> {
         match &answer {
             Err(error) if error.is_unreachable() => self.reachability.note(Some(error)),
             // Not sent, so nothing is known.
@@ -641,23 +474,6 @@ mod tests {
             ..TARGET
         };
         assert!(uri(system).ends_with("/system:auth-delegator"));
-    }
-
-    /// Without a field manager, the server would use the client's user agent.
-    #[test]
-    fn writes_are_in_the_agents_name() {
-        let requests = || TARGET.requests().unwrap();
-        let patch = Patch::Merge(serde_json::json!({}));
-        for request in [
-            requests().create(&posted(), Vec::new()),
-            requests().replace("web", &posted(), Vec::new()),
-            requests().patch("web", &patched(), &patch),
-            requests().patch_subresource("status", "web", &patched(), &patch),
-        ] {
-            let request = request.unwrap();
-            let query = request.uri().query().unwrap_or_default();
-            assert!(query.contains("fieldManager=work-agent"), "{request:?}");
-        }
     }
 
     #[test]

@@ -94,6 +94,9 @@ impl ClusterAgent {
         if let Some(stored) = &mut self.stored {
             stored.remove(&name);
         }
+        if work.place().is_some() && self.child(&name).is_some() {
+            self.notify_first(&name, self.env.claims.seen(&work));
+        }
         match self.children.get_mut(&name) {
             Some(Child::Running(addr)) => {
                 self.outbox.tell(name, addr, WorkChanged(work));
@@ -127,6 +130,7 @@ impl ClusterAgent {
     fn start_child(&mut self, work: Work, ctx: &mut Context<Self>) {
         let name = work.name.clone();
         self.env.claims.expect(&work);
+        self.notify_first(&name, true);
         let (env, io) = (Arc::clone(&self.env), self.deps.io.clone());
         let owner = ctx.address().recipient();
         let actor = ManifestWork::new(env, io, work, owner, self.observers());
@@ -177,6 +181,7 @@ impl ClusterAgent {
             self.start_child(*work, ctx);
         } else {
             self.env.claims.forget(name);
+            self.notify_first(name, false);
             self.sync_eviction_of(name, ctx);
         }
         if self.children.is_empty() {

@@ -12,8 +12,9 @@ use kube::Api;
 use kube::runtime::watcher;
 use muster_api::WorkName;
 use muster_api::work::AppliedManifestWork;
-use muster_runtime::supervision::{stop, tell};
+use muster_runtime::supervision::{stop, tell, tell_past_limit};
 use muster_runtime::watching::{WatchEvent, watch};
+use muster_work::parts::split_name;
 use muster_workclient::events::RECEIVED_LABEL;
 use tracing::warn;
 
@@ -22,7 +23,7 @@ use super::state::{Child, ClusterAgent, STOP_LIMIT};
 use crate::cache::{preload, records};
 use crate::client::applied_work::name_of;
 use crate::eviction::{Eviction, Recheck};
-use crate::manifest_work::RecordSeen;
+use crate::manifest_work::{PartChanged, RecordSeen};
 use crate::metrics;
 
 /// The relevant fields of a record.
@@ -116,9 +117,19 @@ impl ClusterAgent {
 
     /// Notifies a work of its record's version.
     fn notify_work(&mut self, work: WorkName, version: Option<u64>, ctx: &mut Context<Self>) {
+        self.notify_first(&work, version.is_none());
         if let Some(Child::Running(addr)) = self.children.get(&work) {
             self.record_outbox.tell(work, addr, RecordSeen(version));
             self.flush_later(ctx);
+        }
+    }
+
+    /// Tells the first work of a large set about a change of a further one.
+    pub(super) fn notify_first(&self, further: &str, needs_pass: bool) {
+        let first = split_name(further).and_then(|(first, _)| self.children.get(first));
+        if let Some(Child::Running(addr)) = first {
+            // There is one for each event of a watch, and the actor only takes note of it.
+            tell_past_limit(addr, PartChanged { needs_pass });
         }
     }
 

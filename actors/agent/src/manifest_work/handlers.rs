@@ -9,7 +9,7 @@ use muster_informers::{CoverageChanged, Judged, Observed, Verdict};
 use muster_runtime::supervision::{Snapshot, Stop};
 use tokio::sync::oneshot;
 
-use super::messages::{RecordSeen, SettingsChanged, WorkChanged};
+use super::messages::{PartChanged, RecordSeen, SettingsChanged, WorkChanged};
 use super::state::{Event, State};
 use super::timers::TimerKind;
 use super::{ManifestWork, ManifestWorkState};
@@ -31,6 +31,18 @@ impl Handler<WorkChanged> for ManifestWork {
             // A running pass may have written it, so it compares when it finishes.
             && !matches!(self.state, State::Reconciling { .. })
         {
+            self.require_poll(ctx);
+        }
+    }
+}
+
+impl Handler<PartChanged> for ManifestWork {
+    type Result = ();
+
+    fn handle(&mut self, PartChanged { needs_pass }: PartChanged, ctx: &mut Self::Context) {
+        if needs_pass {
+            self.dispatch(Event::PassRequested, ctx);
+        } else {
             self.require_poll(ctx);
         }
     }
@@ -94,7 +106,7 @@ impl Handler<RecordSeen> for ManifestWork {
         let RecordSeen(version) = seen;
         // During a deletion, the agent usually removed the record itself.
         let lost = version.is_none() && !(self.work.deleting && self.state.is_busy());
-        let changed = lost && (self.state.is_busy() || self.memory.record.is_some());
+        let changed = lost && (self.state.is_busy() || self.memory.record().is_some());
         // A running pass may have caused the change, so it compares when it finishes.
         if changed || !self.state.is_busy() && self.record_has_moved() {
             self.dispatch(Event::PassRequested, ctx);

@@ -9,6 +9,14 @@ use crate::work::Work;
 #[rtype(result = "()")]
 pub struct WorkChanged(pub Work);
 
+/// A further work of this work's application has changed, or its record has.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub struct PartChanged {
+    /// If not, the next poll is soon enough.
+    pub needs_pass: bool,
+}
+
 /// The agent's settings have changed, so the next poll is rescheduled.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]

@@ -7,6 +7,8 @@
 //!
 //! Observations go into the status without a pass. If they indicate drift, a pass follows.
 //!
+//! The actor of the first work of a large set applies all its parts. The others only wait for it.
+//!
 //! After a restart the actor knows only the work. The first pass reads the rest from the spoke.
 
 mod handlers;
@@ -32,7 +34,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-pub use self::messages::{ExecutorUsed, RecordSeen, SettingsChanged, WorkChanged};
+pub use self::messages::{ExecutorUsed, PartChanged, RecordSeen, SettingsChanged, WorkChanged};
 use self::polling::Polling;
 use self::state::{Action, Event, State};
 use self::timers::{TimerKind, Timers};
@@ -181,11 +183,9 @@ impl ManifestWork {
         }
         let needs_pass = self.work.needs_pass(&work);
         self.work = work;
+        self.env.claims.seen(&self.work);
         if needs_pass {
-            self.env.claims.expect(&self.work);
             self.backoff = RequeueBackoff::new();
-        } else {
-            self.env.claims.refresh(&self.work);
         }
         needs_pass
     }
@@ -385,7 +385,7 @@ impl ManifestWork {
     /// count, because a failed pass already has its backoff.
     fn record_has_moved(&self) -> bool {
         let RecordSeen(seen) = self.record;
-        let known = self.memory.record.as_ref();
+        let known = self.memory.record();
         seen != self.record_at_start.0
             && known.is_some_and(|known| seen.is_some_and(|seen| seen > known.version))
     }

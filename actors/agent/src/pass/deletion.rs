@@ -1,34 +1,47 @@
-//! A pass over a work that is being deleted.
+//! A pass over an application that is being deleted.
 //!
 //! ```text
-//! delete the record ─► remove its objects ─► none left ─► release the record ─► release the work
-//!                            │
-//!                            └─ some left: report them, requeue
+//! hooks ─► delete the records ─► remove their objects ─► none left ─► release records and works
+//!                                      │
+//!                                      └─ some left: report them, requeue
 //! ```
 
+use std::time::Duration;
+
 use jiff::Timestamp;
-use muster_api::constants::INVENTORY_ANNOTATION;
-use muster_api::work::AppliedManifestWork;
+use kube::ResourceExt;
+use muster_api::WorkName;
+use muster_api::constants::{INVENTORY_ANNOTATION, REASON_PART_REMOVED, REASON_WORK_REPLACED};
+use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_work::apply::ledger::{LEDGER_ANNOTATION, Ledger};
 use muster_work::executor::Rights;
 use muster_work::ownership::Orphans;
-use muster_work::protection::Policy;
+use muster_work::plan::gate::Limits;
+use muster_work::plan::hook::{for_event, is_hook};
+use muster_work::plan::release::Release;
+use muster_work::protection::{Policy, is_container, keep_annotation};
 use muster_work::removal::{CAUSE_ANNOTATION, Cause};
 use serde_json::json;
+use tokio::time::Instant;
 use tracing::warn;
 
+use crate::application::{Application, is_follower};
 use crate::client::calls::{ApiError, if_found};
 use crate::client::{applied_work, inventory};
 use crate::env::{Env, HubLiveness};
 use crate::metrics::ReconcileResult;
+use crate::pass::hooks::{lives_on, run_delete_hooks};
 use crate::pass::judge::Terms;
-use crate::pass::lineage;
 use crate::pass::memory::Memory;
+use crate::pass::occupants::Remover;
 use crate::pass::outcome::Outcome;
-use crate::pass::removal::{Removed, SIBLING_TIMEOUT, Sweep};
-use crate::pass::work_status;
-use crate::requeue::RequeueReasons;
+use crate::pass::part::{Decoded, Manifests, Part};
+use crate::pass::removal::{Listing, SIBLING_TIMEOUT, Sweep};
+use crate::pass::{lineage, work_status};
 use crate::work::Work;
+
+/// How long a further work that nobody has ordered to go waits for the first to follow.
+const UNORDERED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The progress of removing a record.
 pub(crate) enum Progress {
@@ -41,6 +54,12 @@ pub(crate) enum Progress {
         /// A request that failed.
         error: Option<ApiError>,
     },
+}
+
+impl Progress {
+    const fn waits(what: String) -> Self {
+        Self::Waits { what, error: None }
+    }
 }
 
 /// Evicts a record whose work is missing from the hub, as far as possible now.
@@ -63,107 +82,250 @@ pub(crate) async fn remove_without_work(
     record: &AppliedManifestWork,
     cause: Option<Cause>,
 ) -> Result<Progress, ApiError> {
-    let terms = Terms {
-        cause,
-        policy: Policy::default(),
-        rights: &recorded_rights(record),
-        orphans: None,
-        consent: None,
+    let rights = ledger(record).rights;
+    let terms = Terms::new(cause, Limits::new(&rights, Policy::default()));
+    let removal = Removal {
+        env,
+        works: &[],
+        terms,
+        order: None,
     };
-    Box::pin(remove(env, record, terms, None)).await
+    Box::pin(removal.remove(vec![record.clone()])).await
 }
 
-fn recorded_rights(record: &AppliedManifestWork) -> Rights {
-    let ledger = applied_work::annotation(record, LEDGER_ANNOTATION).map(Ledger::parse);
-    ledger.unwrap_or_default().rights
+fn ledger(record: &AppliedManifestWork) -> Ledger {
+    let annotation = applied_work::annotation(record, LEDGER_ANNOTATION);
+    annotation.map(Ledger::parse).unwrap_or_default()
 }
 
-/// Removes the record of a work that is being deleted.
-async fn remove_with_work(
+/// Reads the records of an application. A restored hub may repeat the deletion of an earlier work of
+/// the same name; that is left to an eviction.
+async fn records_of(
     env: &Env,
-    record: &AppliedManifestWork,
-    work: &Work,
+    application: &Application,
+) -> Result<Vec<AppliedManifestWork>, ApiError> {
+    let mut records = Vec::new();
+    for work in application.members.iter().map(|it| &it.work) {
+        let name = applied_work::name_of(&env.identity, &work.name);
+        let record = applied_work::get(&env.spoke, &name).await?;
+        records.extend(record.filter(|it| !lineage::is_of_another(it, work)));
+    }
+    Ok(records)
+}
+
+/// Removes the records of an application that is being deleted.
+async fn remove_application(
+    env: &Env,
+    application: &Application,
+    memory: &mut Memory,
 ) -> Result<Progress, ApiError> {
-    // The option may have changed just before the deletion, without a pass in between.
-    let spec = work.spec().unwrap_or_default();
-    let orphans = Orphans::new(spec.delete_option.as_ref());
+    let (work, mut records) = (application.first(), records_of(env, application).await?);
+    let Some(record) = records.first() else {
+        return Ok(Progress::Gone);
+    };
+    // The options may have changed just before the deletion, without a pass in between.
+    let decoded = Decoded::leniently(application);
+    let parts = Part::all(application, &decoded);
+    let (first, manifests) = (&parts[0], Manifests::of(&parts, true));
     let (policy, order) = (work.policy(), work.removal.as_deref());
-    if policy.is_on() && policy.set.is_some() && order.is_none() && orphans != Orphans::All {
-        // The record waits for the work that the set writes next, or else for its eviction.
-        let (cluster, name) = (env.cluster.as_str(), work.name.as_str());
+    if policy.is_on() && policy.set.is_some() && order.is_none() && first.orphans != Orphans::All {
+        // A record waits for the work that the set writes next, or else for its eviction.
+        let (cluster, work) = (env.cluster.as_str(), work.name.as_str());
         warn!(
             cluster,
-            work = name,
-            "work was not deleted by its set, keeping its objects"
+            work, "work was not deleted by its set, keeping its objects"
         );
-        let lost = json!({CAUSE_ANNOTATION: Cause::WorkLost.as_str()});
-        if_found(applied_work::annotate(&env.spoke, &applied_work::owner(record), lost).await)?;
+        for record in &records {
+            let lost = json!({CAUSE_ANNOTATION: Cause::WorkLost.as_str()});
+            if_found(
+                applied_work::annotate(&env.writer, &applied_work::owner(record), lost).await,
+            )?;
+        }
         return Ok(Progress::Gone);
     }
-    // A deletion event has no spec.
-    let rights = if spec.workload.manifests.is_empty() {
-        recorded_rights(record)
-    } else {
-        Rights::of(spec.executor.as_ref())
-    };
+    let Ledger {
+        mut rights,
+        release,
+        ..
+    } = ledger(record);
+    // A deletion event may have no spec.
+    if !first.spec.workload.manifests.is_empty() {
+        rights = Rights::of(first.spec.executor.as_ref());
+    }
     let is_rollback = order == Some(Cause::RolledBack.as_str());
-    let terms = Terms {
-        cause: Some(if is_rollback {
-            Cause::RolledBack
-        } else {
-            Cause::WorkDeleted
-        }),
-        policy,
-        rights: &rights,
-        orphans: Some(&orphans).filter(|it| **it != Orphans::new(None)),
-        consent: work.consent.as_deref(),
+    let cause = if is_rollback {
+        Cause::RolledBack
+    } else {
+        Cause::WorkDeleted
     };
-    Box::pin(remove(env, record, terms, order)).await
+    let keeping = manifests
+        .wanted()
+        .filter(|it| keep_annotation(&it.object).is_some());
+    let keeping: Vec<_> = keeping.collect();
+    let terms = Terms {
+        orphans: Some(&first.orphans).filter(|it| **it != Orphans::new(None)),
+        consent: work.consent.as_deref(),
+        keeping: &keeping,
+        ..Terms::new(Some(cause), Limits::new(&rights, policy))
+    };
+    let works: Vec<_> = parts.iter().map(|it| it.work.name.clone()).collect();
+    let removal = Removal {
+        env,
+        works: &works,
+        terms,
+        order,
+    };
+    let has = |event| {
+        manifests
+            .wanted()
+            .any(|it| is_hook(&it.object) && for_event(&it.object, event).is_some())
+    };
+    let release = release.filter(|_| record.metadata.deletion_timestamp.is_none());
+    if let Some(release) = release.map(Release::into_deletion).filter(|it| !it.done)
+        && is_uninstall(work)
+        && first.orphans != Orphans::All
+        && (has("pre-delete") || has("post-delete"))
+        && (release.prepared || !lives_on(env, &parts, &manifests))
+    {
+        if !release.prepared
+            && let Some(hook) =
+                Box::pin(run_delete_hooks(env, &parts, terms.limits, memory)).await?
+        {
+            return Ok(Progress::waits(hook));
+        }
+        if has("post-delete") {
+            // Hooks need their Namespace, and may need each other.
+            let stays = |object: &AppliedManifestResourceMeta| {
+                let mut hooks = manifests.wanted().filter(|it| is_hook(&it.object));
+                is_container(object.into())
+                    || hooks.any(|it| {
+                        (it.gvk().group, it.name()) == (&object.group, &object.name)
+                            && object
+                                .resource
+                                .starts_with(it.gvk().kind.to_lowercase().trim_end_matches('y'))
+                    })
+            };
+            let records = records_of(env, application).await?;
+            if let waits @ Progress::Waits { .. } = Box::pin(removal.sweep(records, stays)).await? {
+                return Ok(waits);
+            }
+            if let Some(hook) =
+                Box::pin(run_delete_hooks(env, &parts, terms.limits, memory)).await?
+            {
+                return Ok(Progress::waits(hook));
+            }
+        }
+        records = records_of(env, application).await?;
+    }
+    Box::pin(removal.remove(records)).await
 }
 
-/// Removes a record, as far as possible now.
-async fn remove(
-    env: &Env,
-    record: &AppliedManifestWork,
-    terms: Terms<'_>,
-    order: Option<&str>,
-) -> Result<Progress, ApiError> {
-    let since = record.metadata.deletion_timestamp.as_ref();
-    // After a crash, a terminating record without a cause would pass for one that a user has
-    // deleted. An eviction has its start time to show, and may still be called off.
-    let is_cause_first = matches!(terms.cause, Some(Cause::WorkDeleted | Cause::RolledBack));
-    if since.is_none() && !is_cause_first {
-        applied_work::delete(&env.spoke, record).await?;
+/// Returns whether the deletion of a work takes its application from the cluster, with its hooks.
+fn is_uninstall(work: &Work) -> bool {
+    let others = [
+        REASON_PART_REMOVED,
+        REASON_WORK_REPLACED,
+        Cause::RolledBack.as_str(),
+    ];
+    let is_ordered = work
+        .removal
+        .as_deref()
+        .map_or(work.set().is_none(), |it| !others.contains(&it));
+    is_ordered && work.place().is_none() && work.hooks.as_ref().is_some_and(|it| !it.are_skipped)
+}
+
+/// The removal of records with their objects.
+struct Removal<'a> {
+    env: &'a Env,
+    /// Their works, if those exist.
+    works: &'a [WorkName],
+    terms: Terms<'a>,
+    order: Option<&'a str>,
+}
+
+impl Removal<'_> {
+    /// Removes the records, as far as possible now.
+    async fn remove(&self, mut records: Vec<AppliedManifestWork>) -> Result<Progress, ApiError> {
+        let (env, terms) = (self.env, self.terms);
+        // After a crash, a terminating record without a cause would pass for one that a user has
+        // deleted. An eviction has its start time to show, and may still be called off.
+        let is_cause_first = matches!(terms.cause, Some(Cause::WorkDeleted | Cause::RolledBack));
+        let cause = terms.cause.filter(|_| terms.orphans.is_none());
+        for record in &mut records {
+            let is_live = record.metadata.deletion_timestamp.is_none();
+            if is_live && !is_cause_first {
+                applied_work::delete(&env.writer, record).await?;
+            }
+            *record = prepare(env, record, cause).await?;
+            if is_live && is_cause_first {
+                applied_work::delete(&env.writer, record).await?;
+            }
+        }
+        let mut progress = self.sweep(records.clone(), |_| false).await?;
+        if matches!(progress, Progress::Gone) {
+            for record in records.iter().rev() {
+                if let Some(holder) = applied_work::release(&env.writer, record).await? {
+                    progress = Progress::waits(holder);
+                }
+            }
+        }
+        Ok(progress)
     }
-    let may_wait = since.is_none_or(|since| {
-        Timestamp::now().duration_since(since.0).unsigned_abs() < SIBLING_TIMEOUT
-    });
-    let record = &prepare(env, record, terms.cause.filter(|_| terms.orphans.is_none())).await?;
-    if since.is_none() && is_cause_first {
-        applied_work::delete(&env.spoke, record).await?;
+
+    /// Removes the objects of the records, except each that `stays`.
+    async fn sweep(
+        &self,
+        records: Vec<AppliedManifestWork>,
+        stays: impl Fn(&AppliedManifestResourceMeta) -> bool,
+    ) -> Result<Progress, ApiError> {
+        let names: Vec<_> = records.iter().map(ResourceExt::name_any).collect();
+        let set = records
+            .first()
+            .and_then(applied_work::set_of)
+            .map(str::to_owned);
+        let since = records
+            .first()
+            .and_then(|it| it.metadata.deletion_timestamp.as_ref());
+        let remover = Remover::Works {
+            works: self.works,
+            records: &names,
+            set: set.as_deref(),
+            remaining: &[],
+            may_wait: since.is_none_or(|it| {
+                Timestamp::now().duration_since(it.0).unsigned_abs() < SIBLING_TIMEOUT
+            }),
+        };
+        let list = |record: AppliedManifestWork| {
+            let (staying, leaving) = applied_work::recorded(&record)
+                .iter()
+                .cloned()
+                .partition(&stays);
+            Listing {
+                record,
+                staying,
+                leaving,
+            }
+        };
+        let mut listings: Vec<_> = records.into_iter().map(list).collect();
+        let swept = Sweep::run(self.env, self.terms, remover, self.order, &mut listings).await;
+        let is_done = listings.iter().all(|it| it.leaving.is_empty());
+        // A record that is about to go needs no last list.
+        if !is_done || listings.iter().any(|it| !it.staying.is_empty()) {
+            for listing in listings {
+                listing.store(self.env).await?;
+            }
+        }
+        if is_done {
+            return Ok(Progress::Gone);
+        }
+        let what = swept
+            .waits_for
+            .unwrap_or_else(|| "objects on the managed cluster".to_owned());
+        Ok(Progress::Waits {
+            what,
+            error: swept.error,
+        })
     }
-    let resources = applied_work::recorded(record).to_vec();
-    let sweep = Sweep::new(env, record, terms, order, may_wait);
-    let Removed {
-        pending,
-        waits_for,
-        error,
-        ..
-    } = sweep.run(resources).await;
-    if pending.is_empty() {
-        return Ok(match applied_work::release(&env.spoke, record).await? {
-            None => Progress::Gone,
-            Some(holder) => Progress::Waits {
-                what: holder,
-                error: None,
-            },
-        });
-    }
-    applied_work::record_resources(&env.spoke, record.clone(), pending).await?;
-    Ok(Progress::Waits {
-        what: waits_for.unwrap_or_else(|| "objects on the managed cluster".to_owned()),
-        error,
-    })
 }
 
 /// Makes a record that is to go list all its objects, and name the cause. With that, an agent can go
@@ -176,7 +338,7 @@ async fn prepare(
     let cause = cause.map(Cause::as_str);
     let mut resources = inventory::unrecorded(&env.spoke, record).await?;
     resources.extend_from_slice(applied_work::recorded(record));
-    let record = applied_work::record_resources(&env.spoke, record.clone(), resources).await?;
+    let record = applied_work::record_resources(&env.writer, record.clone(), resources).await?;
     let is_prepared = applied_work::annotation(&record, CAUSE_ANNOTATION) == cause
         && applied_work::inventory(&record).is_empty();
     if is_prepared || applied_work::recorded(&record).is_empty() {
@@ -185,58 +347,75 @@ async fn prepare(
     let annotations = json!({CAUSE_ANNOTATION: cause, INVENTORY_ANNOTATION: null});
     let owner = applied_work::owner(&record);
     // A record without our finalizer is gone already.
-    let annotated = if_found(applied_work::annotate(&env.spoke, &owner, annotations).await)?;
+    let annotated = if_found(applied_work::annotate(&env.writer, &owner, annotations).await)?;
     Ok(annotated.unwrap_or(record))
 }
 
-/// Advances the deletion of a work as far as possible.
-pub(crate) async fn run(env: &Env, work: Work, mut memory: Memory) -> Outcome {
+/// Decides for a further work whether the actor of its first removes its objects. One that goes
+/// alone leaves them to the work that the set writes in its place.
+fn left_to_first(env: &Env, work: &Work, memory: &mut Memory) -> Option<Progress> {
+    let (first, position) = work.place().filter(|_| is_follower(env, work))?;
+    let first = env.claims.work(first).filter(Work::has_finalizer)?;
+    let surplus = [REASON_PART_REMOVED, Cause::RolledBack.as_str()];
+    let order = work.removal.as_deref();
+    let is_beyond = position > first.header.as_ref().map_or(0, |it| it.count);
+    if is_beyond && !first.deleting && order.is_none_or(|it| surplus.contains(&it)) {
+        return None;
+    }
+    let timeout = order.map_or(UNORDERED_TIMEOUT, |_| SIBLING_TIMEOUT);
+    let since = memory.pruning.since.get_or_insert_with(Instant::now);
+    if first.deleting || since.elapsed() < timeout {
+        Some(Progress::waits(format!("work {}", first.name)))
+    } else {
+        (!is_beyond).then_some(Progress::Gone)
+    }
+}
+
+/// Advances the deletion of an application as far as possible.
+pub(super) async fn run(env: &Env, application: &Application, mut outcome: Outcome) -> Outcome {
+    let (work, memory) = (application.first(), &mut outcome.memory);
+    env.claims.settle(work, Vec::new());
+    outcome.result = ReconcileResult::Deleted;
     if !work.has_finalizer() {
         // Only other finalizers remain.
-        return Outcome::new(Some(work), memory, ReconcileResult::Deleted);
+        return outcome;
     }
-    let name = applied_work::name_of(&env.identity, &work.name);
-    let progress = match applied_work::get(&env.spoke, &name).await {
-        Ok(None) => Ok(Progress::Gone),
-        // A restored hub may repeat the deletion of an earlier work. Eviction decides instead.
-        Ok(Some(record)) if lineage::is_of_another(&record, &work) => Ok(Progress::Gone),
-        Ok(Some(record)) => Box::pin(remove_with_work(env, &record, &work)).await,
-        Err(error) => Err(error),
+    let left = left_to_first(env, work, memory);
+    let is_silent = left.is_some();
+    let progress = match left {
+        Some(progress) => Ok(progress),
+        None => Box::pin(remove_application(env, application, memory)).await,
     };
     let (what, error) = match progress {
         Ok(Progress::Gone) => {
-            memory.record = None;
+            memory.forget_records();
             memory.subscriptions.clear();
-            return match env.hub.remove_finalizer(&work).await {
-                Ok(()) => Outcome::new(None, memory, ReconcileResult::Deleted),
-                Err(error) => {
-                    Outcome::new(Some(work), memory, ReconcileResult::Failed).failed(&error, "hub")
+            for member in application
+                .members
+                .iter()
+                .rev()
+                .filter(|it| it.work.deleting)
+            {
+                if let Err(error) = env.hub.remove_finalizer(&member.work).await {
+                    return outcome.failed(&error, "hub");
                 }
-            };
+            }
+            outcome.work = None;
+            return outcome;
         }
         Ok(Progress::Waits { what, error }) => (what, error),
         Err(error) => (format!("the managed cluster: {error}"), Some(error)),
     };
-
-    let now = Timestamp::now();
-    let written = env
-        .hub
-        .patch_status(&work, |before| {
-            work_status::deleting(before, Some(&what), work.generation, now)
-        })
-        .await;
-    let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Pending);
-    outcome.requeue = RequeueReasons {
-        pending: true,
-        ..RequeueReasons::default()
-    };
-    outcome.error = Some(what);
+    (outcome.result, outcome.requeue.pending) = (ReconcileResult::Pending, true);
+    outcome.requeue.pods = !is_silent && work.hooks.is_some();
+    outcome.error = Some(what.clone());
     if let Some(error) = error {
         outcome = outcome.failed(&error, "spoke");
     }
-    match written {
-        Ok(work) => outcome.work = work,
-        Err(error) => outcome = outcome.failed(&error, "hub"),
+    if !is_silent {
+        let now = Timestamp::now();
+        let compose = |before: &_| work_status::deleting(before, Some(&what), work.generation, now);
+        outcome.written(env, 0, env.hub.patch_status(work, compose).await);
     }
     outcome
 }

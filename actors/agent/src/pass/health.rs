@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::work::ManifestResourceMeta;
 use muster_work::condition_rules::RulePlan;
+use muster_work::executor::{Rights, Verb};
 use muster_work::health::history::{Inherited, own_failure};
 use muster_work::health::pods::{CurrentPods, stuck_pod};
 use muster_work::health::{Health, claims};
@@ -14,6 +15,7 @@ use tracing::debug;
 use crate::cache::failures::{Past, Verdict};
 use crate::client::calls::ApiError;
 use crate::client::spoke::{Spoke, Target};
+use crate::env::Env;
 use crate::pass::evaluation::derive_conditions;
 
 /// The most pods that are read for one workload. A bad template shows in nearly all of them.
@@ -23,7 +25,8 @@ const MAX_PODS_SEARCHED: u32 = 500;
 
 /// Returns the conditions of the user's rules and of the health rules, or `None` if there are none.
 pub(crate) async fn conditions(
-    spoke: &Spoke,
+    env: &Env,
+    rights: &Rights,
     rules: &RulePlan,
     object: Value,
     generation: i64,
@@ -31,9 +34,21 @@ pub(crate) async fn conditions(
     if !rules.has_health() {
         return derive_conditions(rules.clone(), object, generation).await;
     }
-    let health = Box::pin(judge(spoke, &object, generation))
-        .await
-        .conditions(generation, Timestamp::now());
+    let pods = Target {
+        group: "",
+        version: "v1",
+        resource: "pods",
+        namespace: namespace_of(&object),
+        name: "",
+    };
+    let own = (!rights.is_agent()).then(|| Health::of(Gvk::of(&object), &object));
+    let health = match own.filter(|it| *it != Health::Succeeded) {
+        Some(own) if !env.may(rights, Verb::List, pods).await.unwrap_or(false) => {
+            own.noting("; the executor may not list pods to find out more")
+        }
+        _ => Box::pin(judge(&env.spoke, &object, generation)).await,
+    };
+    let health = health.conditions(generation, Timestamp::now());
     let derived = derive_conditions(rules.clone(), object, generation).await;
     Some(derived.into_iter().flatten().chain(health).collect())
 }

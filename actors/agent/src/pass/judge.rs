@@ -3,11 +3,11 @@
 
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_work::consent::Consent;
-use muster_work::executor::{Rights, Verb};
+use muster_work::executor::Verb;
+use muster_work::manifest::{Gvk, ParsedManifest};
 use muster_work::ownership::{ObjectId, Orphans, Owner};
-use muster_work::protection::{
-    Origin, Policy, is_container, is_namespace, is_storage, keep_annotation,
-};
+use muster_work::plan::gate::Limits;
+use muster_work::protection::{Origin, is_container, is_namespace, is_storage, keep_annotation};
 use muster_work::removal::{
     Cause, Contents, Facts, Findings, Occupant, Removal, Screening, screen,
 };
@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use crate::client::applied_work;
 use crate::client::calls::ApiError;
+use crate::client::spoke::Target;
 use crate::env::Env;
 use crate::pass::contents::{Fate, Found, Inspector, name_of, user_of_claim};
 use crate::pass::occupants::{Container, Remover, Tenant, occupant, tenants};
@@ -24,10 +25,51 @@ use crate::pass::occupants::{Container, Remover, Tenant, occupant, tenants};
 pub(crate) struct Terms<'a> {
     /// Without one, all objects stay.
     pub(crate) cause: Option<Cause>,
-    pub(crate) policy: Policy<'a>,
-    pub(crate) rights: &'a Rights,
+    pub(crate) limits: Limits<'a>,
     pub(crate) orphans: Option<&'a Orphans<'a>>,
     pub(crate) consent: Option<&'a Consent>,
+    /// The manifests that ask for their objects to be kept.
+    pub(crate) keeping: &'a [&'a ParsedManifest],
+}
+
+impl<'a> Terms<'a> {
+    pub(crate) const fn new(cause: Option<Cause>, limits: Limits<'a>) -> Self {
+        Self {
+            cause,
+            limits,
+            orphans: None,
+            consent: None,
+            keeping: &[],
+        }
+    }
+
+    fn kept_by(&self, id: ObjectId<'_>, live: &Value) -> Option<&'static str> {
+        let manifest = self.keeping.iter().find(|it| {
+            (it.gvk().group, it.gvk().kind, it.name()) == (id.group, Gvk::of(live).kind, id.name)
+                && ["", it.namespace()].contains(&id.namespace)
+        });
+        keep_annotation(&manifest?.object)
+    }
+}
+
+/// Decides about an object whose manifest stays: one that is created again, or a finished hook.
+pub(super) async fn judge_in_place(
+    env: &Env,
+    limits: Limits<'_>,
+    target: Target<'_>,
+    live: &Value,
+    owner: &Owner,
+    cause: Cause,
+) -> Result<Removal, ApiError> {
+    let holder = Holder {
+        owner: owner.clone(),
+        since: None,
+    };
+    let mut judge = Judge::new(env, Terms::new(Some(cause), limits), Remover::Nobody);
+    Ok(judge
+        .judge(&target.entry(live), live, &holder)
+        .await?
+        .removal)
 }
 
 /// The record that an object leaves. The default is none.
@@ -93,7 +135,8 @@ impl<'a> Judge<'a> {
             owner: &holder.owner,
             recorded_at: holder.since,
             is_orphaned: terms.orphans.is_some_and(|it| it.contains(id)),
-            policy: terms.policy,
+            kept_by: terms.kept_by(id, live),
+            policy: terms.limits.policy,
             consent: terms.consent,
         };
         let candidate = match screen(&facts) {
@@ -102,7 +145,7 @@ impl<'a> Judge<'a> {
                 return Ok(Verdict {
                     removal,
                     contents: Contents::default(),
-                    is_protected: terms.policy.protects(live),
+                    is_protected: terms.limits.policy.protects(live),
                 });
             }
         };
@@ -121,14 +164,16 @@ impl<'a> Judge<'a> {
         live: &Value,
         is_protected: bool,
     ) -> Result<Findings, ApiError> {
-        let (env, id, rights) = (self.env, ObjectId::from(resource), self.terms.rights);
+        let (env, id, rights) = (self.env, ObjectId::from(resource), self.terms.limits.rights);
         let mut findings = Findings {
             is_denied: !env.may(rights, Verb::Delete, resource.into()).await?,
             ..Findings::default()
         };
-        if let Remover::Record { record, may_wait } = self.remover {
-            let work = &record.spec.manifest_work_name;
-            findings.occupant = env.claims.wanting(work, rights, resource, live, may_wait);
+        if let Remover::Works {
+            works, may_wait, ..
+        } = self.remover
+        {
+            findings.occupant = env.claims.wanting(works, rights, resource, live, may_wait);
         }
         if findings.occupant.is_none() && is_container(id) {
             if self.tenants.is_none() {
@@ -172,7 +217,7 @@ impl<'a> Judge<'a> {
         let is_guarded = |object: &Value| {
             keep_annotation(object).is_some()
                 || Origin::marked(object) == Some(Origin::Adopted)
-                || !is_protected && self.terms.policy.protects(object)
+                || !is_protected && self.terms.limits.policy.protects(object)
         };
         let (resource, object) = found.all().find(|it| is_guarded(it.1))?;
         Some(Occupant {
@@ -199,7 +244,7 @@ impl<'a> Judge<'a> {
         let is_leaving = match self.remover {
             // A preview removes nothing. The works that stay are its tenants.
             Remover::Set { .. } => return Ok(None),
-            Remover::Record { may_wait, .. } => may_wait,
+            Remover::Works { may_wait, .. } => may_wait,
             Remover::Nobody => false,
         };
         Ok(of_work.map(|what| Occupant { what, is_leaving }))

@@ -91,7 +91,7 @@ pub(super) async fn hold(
     }
     if !changes.is_empty() {
         let owner = applied_work::owner(record);
-        *record = applied_work::annotate(&env.spoke, &owner, Value::Object(changes)).await?;
+        *record = applied_work::annotate(&env.writer, &owner, Value::Object(changes)).await?;
     }
     let grace = env.settings().eviction_grace;
     let longest = SignedDuration::try_from(grace).unwrap_or(SignedDuration::MAX);

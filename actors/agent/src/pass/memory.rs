@@ -6,12 +6,13 @@ use std::sync::Arc;
 use muster_work::apply::drift::{Drift, FIGHT_TIMEOUT, pause_after};
 use muster_work::apply::ledger::Ledger;
 use muster_work::apply::server_side::IgnoreFields;
+use muster_work::plan::wish::Last;
 use tokio::time::Instant;
 
+use crate::application::Application;
 use crate::cache::records::KnownRecord;
 use crate::client::hub_works::Refused;
 use crate::observe::Subscriptions;
-use crate::pass::apply::Last;
 use crate::plans::Plans;
 use crate::work::Work;
 
@@ -23,14 +24,14 @@ pub(crate) struct Memory {
     pub(crate) spec_digest: u64,
     /// By object.
     pub(crate) applied: HashMap<Box<str>, Last>,
-    /// The record after the last pass.
-    pub(crate) record: Option<KnownRecord>,
+    /// The [shape](Application::shape) of the application.
+    pub(crate) shape: u64,
+    /// For each of its works.
+    pub(crate) parts: Vec<PartMemory>,
     /// Compiled rules by ordinal; manifests without rules have none.
     pub(crate) plans: HashMap<usize, Plans>,
     /// Compiled fields to ignore by ordinal.
     pub(crate) ignore_fields: HashMap<usize, Arc<IgnoreFields>>,
-    /// Values that the hub rejected.
-    pub(crate) refused: Refused,
     /// The watched objects.
     pub(crate) subscriptions: Subscriptions,
     /// Nothing is watched, because the work is ready (`watch.stop_when_ready`).
@@ -41,8 +42,6 @@ pub(crate) struct Memory {
     pub(crate) reconciled_generation: Option<i64>,
     /// The record's ledger, with the changes of the running pass.
     pub(crate) ledger: Ledger,
-    /// The ledger as the record has it.
-    pub(crate) saved_ledger: Option<String>,
     /// The warnings of the last write by object. An empty text removes those in the status.
     pub(crate) warnings: HashMap<Box<str>, String>,
     /// Recently repaired drift by object.
@@ -52,6 +51,18 @@ pub(crate) struct Memory {
     pub(crate) is_waiting: bool,
     /// Since when the CRD of the record has been on its way back.
     pub(crate) unrecorded_since: Option<Instant>,
+}
+
+/// What is remembered of one work of an application.
+#[derive(Debug, Default)]
+pub(crate) struct PartMemory {
+    uid: Arc<str>,
+    /// Its record after the last pass.
+    pub(crate) record: Option<KnownRecord>,
+    /// The ledger as that has it.
+    pub(crate) ledger: Option<String>,
+    /// Values that the hub rejected.
+    pub(crate) refused: Refused,
 }
 
 /// What has become of the objects that left the work with this generation.
@@ -98,24 +109,35 @@ impl Repairs {
 }
 
 impl Memory {
-    /// Drops the parts that are stale for this state of the work.
-    pub(crate) fn for_work(mut self, work: &Work) -> Self {
+    /// Drops what is stale for this state of the application.
+    pub(crate) fn for_application(mut self, application: &Application) -> Self {
+        let (work, shape) = (application.first(), application.shape());
         let spec_digest = work.spec_digest();
         let has_diverged = self.spec_digest != spec_digest && work.generation <= self.generation;
-        self.spec_digest = spec_digest;
         if self.uid != work.uid || has_diverged {
-            return Self {
-                uid: Arc::clone(&work.uid),
-                generation: work.generation,
-                spec_digest,
-                ..Self::default()
-            };
+            self = Self::default();
         }
-        if self.generation != work.generation {
-            self.generation = work.generation;
+        (self.uid, self.spec_digest) = (Arc::clone(&work.uid), spec_digest);
+        let mut known = std::mem::take(&mut self.parts);
+        self.parts.reserve_exact(application.members.len());
+        for uid in application.members.iter().map(|it| &it.work.uid) {
+            let known = known
+                .iter_mut()
+                .find(|it| it.uid == *uid)
+                .map(std::mem::take);
+            let uid = Arc::clone(uid);
+            self.parts.push(PartMemory {
+                uid,
+                ..known.unwrap_or_default()
+            });
+        }
+        if (self.generation, self.shape) != (work.generation, shape) {
+            (self.generation, self.shape) = (work.generation, shape);
             self.plans.clear();
             self.ignore_fields.clear();
-            self.refused = Refused::default();
+            for part in &mut self.parts {
+                part.refused = Refused::default();
+            }
             self.resting = false;
             self.quiet_since = None;
             self.repairs.clear();
@@ -125,6 +147,18 @@ impl Memory {
         self.repairs
             .retain(|_, it| it.last.elapsed() < FIGHT_TIMEOUT);
         self
+    }
+
+    /// Returns the work's own record after the last pass.
+    pub(crate) fn record(&self) -> Option<&KnownRecord> {
+        self.parts.first()?.record.as_ref()
+    }
+
+    /// Makes the next pass read the records.
+    pub(crate) fn forget_records(&mut self) {
+        for part in &mut self.parts {
+            part.record = None;
+        }
     }
 
     /// Returns whether this generation of the work has had a complete pass.

@@ -1,28 +1,31 @@
 //! The jobs that a work runs on the workers: a full reconcile, or a report of observations.
+//!
+//! They read, ask a [plan](muster_work::plan) what to do, and hand its steps to the
+//! [gate](crate::gate).
 
-pub(crate) mod apply;
-mod apply_error;
 mod contents;
 pub(crate) mod deletion;
 pub(crate) mod evaluation;
 pub(crate) mod health;
+mod hooks;
 pub(crate) mod judge;
 mod lineage;
-pub(crate) mod manifest;
+mod live;
+mod manifest;
 pub(crate) mod memory;
+mod object;
+mod observation;
 pub(crate) mod occupants;
 pub(crate) mod outcome;
+mod part;
 mod peers;
-pub(crate) mod preview;
+mod preview;
 mod prune;
 pub(crate) mod reconcile;
 mod record;
-pub(crate) mod removal;
+mod removal;
 pub(crate) mod report;
-mod runs;
-mod scaling;
-mod sequence;
-mod server_side;
-pub(crate) mod state;
+mod state;
+mod steps;
+mod wish;
 pub(crate) mod work_status;
-mod write;

@@ -1,5 +1,6 @@
 //! Finds the works that need a Namespace or CRD that is about to be deleted.
 
+use muster_api::WorkName;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_work::inventory::Item;
 use muster_work::ownership::ObjectId;
@@ -60,9 +61,14 @@ pub(crate) struct Tenant {
 /// The work whose container is removed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Remover<'a> {
-    /// The work of this record. With `may_wait`, the works of its set count as leaving.
-    Record {
-        record: &'a AppliedManifestWork,
+    /// The works of an application. With `may_wait`, the other works of its set count as leaving.
+    Works {
+        works: &'a [WorkName],
+        /// The names of their records.
+        records: &'a [String],
+        set: Option<&'a str>,
+        /// The objects that they go on to want.
+        remaining: &'a [Item],
         may_wait: bool,
     },
     /// All works of a set, in a preview.
@@ -82,12 +88,12 @@ pub(crate) async fn tenants(env: &Env, remover: Remover<'_>) -> Result<Vec<Tenan
     let is_leaving = |name: &str, set: Option<&str>, is_evicting: bool| match remover {
         Remover::Set { label, .. } => (set != Some(label)).then_some(false),
         Remover::Nobody => Some(false),
-        Remover::Record { record, may_wait } => {
-            let is_sibling = set.is_some()
-                && set == applied_work::set_of(record)
-                && name != record.spec.manifest_work_name;
-            Some(may_wait && (is_sibling || is_evicting))
+        Remover::Works { works, .. } if works.iter().any(|it| **it == *name) && !is_evicting => {
+            None
         }
+        Remover::Works {
+            set: own, may_wait, ..
+        } => Some(may_wait && (set.is_some() && set == own || is_evicting)),
     };
     let (mut tenants, mut deleted) = (Vec::new(), Vec::new());
     for work in env.claims.works() {
@@ -102,10 +108,10 @@ pub(crate) async fn tenants(env: &Env, remover: Remover<'_>) -> Result<Vec<Tenan
             });
         }
     }
-    if let Remover::Record { record, .. } = remover {
-        deleted.extend(record.metadata.name.clone());
+    if let Remover::Works { records, .. } = remover {
+        deleted.extend_from_slice(records);
     }
-    let records = env.spoke.list(applied_work::target(""), Detail::Full);
+    let records = env.spoke.list(Target::record(""), Detail::Full);
     let records: Vec<AppliedManifestWork> = records.await?;
     for record in records {
         let (name, metadata) = (&record.spec.manifest_work_name, &record.metadata);
@@ -123,9 +129,14 @@ pub(crate) async fn tenants(env: &Env, remover: Remover<'_>) -> Result<Vec<Tenan
         }
     }
     tenants.sort_by(|a, b| (a.is_leaving, &a.name).cmp(&(b.is_leaving, &b.name)));
-    if let Remover::Set { remaining, .. } = remover {
+    if let Remover::Set { remaining, .. } | Remover::Works { remaining, .. } = remover {
         let own = Tenant {
-            name: "the set".to_owned(),
+            name: match remover {
+                Remover::Works {
+                    works: [first, ..], ..
+                } => format!("work {first}"),
+                _ => "the set".to_owned(),
+            },
             wanted: remaining.to_vec(),
             recorded: Vec::new(),
             is_leaving: false,

@@ -3,6 +3,7 @@
 use muster_informers::ObjectRead;
 
 use crate::client::calls::ApiError;
+use crate::env::Env;
 use crate::metrics::ReconcileResult;
 use crate::pass::memory::Memory;
 use crate::requeue::RequeueReasons;
@@ -42,9 +43,23 @@ impl Outcome {
 
     /// Adds a failed request to `side` (hub or spoke).
     pub(crate) fn failed(mut self, error: &ApiError, side: &str) -> Self {
+        self.fail(error, side);
+        self
+    }
+
+    fn fail(&mut self, error: &ApiError, side: &str) {
         self.result = ReconcileResult::Failed;
         self.requeue.retry(error);
         self.error.get_or_insert_with(|| format!("{side}: {error}"));
-        self
+    }
+
+    /// Adds the result of a write to the application's work at this position.
+    pub(crate) fn written(&mut self, env: &Env, at: usize, work: Result<Option<Work>, ApiError>) {
+        match work {
+            Ok(work) if at == 0 => self.work = work,
+            Ok(Some(work)) => env.claims.refresh(&work),
+            Ok(None) => {}
+            Err(error) => self.fail(&error, "hub"),
+        }
     }
 }

@@ -1,13 +1,16 @@
 //! The step of a pass that removes the objects that have left the spec.
 
+use std::collections::HashSet;
+
 use jiff::Timestamp;
 use muster_api::conditions as read;
 use muster_api::constants::{MANIFEST_PROGRESSING, WORK_APPLIED};
 use muster_api::work::{AppliedManifestResourceMeta, ManifestWorkStatus};
 use muster_work::apply::refusal::shorten;
 use muster_work::conditions::notes::{KEPT, PRUNING_DEFERRED};
+use muster_work::inventory::Inventory;
 use muster_work::ownership::{ObjectId, untracked};
-use muster_work::protection::holds_data;
+use muster_work::plan::departure::Standing;
 use muster_work::removal::Cause;
 use tokio::time::Instant;
 
@@ -19,9 +22,10 @@ use crate::object_key::key_of_id;
 use crate::pass::judge::Terms;
 use crate::pass::lineage::{self, Loss};
 use crate::pass::memory::Pruning;
+use crate::pass::occupants::Remover;
 use crate::pass::record::Record;
-use crate::pass::removal::{SIBLING_TIMEOUT, Sweep};
-use crate::pass::state::{Pass, Tracked};
+use crate::pass::removal::{Listing, SIBLING_TIMEOUT, Sweep};
+use crate::pass::state::{Object, Pass, Tally, Tracked};
 use crate::pass::work_status::{ManifestReport, ReadOutcome};
 
 fn is_healthy(report: &ManifestReport) -> bool {
@@ -48,118 +52,193 @@ pub(super) fn report(pruning: &Pruning, status: &mut ManifestWorkStatus, generat
     }
 }
 
-impl Pass<'_> {
-    /// Removes objects that left the spec and updates the record. Returns the record if its state
-    /// is known.
-    pub(super) async fn clean_up(
-        &mut self,
-        record: Record,
-        tracked: Vec<Tracked>,
-        reports: &[ManifestReport],
-    ) -> Result<Option<KnownRecord>, ApiError> {
-        // While one manifest cannot be resolved, it may be for any of the recorded objects.
-        let unresolved = tracked
-            .iter()
-            .any(|tracked| matches!(tracked, Tracked::Unresolved));
-        let mut resources: Vec<AppliedManifestResourceMeta> = tracked
-            .into_iter()
-            .filter_map(|tracked| match tracked {
-                Tracked::Object(meta) => Some(meta),
-                Tracked::Absent | Tracked::Unresolved => None,
-            })
-            .collect();
-        resources.sort();
-        if !unresolved {
-            self.memory
-                .ledger
-                .retain(self.objects.keys().map(|key| &**key));
-        }
-        let has_saved = self.save_ledger(&record.owner()).await?;
-        self.memory.pruning.deferred.clear();
-        let spoke = &self.env.spoke;
-        let mut record = match record {
-            Record::Known(known) if !has_saved && known.lists(&resources) => {
-                return Ok(Some(known));
-            }
-            Record::New(record) | Record::Read(record) if !has_saved => *record,
-            outdated => {
-                let read = applied_work::get(spoke, &outdated.owner().name).await?;
-                let Some(record) = read else {
-                    self.requeue.pending = true;
-                    return Ok(None);
-                };
-                record
-            }
-        };
-        let mut left = untracked(applied_work::recorded(&record), &resources);
-        // A work without Applied is new. After the hub was restored or replaced, its spec may still
-        // be catching up with the record.
-        let first_time = read::find(&self.before.conditions, WORK_APPLIED).is_none();
-        let held = lineage::hold(self.env, self.work, &mut record, &resources, &left);
-        let loss = Box::pin(held).await?;
-        if let Loss::Held(held) = &loss {
-            self.requeue.pending = true;
-            self.memory.pruning.deferred = shorten(held);
-            resources.append(&mut left);
-        } else if unresolved || first_time {
-            self.requeue.pending |= first_time && !unresolved && !left.is_empty();
-            resources.append(&mut left);
-        } else if self.extras.frozen_until.is_some() {
-            resources.append(&mut left);
-        } else if reports.iter().any(ManifestReport::is_waiting)
-            || self.extras.checks_health && !reports.iter().all(is_healthy)
-        {
-            resources.extend(self.defer(&mut left));
-        }
-        if !left.is_empty() {
-            let cause = if loss == Loss::Overdue {
-                Cause::Evicted
-            } else if self.work.is_rollback {
-                Cause::RolledBack
-            } else {
-                Cause::ManifestRemoved
-            };
-            let since = self.memory.pruning.since.get_or_insert_with(Instant::now);
-            let may_wait = since.elapsed() < SIBLING_TIMEOUT;
-            let terms = Terms {
-                cause: Some(cause),
-                policy: self.work.policy(),
-                rights: &self.memory.ledger.rights,
-                orphans: Some(&self.orphans),
-                consent: self.work.consent.as_deref(),
-            };
-            let sweep = Sweep::new(self.env, &record, terms, None, may_wait);
-            let removed = Box::pin(sweep.run(left)).await;
-            if let Some(error) = &removed.error {
-                self.requeue.retry(error);
-            }
-            self.requeue.pending |= !removed.pending.is_empty();
-            self.memory.pruning.kept.extend(removed.kept);
-            resources.extend(removed.pending);
-        }
-        let record = applied_work::record_resources(spoke, record, resources).await?;
-        Ok(Some(KnownRecord::new(&record, &self.work.labels)))
+/// Removes the objects that have left the application, and updates its records.
+pub(super) async fn clean_up(
+    pass: &mut Pass<'_>,
+    objects: &[Object],
+    inventories: &[Inventory],
+) -> Result<(), ApiError> {
+    // While one manifest cannot be resolved, it may be for any of the recorded objects.
+    let is_unresolved = objects
+        .iter()
+        .any(|it| matches!(it.tracked, Tracked::Unresolved));
+    forget_removed(pass, is_unresolved);
+    if pass.records.all.is_empty() {
+        return Ok(());
     }
-
-    /// Takes the objects out of `left` that the old pods may still need.
-    fn defer(
-        &mut self,
-        left: &mut Vec<AppliedManifestResourceMeta>,
-    ) -> Vec<AppliedManifestResourceMeta> {
-        // A rollback releases data at once. The next template would delete it.
-        let is_rollback = self.work.is_rollback;
+    pass.memory.forget_records();
+    pass.records.save_ledger(pass.env, pass.memory).await?;
+    pass.memory.pruning.deferred.clear();
+    // After the hub was restored or replaced, the spec of a new work may still be catching up.
+    let is_new = read::find(&pass.parts[0].before.conditions, WORK_APPLIED).is_none();
+    let reports = || objects.iter().map(|it| &it.report);
+    let standing = if is_unresolved || is_new || pass.limits.frozen_until.is_some() {
+        Standing::Held
+    } else if reports().any(ManifestReport::is_waiting)
+        || pass.observer.checks_health && !reports().all(is_healthy)
+    {
+        Standing::Unsettled
+    } else {
+        Standing::Settled
+    };
+    let is_rollback = pass.parts[0].work.is_rollback;
+    let mut cause = if is_rollback {
+        Cause::RolledBack
+    } else {
+        Cause::ManifestRemoved
+    };
+    let (mut positions, mut listings, mut deferred) = (Vec::new(), Vec::new(), Vec::new());
+    for (at, record) in std::mem::take(&mut pass.records.all)
+        .into_iter()
+        .enumerate()
+    {
+        let Some(mut listing) = list(pass, at, record, objects).await? else {
+            continue;
+        };
+        let Listing {
+            record,
+            staying,
+            leaving,
+        } = &mut listing;
+        let loss = Box::pin(lineage::hold(
+            pass.env,
+            pass.parts[at].work,
+            record,
+            staying,
+            leaving,
+        ));
+        match loss.await? {
+            Loss::None => {}
+            Loss::Overdue => cause = Cause::Evicted,
+            Loss::Held(held) => {
+                (pass.tally.requeue.pending, pass.memory.pruning.deferred) = (true, shorten(&held));
+                staying.append(leaving);
+            }
+        }
+        pass.tally.requeue.pending |= is_new && !is_unresolved && !leaving.is_empty();
         let waits = |it: &mut AppliedManifestResourceMeta| {
             let id = ObjectId::from(&*it);
             // One that still has its manifest is only missing, as a finished Job may be.
-            !(is_rollback && holds_data(id) || self.objects.contains_key(&*key_of_id(id)))
+            let is_missing =
+                standing != Standing::Held && pass.tally.objects.contains_key(&*key_of_id(id));
+            !is_missing && !standing.removes(id, is_rollback)
         };
-        let deferred: Vec<_> = left.extract_if(.., waits).collect();
-        if !deferred.is_empty() {
-            self.wait();
-            let names = deferred.iter().map(|it| Target::from(it).to_string());
-            let names = shorten(&names.collect::<Vec<_>>().join(", "));
-            self.memory.pruning.deferred = format!("removed once the work is healthy: {names}");
+        for object in leaving.extract_if(.., waits) {
+            deferred.extend(
+                (standing == Standing::Unsettled).then(|| Target::from(&object).to_string()),
+            );
+            staying.push(object);
         }
-        deferred
+        positions.push(at);
+        listings.push(listing);
     }
+    if !deferred.is_empty() {
+        pass.wait();
+        let names = shorten(&deferred.join(", "));
+        pass.memory.pruning.deferred = format!("removed once the work is healthy: {names}");
+    }
+    if listings.iter().any(|it| !it.leaving.is_empty()) {
+        Box::pin(sweep(pass, cause, &mut listings, inventories)).await;
+    }
+    for (at, listing) in positions.into_iter().zip(listings) {
+        let record = listing.store(pass.env).await?;
+        pass.memory.parts[at].record = Some(KnownRecord::new(&record, &pass.parts[at].work.labels));
+    }
+    Ok(())
+}
+
+/// Drops what is remembered of manifests that have left.
+fn forget_removed(pass: &mut Pass<'_>, is_unresolved: bool) {
+    let (
+        Tally {
+            objects, stopped, ..
+        },
+        memory,
+    ) = (&pass.tally, &mut *pass.memory);
+    memory
+        .warnings
+        .retain(|object, _| objects.contains_key(object));
+    memory
+        .applied
+        .retain(|object, _| objects.contains_key(object));
+    if stopped.is_none() {
+        memory
+            .subscriptions
+            .retain(|object| objects.contains_key(object));
+    }
+    if !is_unresolved {
+        memory.ledger.retain(objects.keys().map(|key| &**key));
+    }
+}
+
+/// Compares the record of a part with the application's objects, unless it is known to be current.
+async fn list(
+    pass: &mut Pass<'_>,
+    at: usize,
+    record: Record,
+    objects: &[Object],
+) -> Result<Option<Listing>, ApiError> {
+    let existing = objects.iter().filter_map(|it| match &it.tracked {
+        Tracked::Object(object, holders) => Some((object, holders.contains(&at))),
+        Tracked::Absent | Tracked::Unresolved => None,
+    });
+    let existing: Vec<_> = existing.collect();
+    let mut staying: Vec<_> = existing
+        .iter()
+        .filter(|it| it.1)
+        .map(|it| it.0.clone())
+        .collect();
+    staying.sort();
+    let record = match record {
+        Record::New(record) | Record::Read(record) => Some(*record),
+        Record::Known(known) if known.lists(&staying) => {
+            pass.memory.parts[at].record = Some(known);
+            return Ok(None);
+        }
+        Record::Known(known) => applied_work::get(&pass.env.spoke, &known.owner.name).await?,
+    };
+    pass.tally.requeue.pending |= record.is_none();
+    Ok(record.map(|record| {
+        let elsewhere: HashSet<_> = existing.iter().map(|it| ObjectId::from(it.0)).collect();
+        let mut leaving = untracked(applied_work::recorded(&record), &staying);
+        leaving.retain(|it| !elsewhere.contains(&it.into()));
+        Listing {
+            record,
+            staying,
+            leaving,
+        }
+    }))
+}
+
+async fn sweep(
+    pass: &mut Pass<'_>,
+    cause: Cause,
+    listings: &mut [Listing],
+    inventories: &[Inventory],
+) {
+    let first = &pass.parts[0];
+    let since = pass.memory.pruning.since.get_or_insert_with(Instant::now);
+    let works: Vec<_> = pass.parts.iter().map(|it| it.work.name.clone()).collect();
+    let remaining: Vec<_> = inventories
+        .iter()
+        .flat_map(|it| it.items().to_vec())
+        .collect();
+    let remover = Remover::Works {
+        works: &works,
+        records: &pass.records.names,
+        set: first.work.set(),
+        remaining: &remaining,
+        may_wait: since.elapsed() < SIBLING_TIMEOUT,
+    };
+    let terms = Terms {
+        orphans: Some(&first.orphans),
+        consent: first.work.consent.as_deref(),
+        ..Terms::new(Some(cause), pass.limits)
+    };
+    let swept = Sweep::run(pass.env, terms, remover, None, listings).await;
+    if let Some(error) = &swept.error {
+        pass.tally.requeue.retry(error);
+    }
+    pass.tally.requeue.pending |= listings.iter().any(|it| !it.leaving.is_empty());
+    pass.memory.pruning.kept.extend(swept.kept);
 }

@@ -1,55 +1,46 @@
-//! One pass over a work: apply, clean up, report.
+//! One pass over an application: apply, clean up, report.
 //!
 //! ```text
-//! finalizer ─► record ─► each manifest, in kind order ─► what left the spec ─► status
-//!                          GET, write if needed,          removed, record       one patch,
-//!                          feedback                       updated               if changed
+//! finalizers ─► records ─► release ─► each manifest in turn ─► what has left ─► statuses
+//!                                     read, plan, write,        removed, records   one patch each,
+//!                                     feedback                  updated            if changed
 //! ```
 //!
 //! Upstream does this in three controllers at two paces. Here one pass does all of it, so that
 //! every poll repairs drift, one GET of an object serves both its manifest and its feedback, and
 //! the status has one writer. Polls are skipped while the objects stay as a pass has left them.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::collections::HashSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions as read;
-use muster_api::constants::{WORK_APPLIED, WORK_AVAILABLE, WORK_COMPLETE, WORK_PROGRESSING};
-use muster_api::work::{
-    AppliedManifestWork, ManifestResourceMeta, ManifestWorkSpec, ManifestWorkStatus,
-};
-use muster_cloudevents::work::MAX_CONTENT_BYTES;
-use muster_work::apply::hooks::Stage;
+use muster_api::constants::{WORK_APPLIED, WORK_AVAILABLE, WORK_PROGRESSING};
+use muster_api::work::{AppliedManifestWork, ManifestResourceMeta, ManifestWorkStatus};
+use muster_informers::{ObjectRead, SubscriptionClient};
+use muster_work::conditions::notes::ASSEMBLED;
 use muster_work::dry_run::DryRun;
-use muster_work::executor::{Executor, Rights};
-use muster_work::feedback::FeedbackLimits;
-use muster_work::inventory::Inventory;
-use muster_work::manifest::{ManifestError, ManifestObjects, ParsedManifest};
-use muster_work::manifest_config::ManifestConfigs;
-use muster_work::ownership::Orphans;
+use muster_work::executor::Rights;
+use muster_work::plan::gate::Limits;
 use tokio::time::Instant;
 
-use crate::AgentSettings;
+use crate::application::{Application, is_follower};
+use crate::apply_error::ApplyError;
 use crate::client::applied_work;
-use crate::client::calls::ApiError;
 use crate::env::Env;
 use crate::metrics::ReconcileResult;
 use crate::object_key::key_of;
-use crate::pass::apply_error::ApplyError;
 use crate::pass::deletion::{self, Progress};
-use crate::pass::manifest::Object;
 use crate::pass::memory::Memory;
+use crate::pass::observation::Observer;
 use crate::pass::outcome::Outcome;
-use crate::pass::prune;
-use crate::pass::record::Record;
-use crate::pass::state::{Extras, KnownManifests, Pass, Tracked, completes};
+use crate::pass::part::{Decoded, Manifests, Part};
+use crate::pass::record::{Record, Records};
+use crate::pass::state::{Pass, Tally};
 use crate::pass::work_status::{self, ManifestReport};
+use crate::pass::{hooks, manifest, preview, prune};
 use crate::requeue::RequeueReasons;
 use crate::work::Work;
-use muster_informers::{ObjectRead, SubscriptionClient};
 
 /// How long the CRD of records may take to go and come back before works report a failure.
 const DEFINITION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -71,284 +62,292 @@ pub(crate) async fn reconcile(
     informers: &SubscriptionClient,
     purpose: Purpose,
 ) -> Outcome {
-    let mut memory = memory.for_work(&work);
-    if work.deleting {
-        env.claims.settle(&work, Vec::new());
-        return deletion::run(env, work, memory).await;
+    if !work.deleting && is_follower(env, &work) {
+        return Outcome::new(Some(work), Memory::default(), ReconcileResult::Ok);
     }
-    let work = if work.has_finalizer() {
-        work
-    } else {
-        match env.hub.add_finalizer(&work).await {
-            Ok(work) => work,
-            Err(error) if error.is_not_found() => {
-                return Outcome::new(None, memory, ReconcileResult::Ok);
-            }
-            Err(error) => {
-                return Outcome::new(Some(work), memory, ReconcileResult::Failed)
-                    .failed(&error, "hub");
-            }
-        }
-    };
-    match work.admitted_spec() {
-        Ok(spec) => {
-            let dry_run = DryRun::of(&spec);
-            let spec = dry_run.as_ref().map_or(&spec, |it| &it.spec);
-            apply_and_report(
-                env,
-                work,
-                spec,
-                dry_run.as_ref(),
-                memory,
-                informers,
-                purpose,
-            )
-            .await
-        }
-        Err(error) => {
-            memory.subscriptions.clear();
-            // The claim stays unsettled: a rejected spec may want any object.
-            reject(env, work, memory, &error.to_string()).await
-        }
-    }
-}
-
-/// Reports why the spec is rejected. Only a new spec helps, so there is no retry of its own.
-async fn reject(env: &Env, work: Work, memory: Memory, error: &str) -> Outcome {
-    let now = Timestamp::now();
-    let compose = |before: &_| work_status::rejected(before, error, work.generation, now);
-    let written = env.hub.patch_status(&work, compose).await;
-    let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Failed);
-    outcome.error = Some(error.to_owned());
-    report(outcome, written)
-}
-
-/// Adds the result of the status patch to the outcome.
-fn report(mut outcome: Outcome, written: Result<Option<Work>, ApiError>) -> Outcome {
-    match written {
-        Ok(work) => {
-            outcome.work = work;
-            outcome
-        }
-        Err(error) => outcome.failed(&error, "hub"),
-    }
-}
-
-/// Returns the settings for a work. One from a `manifest` event always reports raw JSON, because
-/// its source wants the object's full status.
-fn settings_for(work: &Work, settings: Arc<AgentSettings>) -> Arc<AgentSettings> {
-    if !work.is_single_manifest {
-        return settings;
-    }
-    let feedback = FeedbackLimits {
-        raw_json: true,
-        max_json_raw_bytes: settings.feedback.max_json_raw_bytes.max(MAX_CONTENT_BYTES),
-    };
-    Arc::new(AgentSettings {
-        feedback,
-        ..(*settings).clone()
-    })
-}
-
-/// The options of a work. Those from a `manifest` event name no object, since there is only one.
-fn configs_for<'a>(work: &Work, spec: &'a ManifestWorkSpec) -> ManifestConfigs<'a> {
-    // Anyone can set the annotation, so do not rely on it alone.
-    if work.is_single_manifest && spec.workload.manifests.len() == 1 {
-        ManifestConfigs::for_any_object(&spec.manifest_configs)
-    } else {
-        ManifestConfigs::new(&spec.manifest_configs)
-    }
-}
-
-/// Applies the work and reports.
-async fn apply_and_report(
-    env: &Env,
-    work: Work,
-    spec: &ManifestWorkSpec,
-    dry_run: Option<&DryRun>,
-    mut memory: Memory,
-    informers: &SubscriptionClient,
-    purpose: Purpose,
-) -> Outcome {
-    let manifests = spec.workload.manifests.iter().enumerate();
-    let parsed: Vec<_> = manifests
-        .map(|(ordinal, manifest)| ParsedManifest::parse(ordinal, manifest.as_json()))
-        .collect();
-    let objects = Inventory::of(parsed.iter().flatten());
-    let (before, mut requeue) = (work.status(), RequeueReasons::default());
-    let (is_unreported, known) = (before.conditions.is_empty(), memory.record.as_ref());
-    let record = Record::ensure(env, &work, is_unreported, objects, known, &mut requeue).await;
-    match &record {
-        Ok(record) => {
-            record.load_ledger(&mut memory);
-            memory.unrecorded_since = None;
-            if let Record::Read(record) = record
-                && record.metadata.deletion_timestamp.is_some()
-            {
-                return Box::pin(release_and_begin_again(env, work, memory, record)).await;
-            }
-        }
-        Err(error) if Box::pin(definition_returns(env, error, &mut memory)).await => {
-            return await_definition(work, memory, error);
-        }
-        Err(_) => {}
-    }
-    memory.ledger.rights = Rights::of(spec.executor.as_ref());
-    let mut pass = Pass {
-        env,
-        work: &work,
-        before: &before,
-        settings: settings_for(&work, env.settings()),
+    let mut application = Application::of(env, work);
+    let memory = memory.for_application(&application);
+    let mut outcome = Outcome::new(
+        Some(application.first().clone()),
         memory,
-        requeue,
-        complete: is_complete(spec, &before.conditions, work.generation),
-        executor: spec.executor.as_ref().map(Executor::from_spec),
-        expects_new_objects: matches!(record, Ok(Record::New(_))),
-        lost: None,
-        gave_up: false,
-        objects: HashMap::new(),
-        named: ManifestObjects::default(),
-        reads: Vec::new(),
-        informers: Some(informers),
-        compiled: HashMap::new(),
-        ignore_fields: HashMap::new(),
-        configs: configs_for(&work, spec),
-        extras: Extras::of(&work, spec, dry_run.map(|it| &*it.unchanged)),
-        orphans: Orphans::new(spec.delete_option.as_ref()),
-        known: KnownManifests::of(&before.resource_status.manifests),
-        stage: Stage::Main,
-        blocker: None,
-        defined_types: None,
-        has_saved_ledger: false,
-    };
-    let (mut reports, tracked) = pass.manifests(parsed, record.as_ref()).await;
-    env.claims.settle(&work, unsettled(&reports));
-    if let Some(dry_run) = dry_run {
-        Box::pin(pass.try_removals(&dry_run.removals, &mut reports)).await;
+        ReconcileResult::Ok,
+    );
+    if application.first().deleting {
+        return Box::pin(deletion::run(env, &application, outcome)).await;
     }
-    let mut error = None;
-    if let Ok(record) = record {
-        let left = pass.clean_up(record, tracked, &reports).await;
-        pass.memory.record = left.unwrap_or_else(|failed| {
-            pass.requeue.retry(&failed);
-            error = Some(format!("failed to record the applied objects: {failed}"));
-            None
-        });
+    for (at, member) in application.members.iter_mut().enumerate() {
+        if !member.is_surplus && !member.work.has_finalizer() {
+            match env.hub.add_finalizer(&member.work).await {
+                Ok(work) => member.work = work,
+                Err(error) if error.is_not_found() && at == 0 => {
+                    outcome.work = None;
+                    return outcome;
+                }
+                Err(error) => return outcome.failed(&error, "hub"),
+            }
+            outcome.written(env, at, Ok(Some(member.work.clone())));
+        }
     }
-    let (mut memory, requeue, reads) = (pass.memory, pass.requeue, pass.reads);
-    memory.reconciled_generation = Some(work.generation);
-
-    let mut tried = reports.iter().filter(|report| !report.is_waiting());
-    let failed = tried.find_map(|report| report.applied.as_ref().err());
-    let error = error.or_else(|| failed.map(ToString::to_string));
-    let result = result_of(error.is_some(), requeue);
-    let is_routine =
-        result == ReconcileResult::Ok && read::is_true(&before.conditions, WORK_APPLIED);
-    let written = if purpose == Purpose::Repair && is_routine {
-        Ok(Some(work.clone()))
-    } else {
-        let (now, generation) = (Timestamp::now(), work.generation);
-        let compose = |before: &_| {
-            let mut status = work_status::compose(before, &reports, generation, now);
-            prune::report(&memory.pruning, &mut status, generation);
-            work.report_extensions(&mut status, now);
+    let (first, now) = (application.first(), Timestamp::now());
+    if !application.is_complete {
+        let compose = |before: &ManifestWorkStatus| {
+            let mut status = before.clone();
+            let message = "Waiting for all parts of this revision";
+            ASSEMBLED.set(&mut status.conditions, message, first.generation, now);
             status
         };
-        let refused = &mut memory.refused;
-        env.hub
-            .patch_feedback(&work, &before, refused, compose)
-            .await
-    };
-    let mut outcome = Outcome::new(Some(work), memory, result);
-    outcome.requeue = requeue;
-    outcome.error = error;
-    outcome.has_executor = spec.executor.is_some();
-    let reads = Some(reads).filter(|reads| reads.len() == reports.len());
-    settle(env, report(outcome, written), &before, reads)
-}
-
-/// Decides whether a work goes on watching and polling. `reads` is set if all objects were read.
-fn settle(
-    env: &Env,
-    mut outcome: Outcome,
-    before: &ManifestWorkStatus,
-    reads: Option<Vec<ObjectRead>>,
-) -> Outcome {
-    let settings = env.settings();
-    if settings.stop_when_ready {
-        release_watches_when_ready(&mut outcome, before, settings.poll_interval);
-    } else {
-        outcome.again |= std::mem::take(&mut outcome.memory.resting);
+        outcome.written(env, 0, env.hub.patch_status(first, compose).await);
+        return outcome;
     }
-    outcome.settled_at = reads.filter(|_| !needs_polls(&outcome, &settings));
-    outcome
-}
-
-fn result_of(has_failed: bool, requeue: RequeueReasons) -> ReconcileResult {
-    // A workload that is not ready is none of the agent's doing.
-    let own = RequeueReasons {
-        pods: false,
-        ..requeue
-    };
-    match (has_failed, own == RequeueReasons::default()) {
-        (true, _) => ReconcileResult::Failed,
-        (false, true) => ReconcileResult::Ok,
-        (false, false) => ReconcileResult::Pending,
+    match Decoded::all(&application) {
+        Ok(mut decoded) => {
+            let dry_run = DryRun::of(&decoded[0].spec).filter(|_| !application.is_assembled());
+            if let Some(dry_run) = &dry_run {
+                decoded[0].spec.clone_from(&dry_run.spec);
+            }
+            let parts = Part::all(&application, &decoded);
+            let job = Job {
+                env,
+                application: &application,
+                parts: &parts,
+                purpose,
+            };
+            Box::pin(job.run(dry_run.as_ref(), informers, outcome)).await
+        }
+        // Only a new spec helps. The claim stays unsettled: a rejected spec may want any object.
+        Err((at, error)) => {
+            let (work, error) = (&application.members[at].work, error.to_string());
+            let compose = |before: &_| work_status::rejected(before, &error, work.generation, now);
+            let written = env.hub.patch_status(work, compose).await;
+            outcome.memory.subscriptions.clear();
+            (outcome.result, outcome.error) = (ReconcileResult::Failed, Some(error));
+            outcome.written(env, at, written);
+            outcome
+        }
     }
 }
 
-/// Returns whether this generation of a work is applied and has completed, and still has a rule
-/// that can complete it.
-fn is_complete(spec: &ManifestWorkSpec, conditions: &[Condition], generation: i64) -> bool {
-    let mut configs = spec.manifest_configs.iter();
-    read::is_true_for(conditions, WORK_COMPLETE, generation)
-        && read::is_true_for(conditions, WORK_APPLIED, generation)
-        && configs.any(|config| completes(&config.condition_rules))
+/// The pass over an application that has arrived whole.
+#[derive(Clone, Copy)]
+struct Job<'a> {
+    env: &'a Env,
+    application: &'a Application,
+    parts: &'a [Part<'a>],
+    purpose: Purpose,
 }
 
-/// Returns whether a work depends on more than its objects and its record.
-fn needs_polls(outcome: &Outcome, settings: &AgentSettings) -> bool {
-    let subscriptions = &outcome.memory.subscriptions;
-    outcome.result != ReconcileResult::Ok
-        // Authorizers other than RBAC change without an event.
-        || outcome.has_executor
-        // The end of a fight is no event.
-        || outcome.memory.repairs.values().any(|it| it.fight().is_some())
-        || subscriptions.is_lagging()
-        || settings.stop_when_ready && !subscriptions.is_empty()
+impl Job<'_> {
+    async fn run(
+        self,
+        dry_run: Option<&DryRun>,
+        informers: &SubscriptionClient,
+        mut outcome: Outcome,
+    ) -> Outcome {
+        let Self { env, parts, .. } = self;
+        let (first, is_assembled) = (&parts[0], self.application.is_assembled());
+        let (manifests, memory) = (Manifests::of(parts, is_assembled), &mut outcome.memory);
+        let mut tally = Tally::default();
+        let records = Records::ensure(
+            env,
+            parts,
+            &manifests.inventories,
+            memory,
+            &mut tally.requeue,
+        );
+        let records = match records.await {
+            Ok(records) => {
+                memory.unrecorded_since = None;
+                let mut read = records.all.iter().filter_map(Record::read);
+                if let Some(record) = read.find(|it| it.metadata.deletion_timestamp.is_some()) {
+                    return Box::pin(release_and_begin_again(env, record, outcome)).await;
+                }
+                records
+            }
+            Err(error) if Box::pin(definition_returns(env, &error, memory)).await => {
+                (outcome.result, outcome.error) =
+                    (ReconcileResult::Pending, Some(error.to_string()));
+                outcome.requeue.types = true;
+                return outcome;
+            }
+            Err(error) => {
+                tally.stopped = Some(error.to_string());
+                tally.failed(&error.into_request());
+                Records::default()
+            }
+        };
+        let rights = Rights::of(first.spec.executor.as_ref());
+        memory.ledger.rights = rights.clone();
+        let mut ends = parts.iter().filter_map(|it| it.work.frozen_until);
+        let limits = Limits {
+            frozen_until: ends.find(|end| *end > Timestamp::now()),
+            is_dry_run: dry_run.is_some(),
+            ..Limits::new(&rights, first.work.policy())
+        };
+        let observer = Observer::new(env, parts, Some(informers));
+        let mut pass = Pass {
+            env,
+            parts,
+            limits,
+            dry_run,
+            records,
+            memory,
+            observer,
+            tally,
+        };
+        if let Err(error) = Box::pin(hooks::begin_release(&mut pass, &manifests)).await {
+            pass.tally.failed(&error);
+            pass.tally.stopped = Some(error.to_string());
+        }
+        let Manifests {
+            parsed,
+            places,
+            inventories,
+        } = manifests;
+        let objects = manifest::apply_all(&mut pass, parsed, &places, is_assembled).await;
+        let unsettled = unsettled(objects.iter().map(|it| &it.report));
+        for part in parts {
+            env.claims.settle(part.work, unsettled.clone());
+        }
+        if let Err(error) = Box::pin(prune::clean_up(&mut pass, &objects, &inventories)).await {
+            pass.tally.requeue.retry(&error);
+            outcome.error = Some(format!("failed to record the applied objects: {error}"));
+        }
+        let mut reports: Vec<Vec<ManifestReport>> = parts.iter().map(|_| Vec::new()).collect();
+        let stubs = places
+            .iter()
+            .filter(|it| is_assembled && it.is_stub)
+            .count();
+        let is_read = pass.tally.reads.len() + stubs == objects.len();
+        for object in objects {
+            reports[object.part].push(object.report);
+        }
+        if let Some(dry_run) = dry_run {
+            Box::pin(preview::try_removals(
+                &mut pass,
+                &dry_run.removals,
+                &mut reports[0],
+            ))
+            .await;
+        }
+        let Tally { requeue, reads, .. } = pass.tally;
+        outcome.memory.reconciled_generation = Some(first.work.generation);
+        outcome.requeue = requeue;
+        outcome.has_executor = !rights.is_agent();
+        self.report(&reports, &mut outcome).await;
+        let reads = is_read.then(|| reads.into_values().collect());
+        self.settle(outcome, reads)
+    }
+
+    /// Writes the status of each part.
+    async fn report(self, reports: &[Vec<ManifestReport>], outcome: &mut Outcome) {
+        let mut tried = reports.iter().flatten().filter(|it| !it.is_waiting());
+        let failed = tried.find_map(|report| report.applied.as_ref().err());
+        outcome.error = outcome.error.take().or(failed.map(ToString::to_string));
+        // A workload that is not ready is none of the agent's doing.
+        let own = RequeueReasons {
+            pods: false,
+            ..outcome.requeue
+        };
+        outcome.result = match (&outcome.error, own == RequeueReasons::default()) {
+            (Some(_), _) => ReconcileResult::Failed,
+            (None, true) => ReconcileResult::Ok,
+            (None, false) => ReconcileResult::Pending,
+        };
+        let is_routine = self.purpose == Purpose::Repair && outcome.result == ReconcileResult::Ok;
+        let note = match self
+            .application
+            .members
+            .iter()
+            .filter(|it| !it.is_surplus)
+            .count()
+        {
+            _ if !self.application.is_assembled() => String::new(),
+            count => format!("Works of this application: {count}"),
+        };
+        for (at, part) in self.parts.iter().enumerate() {
+            if self.application.members[at].is_surplus
+                || is_routine && read::is_true(&part.before.conditions, WORK_APPLIED)
+            {
+                continue;
+            }
+            let Memory { parts, pruning, .. } = &mut outcome.memory;
+            let (now, generation) = (Timestamp::now(), part.work.generation);
+            let compose = |before: &_| {
+                let mut status = work_status::compose(before, &reports[at], generation, now);
+                if at == 0 {
+                    prune::report(pruning, &mut status, generation);
+                    ASSEMBLED.set(&mut status.conditions, &note, generation, now);
+                }
+                part.work.report_extensions(&mut status, now);
+                status
+            };
+            let (hub, refused) = (&self.env.hub, &mut parts[at].refused);
+            let written = hub
+                .patch_feedback(part.work, part.before, refused, compose)
+                .await;
+            outcome.written(self.env, at, written);
+        }
+    }
+
+    /// Decides whether a work goes on watching and polling. `reads` is set if all objects were read.
+    fn settle(self, mut outcome: Outcome, reads: Option<Vec<ObjectRead>>) -> Outcome {
+        let settings = self.env.settings();
+        if settings.stop_when_ready {
+            self.release_watches_when_ready(&mut outcome, settings.poll_interval);
+        } else {
+            outcome.again |= std::mem::take(&mut outcome.memory.resting);
+        }
+        let subscriptions = &outcome.memory.subscriptions;
+        let needs_polls = outcome.result != ReconcileResult::Ok
+            // Authorizers other than RBAC change without an event.
+            || outcome.has_executor
+            // The end of a fight is no event.
+            || outcome.memory.repairs.values().any(|it| it.fight().is_some())
+            || subscriptions.is_lagging()
+            || settings.stop_when_ready && !subscriptions.is_empty();
+        outcome.settled_at = reads.filter(|_| !needs_polls);
+        outcome
+    }
+
+    /// Releases the watches of an application that has been ready and unchanged for `quiet`, and
+    /// restores them when that ends.
+    fn release_watches_when_ready(self, outcome: &mut Outcome, quiet: Duration) {
+        let (mut ready, mut is_unchanged) = (true, true);
+        for (at, part) in self.parts.iter().enumerate() {
+            let written = match at {
+                0 => outcome.work.clone(),
+                _ => self.env.claims.work(&part.work.name),
+            };
+            if let Some(work) = written.filter(|_| !self.application.members[at].is_surplus) {
+                let status = work.status();
+                ready &= read::is_true_for(&status.conditions, WORK_AVAILABLE, work.generation)
+                    && !read::is_true(&status.conditions, WORK_PROGRESSING);
+                is_unchanged &= status.resource_status == part.before.resource_status;
+            }
+        }
+        let memory = &mut outcome.memory;
+        if !ready || !is_unchanged {
+            memory.quiet_since = None;
+        }
+        let since = *memory.quiet_since.get_or_insert_with(Instant::now);
+        let rested = std::mem::replace(&mut memory.resting, ready && since.elapsed() >= quiet);
+        if memory.resting {
+            memory.subscriptions.clear();
+        } else {
+            outcome.again |= rested;
+        }
+    }
 }
 
 /// The objects that could not be applied, by any of the manifests.
-fn unsettled(reports: &[ManifestReport]) -> Vec<ManifestResourceMeta> {
-    let (applied, failed): (Vec<_>, Vec<_>) =
-        reports.iter().partition(|report| report.applied.is_ok());
+fn unsettled<'a>(reports: impl Iterator<Item = &'a ManifestReport>) -> Vec<ManifestResourceMeta> {
+    let (applied, failed): (Vec<_>, Vec<_>) = reports.partition(|report| report.applied.is_ok());
     let applied: HashSet<String> = applied.iter().map(|report| key_of(&report.meta)).collect();
+    let failed = failed.into_iter().map(|report| &report.meta);
     failed
-        .into_iter()
-        .map(|report| &report.meta)
         .filter(|meta| !applied.contains(&key_of(meta)))
         .cloned()
         .collect()
-}
-
-/// Releases the watches of a work that has been ready and unchanged for `quiet`, and restores them
-/// when that ends.
-fn release_watches_when_ready(outcome: &mut Outcome, before: &ManifestWorkStatus, quiet: Duration) {
-    let Some(work) = &outcome.work else { return };
-    let status = work.status();
-    let ready = read::is_true_for(&status.conditions, WORK_AVAILABLE, work.generation)
-        && !read::is_true(&status.conditions, WORK_PROGRESSING);
-    let memory = &mut outcome.memory;
-    if !ready || status.resource_status != before.resource_status {
-        memory.quiet_since = None;
-    }
-    let since = *memory.quiet_since.get_or_insert_with(Instant::now);
-    let rested = std::mem::replace(&mut memory.resting, ready && since.elapsed() >= quiet);
-    if memory.resting {
-        memory.subscriptions.clear();
-    } else {
-        outcome.again |= rested;
-    }
 }
 
 /// Creates the CRD of records if `error` says that it is gone. Returns whether the status should wait
@@ -358,7 +357,7 @@ async fn definition_returns(env: &Env, error: &ApplyError, memory: &mut Memory) 
         return false;
     };
     let returns = error.to_string().contains("definition is terminating")
-        || error.is_missing_route() && applied_work::restore_definition(&env.spoke).await;
+        || error.is_missing_route() && applied_work::restore_definition(&env.writer).await;
     returns
         && memory
             .unrecorded_since
@@ -367,25 +366,17 @@ async fn definition_returns(env: &Env, error: &ApplyError, memory: &mut Memory) 
             < DEFINITION_TIMEOUT
 }
 
-fn await_definition(work: Work, memory: Memory, error: &ApplyError) -> Outcome {
-    let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Pending);
-    outcome.requeue.types = true;
-    outcome.error = Some(error.to_string());
-    outcome
-}
-
 /// Handles the deletion of a record whose work still exists. Its objects are released, and the next
 /// pass gives them a new record.
 async fn release_and_begin_again(
     env: &Env,
-    work: Work,
-    memory: Memory,
     record: &AppliedManifestWork,
+    mut outcome: Outcome,
 ) -> Outcome {
     let progress = deletion::remove_without_work(env, record, None).await;
-    let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Pending);
     outcome.memory.applied.clear();
-    outcome.memory.record = None;
+    outcome.memory.forget_records();
+    outcome.result = ReconcileResult::Pending;
     outcome.requeue.pending = true;
     match progress {
         Ok(Progress::Gone) => outcome,
@@ -397,54 +388,5 @@ async fn release_and_begin_again(
             error: Some(error), ..
         })
         | Err(error) => outcome.failed(&error, "spoke"),
-    }
-}
-
-impl Pass<'_> {
-    /// Applies the manifests in the order of their stages and kinds; reports in the order of the
-    /// spec. One that fails stops only what a hook makes wait for it.
-    async fn manifests(
-        &mut self,
-        parsed: Vec<Result<ParsedManifest, ManifestError>>,
-        record: Result<&Record, &ApplyError>,
-    ) -> (Vec<ManifestReport>, Vec<Tracked>) {
-        let order = self.order(&parsed, record.ok().map(Record::has_objects));
-        let owner = record.map(Record::owner);
-        let mut failed = None::<usize>;
-        let mut parsed: Vec<_> = parsed.into_iter().map(Some).collect();
-        let mut reports: Vec<Option<ManifestReport>> = parsed.iter().map(|_| None).collect();
-        let mut tracked = Vec::with_capacity(parsed.len());
-        for (ordinal, stage) in order {
-            let Some(manifest) = parsed[ordinal].take() else {
-                continue;
-            };
-            self.enter(stage, failed.and_then(|at| reports[at].as_ref()));
-            let owner = owner.as_ref().map_err(|error| *error);
-            let mut object: Object = self.manifest(ordinal, manifest, owner).await;
-            if self.extras.dry_run.is_some() {
-                let complete = DryRun::complete(self.work.generation, Timestamp::now());
-                object.report.derived.get_or_insert_default().push(complete);
-            }
-            if object.report.applied.is_err() {
-                failed.get_or_insert(ordinal);
-            }
-            tracked.push(object.tracked);
-            reports[ordinal] = Some(object.report);
-        }
-        if let Some(release) = &mut self.memory.ledger.release {
-            release.done |= failed.is_none();
-        }
-        // Drop the state of removed manifests.
-        let objects = &self.objects;
-        (self.memory.warnings).retain(|object, _| objects.contains_key(object));
-        self.memory
-            .applied
-            .retain(|object, _| objects.contains_key(object));
-        if !self.gave_up {
-            self.memory
-                .subscriptions
-                .retain(|object| objects.contains_key(object));
-        }
-        (reports.into_iter().flatten().collect(), tracked)
     }
 }

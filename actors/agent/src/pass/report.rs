@@ -5,12 +5,13 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use muster_api::conditions::is_true;
 use muster_api::constants::{MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
+use muster_api::work::ManifestWorkStatus;
 use muster_informers::{ObjectState, Observation, SubscriptionId};
 use muster_watchdog::working_on;
 use muster_work::apply::Digest;
 use muster_work::feedback::is_truncated;
 
-use crate::client::hub_works::Hub;
+use crate::application::Application;
 use crate::env::Env;
 use crate::metrics::{self, ReconcileResult};
 use crate::object_key::key_of;
@@ -20,16 +21,54 @@ use crate::pass::outcome::Outcome;
 use crate::pass::work_status::{self, ObservedManifest};
 use crate::work::Work;
 
-/// Patches the status of a work that has had a pass. Skips subscriptions that have ended.
+/// Patches the statuses of an application that has had a pass. Skips subscriptions that have ended.
 pub(crate) async fn report(
     env: &Env,
     work: Work,
-    mut memory: Memory,
+    memory: Memory,
     observations: &[(SubscriptionId, Observation)],
 ) -> Outcome {
-    let generation = work.generation;
-    let before = work.status();
-    let mut observed = Vec::with_capacity(observations.len());
+    let application = Application::of(env, work.clone());
+    let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Ok);
+    if application.shape() != outcome.memory.shape || !application.is_complete {
+        outcome.again = true;
+        return outcome;
+    }
+    for (at, member) in application
+        .members
+        .iter()
+        .enumerate()
+        .filter(|it| !it.1.is_surplus)
+    {
+        let (work, before, memory) = (&member.work, member.work.status(), &mut outcome.memory);
+        let (observed, needs_pass) =
+            evaluate(env, &before, work.generation, memory, observations).await;
+        let now = Timestamp::now();
+        let compose = |before: &_| work_status::observe(before, &observed, work.generation, now);
+        if let Some(part) = memory.parts.get_mut(at).filter(|_| !observed.is_empty()) {
+            let written = env
+                .hub
+                .patch_feedback(work, &before, &mut part.refused, compose)
+                .await;
+            outcome.written(env, at, written);
+        }
+        outcome.again |= needs_pass;
+    }
+    for (_, observation) in observations.iter().filter(|_| outcome.error.is_none()) {
+        metrics::feedback_latency(observation.since.elapsed());
+    }
+    outcome
+}
+
+/// Evaluates the observations of the objects in a status. Also returns whether they need a pass.
+async fn evaluate(
+    env: &Env,
+    before: &ManifestWorkStatus,
+    generation: i64,
+    memory: &mut Memory,
+    observations: &[(SubscriptionId, Observation)],
+) -> (Vec<ObservedManifest>, bool) {
+    let mut observed = Vec::new();
     // Only a full pass can update a truncated status.
     let mut needs_pass = is_truncated(&before.conditions);
     for (id, observation) in observations {
@@ -61,7 +100,8 @@ pub(crate) async fn report(
                         continue;
                     };
                     let feedback = plans.feedback.evaluate(&object, filter.limits);
-                    let derived = conditions(&env.spoke, &plans.rules, object, generation).await;
+                    let rights = &memory.ledger.rights;
+                    let derived = conditions(env, rights, &plans.rules, object, generation).await;
                     // Only a pass starts looking at the pods.
                     needs_pass |= !awaits_pods(&known.resource_meta, &known.conditions)
                         && derived
@@ -90,21 +130,5 @@ pub(crate) async fn report(
             polled: subscribed.poll_reason().map(ToString::to_string),
         });
     }
-    let now = Timestamp::now();
-    let compose = |before: &_| work_status::observe(before, &observed, generation, now);
-    let hub: &Hub = &env.hub;
-    let refused = &mut memory.refused;
-    let written = hub.patch_feedback(&work, &before, refused, compose).await;
-    let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Ok);
-    outcome.again = needs_pass;
-    match written {
-        Ok(work) => {
-            for (_, observation) in observations {
-                metrics::feedback_latency(observation.since.elapsed());
-            }
-            outcome.work = work;
-            outcome
-        }
-        Err(error) => outcome.failed(&error, "hub"),
-    }
+    (observed, needs_pass)
 }

@@ -6,18 +6,22 @@ use muster_work::consent::{Consent, Scope, key_of};
 use muster_work::executor::Rights;
 use muster_work::kept::Kept;
 use muster_work::ownership::{is_record, references_of};
+use muster_work::plan::departure::Tier;
+use muster_work::plan::gate::Limits;
+use muster_work::plan::step::Step;
 use muster_work::protection::{Policy, is_container};
 use muster_work::removal::{Cause, Removal};
 use serde_json::Value;
 
+use crate::apply_error::ApplyError;
 use crate::client::applied_work::{Located, locate};
 use crate::client::calls::ApiError;
 use crate::client::kept;
 use crate::client::spoke::Target;
 use crate::env::Env;
+use crate::gate::Gate;
 use crate::pass::judge::{Holder, Judge, Terms};
 use crate::pass::occupants::{Container, Remover};
-use crate::pass::removal::{delete, removal_order};
 
 /// Carries out a request, and returns the entries that are left of those that it is about.
 pub(super) async fn answer(
@@ -27,7 +31,7 @@ pub(super) async fn answer(
 ) -> Result<Vec<Entry>, ApiError> {
     let all = kept::list(&env.spoke).await?.into_iter();
     let (mut meant, mut staying): (Vec<_>, Vec<_>) = all.partition(|it| request.is_about(it));
-    meant.sort_by_key(|it| removal_order((&it.object).into()));
+    meant.sort_by_key(|it| Tier::of((&it.object).into()));
     let mut left = Vec::new();
     for one in meant {
         let entry = match Box::pin(process(env, &request.action, rights, &one, &staying)).await {
@@ -40,7 +44,7 @@ pub(super) async fn answer(
                 staying.extend(entry.blocker.is_some().then_some(one));
                 left.push(entry);
             }
-            None => kept::remove(&env.spoke, &one).await?,
+            None => kept::remove(&env.writer, &one).await?,
         }
     }
     Ok(left)
@@ -79,12 +83,10 @@ async fn process(
         Action::List | Action::Forget { .. } => return Ok(Some(Entry::new(kept.clone()))),
     };
     let consent = Consent::new(Scope::Cleanup, time, [&key_of(&live)]);
+    let limits = Limits::new(rights, Policy::default());
     let terms = Terms {
-        cause: Some(Cause::KeptDeleted),
-        policy: Policy::default(),
-        rights,
-        orphans: None,
         consent: Some(&consent),
+        ..Terms::new(Some(Cause::KeptDeleted), limits)
     };
     let mut judge = Judge::new(env, terms, Remover::Nobody);
     let container = Container {
@@ -106,9 +108,13 @@ async fn process(
             contents: verdict.contents.describe((&served).into()),
             ..Entry::new(kept.clone())
         }),
-        Removal::Delete(cause) => {
-            let deleted = delete(env, Target::from(&served), &live, cause).await?;
-            (!deleted.is_accepted).then(changed)
+        Removal::Delete(permit) => {
+            let mut gate = Gate::new(env, limits, Target::from(&served));
+            let stored = gate.pass(&Step::Delete(permit), Some(&live)).await;
+            stored
+                .map_err(ApplyError::into_request)?
+                .is_none_or(|it| !it.is_accepted)
+                .then(changed)
         }
         Removal::Release(why, _) => Some(Entry::blocked(kept.clone(), why)),
         Removal::Forget | Removal::Wait(_) => Some(changed()),

@@ -87,7 +87,7 @@ async fn a_record_without_an_inventory_gets_one_before_a_new_object() {
     world.settled("w").await;
     let name = world.record("w").await.unwrap().metadata.name.unwrap();
     let patch = json!({"metadata": {"annotations": null}});
-    let target = crate::client::applied_work::target(&name);
+    let target = crate::client::spoke::Target::record(&name);
     world.spoke.merge::<Value>(target, &patch).await.unwrap();
     world.restart().await;
     world.polls(2).await;

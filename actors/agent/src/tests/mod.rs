@@ -45,7 +45,7 @@ use muster_api::work::{
     ManifestWorkStatus,
 };
 use muster_apiserver::{ApiServer, ApiServerBuilder, Authorization, GarbageCollection};
-use muster_runtime::supervision::{Health, stop};
+use muster_runtime::supervision::stop;
 use muster_testing::{Fault, Gate, Wait, World};
 use muster_work::applied_work::{applied_work_name, hub_hash};
 use muster_workclient::events::{ConnectionState, HubLink};
@@ -54,7 +54,8 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::{AgentDeps, AgentSettings, ClusterAgent, start};
-use crate::client::spoke::{Detail, Spoke, Target};
+use crate::client::spoke::{Detail, Target};
+use crate::gate::writer::Writer;
 
 const CLUSTER: &str = "cluster1";
 const HUB_ID: &str = "https://hub:6443";
@@ -81,7 +82,7 @@ struct AgentFixture {
     /// The proxy between the agent and the cluster.
     spoke_gate: Gate,
     /// The test's own cluster client, which bypasses the gate.
-    spoke: Spoke,
+    spoke: Writer,
     deps: AgentDeps,
     agent: Addr<ClusterAgent>,
 }
@@ -171,7 +172,7 @@ impl AgentFixture {
             hub_mirror: hub.server.mirror::<ManifestWork>().unwrap(),
             hub_gate: hub.gate,
             spoke_gate: spoke.gate.clone(),
-            spoke: Spoke::new("test", spoke.server.client(), Health::new()),
+            spoke: Writer::of(spoke.server.client()),
             spoke_world: spoke,
             agent: start(deps.clone()),
             deps,
@@ -251,12 +252,12 @@ impl AgentFixture {
 
     /// Returns a work as JSON, even if it is malformed.
     async fn raw_work(&self, name: &str) -> Value {
-        let client = Spoke::new("hub", self.hub.clone(), Health::new());
+        let client = Writer::of(self.hub.clone());
         client.get(work_target(name)).await.unwrap().unwrap()
     }
 
     async fn patch_raw_work(&self, name: &str, patch: Value) {
-        let client = Spoke::new("hub", self.hub.clone(), Health::new());
+        let client = Writer::of(self.hub.clone());
         let _: Value = client.merge(work_target(name), &patch).await.unwrap();
     }
 

@@ -249,7 +249,7 @@ async fn a_work_that_is_deleted_by_hand_takes_nothing_with_it() {
     world.work_gone("w").await;
     let name = AgentFixture::record_name("w");
     let long_ago = json!({"evictionStartTime": "2020-01-01T00:00:00Z"});
-    let record = crate::client::applied_work::target(&name);
+    let record = crate::client::spoke::Target::record(&name);
     world.polls(1).await;
     world.set_status(record, long_ago).await;
     world.restart().await;

@@ -24,6 +24,7 @@ use muster_api::set_options::{Override, SecretRef};
 use muster_api::work::UpdateStrategy;
 use muster_work::apply::{raw_spec_hash, value_hash};
 use muster_work::health;
+use muster_work::parts::Header;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -405,7 +406,16 @@ impl Blueprint {
             json!({"resourceIdentifier": all, "updateStrategy": strategy})
         });
         let request = self.checks_health.then(health::request);
-        for entry in request.into_iter().chain(default) {
+        let header = Header {
+            position: part,
+            count: self.variations.parts.len(),
+            revision: format!(
+                "{:x}",
+                stamp::short(&value_hash(&(self.hash, self.inputs(Some(cluster)))))
+            ),
+        };
+        let header = (header.count > 0).then(|| header.entry());
+        for entry in request.into_iter().chain(default).chain(header) {
             match &mut spec["manifestConfigs"] {
                 Value::Array(configs) => configs.push(entry),
                 absent => *absent = json!([entry]),

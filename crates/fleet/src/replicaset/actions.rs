@@ -7,7 +7,7 @@ use muster_api::{ClusterName, WorkName};
 use super::course::Course;
 use super::inputs::{Template, WorkFacts};
 use super::naming::{work_labels, work_name};
-use super::parts::{follows, has_succeeded, is_applied, is_handing_over, part_key};
+use super::parts::{follows, has_succeeded, is_applied, is_assembled, is_handing_over, part_key};
 use super::removal::{Finding, RemovalCause};
 use super::state::{Placement, ReplicaSet};
 use super::work_key::WorkKey;
@@ -240,11 +240,15 @@ impl Writer<'_> {
     /// Lets the further works follow a first work that has the current template.
     fn write_parts(&self, key: &WorkKey, first: &WorkFacts, actions: &mut Vec<WorkAction>) {
         let parts = &self.set.parts;
-        let mut works = vec![first];
+        let (mut positions, mut works) = (vec![0], vec![first]);
         for part in 1..=parts.count {
             match parts.get(&part_key(key, part)) {
-                Some(work) if follows(work, first) => works.push(work),
+                Some(work) if follows(work, first) => {
+                    positions.push(part);
+                    works.push(work);
+                }
                 Some(work) if work.deleting => break,
+                _ if is_assembled(first) => actions.push(self.part(key, part, false)),
                 _ => {
                     let is_next = works.iter().all(|work| is_applied(work));
                     actions.extend(is_next.then(|| self.part(key, part, true)));
@@ -254,15 +258,15 @@ impl Writer<'_> {
         }
         let have_others_succeeded =
             works.len() > parts.count && works.iter().all(|work| has_succeeded(work));
-        for (part, work) in works.into_iter().enumerate() {
+        for (part, work) in positions.into_iter().zip(works) {
             if have_others_succeeded && is_handing_over(work) {
                 actions.push(self.part(key, part, false));
             } else {
                 actions.extend(self.relabel(part_key(key, part), work));
             }
         }
-        let goes_back = matches!(self.set.course, Course::Back { .. });
-        // A rollback leaves a surplus part its data, and stamps it.
+        let goes_back = matches!(self.set.course, Course::Back { .. }) && !is_assembled(first);
+        // For other agents, a rollback leaves a surplus part its data, and stamps it.
         let is_surplus = |(part, work): &(usize, &WorkFacts)| {
             *part > parts.count && !work.deleting && !follows(work, first)
         };

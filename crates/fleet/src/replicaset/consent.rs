@@ -152,12 +152,16 @@ impl RemovalOrder<'_> {
                 .and_then(|it| it.to_delete(cluster, self.cause, now));
             (self.cause.as_str(), consent.map(|it| it.to_string()))
         };
-        (is_rollback || consent.is_some() || labels.contains_key(names::PROTECT_DATA_LABEL)).then(
-            || {
-                json!({"metadata": {"annotations":
+        let readers = [
+            names::PROTECT_DATA_LABEL,
+            names::HOOKS_LABEL,
+            names::PART_LABEL,
+        ];
+        let is_read = readers.iter().any(|it| labels.contains_key(*it));
+        (is_rollback || consent.is_some() || is_read).then(|| {
+            json!({"metadata": {"annotations":
                 {names::REMOVAL_ANNOTATION: cause, names::CONSENT_ANNOTATION: consent}}})
-            },
-        )
+        })
     }
 }
 

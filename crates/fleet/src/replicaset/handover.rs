@@ -1,11 +1,11 @@
 //! Keeps the objects that leave one work of a large set, until another has taken them over.
 //!
 //! An agent deletes an object that no work owns. So a departing object stays in its old work as a
-//! stub with the strategy `ReadOnly`, which every agent understands.
+//! stub with the strategy `ReadOnly`, which every agent understands. muster's own needs none.
 
 use std::collections::HashSet;
 
-use muster_api::conditions::{TRUE, find};
+use muster_api::conditions::{FALSE, find};
 use muster_api::constants as names;
 use muster_api::work::{ManifestResourceMeta, ManifestWorkStatus};
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 pub struct Departing<'a>(Vec<&'a ManifestResourceMeta>);
 
 impl<'a> Departing<'a> {
-    /// Compares the objects that exist according to a work's status with its next spec.
+    /// Compares the objects that may exist according to a work's status with its next spec.
     pub fn find(status: &'a ManifestWorkStatus, spec: &Value) -> Self {
         let manifests = spec["workload"]["manifests"].as_array();
         let wanted: HashSet<_> = manifests.into_iter().flatten().map(identity).collect();
@@ -29,7 +29,9 @@ impl<'a> Departing<'a> {
                 || wanted.iter().any(is_same)
         };
         let existing = status.resource_status.manifests.iter().filter(|it| {
-            find(&it.conditions, names::MANIFEST_AVAILABLE).is_some_and(|it| it.status == TRUE)
+            // An agent that cannot reach its cluster does not know.
+            find(&it.conditions, names::MANIFEST_AVAILABLE).is_some_and(|it| it.status != FALSE)
+                && !it.resource_meta.resource.is_empty()
         });
         // A Job may be removed at any time, and then its stub would fail.
         let lasting = existing

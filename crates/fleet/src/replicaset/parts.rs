@@ -1,13 +1,15 @@
 //! The works of a large set in one cluster, seen as one.
 //!
 //! The first work holds the template's own manifests, and is the one that rollouts schedule. The
-//! further works follow it: each gets the first one's revision once the one before it is applied.
+//! further works follow it: all at once if the agent assembles them, and otherwise each once the one
+//! before it is applied.
 
 use std::collections::{BTreeMap, HashMap};
 
 use jiff::Timestamp;
 use muster_api::constants as names;
 use muster_api::{ClusterName, WorkName};
+use muster_work::parts::{INFIX, split_name};
 
 use super::feedback_report::Report;
 use super::inputs::WorkFacts;
@@ -15,8 +17,6 @@ use super::work_key::WorkKey;
 use crate::rollout::{
     ClusterState, ConditionFacts, Truth, WorkConditions, cluster_state, has_apply_failed,
 };
-
-const INFIX: &str = "-part-";
 
 /// Returns the key of a part's work. Part 0 is the first work itself.
 pub(super) fn part_key(first: &WorkKey, part: usize) -> WorkKey {
@@ -31,17 +31,22 @@ pub(super) fn part_key(first: &WorkKey, part: usize) -> WorkKey {
 
 /// Returns the key of the first work and the position, if the name has the form of a part's.
 fn split_key(key: &WorkKey) -> Option<(WorkKey, usize)> {
-    let (name, part) = key.name.rsplit_once(INFIX)?;
+    let (name, part) = split_name(&key.name)?;
     let first = WorkKey {
         cluster: key.cluster.clone(),
         name: name.into(),
     };
-    Some((first, part.parse().ok().filter(|part| *part > 0)?))
+    Some((first, part))
 }
 
 /// Returns whether a work still holds objects that have left its part.
 pub(super) fn is_handing_over(work: &WorkFacts) -> bool {
     work.labels.contains_key(names::HANDOVER_LABEL)
+}
+
+/// Returns whether the agent of a first work applies all parts as one, and so needs no stubs.
+pub(super) fn is_assembled(first: &WorkFacts) -> bool {
+    first.conditions.assembled == Some(first.generation)
 }
 
 /// Returns whether a further work has the same revision as the first.

@@ -101,6 +101,7 @@ pub(super) fn work(hash: [u8; 32], conditions: &str) -> WorkFacts {
         deleting: false,
         waits_for: None,
         conditions: WorkConditions {
+            assembled: None,
             has_health: false,
             applied: either('A', 'a'),
             available: either('V', 'v'),

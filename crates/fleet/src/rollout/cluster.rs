@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::{conditions, constants as names};
+use muster_work::conditions::notes::ASSEMBLED;
 
 /// Truth value of a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +61,8 @@ pub struct WorkConditions {
     pub degraded: Option<ConditionFacts>,
     /// Whether the last two come from the health rules.
     pub has_health: bool,
+    /// The generation at which the agent has said that it applies the parts of a set as one.
+    pub assembled: Option<i64>,
 }
 
 impl WorkConditions {
@@ -79,6 +82,7 @@ impl WorkConditions {
             degraded: find(names::WORK_DEGRADED),
             has_health: conditions::find(all, names::WORK_PROGRESSING)
                 .is_some_and(|it| it.reason == names::HEALTH_EVALUATED),
+            assembled: ASSEMBLED.find(all).and_then(|it| it.observed_generation),
         }
     }
 }
@@ -180,6 +184,7 @@ mod tests {
                     })
             };
             let conditions = WorkConditions {
+                assembled: None,
                 applied: find("Applied"),
                 available: find("Available"),
                 progressing: find("Progressing"),

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, HashSet};
 use serde::{Deserialize, Serialize};
 
 use super::hash::Digest;
-use super::hooks::Release;
 use super::runs::Ended;
 use crate::executor::Rights;
+use crate::plan::release::Release;
 
 /// The key of the annotation.
 pub const LEDGER_ANNOTATION: &str = "muster.dev/ledger";
@@ -45,6 +45,13 @@ impl Ledger {
     pub fn annotation(&self) -> Option<String> {
         let text = serde_json::to_string(self).ok();
         text.filter(|text| text != "{}")
+    }
+
+    /// Adds what another ledger knows of objects, and this one does not.
+    pub fn absorb(&mut self, mut other: Self) {
+        other.runs.append(&mut self.runs);
+        other.completable.append(&mut self.completable);
+        (self.runs, self.completable) = (other.runs, other.completable);
     }
 
     /// Forgets all objects but these.

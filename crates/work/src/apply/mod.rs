@@ -15,7 +15,6 @@ mod contains;
 pub mod drift;
 mod error;
 mod hash;
-pub mod hooks;
 mod kinds;
 pub mod ledger;
 mod metadata;

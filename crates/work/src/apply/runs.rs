@@ -56,6 +56,8 @@ pub struct Run {
     /// The manifest without the additions of [`Self::prepare`].
     manifest: Value,
     may_recreate: bool,
+    /// Whether it is a hook, which replaces every other run.
+    is_hook: bool,
 }
 
 /// Returns whether a manifest asks to be recreated if a change is immutable.
@@ -64,12 +66,17 @@ pub fn asks_for_recreation(manifest: &Value) -> bool {
 }
 
 impl Run {
-    /// Adds the annotation and the finalizer to a manifest that needs them.
-    pub fn prepare(manifest: &mut Value, may_recreate: bool) -> Self {
+    /// Adds the annotation and the finalizer to a manifest that needs them. A hook runs once for
+    /// each `occasion`.
+    pub fn prepare(manifest: &mut Value, may_recreate: bool, occasion: Option<&Digest>) -> Self {
         let run = Self {
-            digest: Digest::of(manifest),
+            digest: match occasion {
+                Some(occasion) => Digest::of(&(&manifest, occasion)),
+                None => Digest::of(manifest),
+            },
             manifest: manifest.clone(),
             may_recreate,
+            is_hook: occasion.is_some() && may_recreate,
         };
         let has_ttl = manifest["spec"]["ttlSecondsAfterFinished"].is_number();
         let Some(metadata) = manifest.get_mut("metadata").filter(|it| it.is_object()) else {
@@ -110,6 +117,7 @@ impl Run {
         match self.ended(live, generation) {
             Some(ended) if is_current => Next::Done(ended),
             _ if live["metadata"]["deletionTimestamp"].is_string() => Next::Wait,
+            _ if self.is_hook && *runs != json!(self.digest) => Next::Restart,
             Some(_) if self.may_recreate && (runs.is_string() || is_retry) => Next::Restart,
             _ => Next::Apply,
         }
@@ -177,7 +185,7 @@ mod tests {
     fn job(image: &str, may_recreate: bool) -> (Run, Value) {
         let mut job = json!({"metadata": {"name": "a"},
             "spec": {"ttlSecondsAfterFinished": 0, "template": image}});
-        (Run::prepare(&mut job, may_recreate), job)
+        (Run::prepare(&mut job, may_recreate, None), job)
     }
 
     fn finished(mut job: Value, type_: &str) -> Value {
@@ -226,7 +234,7 @@ mod tests {
         for metadata in [json!(1), json!({"annotations": 1, "finalizers": 1})] {
             let job = json!({"metadata": metadata, "spec": {"ttlSecondsAfterFinished": 0}});
             let mut prepared = job.clone();
-            Run::prepare(&mut prepared, true);
+            Run::prepare(&mut prepared, true, None);
             assert_eq!(prepared, job);
         }
     }

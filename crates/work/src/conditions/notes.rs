@@ -40,6 +40,11 @@ pub const EXTENSIONS: Note = Note {
     type_: "Extensions",
     reason: "AnnotationsFollowed",
 };
+/// Of the first work of a large set: its agent applies all parts as one, and needs them at once.
+pub const ASSEMBLED: Note = Note {
+    type_: "Assembled",
+    reason: "PartsAppliedTogether",
+};
 
 /// Returns whether a condition is one of these, and worth a warning.
 pub fn is_note(condition: &Condition) -> bool {

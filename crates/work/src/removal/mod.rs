@@ -33,6 +33,8 @@ pub enum Cause {
     Evicted,
     /// It is created again, because it cannot be changed.
     Recreated,
+    /// It is a hook, and its delete policy says so.
+    HookFinished,
     /// It was kept, and a user has deleted it since.
     KeptDeleted,
     /// Its work, which is of a protected set, was deleted by someone else. This deletes nothing.
@@ -41,12 +43,13 @@ pub enum Cause {
 
 impl Cause {
     /// Every cause.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::WorkDeleted,
         Self::ManifestRemoved,
         Self::RolledBack,
         Self::Evicted,
         Self::Recreated,
+        Self::HookFinished,
         Self::KeptDeleted,
         Self::WorkLost,
     ];
@@ -59,6 +62,7 @@ impl Cause {
             Self::RolledBack => "RolledBack",
             Self::Evicted => "Evicted",
             Self::Recreated => "Recreated",
+            Self::HookFinished => "HookFinished",
             Self::KeptDeleted => "KeptDeleted",
             Self::WorkLost => "WorkLost",
         }
@@ -75,7 +79,7 @@ impl Cause {
             Self::ManifestRemoved => Some(Scope::Pruning),
             Self::WorkDeleted => Some(Scope::Deletion),
             Self::KeptDeleted => Some(Scope::Cleanup),
-            Self::RolledBack | Self::Evicted | Self::Recreated | Self::WorkLost => None,
+            _ => None,
         }
     }
 }
@@ -201,6 +205,8 @@ pub struct Facts<'a> {
     pub recorded_at: Option<Timestamp>,
     /// Whether the work's delete option orphans the object.
     pub is_orphaned: bool,
+    /// The annotation by which its manifest asks to be kept. The object may not have it yet.
+    pub kept_by: Option<&'static str>,
     /// Whether the work is protected.
     pub policy: Policy<'a>,
     /// The data that may be deleted.
@@ -217,7 +223,27 @@ pub enum Removal {
     /// It is terminating, or this is still inside it: decide again later.
     Wait(Option<String>),
     /// Delete it.
-    Delete(Cause),
+    Delete(Permit),
+}
+
+/// The decision to delete one object. Only [`Candidate::decide`] makes one, and no deletion passes
+/// the [gate](crate::plan::gate) without it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Permit {
+    cause: Cause,
+    uid: Value,
+}
+
+impl Permit {
+    /// Returns why the object is deleted.
+    pub const fn cause(&self) -> Cause {
+        self.cause
+    }
+
+    /// Returns whether it is for this object.
+    pub fn covers(&self, live: &Value) -> bool {
+        live["metadata"]["uid"] == self.uid
+    }
 }
 
 /// An object that nothing about itself keeps. Only [`Candidate::decide`] can delete it.
@@ -279,7 +305,7 @@ impl Facts<'_> {
 }
 
 fn protection(facts: &Facts<'_>, cause: Cause) -> Option<Keep> {
-    if let Some(key) = keep_annotation(facts.live) {
+    if let Some(key) = keep_annotation(facts.live).or(facts.kept_by) {
         return Some(Keep::Annotated(key));
     }
     let (id, live) = (facts.id, facts.live);
@@ -314,6 +340,7 @@ impl Candidate<'_> {
     pub fn decide(&self, findings: &Findings) -> Removal {
         let Self { facts, cause } = *self;
         let contents = &findings.contents;
+        let uid = facts.live["metadata"]["uid"].clone();
         let why = match &findings.occupant {
             _ if findings.is_denied => Keep::Denied,
             Some(occupant) if occupant.is_leaving => {
@@ -321,7 +348,7 @@ impl Candidate<'_> {
             }
             Some(occupant) => Keep::Occupied(occupant.what.clone()),
             None if !self.is_protected() || !contents.make_data(facts.id, facts.live) => {
-                return Removal::Delete(cause);
+                return Removal::Delete(Permit { cause, uid });
             }
             // What is in it is not the set's, so a yes to a change of the set does not reach it.
             None if is_namespace(facts.id) && cause != Cause::KeptDeleted => {
@@ -332,7 +359,7 @@ impl Candidate<'_> {
                 let newest = created_at(facts.live).max(contents.newest);
                 let consent = facts.consent.filter(|it| Some(it.scope) == cause.scope());
                 if consent.is_some_and(|it| it.covers(facts.live, newest)) {
-                    return Removal::Delete(cause);
+                    return Removal::Delete(Permit { cause, uid });
                 }
                 Keep::NoConsent
             }

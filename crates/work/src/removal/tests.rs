@@ -26,6 +26,11 @@ const KINDS: [(&str, &str); 6] = [
     ("apiextensions.k8s.io", "customresourcedefinitions"),
 ];
 
+fn deletion(cause: Cause) -> Removal {
+    let uid = "u".into();
+    Removal::Delete(Permit { cause, uid })
+}
+
 fn owner(uid: &str) -> Owner {
     Owner {
         name: format!("hash-{uid}"),
@@ -68,6 +73,7 @@ fn decided_with(
         owner: &owner,
         recorded_at: "2026-01-02T00:00:00Z".parse().ok(),
         is_orphaned: false,
+        kept_by: None,
         policy: Policy::default(),
         consent,
     };
@@ -96,7 +102,7 @@ fn an_object_is_deleted_only_if_it_is_ours_alone() {
     assert_eq!(plan(deleting), Removal::Wait(None));
     assert_eq!(
         plan(json!({"ownerReferences": [own, deployment]})),
-        Removal::Delete(Cause::WorkDeleted),
+        deletion(Cause::WorkDeleted),
         "owners of other kinds do not count"
     );
 }
@@ -120,7 +126,7 @@ fn every_protection_holds_for_every_kind_and_cause() {
                 Cause::KeptDeleted => continue,
                 _ => false,
             };
-            let is_deleted = |extra| plan(extra) == Removal::Delete(cause);
+            let is_deleted = |extra| plan(extra) == deletion(cause);
             let older = json!({"creationTimestamp": "2026-01-01T00:00:00Z"});
             let mut handed_over = annotated(ORIGIN_ANNOTATION, CREATED);
             handed_over["creationTimestamp"] = older["creationTimestamp"].clone();

@@ -208,6 +208,17 @@ impl Intent {
         }
     }
 
+    /// Returns the patch that has to precede an apply.
+    pub fn preparation(&self, live: &Value, is_ours_alone: bool) -> Option<Value> {
+        let renamed = is_ours_alone.then(|| take_over_earlier_manager(live, self.manager()));
+        let fields = (renamed.flatten()).or_else(|| take_over_updates(live, self.manager()))?;
+        Some(crate::plan::step::metadata_patch(
+            live,
+            "managedFields",
+            &fields,
+        ))
+    }
+
     /// Returns the state to remember, given the latest object from the server.
     pub fn applied(&self, live: &Value) -> LastIntent {
         LastIntent {

@@ -5,47 +5,37 @@
 
 use jiff::Timestamp;
 use muster_api::work::AppliedManifestResourceMeta;
-use muster_work::executor::{Rights, Verb};
 use muster_work::kept::Kept;
 use muster_work::ownership::{Owner, is_anchor, is_record, references_of};
+use muster_work::plan::step::{Step, metadata_patch};
 use muster_work::protection::Origin;
 use muster_work::removal::Keep;
 use muster_work::scaling::Scaling;
 use serde_json::Value;
 use tracing::info;
 
+use super::Gate;
+use crate::apply_error::ApplyError;
 use crate::client::kept;
-use crate::client::spoke::{Target, metadata_patch};
-use crate::env::Env;
-use crate::pass::apply_error::ApplyError;
-use crate::work::Work;
+use crate::client::spoke::Target;
 
 /// The cause in the list of kept objects.
 const CAUSE: &str = "ScaledDown";
 
-/// The work that updates an object of this namespace.
-#[derive(Clone, Copy)]
-pub(super) struct ClaimKeeper<'a> {
-    pub(super) env: &'a Env,
-    pub(super) work: &'a Work,
-    pub(super) rights: &'a Rights,
-    pub(super) namespace: &'a str,
-}
-
-impl ClaimKeeper<'_> {
-    /// Must succeed before `new` is written over `live`.
-    pub(super) async fn keep(self, live: &Value, new: &Value) -> Result<(), ApplyError> {
-        if !self.work.policy().protects(live) {
-            return Ok(());
-        }
-        let Scaling { leaving, returning } = Scaling::between(live, new);
-        for name in leaving {
-            if !Box::pin(self.set_anchor(live, name.clone(), true)).await? {
+impl Gate<'_> {
+    /// Must succeed before the StatefulSet is written.
+    pub(super) async fn keep_claims(
+        &self,
+        set: &Value,
+        scaling: Scaling,
+    ) -> Result<(), ApplyError> {
+        for name in scaling.leaving {
+            if !Box::pin(self.set_anchor(set, name.clone(), true)).await? {
                 return Err(ApplyError::ClaimAtRisk(name));
             }
         }
-        for name in returning {
-            Box::pin(self.set_anchor(live, name, false)).await?;
+        for name in scaling.returning {
+            Box::pin(self.set_anchor(set, name, false)).await?;
         }
         Ok(())
     }
@@ -53,17 +43,17 @@ impl ClaimKeeper<'_> {
     /// Gives a claim the anchor and an entry in the list, or takes both away. Returns `false` if a right
     /// is missing.
     async fn set_anchor(
-        self,
+        &self,
         set: &Value,
         name: String,
         is_kept: bool,
     ) -> Result<bool, ApplyError> {
-        let (env, spoke) = (self.env, &self.env.spoke);
+        let (env, spoke) = (self.env, &self.env.writer);
         let mut object = AppliedManifestResourceMeta {
             group: String::new(),
             version: "v1".to_owned(),
             resource: "persistentvolumeclaims".to_owned(),
-            namespace: self.namespace.to_owned(),
+            namespace: self.target.namespace.to_owned(),
             name,
             uid: String::new(),
         };
@@ -82,13 +72,15 @@ impl ClaimKeeper<'_> {
             anchor: spoke.anchor().await?,
             ..Owner::default()
         };
-        let may_patch = env.may(self.rights, Verb::Patch, (&object).into());
-        let (true, Some(anchor)) = (may_patch.await?, owner.anchor_reference()) else {
+        let Some(anchor) = owner.anchor_reference() else {
             return Ok(false);
         };
+        references.retain(|it| !is_anchor(it));
+        references.extend(is_kept.then_some(anchor));
+        let step = Step::Own(metadata_patch(&claim, "ownerReferences", &references));
         object.uid = claim["metadata"]["uid"].as_str().unwrap_or("").to_owned();
         let entry = Kept {
-            set: self.work.set().unwrap_or_default().to_owned(),
+            set: self.limits.policy.set.unwrap_or_default().to_owned(),
             kind: "PersistentVolumeClaim".to_owned(),
             object,
             cause: CAUSE.to_owned(),
@@ -96,17 +88,19 @@ impl ClaimKeeper<'_> {
             since: Timestamp::now(),
             adopted: Origin::marked(set) == Some(Origin::Adopted),
         };
+        let mut gate = Gate::new(env, self.limits, Target::from(&entry.object));
+        match gate.admit(&step, Some(&claim)).await {
+            Err(ApplyError::Denied(_)) => return Ok(false),
+            admitted => admitted?,
+        };
         if is_kept {
             kept::add(spoke, &entry).await?;
-            let (cluster, object) = (env.cluster.as_str(), Target::from(&entry.object));
+            let (cluster, object) = (env.cluster.as_str(), gate.target);
             info!(cluster, %object, why = entry.reason, "kept object");
-            references.push(anchor);
         } else {
             kept::remove(spoke, &entry).await?;
-            references.retain(|it| !is_anchor(it));
         }
-        let patch = metadata_patch(&claim, "ownerReferences", &references);
-        match spoke.merge::<Value>((&entry.object).into(), &patch).await {
+        match gate.send(&step, Some(&claim), false).await {
             Err(error) if error.is_forbidden() => {
                 kept::remove(spoke, &entry).await?;
                 Ok(false)

@@ -1,28 +1,20 @@
 //! The reasons for which a manifest is not applied.
 
-use muster_work::apply;
-use muster_work::apply::server_side::{IgnoreFieldsError, IntentError};
+use muster_work::apply::server_side::IntentError;
 use muster_work::conditions::ApplyFailure;
 use muster_work::executor::ExecutorError;
-use muster_work::manifest::{DuplicateManifest, ManifestError};
-use muster_work::removal::Keep;
+use muster_work::manifest::DuplicateManifest;
+use muster_work::plan::object::Failure;
 
 use crate::client::calls::ApiError;
-use crate::client::rest_mapper::MapError;
 use crate::pass::work_status::NotApplied;
 
 /// Why a manifest was not applied. The texts are what users read in the manifest's condition.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApplyError {
-    /// The manifest is not an object or has no valid name.
+    /// Its plan has no way to what it wants.
     #[error(transparent)]
-    Manifest(#[from] ManifestError),
-    /// The manifest contradicts itself.
-    #[error(transparent)]
-    Prepare(#[from] apply::ApplyError),
-    /// The kind could not be resolved.
-    #[error(transparent)]
-    Map(#[from] MapError),
+    Plan(#[from] Failure),
     /// The cluster refused, or did not answer.
     #[error("{0}")]
     Api(#[from] ApiError),
@@ -41,19 +33,12 @@ pub(crate) enum ApplyError {
     /// Another manifest of the work is for the same object.
     #[error(transparent)]
     Duplicate(#[from] DuplicateManifest),
-    /// An unknown update strategy. Falling back to another could overwrite what the user wants to
-    /// keep.
+    /// An unknown update strategy.
     #[error("the update strategy {0} is not supported by this version of the agent")]
     Strategy(String),
     /// Settings of server-side apply that cannot be used.
     #[error(transparent)]
     ServerSide(#[from] IntentError),
-    /// The fields to ignore cannot be found.
-    #[error(transparent)]
-    IgnoreFields(#[from] IgnoreFieldsError),
-    /// The object belongs to someone else.
-    #[error(transparent)]
-    Adoption(#[from] muster_work::adoption::Refusal),
     /// The executor is invalid.
     #[error(transparent)]
     Executor(#[from] ExecutorError),
@@ -63,12 +48,6 @@ pub(crate) enum ApplyError {
     /// The access review failed, so nothing is applied.
     #[error("failed to ask what the executor may do: {0}")]
     Review(#[source] ApiError),
-    /// An earlier owner of the object wants other content.
-    #[error("conflict with set {set}, whose manifest for this object differs at {field}")]
-    Conflict { set: String, field: String },
-    /// The change is immutable, and the object may not be deleted.
-    #[error("not recreated, because {why}; give it another name, or delete it yourself: {change}")]
-    Kept { why: Keep, change: String },
     /// The update would delete this claim, and the agent or the executor may not change its owners.
     #[error(
         "not scaled down, because that deletes claim {0}; allow get and patch on claims, so that it can be kept, or set whenScaled to Retain"
@@ -92,7 +71,7 @@ impl ApplyError {
     /// Returns the category that determines the condition's reason.
     pub(crate) const fn failure(&self) -> ApplyFailure {
         match self {
-            Self::IgnoreFields(_) => ApplyFailure::IgnoreFields,
+            Self::Plan(Failure::IgnoreFields(_)) => ApplyFailure::IgnoreFields,
             Self::Terminating(_) | Self::Frozen(_) => ApplyFailure::WaitingForCluster,
             Self::HookRunning(_) => ApplyFailure::WaitingForHook,
             _ => ApplyFailure::Apply,
@@ -102,12 +81,16 @@ impl ApplyError {
     /// The failed request, if it was one.
     pub(crate) const fn request(&self) -> Option<&ApiError> {
         match self {
-            Self::Api(error)
-            | Self::Review(error)
-            | Self::Record { source: error, .. }
-            | Self::Map(MapError::Discovery { source: error, .. }) => Some(error),
+            Self::Api(error) | Self::Review(error) | Self::Record { source: error, .. } => {
+                Some(error)
+            }
             _ => None,
         }
+    }
+
+    /// Returns the failed request, or else the error as that of a request which was not sent.
+    pub(crate) fn into_request(self) -> ApiError {
+        (self.request().cloned()).unwrap_or_else(|| ApiError::Malformed(self.to_string()))
     }
 }
 

@@ -1,0 +1,176 @@
+//! Starts the release of an application with Helm's hooks, and runs its delete hooks.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use muster_work::apply::Digest;
+use muster_work::conditions::describe;
+use muster_work::inventory::Item;
+use muster_work::plan::gate::Limits;
+use muster_work::plan::hook::is_hook;
+use muster_work::plan::release::{Delivery, Release, evidence};
+use serde_json::Value;
+use tracing::warn;
+
+use crate::apply_error::ApplyError;
+use crate::client::calls::ApiError;
+use crate::client::inventory;
+use crate::client::rest_mapper::MapError;
+use crate::client::spoke::Target;
+use crate::env::Env;
+use crate::pass::manifest::apply_all;
+use crate::pass::memory::Memory;
+use crate::pass::observation::Observer;
+use crate::pass::part::{Manifests, Part};
+use crate::pass::record::{Record, Records};
+use crate::pass::state::{Pass, Tally};
+
+/// How long the hooks before a deletion may take, and those after it. It is Helm's default.
+const DELETE_HOOK_DEADLINE: Duration = Duration::from_secs(300);
+
+/// Decides which release the manifests are. A new one is stored before any of its objects, whose
+/// presence would make an install look like an upgrade.
+pub(super) async fn begin_release(
+    pass: &mut Pass<'_>,
+    manifests: &Manifests,
+) -> Result<(), ApiError> {
+    let first = pass.parts[0].work;
+    let Some(hooks) = &first.hooks else {
+        pass.memory.ledger.release = None;
+        return Ok(());
+    };
+    if pass.tally.stopped.is_some() {
+        return Ok(());
+    }
+    let previous = pass
+        .memory
+        .ledger
+        .release
+        .clone()
+        .filter(|_| pass.dry_run.is_none());
+    let is_present = previous.is_some()
+        || pass.records.all.iter().any(Record::has_objects)
+        || is_present(pass.env, manifests).await?;
+    let has_secrets = || manifests.wanted().any(|it| it.gvk().kind == "Secret");
+    let delivery = Delivery {
+        work: Digest::of(&&*first.uid),
+        generation: first.generation,
+        written: (hooks.written.clone())
+            .or_else(|| has_secrets().then(|| first.generation.to_string())),
+        has_stubs: first.is_handing_over(),
+    };
+    let goes_back = first.is_rollback || hooks.is_undo;
+    let release = Release::of(
+        manifests.wanted(),
+        delivery,
+        previous.as_ref(),
+        is_present,
+        goes_back,
+    );
+    pass.memory.ledger.release = Some(release);
+    if previous.is_none() && pass.dry_run.is_none() {
+        pass.records.save_ledger(pass.env, pass.memory).await?;
+    }
+    Ok(())
+}
+
+/// Returns whether another tool, or another set, has brought the application to the cluster.
+async fn is_present(env: &Env, manifests: &Manifests) -> Result<bool, ApiError> {
+    let has_hooks = manifests.wanted().any(|it| is_hook(&it.object));
+    for manifest in evidence(manifests.wanted().filter(|_| has_hooks)) {
+        let object = match inventory::resolve(&env.spoke, &Item::of(&manifest.object)).await {
+            Ok(object) => object,
+            Err(MapError::NoKind { .. }) => continue,
+            Err(MapError::Discovery { source, .. }) => return Err(source),
+        };
+        match env.spoke.get::<Value>(Target::from(&object)).await {
+            Ok(Some(live)) if live["metadata"]["deletionTimestamp"].is_null() => return Ok(true),
+            // The apply reports that.
+            Ok(_) | Err(ApiError::Malformed(_)) => {}
+            Err(error) if error.is_forbidden() || error.is_invalid() => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(false)
+}
+
+/// Returns whether a work that stays has the application too, as after a set was renamed.
+pub(super) fn lives_on(env: &Env, parts: &[Part<'_>], manifests: &Manifests) -> bool {
+    let mut others = env.claims.works();
+    others.retain(|other| !other.deleting && parts.iter().all(|it| it.work.name != other.name));
+    evidence(manifests.wanted()).into_iter().any(|ours| {
+        let mut candidates = others.iter().filter(|it| it.mentions(ours.name()));
+        candidates.any(|it| {
+            it.manifests()
+                .any(|it| Item::of(&it.object) == Item::of(&ours.object))
+        })
+    })
+}
+
+/// Runs the hooks before a deletion, or after it once those are done. Returns what it waits for.
+pub(super) async fn run_delete_hooks(
+    env: &Env,
+    parts: &[Part<'_>],
+    limits: Limits<'_>,
+    memory: &mut Memory,
+) -> Result<Option<String>, ApiError> {
+    let (manifests, mut tally) = (Manifests::of(parts, true), Tally::default());
+    memory.forget_records();
+    let records = Records::ensure(
+        env,
+        parts,
+        &manifests.inventories,
+        memory,
+        &mut tally.requeue,
+    );
+    let records = records.await.map_err(ApplyError::into_request)?;
+    let Some(mut release) = memory.ledger.release.take().map(Release::into_deletion) else {
+        return Ok(None);
+    };
+    let (since, is_after) = (
+        *release.since.get_or_insert_with(Timestamp::now),
+        release.prepared,
+    );
+    memory.ledger.release = Some(release);
+    let (observer, dry_run) = (Observer::new(env, parts, None), None);
+    let mut pass = Pass {
+        env,
+        parts,
+        limits,
+        dry_run,
+        records,
+        memory,
+        observer,
+        tally,
+    };
+    let objects = apply_all(&mut pass, manifests.parsed, &manifests.places, true).await;
+    let open = objects
+        .iter()
+        .filter_map(|it| Some((&it.report, it.report.applied.as_ref().err()?)));
+    // One that has failed, or else the one that runs.
+    let open =
+        open.min_by_key(|(report, error)| (error.reason.is_wait(), report.derived.is_none()));
+    let is_late = Timestamp::now().duration_since(since).unsigned_abs() > DELETE_HOOK_DEADLINE;
+    let failure = open.and_then(|(report, error)| match describe(&report.meta) {
+        hook if !error.reason.is_wait() => Some(format!("hook {hook} ({error})")),
+        hook => is_late.then(|| format!("hook {hook} (it has not finished within 5 minutes)")),
+    });
+    let waits_for = match (failure, open) {
+        // Only a request that has failed is worth another try.
+        (Some(hook), _) if is_after && (is_late || !pass.tally.requeue.requests) => {
+            let (cluster, work) = (env.cluster.as_str(), parts[0].work.name.as_str());
+            warn!(
+                cluster,
+                work, hook, "a post-delete hook has failed, finishing the deletion"
+            );
+            None
+        }
+        (Some(hook), _) => Some(format!("{hook}; muster delete --no-hooks skips it")),
+        (None, open) => open.map(|(report, _)| format!("hook {}", describe(&report.meta))),
+    };
+    if let (Some(release), None) = (&mut pass.memory.ledger.release, &waits_for) {
+        (release.since, release.done) = (None, is_after);
+    }
+    pass.records.save_ledger(env, pass.memory).await?;
+    Ok(waits_for)
+}

@@ -1,0 +1,395 @@
+//! Brings the object of one manifest to what is wanted, and reports the result.
+
+use jiff::Timestamp;
+use muster_api::work::{FeedbackScrapeType, UpdateStrategyType as Strategy};
+use muster_informers::Concern;
+use muster_work::apply::runs::Ended;
+use muster_work::apply::{Desired, Digest};
+use muster_work::conditions::{ApplyFailure, describe};
+use muster_work::diff::Diff;
+use muster_work::dry_run::{Effect, reports_drift};
+use muster_work::executor::{Executor, Rights, Verb, read_denied_message, verbs_to_apply};
+use muster_work::feedback::Feedback;
+use muster_work::health::{self, Health};
+use muster_work::manifest::{DuplicateManifest, ParsedManifest};
+use muster_work::plan::object::{Failure, ObjectPlan, Written};
+use muster_work::plan::sequence::Role;
+use muster_work::plan::wish::{Content, Want};
+use serde_json::Value;
+
+use crate::apply_error::ApplyError;
+use crate::gate::Gate;
+use crate::metrics;
+use crate::object_key::gvk_of;
+use crate::pass::health::{awaits_pods, conditions};
+use crate::pass::live::{Live, look_up};
+use crate::pass::memory::Repairs;
+use crate::pass::part::completes;
+use crate::pass::state::{Object, Pass, Tracked};
+use crate::pass::steps::Course;
+use crate::pass::wish::{self, Subject};
+use crate::pass::work_status::{ManifestReport, NotApplied, ReadOutcome};
+use crate::plans::Plans;
+
+/// An object after its plan.
+struct After {
+    applied: Result<(), ApplyError>,
+    live: Live,
+    /// Stands in for a run that has finished and is gone.
+    stand_in: Option<Value>,
+    /// The write of its content, if there was one.
+    written: Option<Written>,
+}
+
+/// Takes a manifest's turn.
+pub(super) async fn object<'a>(
+    pass: &mut Pass<'a>,
+    subject: &Subject<'a>,
+    parsed: ParsedManifest,
+) -> Object {
+    let Subject {
+        meta, key, config, ..
+    } = subject;
+    let is_repaired = matches!(
+        config.strategy(),
+        Strategy::Update | Strategy::ServerSideApply
+    );
+    let is_compared = reports_drift(config.condition_rules)
+        || is_repaired && pass.limits.frozen_until.is_some()
+        || pass.dry_run.is_some();
+    let compared = (is_compared && subject.is_active())
+        .then(|| Desired::new(parsed.clone(), !meta.namespace.is_empty()).ok());
+    let duplicate = duplicate(pass, subject, &parsed);
+    let is_first = duplicate.is_ok();
+    let mut gate = Gate::new(pass.env, pass.limits, subject.target());
+    let mut planned = match duplicate {
+        Ok(()) => Box::pin(wish::plan(pass, subject, parsed)).await,
+        Err(error) => Err(error),
+    };
+    if planned.is_ok() && subject.is_active() {
+        // Even a complete object gets an owner, and so goes with the work.
+        planned = check_executor(&mut gate, subject).await.and(planned);
+    }
+    let hidden = hidden(pass, &mut gate, subject).await;
+
+    let (mut plans, mut scrape) = (Plans::default(), config.scrape);
+    if matches!(subject.role, Role::Apply | Role::Hook(_) | Role::Discard) {
+        plans = pass
+            .observer
+            .plans(pass.memory, subject.at, *config, gvk_of(meta))
+            .await;
+        let is_run = planned.as_ref().is_ok_and(|it| it.0.wish.run.is_some());
+        let is_judged = pass.observer.checks_health || is_run && subject.role != Role::Apply;
+        if is_judged && health::applies_to(gvk_of(meta)) {
+            (scrape, plans.rules) = (&FeedbackScrapeType::Watch, plans.rules.with_health());
+        }
+    }
+    if is_first {
+        // Before it is read, so that no change after that is missed.
+        let is_watched =
+            *scrape == FeedbackScrapeType::Watch && subject.is_active() && hidden.is_none();
+        let plans = Some(&plans).filter(|_| is_watched);
+        pass.tally.requeue.requests |= !pass.observer.watch(pass.memory, meta, key, plans).await;
+    }
+    let concern = concern(
+        pass,
+        subject,
+        planned.as_ref().ok().map(|it| &it.0.wish.want),
+    );
+    let after = match planned {
+        Ok((plan, version)) => {
+            let after = Box::pin(carry_out(pass, subject, gate, plan, &plans)).await;
+            if let (Some(version), true) = (version, subject.is_active() && after.applied.is_ok()) {
+                pass.memory
+                    .ledger
+                    .completable
+                    .insert(Digest::of(key), version);
+            }
+            after
+        }
+        Err(error) => failed(pass, subject, error).await,
+    };
+    (pass.tally.reads).extend(after.live.read(meta, concern).map(|it| (subject.at, it)));
+    let is_foreign = matches!(after.applied, Err(ApplyError::Plan(Failure::Adoption(_))));
+    let tracked = if pass.dry_run.is_some() || is_foreign {
+        Tracked::Absent
+    } else {
+        after.live.tracked(meta, subject.part_at, &pass.records)
+    };
+    let report = Box::pin(report(
+        pass,
+        subject,
+        after,
+        hidden,
+        compared.flatten(),
+        plans,
+    ))
+    .await;
+    let part = subject.part_at;
+    Object {
+        part,
+        report,
+        tracked,
+    }
+}
+
+fn duplicate(
+    pass: &mut Pass<'_>,
+    subject: &Subject<'_>,
+    parsed: &ParsedManifest,
+) -> Result<(), ApplyError> {
+    let Subject { meta, at, key, .. } = subject;
+    let first = *pass.tally.objects.entry((&**key).into()).or_insert(*at);
+    if first == *at || !subject.is_active() {
+        return Ok(());
+    }
+    Err(ApplyError::Duplicate(DuplicateManifest {
+        first,
+        second: *at,
+        api_version: parsed.api_version().to_owned(),
+        kind: meta.kind.clone(),
+        namespace: meta.namespace.clone(),
+        name: meta.name.clone(),
+    }))
+}
+
+/// As upstream does, asks for every verb that a manifest may come to need.
+async fn check_executor(gate: &mut Gate<'_>, subject: &Subject<'_>) -> Result<(), ApplyError> {
+    let part = subject.part;
+    part.spec
+        .executor
+        .as_ref()
+        .map(Executor::from_spec)
+        .transpose()?;
+    let goes_with_work = !part.orphans.contains(subject.target().id());
+    gate.require(verbs_to_apply(goes_with_work)).await
+}
+
+/// Returns why nothing may be reported of the object, not even whether it exists.
+async fn hidden(pass: &mut Pass<'_>, gate: &mut Gate<'_>, subject: &Subject<'_>) -> Option<String> {
+    let error = gate.require(&[Verb::Get]).await.err()?;
+    if let Some(request) = error.request() {
+        pass.tally.failed(request);
+    }
+    let invalid = subject
+        .part
+        .spec
+        .executor
+        .as_ref()
+        .and_then(|it| Executor::from_spec(it).err());
+    Some(match (pass.limits.rights, &error) {
+        (Rights::Executor(executor), ApplyError::Denied(_)) => {
+            read_denied_message(executor, subject.target().id())
+        }
+        _ => invalid.map_or_else(|| error.to_string(), |it| it.to_string()),
+    })
+}
+
+/// Returns which changes of the object need a repair before the next poll.
+fn concern(pass: &mut Pass<'_>, subject: &Subject<'_>, want: Option<&Want>) -> Concern {
+    let subscribed = pass.memory.subscriptions.get_mut(&subject.key);
+    match want {
+        _ if subscribed.is_some_and(|it| it.poll_reason().is_none()) => Concern::Watched,
+        // An object that is deleted when it finishes must not run again any sooner.
+        _ if completes(subject.config.condition_rules) => Concern::Nothing,
+        _ if pass.limits.frozen_until.is_some() => Concern::Nothing,
+        Some(Want::Content(Content::CreateOnly(_))) => Concern::Existence,
+        Some(Want::Content(_)) => Concern::Content,
+        _ => Concern::Nothing,
+    }
+}
+
+async fn carry_out<'a>(
+    pass: &mut Pass<'a>,
+    subject: &Subject<'a>,
+    gate: Gate<'_>,
+    mut plan: Box<ObjectPlan>,
+    plans: &Plans,
+) -> After {
+    let mut after = After::of(Live::NotFound);
+    if !matches!(plan.wish.want, Want::Content(_)) {
+        match look_up(pass, &subject.meta).await {
+            Live::Found(live) => plan.read(Some(live), false),
+            Live::NotFound => plan.read(None, false),
+            unknown @ Live::Failed(_) => return After::of(unknown),
+        }
+    }
+    let course = Course {
+        pass,
+        subject,
+        gate,
+        rules: &plans.rules,
+        has_written: false,
+    };
+    let (mut plan, result) = course.follow(plan).await;
+    match result {
+        Ok(()) => {}
+        Err(ApplyError::Frozen(_)) if plan.is_only_tidying() || plan.past.is_applied => {}
+        Err(error) if plan.is_only_tidying() => note(pass, subject, &error).await,
+        Err(error) => return failed(pass, subject, error).await,
+    }
+    after.live = plan.live.take().map_or(Live::NotFound, Live::Found);
+    after.written = plan.written.take();
+    let Some(run) = plan.wish.run.as_ref().filter(|_| pass.dry_run.is_none()) else {
+        return after;
+    };
+    let ended = plan.ended.as_ref();
+    after.stand_in = ended
+        .filter(|_| !after.live.is_staying())
+        .map(|it| run.stand_in(it));
+    // A hook only counts as applied once it has succeeded.
+    after.applied = match (&subject.role, ended.map(Ended::failure)) {
+        (Role::Hook(_), Some(Some(reason))) => Err(ApplyError::HookFailed(reason.to_owned())),
+        (Role::Hook(_), None) => {
+            pass.wait();
+            Err(ApplyError::HookRunning(describe(&subject.meta)))
+        }
+        _ => Ok(()),
+    };
+    after
+}
+
+impl After {
+    const fn of(live: Live) -> Self {
+        Self {
+            applied: Ok(()),
+            live,
+            stand_in: None,
+            written: None,
+        }
+    }
+}
+
+/// Schedules the retry after an error.
+async fn note(pass: &mut Pass<'_>, subject: &Subject<'_>, error: &ApplyError) {
+    if let Some(request) = error.request() {
+        if request.is_not_found() && !request.is_missing_namespace() {
+            // The path has gone, most likely with its CRD.
+            pass.env.spoke.mapper.forget(gvk_of(&subject.meta)).await;
+        }
+        if !request.is_field_conflict() {
+            pass.tally.failed(request);
+        }
+    }
+    match error {
+        ApplyError::Denied(_) => pass.tally.requeue.denied = true,
+        ApplyError::Plan(
+            Failure::Conflict { .. } | Failure::Kept { .. } | Failure::IgnoreFields(_),
+        )
+        | ApplyError::Terminating(_)
+        | ApplyError::ClaimAtRisk(_) => pass.wait(),
+        _ => {}
+    }
+}
+
+async fn failed(pass: &mut Pass<'_>, subject: &Subject<'_>, error: ApplyError) -> After {
+    note(pass, subject, &error).await;
+    After {
+        applied: Err(error),
+        ..After::of(look_up(pass, &subject.meta).await)
+    }
+}
+
+/// Returns what a dry run has found, or else how the object differs from its manifest.
+fn effect(after: &After, manifest: &Desired, is_dry_run: bool) -> Option<Effect> {
+    let live = match &after.live {
+        Live::Found(live) => Some(live),
+        Live::NotFound => after.stand_in.as_ref(),
+        Live::Failed(_) => return None,
+    };
+    // What the server adds to a new object differs from cluster to cluster.
+    let creation = || Effect::Create(manifest.missing_in(&Value::Null));
+    if !is_dry_run {
+        return Some(live.map_or_else(creation, |it| Effect::Update(manifest.missing_in(it))));
+    }
+    after.applied.as_ref().ok()?;
+    Some(match &after.written {
+        None => Effect::Update(Diff::default()),
+        Some(Written { before: None, .. }) => creation(),
+        Some(Written {
+            before: Some(before),
+            is_recreated: true,
+            ..
+        }) => Effect::Recreate(manifest.missing_in(before)),
+        Some(Written {
+            before: Some(before),
+            ..
+        }) => Effect::Update(Diff::between(before, live?)),
+    })
+}
+
+/// Evaluates the rules, and builds the report.
+async fn report(
+    pass: &mut Pass<'_>,
+    subject: &Subject<'_>,
+    after: After,
+    hidden: Option<String>,
+    compared: Option<Desired>,
+    plans: Plans,
+) -> ManifestReport {
+    let (key, generation) = (&*subject.key, subject.part.work.generation);
+    let compared = compared.filter(|_| hidden.is_none());
+    let effect = compared.and_then(|it| effect(&after, &it, pass.dry_run.is_some()));
+    let applied = match &subject.role {
+        Role::Wait(object) => Err(NotApplied {
+            reason: ApplyFailure::WaitingForHook,
+            message: format!("waiting for {object}"),
+        }),
+        _ => after.applied.map_err(NotApplied::from),
+    };
+    let is_unseen = hidden.is_some() || matches!(after.live, Live::NotFound);
+    let seen = match (&subject.role, &hidden) {
+        (Role::Skip, _) if is_unseen => ReadOutcome::NotNeeded("The hook is for another event"),
+        (Role::Discard, _) if is_unseen => {
+            ReadOutcome::NotNeeded("It has finished, and was removed")
+        }
+        (_, Some(why)) => ReadOutcome::Failed(why.clone()),
+        _ if after.stand_in.is_some() => ReadOutcome::NotNeeded("It has finished, and was removed"),
+        _ => after.live.outcome(),
+    };
+    let mut report = ManifestReport::new(subject.meta.clone(), applied, seen);
+    let reading = after.live.reading();
+    match (hidden, after.stand_in.or(after.live.into_object())) {
+        (Some(why), _) if !plans.feedback.is_empty() || !plans.rules.is_empty() => {
+            report.feedback = Some(Feedback {
+                errors: vec![why],
+                ..Feedback::default()
+            });
+        }
+        (None, Some(object)) if !matches!(subject.role, Role::Skip | Role::Wait(_)) => {
+            let values = plans.feedback.evaluate(&object, pass.observer.limits);
+            if !plans.feedback.is_empty() {
+                metrics::feedback_evaluated(!values.errors.is_empty());
+            }
+            report.feedback = Some(values);
+            let rights = pass.limits.rights;
+            report.derived = conditions(pass.env, rights, &plans.rules, object, generation).await;
+        }
+        _ => {}
+    }
+    if subject.role == Role::Discard && report.derived.is_none() && plans.rules.has_health() {
+        report.derived = Some(
+            Health::Succeeded
+                .conditions(generation, Timestamp::now())
+                .into(),
+        );
+    }
+    pass.tally.requeue.pods |=
+        (report.derived.as_ref()).is_some_and(|it| awaits_pods(&report.meta, it));
+    if let Some(effect) = effect {
+        let drifted = pass.tally.drifted(&effect, generation);
+        report.derived.get_or_insert_default().push(drifted);
+    }
+    if let Some(watched) = pass.memory.subscriptions.get_mut(key) {
+        if let Some(reading) = reading {
+            watched.record_read(reading, report.feedback.as_ref());
+        }
+        report.polled = watched.poll_reason().map(ToString::to_string);
+    }
+    let rehearsed = after.written.filter(|_| pass.dry_run.is_some());
+    report.warnings =
+        (rehearsed.map(|it| it.warnings)).or_else(|| pass.memory.warnings.get(key).cloned());
+    report.fight = pass.memory.repairs.get(key).and_then(Repairs::fight);
+    report.plans = plans;
+    report
+}

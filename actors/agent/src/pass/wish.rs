@@ -1,0 +1,208 @@
+//! Turns a manifest, its options and its role into the input of a plan.
+
+use std::sync::Arc;
+
+use muster_api::conditions as read;
+use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_COMPLETE};
+use muster_api::set_options::AdoptionPolicy;
+use muster_api::work::{ManifestResourceMeta, UpdateStrategyType as Strategy};
+use muster_work::adoption;
+use muster_work::apply::runs::{Run, asks_for_recreation};
+use muster_work::apply::{Desired, Digest};
+use muster_work::manifest::ParsedManifest;
+use muster_work::manifest_config::EffectiveConfig;
+use muster_work::ownership::OwnerChange;
+use muster_work::plan::hook;
+use muster_work::plan::object::{Failure, ObjectPlan};
+use muster_work::plan::sequence::Role;
+use muster_work::plan::wish::{Content, Disposal, Past, Want, Wish};
+use muster_work::protection::{holds_data, is_definition, keep_annotation};
+
+use crate::apply_error::ApplyError;
+use crate::client::spoke::Target;
+use crate::pass::memory::Repairs;
+use crate::pass::part::{Part, completes, is_complete};
+use crate::pass::state::Pass;
+
+/// A manifest whose object is identified.
+pub(super) struct Subject<'a> {
+    pub(super) part: &'a Part<'a>,
+    /// The position of that part, and of the manifest in the application.
+    pub(super) part_at: usize,
+    pub(super) at: usize,
+    pub(super) meta: ManifestResourceMeta,
+    pub(super) key: String,
+    pub(super) config: EffectiveConfig<'a>,
+    pub(super) role: Role,
+}
+
+impl Subject<'_> {
+    pub(super) fn target(&self) -> Target<'_> {
+        Target::from(&self.meta)
+    }
+
+    /// Returns whether its manifest is applied in this pass.
+    pub(super) const fn is_active(&self) -> bool {
+        matches!(self.role, Role::Apply | Role::Hook(_))
+    }
+
+    /// Returns whether its status has this condition, in whichever part it was.
+    pub(super) fn had(&self, parts: &[Part<'_>], type_: &str) -> bool {
+        let mut all = [self.part].into_iter().chain(parts);
+        let entry = all.find_map(|part| part.entry(&self.meta));
+        entry.is_some_and(|it| read::is_true(&it.conditions, type_))
+    }
+}
+
+/// Returns the plan of an object, and the digest of its manifest if that has a `Complete` rule.
+pub(super) async fn plan<'a>(
+    pass: &mut Pass<'a>,
+    subject: &Subject<'a>,
+    mut parsed: ParsedManifest,
+) -> Result<(Box<ObjectPlan>, Option<Digest>), ApplyError> {
+    let Subject {
+        part,
+        meta,
+        config,
+        role,
+        ..
+    } = subject;
+    let (id, manifest) = (subject.target().id(), &mut parsed.object);
+    let is_create_only = *config.strategy() == Strategy::CreateOnly;
+    let is_hook = matches!(role, Role::Hook(_) | Role::Discard);
+    let is_run = match (&*meta.group, &*meta.kind) {
+        _ if *config.strategy() == Strategy::ReadOnly => false,
+        ("batch", "Job") => is_hook || *role == Role::Apply,
+        ("", "Pod") => is_hook,
+        _ => false,
+    };
+    let disposal = Disposal {
+        to_recreate: (is_hook || asks_for_recreation(manifest)) && !is_create_only,
+        on_failure: is_hook && hook::has_policy(manifest, "hook-failed"),
+    };
+    // CreateOnly does not bring the annotation to an existing object.
+    let is_orphan = pass.dry_run.is_some()
+        || part.orphans.contains(id)
+        || is_create_only && keep_annotation(manifest).is_some();
+    let version = completes(config.condition_rules).then(|| Digest::of(manifest));
+    let history = past(pass, subject);
+    let is_guarded = subject.is_active()
+        && adoption::policy(&part.work.labels) != AdoptionPolicy::Always
+        && !part.has_applied(meta);
+    let guarded = is_guarded.then(|| Desired::new(parsed.clone(), !meta.namespace.is_empty()));
+    let occasion = match role {
+        Role::Hook(occasion) => occasion.as_ref(),
+        _ => None,
+    };
+    let run = is_run.then(|| {
+        // A diff does not show what the agent adds.
+        let mut copy = pass.dry_run.map(|_| parsed.object.clone());
+        Run::prepare(
+            copy.as_mut().unwrap_or(&mut parsed.object),
+            disposal.to_recreate,
+            occasion,
+        )
+    });
+    let want = match role {
+        // Such an object may have finished and gone, and does not run again.
+        _ if pass.dry_run.is_some() && history.is_applied && (is_run || is_hook) => Want::Nothing,
+        Role::Wait(_) => Want::Nothing,
+        Role::Skip | Role::Discard if *config.strategy() == Strategy::ReadOnly => Want::Nothing,
+        Role::Skip => Want::Heir,
+        Role::Discard => Want::Absence,
+        Role::Apply | Role::Hook(_) if has_completed(pass, subject, version.as_ref()) => {
+            Want::Owner
+        }
+        Role::Apply | Role::Hook(_) => Box::pin(content(pass, subject, parsed)).await?,
+    };
+    let mut owner = pass.records.owner(subject.part_at);
+    // The objects of other works have exactly the owners that OCM gives them.
+    let policy = pass.limits.policy;
+    let is_anchored = policy.set.is_some() || policy.is_on() || holds_data(id);
+    if is_anchored && !is_orphan && !matches!(want, Want::Nothing) {
+        owner.anchor = pass.env.spoke.anchor().await?;
+    }
+    let guarded = guarded.filter(|_| matches!(want, Want::Content(_)));
+    let wish = Wish {
+        meta: meta.clone(),
+        want,
+        owner: OwnerChange::new(owner, !is_orphan),
+        records: Arc::clone(&pass.records.names),
+        labels: Arc::clone(&part.work.labels),
+        run,
+        disposal,
+        guarded: guarded.transpose().map_err(Failure::from)?,
+    };
+    let is_new = pass.records.are_new && !pass.tally.has_found && pass.dry_run.is_none();
+    Ok((Box::new(ObjectPlan::new(wish, history, is_new)), version))
+}
+
+fn past(pass: &Pass<'_>, subject: &Subject<'_>) -> Past {
+    let ledger = &pass.memory.ledger;
+    let is_listed = !ledger.runs.is_empty() || !ledger.normalized.is_empty();
+    let id = is_listed.then(|| Digest::of(&subject.key));
+    Past {
+        last: pass.memory.applied.get(&*subject.key).cloned(),
+        is_applied: match pass.dry_run {
+            Some(dry_run) => dry_run.unchanged.binary_search(&subject.at).is_ok(),
+            None => subject.part.has_applied(&subject.meta),
+        },
+        was_ours: subject.had(pass.parts, MANIFEST_APPLIED),
+        normalized: id
+            .as_ref()
+            .and_then(|id| ledger.normalized.get(id).cloned()),
+        ended: id.and_then(|id| ledger.runs.get(&id).cloned()),
+        generation: pass.parts[0].work.generation,
+    }
+}
+
+/// Returns whether the object is complete and must not be written again.
+///
+/// Differs from upstream, where a complete object or work ignores every change of the spec.
+fn has_completed(pass: &Pass<'_>, subject: &Subject<'_>, version: Option<&Digest>) -> bool {
+    let is_unchanged = |version| {
+        let applied = pass
+            .memory
+            .ledger
+            .completable
+            .get(&Digest::of(&subject.key));
+        applied.is_none_or(|applied| applied == version)
+    };
+    is_complete(pass.parts)
+        || version.is_some_and(is_unchanged) && subject.had(pass.parts, MANIFEST_COMPLETE)
+}
+
+/// Prepares a manifest for its update strategy.
+async fn content<'a>(
+    pass: &mut Pass<'a>,
+    subject: &Subject<'a>,
+    parsed: ParsedManifest,
+) -> Result<Want, ApplyError> {
+    let namespaced = !subject.meta.namespace.is_empty();
+    let desired = |parsed| Desired::new(parsed, namespaced).map_err(Failure::from);
+    // An older schema would prune the fields that users have written since.
+    let is_fixed = pass.parts[0].work.is_rollback && is_definition(subject.target().id());
+    let content = match subject.config.strategy() {
+        // Falling back to another could overwrite what the user wants to keep.
+        Strategy::Unrecognized(name) => return Err(ApplyError::Strategy(name.clone())),
+        Strategy::ReadOnly => return Ok(Want::Nothing),
+        Strategy::Update if !is_fixed => Content::Update(desired(parsed)?),
+        Strategy::ServerSideApply if !is_fixed => {
+            let intent = pass
+                .observer
+                .intent(pass.memory, subject.config, parsed, namespaced);
+            Content::ServerSide(Box::new(intent.await?))
+        }
+        _ => Content::CreateOnly(desired(parsed)?),
+    };
+    if pass
+        .memory
+        .repairs
+        .get(&*subject.key)
+        .is_some_and(Repairs::is_paused)
+    {
+        pass.wait();
+        return Ok(Want::Nothing);
+    }
+    Ok(Want::Content(content))
+}

@@ -1,0 +1,127 @@
+//! Plans what becomes of the objects that leave an application: when, in which order, and by which
+//! steps. Whether one may be deleted is decided in [`crate::removal`].
+
+use serde_json::{Value, json};
+
+use super::step::{Step, Write, metadata_patch};
+use crate::apply::runs::without_finalizer;
+use crate::ownership::{ObjectId, Owner, OwnerChange, references_of};
+use crate::protection::{
+    MARKS, holds_data, is_container, is_custom, is_namespace, manager_to_withdraw,
+};
+use crate::removal::{Cause, Keep, Removal};
+
+/// The state of an application after all its manifests have had their turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// It is frozen, or it is not known which objects it has.
+    Held,
+    /// It is not healthy yet, so its old pods may still need what has left.
+    Unsettled,
+    /// Nothing needs what has left.
+    Settled,
+}
+
+impl Standing {
+    /// Returns whether an object that has left is removed now.
+    pub fn removes(self, id: ObjectId<'_>, is_rollback: bool) -> bool {
+        match self {
+            Self::Held => false,
+            // A rollback releases data at once. The next template would delete it.
+            Self::Unsettled => is_rollback && holds_data(id),
+            Self::Settled => true,
+        }
+    }
+}
+
+/// The groups in which objects are removed, in order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tier {
+    /// Custom resources, whose finalizers need their operator.
+    Custom,
+    /// Most objects.
+    Ordinary,
+    /// Roles and bindings, which an executor may need for the others.
+    Grants,
+    /// CRDs go after their objects.
+    Definition,
+    /// Namespaces go after all that they contain, and that may keep them.
+    Namespace,
+}
+
+impl Tier {
+    /// Returns the group of an object.
+    pub fn of(id: ObjectId<'_>) -> Self {
+        match id.group {
+            _ if is_namespace(id) => Self::Namespace,
+            _ if is_container(id) => Self::Definition,
+            "rbac.authorization.k8s.io" => Self::Grants,
+            group if is_custom(group) => Self::Custom,
+            _ => Self::Ordinary,
+        }
+    }
+}
+
+/// Returns whether an object may be the operator of a custom resource.
+pub fn may_be_operator(id: ObjectId<'_>) -> bool {
+    id.group == "apps" && ["deployments", "statefulsets", "daemonsets"].contains(&id.resource)
+}
+
+/// An object that leaves a record.
+#[derive(Debug, Clone, Copy)]
+pub struct Departure<'a> {
+    /// The object.
+    pub id: ObjectId<'a>,
+    /// The record.
+    pub owner: &'a Owner,
+    /// Why it leaves.
+    pub cause: Option<Cause>,
+    /// What becomes of it.
+    pub removal: &'a Removal,
+}
+
+impl Departure<'_> {
+    /// Returns the step that takes the work's fields out of an adopted object, where that is safe.
+    pub fn withdrawal(&self, live: &Value) -> Option<Step> {
+        let is_due = matches!(self.removal, Removal::Release(Keep::Adopted, _))
+            && self.owner.owns(live)
+            && self.cause != Some(Cause::WorkLost);
+        let is_rollback = self.cause == Some(Cause::RolledBack);
+        let manager = manager_to_withdraw(self.id, live, is_rollback).filter(|_| is_due)?;
+        let identity = ["name", "namespace", "uid"].map(|it| (it, live["metadata"][it].clone()));
+        let metadata: Value = identity.into_iter().filter(|it| !it.1.is_null()).collect();
+        let nothing =
+            json!({"apiVersion": live["apiVersion"], "kind": live["kind"], "metadata": metadata});
+        Some(Step::Withdraw(Write {
+            manager: Some(manager.to_owned()),
+            ..Write::plain(nothing)
+        }))
+    }
+
+    /// Returns the step that removes the record's reference from an object that stays, and the
+    /// finalizer from a Job whose result no work waits for.
+    pub fn release(&self, live: &Value, is_withdrawn: bool) -> Option<Step> {
+        let mut patch = metadata_patch(live, "uid", &live["metadata"]["uid"]);
+        let (unchanged, metadata) = (patch.clone(), &mut patch["metadata"]);
+        if is_withdrawn {
+            let disown = OwnerChange::Disown(self.owner.clone());
+            if let Some(references) = disown.merge(&references_of(live)) {
+                metadata["ownerReferences"] = json!(references);
+            }
+            for key in MARKS.into_iter().filter(|_| !holds_data(self.id)) {
+                metadata["annotations"][key] = Value::Null;
+            }
+        } else if let Removal::Release(_, Some(references)) = self.removal {
+            metadata["ownerReferences"] = json!(references);
+        }
+        if !matches!(
+            self.removal,
+            Removal::Release(Keep::NoCause | Keep::Shared, _)
+        ) && let Some(others) = without_finalizer(live)
+        {
+            metadata["finalizers"] = json!(others);
+        }
+        let record = self.owner.uid.clone();
+        (patch != unchanged).then_some(Step::Release { patch, record })
+    }
+}

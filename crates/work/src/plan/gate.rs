@@ -1,0 +1,113 @@
+//! Everything that stands between a step and a cluster: [`admit`].
+
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::step::Step;
+use crate::executor::{Rights, Verb};
+use crate::ownership::references_of;
+use crate::protection::Policy;
+use crate::scaling::Scaling;
+
+/// What limits the writes of an application.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits<'a> {
+    /// Whose rights count besides the agent's.
+    pub rights: &'a Rights,
+    /// Whether its data is protected.
+    pub policy: Policy<'a>,
+    /// The end of its freeze, while it is frozen.
+    pub frozen_until: Option<Timestamp>,
+    /// Whether nothing may take effect.
+    pub is_dry_run: bool,
+}
+
+impl<'a> Limits<'a> {
+    /// Returns the limits of a removal that someone has ordered, which no freeze holds up.
+    pub const fn new(rights: &'a Rights, policy: Policy<'a>) -> Self {
+        Self {
+            rights,
+            policy,
+            frozen_until: None,
+            is_dry_run: false,
+        }
+    }
+}
+
+/// How a step passes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Passage {
+    /// It is sent, once the claims that it scales away are safe.
+    Send(Scaling),
+    /// It is sent as a dry run.
+    Rehearse,
+    /// It is not sent, because it would take effect.
+    Skip,
+}
+
+/// Why a step does not pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Refusal {
+    /// The executor lacks this verb.
+    Denied(Verb),
+    /// The application is frozen until this time.
+    Frozen(Timestamp),
+    /// The decision to delete was about another object.
+    Undecided,
+}
+
+/// Returns the verbs that an executor needs for a step on this object.
+pub fn verbs(step: &Step, live: Option<&Value>) -> &'static [Verb] {
+    let has_owner = |uid| live.is_some_and(|it| references_of(it).iter().any(|it| it.uid == uid));
+    match step {
+        Step::Create(write) if write.manager.is_some() => &[Verb::Create, Verb::Patch],
+        Step::Create(_) | Step::Try(_) => &[Verb::Create],
+        Step::Update(write) if write.manager.is_none() => &[Verb::Update],
+        Step::Delete(_) => &[Verb::Delete],
+        // With the reference left on it, the garbage collector would do what the executor may not.
+        Step::Release { record, .. } if has_owner(record.as_str()) => &[],
+        Step::Update(_)
+        | Step::Mark(_)
+        | Step::Own(_)
+        | Step::LetGo(_)
+        | Step::Withdraw(_)
+        | Step::Release { .. } => &[Verb::Patch],
+    }
+}
+
+/// Decides whether a step on `live` is carried out. `granted` are the executor's verbs on the object.
+///
+/// # Errors
+///
+/// Fails if the freeze, the executor's rights or the protection of data forbid the step.
+pub fn admit(
+    step: &Step,
+    live: Option<&Value>,
+    limits: Limits<'_>,
+    granted: &[Verb],
+) -> Result<Passage, Refusal> {
+    // Otherwise nobody could delete a Job during a freeze.
+    if let (Some(end), false) = (limits.frozen_until, matches!(step, Step::LetGo(_))) {
+        return Err(Refusal::Frozen(end));
+    }
+    let is_missing = |verb: &&Verb| match limits.rights {
+        Rights::Agent => false,
+        Rights::Executor(_) => !granted.contains(verb),
+        Rights::Nothing => true,
+    };
+    if let Some(verb) = verbs(step, live).iter().find(is_missing) {
+        return Err(Refusal::Denied(*verb));
+    }
+    Ok(match (step, live) {
+        (Step::Delete(permit), _) if !live.is_some_and(|it| permit.covers(it)) => {
+            return Err(Refusal::Undecided);
+        }
+        (Step::Try(_), _) => Passage::Rehearse,
+        (Step::Create(_) | Step::Update(_), _) if limits.is_dry_run => Passage::Rehearse,
+        _ if limits.is_dry_run => Passage::Skip,
+        (Step::Update(write), Some(live)) if limits.policy.protects(live) => {
+            Passage::Send(Scaling::between(live, &write.object))
+        }
+        _ => Passage::Send(Scaling::default()),
+    })
+}

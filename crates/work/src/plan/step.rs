@@ -1,0 +1,76 @@
+//! The writes that a plan can ask for.
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::apply::runs::without_finalizer;
+use crate::removal::Permit;
+
+/// A whole object to send.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Write {
+    /// The object.
+    pub object: Value,
+    /// The field manager of a server-side apply. Without one, the object is posted or replaced.
+    pub manager: Option<String>,
+    /// Whether that takes fields from other managers.
+    pub force: bool,
+}
+
+impl Write {
+    /// Sends an object without server-side apply.
+    pub const fn plain(object: Value) -> Self {
+        Self {
+            object,
+            manager: None,
+            force: false,
+        }
+    }
+}
+
+/// One write to one object. Those without content are merge patches of the metadata.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Step {
+    /// Create the object.
+    Create(Write),
+    /// Change its content.
+    Update(Write),
+    /// Ask whether the server would create this in its place. That changes nothing.
+    Try(Value),
+    /// Set [marks](crate::protection::MARKS).
+    Mark(Value),
+    /// Correct its owners, or those of its fields.
+    Own(Value),
+    /// Remove the finalizer that holds a Job for its result.
+    LetGo(Value),
+    /// Take the work's fields out of it, by applying none.
+    Withdraw(Write),
+    /// Remove the traces of a record.
+    Release {
+        /// The patch.
+        patch: Value,
+        /// The UID of the record.
+        record: String,
+    },
+    /// Delete it.
+    Delete(Permit),
+}
+
+impl Step {
+    /// Returns the step that lets a Job go, if it is held.
+    pub(super) fn let_go(live: &Value) -> Option<Self> {
+        let others = without_finalizer(live)?;
+        Some(Self::LetGo(metadata_patch(live, "finalizers", &others)))
+    }
+}
+
+/// Returns a patch that replaces a whole list in the metadata, and therefore holds only for the
+/// object as it was read.
+pub fn metadata_patch(live: &Value, field: &str, list: &impl Serialize) -> Value {
+    let metadata = &live["metadata"];
+    json!({"metadata": {
+        "uid": metadata["uid"],
+        "resourceVersion": metadata["resourceVersion"],
+        field: list,
+    }})
+}

@@ -1,0 +1,195 @@
+//! The input of an object's plan: what its manifest asks for, and what is known of earlier passes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use muster_api::work::ManifestResourceMeta;
+use serde_json::Value;
+
+use crate::apply::runs::{Ended, Run};
+use crate::apply::server_side::{Intent, IntentPlan, LastIntent};
+use crate::apply::sharing::Rival;
+use crate::apply::{Desired, Digest, History, LastApplied, UpdatePlan, plan_update};
+use crate::ownership::{ObjectId, Owner, OwnerChange};
+
+/// A manifest, prepared for its update strategy.
+#[derive(Debug)]
+pub enum Content {
+    /// By Update.
+    Update(Desired),
+    /// By CreateOnly.
+    CreateOnly(Desired),
+    /// By server-side apply.
+    ServerSide(Box<Intent>),
+}
+
+/// What to remember of an apply.
+#[derive(Debug, Clone)]
+pub enum Last {
+    /// By Update.
+    Update(LastApplied),
+    /// By server-side apply.
+    ServerSide(LastIntent),
+}
+
+impl Content {
+    pub(super) fn manifest(&self) -> Value {
+        match self {
+            Self::Update(desired) | Self::CreateOnly(desired) => desired.to_value(),
+            Self::ServerSide(intent) => intent.manifest().clone(),
+        }
+    }
+
+    /// Returns the field manager, if it is applied on the server's side.
+    pub fn manager(&self) -> Option<&str> {
+        match self {
+            Self::ServerSide(intent) => Some(intent.manager()),
+            Self::Update(_) | Self::CreateOnly(_) => None,
+        }
+    }
+
+    pub(super) fn fingerprint(&self, live: &Value) -> Digest {
+        match self {
+            Self::Update(desired) | Self::CreateOnly(desired) => desired.fingerprint(live),
+            Self::ServerSide(intent) => intent.fingerprint(live),
+        }
+    }
+
+    pub(super) fn applied(&self, live: &Value) -> Option<Last> {
+        match self {
+            Self::Update(desired) => Some(Last::Update(desired.applied(live))),
+            Self::CreateOnly(_) => None,
+            Self::ServerSide(intent) => Some(Last::ServerSide(intent.applied(live))),
+        }
+    }
+
+    /// Returns whether an agent that remembers nothing would write the object again.
+    pub(super) fn differs_from(&self, live: &Value, owner: &OwnerChange) -> bool {
+        match self {
+            Self::CreateOnly(_) => false,
+            Self::Update(desired) => {
+                let plan = plan_update(desired, Some(live), owner, History::AppliedBefore);
+                plan != UpdatePlan::Unchanged
+            }
+            Self::ServerSide(intent) => intent.plan(Some(live), None) != Ok(IntentPlan::Unchanged),
+        }
+    }
+}
+
+/// What an object should be.
+#[derive(Debug)]
+pub enum Want {
+    /// As its manifest says.
+    Content(Content),
+    /// As it is, and owned by the work, because it is complete.
+    Owner,
+    /// As it is, and owned by the work if any work owns it: it is a hook of another event.
+    Heir,
+    /// Gone, because it is a hook that has done its part.
+    Absence,
+    /// It is only read.
+    Nothing,
+}
+
+/// What a work wants of one object.
+#[derive(Debug)]
+pub struct Wish {
+    /// The object.
+    pub meta: ManifestResourceMeta,
+    /// What it should be.
+    pub want: Want,
+    /// Whether it goes with the work.
+    pub owner: OwnerChange,
+    /// The names of the application's records. An object passes between them.
+    pub records: Arc<[String]>,
+    /// The labels of the work.
+    pub labels: Arc<BTreeMap<String, String>>,
+    /// Set if the object runs to completion.
+    pub run: Option<Run>,
+    /// When it may be deleted.
+    pub disposal: Disposal,
+    /// The manifest, if the adoption policy has to be asked.
+    pub guarded: Option<Desired>,
+}
+
+/// When an object may be deleted although its manifest stays.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Disposal {
+    /// To be created again, if a change is immutable.
+    pub to_recreate: bool,
+    /// When its run has failed.
+    pub on_failure: bool,
+}
+
+impl Wish {
+    /// Returns the object's identity.
+    pub fn id(&self) -> ObjectId<'_> {
+        ObjectId {
+            group: &self.meta.group,
+            resource: &self.meta.resource,
+            namespace: &self.meta.namespace,
+            name: &self.meta.name,
+        }
+    }
+
+    /// Returns the work's record.
+    pub const fn record(&self) -> &Owner {
+        let (OwnerChange::Own(owner) | OwnerChange::Disown(owner)) = &self.owner;
+        owner
+    }
+}
+
+/// What is known of the earlier applies of an object.
+#[derive(Debug, Default)]
+pub struct Past {
+    /// From this process.
+    pub last: Option<Last>,
+    /// Whether the status says that this generation was applied.
+    pub is_applied: bool,
+    /// Whether it says that any generation was.
+    pub was_ours: bool,
+    /// Its fingerprint, if the server stores it differently from the manifest.
+    pub normalized: Option<Digest>,
+    /// The result of its last run.
+    pub ended: Option<Ended>,
+    /// The generation of the application's first work.
+    pub generation: i64,
+}
+
+impl Past {
+    /// Returns whether this manifest has been applied, so that a write can only repair drift.
+    pub fn is_repeat(&self, want: &Want) -> bool {
+        match (&self.last, want) {
+            _ if self.is_applied => true,
+            (Some(Last::Update(last)), Want::Content(Content::Update(it))) => last.is_of(it),
+            (Some(Last::ServerSide(last)), Want::Content(Content::ServerSide(it))) => {
+                last.is_of(it)
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) const fn history(&self) -> History<'_> {
+        match &self.last {
+            Some(Last::Update(last)) => History::Applied(last),
+            _ if self.is_applied => History::AppliedBefore,
+            _ => History::Unapplied,
+        }
+    }
+
+    pub(super) const fn intent(&self) -> Option<&LastIntent> {
+        match &self.last {
+            Some(Last::ServerSide(last)) => Some(last),
+            _ => None,
+        }
+    }
+}
+
+/// The works of sets that own an object besides the application's.
+#[derive(Debug, Default)]
+pub struct Peers {
+    /// Whether one is of the same set.
+    pub has_sibling: bool,
+    /// Those of other sets that keep its content, each with the name of its set.
+    pub rivals: Vec<(String, Rival)>,
+}
