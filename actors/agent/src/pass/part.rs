@@ -112,8 +112,8 @@ impl<'a> Part<'a> {
             && is_stub(&manifest.object)
             && self.spec.manifest_configs.iter().any(|config| {
                 let (id, strategy) = (&config.resource_identifier, config.update_strategy.as_ref());
-                (&*id.group, &*id.name) == (manifest.gvk().group, manifest.name())
-                    && id.namespace == manifest.namespace()
+                let own = [manifest.gvk().group, manifest.namespace(), manifest.name()];
+                [own, ["*"; 3]].contains(&[&*id.group, &*id.namespace, &*id.name])
                     && strategy.is_some_and(|it| it.type_ == UpdateStrategyType::ReadOnly)
             })
     }

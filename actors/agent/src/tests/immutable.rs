@@ -68,10 +68,13 @@ async fn an_immutable_secret_is_recreated_once_its_finalizer_is_removed() {
         .edit_work("w", workload([secret("Opaque", "Mg==")]))
         .await;
     let work = world
-        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "Unknown"))
         .await;
     let text = message(&work, 0, WORK_APPLIED);
-    assert!(text.contains("already exists"), "{text}");
+    assert!(
+        text.contains("waiting for the deletion of the earlier"),
+        "{text}"
+    );
     let live = world.get(secret_target()).await.unwrap();
     assert_eq!(uid(&live), uid(&held));
 

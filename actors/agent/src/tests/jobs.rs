@@ -4,7 +4,7 @@ use muster_api::constants::{HOOKS_LABEL, RECREATE_ANNOTATION};
 
 use super::*;
 
-fn job(name: &str, image: &str) -> Value {
+pub(super) fn job(name: &str, image: &str) -> Value {
     json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"namespace": "ns1", "name": name},
         "spec": {"template": {"spec": {
             "restartPolicy": "Never", "containers": [{"name": "c", "image": image}]}}}})
@@ -15,18 +15,18 @@ fn with_ttl(mut job: Value) -> Value {
     job
 }
 
-fn annotated(mut object: Value, key: &str, value: &str) -> Value {
+pub(super) fn annotated(mut object: Value, key: &str, value: &str) -> Value {
     object["metadata"]["annotations"][key] = value.into();
     object
 }
 
-fn run(name: &str) -> Target<'_> {
+pub(super) fn run(name: &str) -> Target<'_> {
     target("batch", "jobs", name)
 }
 
 impl AgentFixture {
     /// Waits for a Job with this image, ends it, and deletes it if it has a time to live.
-    async fn finish(&self, name: &str, image: &str, has_succeeded: bool) {
+    pub(super) async fn finish(&self, name: &str, image: &str, has_succeeded: bool) {
         let pointer = "/spec/template/spec/containers/0/image";
         let is_it =
             |it: Option<&Value>| it.and_then(|it| it.pointer(pointer)) == Some(&json!(image));

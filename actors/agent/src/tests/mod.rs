@@ -24,6 +24,7 @@ mod jobs;
 mod keeping;
 mod new_works;
 mod other_writers;
+mod parts;
 mod polling;
 mod protection;
 mod server_side;

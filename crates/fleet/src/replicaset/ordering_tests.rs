@@ -98,6 +98,36 @@ fn departing_objects_and_surplus_parts_go_only_when_all_parts_have_succeeded() {
 }
 
 #[test]
+fn an_agent_that_assembles_gets_all_parts_at_once_and_fails_with_a_hook_in_any() {
+    let mut set = large(2);
+    let mut first = work(NEW, "");
+    put(&mut set, 0, first.clone());
+    assert_eq!(actions(&mut set), NONE);
+    first.conditions.assembled = Some(first.generation);
+    put(&mut set, 0, first);
+    let without_stubs = |it: &WorkAction| {
+        matches!(
+            it,
+            WorkAction::Part {
+                hands_over: false,
+                ..
+            }
+        )
+    };
+    assert_eq!(
+        set.take_actions(9)
+            .into_iter()
+            .filter(without_stubs)
+            .count(),
+        2
+    );
+    let mut failed = work(NEW, "aPD");
+    failed.conditions.has_health = true;
+    put(&mut set, 2, failed);
+    assert_eq!(set.status().phase, Some(ReplicaSetPhase::Failed));
+}
+
+#[test]
 fn a_rollback_lets_a_surplus_part_keep_its_data() {
     let mut set = large(0);
     set.set_course(Course::Back {

@@ -60,6 +60,10 @@ fn state(work: &WorkFacts) -> ClusterState {
 
 pub(super) fn is_applied(work: &WorkFacts) -> bool {
     state(work) != ClusterState::ToApply
+        && work
+            .conditions
+            .applied
+            .is_some_and(|it| it.status == Truth::True)
 }
 
 pub(super) fn has_succeeded(work: &WorkFacts) -> bool {
@@ -193,7 +197,10 @@ fn combine_conditions(works: &[&WorkFacts], is_complete: bool) -> WorkConditions
         combined.applied = Some(applied);
         combined.available = Some(condition(available, availability));
         combined.progressing = Some(progress);
-        combined.degraded = any(degraded, Truth::True).then(|| condition(degraded, Truth::True));
+    } else if works.iter().any(|work| state(work) == ClusterState::Failed) && combined.has_health {
+        combined.applied = Some(condition(applied, Truth::Unknown));
     }
+    let is_degraded = combined.applied.is_some() && any(degraded, Truth::True);
+    combined.degraded = is_degraded.then(|| condition(degraded, Truth::True));
     combined
 }

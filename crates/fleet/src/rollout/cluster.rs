@@ -117,7 +117,14 @@ pub fn cluster_state(
         .applied
         .filter(|applied| applied.observes(generation));
     let Some(applied) = applied.filter(|applied| applied.is_true()) else {
-        return (ClusterState::ToApply, None);
+        // What waits for a failed hook is never applied.
+        let degraded = conditions
+            .degraded
+            .filter(|_| conditions.has_health && applied.is_some());
+        return match degraded.filter(|it| it.is_true() && it.observes(generation)) {
+            Some(degraded) => (ClusterState::Failed, Some(degraded.transition)),
+            None => (ClusterState::ToApply, None),
+        };
     };
     if conditions
         .degraded

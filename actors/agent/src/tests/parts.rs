@@ -1,0 +1,191 @@
+//! An application in several works, and its hooks.
+
+use muster_api::constants::{
+    HOOKS_LABEL, KEEP_ANNOTATION, MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as SET_LABEL,
+    PART_LABEL, REMOVAL_ANNOTATION, ROLLOUT_STARTED_ANNOTATION, WORK_DELETING,
+};
+use muster_work::parts::Header;
+use muster_work::plan::hook::NO_HOOKS_ANNOTATION;
+
+use super::jobs::{annotated, job, run};
+use super::*;
+
+const NAMES: [&str; 2] = ["w", "w-part-1"];
+
+fn hook(object: Value, events: &str) -> Value {
+    annotated(object, "helm.sh/hook", events)
+}
+
+impl AgentFixture {
+    /// Writes one of two works as the hub does.
+    async fn write_part(&self, position: usize, revision: &str, manifests: Vec<Value>) {
+        let header = Header {
+            position,
+            count: 1,
+            revision: revision.to_owned(),
+        };
+        let (name, mut spec) = (NAMES[position], workload(manifests));
+        spec["manifestConfigs"] = json!([header.entry()]);
+        if self.works().get_opt(name).await.unwrap().is_some() {
+            let written = json!({"annotations": {ROLLOUT_STARTED_ANNOTATION: revision}});
+            self.patch_work(name, json!({"metadata": written, "spec": spec}))
+                .await;
+        } else {
+            let mut labels = json!({SET_LABEL: "default.app", HOOKS_LABEL: "Helm"});
+            if position > 0 {
+                labels[PART_LABEL] = "1".into();
+            }
+            self.create_labelled(name, labels, spec).await;
+        }
+    }
+
+    async fn uid(&self, name: &str) -> Value {
+        self.get(cm(name)).await.unwrap()["metadata"]["uid"].take()
+    }
+
+    async fn delete_parts(&self) {
+        for name in NAMES.into_iter().rev() {
+            let order = json!({"metadata": {"annotations": {REMOVAL_ANNOTATION: "SetDeleted"}}});
+            self.patch_work(name, order).await;
+            self.delete_work(name).await;
+        }
+    }
+}
+
+#[actix::test]
+async fn an_object_keeps_its_uid_in_another_part_and_hooks_run_once_for_all() {
+    let mut world = AgentFixture::start().await;
+    let map = |name, version| config_map(name, json!({"version": version}));
+    let migrate = || hook(job("migrate", "same"), "post-install,pre-upgrade");
+    let password = |value| hook(map("password", value), "pre-install");
+    world
+        .write_part(
+            0,
+            "1",
+            vec![migrate(), map("moves", "1"), map("leaves", "1")],
+        )
+        .await;
+    world
+        .work("w", |it| has_condition(it, "Assembled", "True"))
+        .await;
+    assert_eq!(world.get(cm("moves")).await, None, "a part is missing");
+    world
+        .write_part(1, "1", vec![password("first"), map("stays", "1")])
+        .await;
+    world.object(run("migrate"), |it| it.is_some()).await;
+    assert!(
+        world.get(cm("stays")).await.is_some(),
+        "it runs after all parts"
+    );
+    world.finish("migrate", "same", true).await;
+    world.settled("w").await;
+    let uids = [world.uid("moves").await, world.uid("password").await];
+
+    world
+        .write_part(0, "2", vec![password("second"), map("stays", "2")])
+        .await;
+    world.restart().await;
+    world
+        .write_part(1, "2", vec![migrate(), map("moves", "2")])
+        .await;
+    world
+        .object(run("migrate"), |it| {
+            it.is_some_and(|it| it["status"]["conditions"].is_null())
+        })
+        .await;
+    assert_eq!(
+        world.get(cm("stays")).await.unwrap()["data"]["version"],
+        "1"
+    );
+    world.finish("migrate", "same", true).await;
+    world.settled("w").await;
+    world.settled("w-part-1").await;
+    assert_eq!(
+        [world.uid("moves").await, world.uid("password").await],
+        uids
+    );
+    assert_eq!(
+        world.get(cm("password")).await.unwrap()["data"]["version"],
+        "first"
+    );
+    assert_eq!(world.get(cm("leaves")).await, None);
+    assert_eq!(
+        world.recorded("w").await,
+        ["configmaps/password", "configmaps/stays"]
+    );
+    assert_eq!(
+        world.recorded("w-part-1").await,
+        ["configmaps/moves", "jobs/migrate"]
+    );
+    world.end().await;
+}
+
+#[actix::test]
+async fn delete_hooks_surround_the_removal_of_all_parts_and_a_failed_one_stops_it() {
+    for has_succeeded in [true, false] {
+        let world = AgentFixture::start().await;
+        let map = |name| config_map(name, json!({}));
+        world
+            .write_part(
+                0,
+                "1",
+                vec![hook(job("sweep", "a"), "post-delete"), map("a")],
+            )
+            .await;
+        world
+            .write_part(
+                1,
+                "1",
+                vec![hook(job("backup", "a"), "pre-delete"), map("b")],
+            )
+            .await;
+        world.settled("w-part-1").await;
+        world.delete_parts().await;
+        world.object(run("backup"), |it| it.is_some()).await;
+        assert!(world.get(cm("b")).await.is_some());
+        world.finish("backup", "a", has_succeeded).await;
+        if has_succeeded {
+            world.object(run("sweep"), |it| it.is_some()).await;
+            assert_eq!(
+                [world.get(cm("a")).await, world.get(cm("b")).await],
+                [None, None]
+            );
+            world.finish("sweep", "a", true).await;
+        } else {
+            world
+                .work("w", |it| {
+                    work_message(it, WORK_DELETING).contains("--no-hooks")
+                })
+                .await;
+            assert!(world.get(cm("a")).await.is_some());
+            let skip = json!({"metadata": {"annotations": {NO_HOOKS_ANNOTATION: "true"}}});
+            world.patch_work("w", skip).await;
+        }
+        for name in NAMES {
+            world.work_gone(name).await;
+            assert!(world.record(name).await.is_none());
+        }
+        for gone in [cm("a"), cm("b"), run("backup"), run("sweep")] {
+            assert_eq!(world.get(gone).await, None);
+        }
+        world.end().await;
+    }
+}
+
+#[actix::test]
+async fn a_manifest_keeps_its_object_although_the_agent_never_applied_that() {
+    let world = AgentFixture::start().await;
+    let map = |name| config_map(name, json!({}));
+    world.write_part(0, "1", vec![map("a")]).await;
+    world.write_part(1, "1", vec![map("b")]).await;
+    world.settled("w-part-1").await;
+    // The first work never gets this revision.
+    world
+        .write_part(1, "2", vec![annotated(map("b"), KEEP_ANNOTATION, "true")])
+        .await;
+    world.delete_parts().await;
+    world.work_gone("w").await;
+    assert_eq!(world.get(cm("a")).await, None);
+    assert!(world.get(cm("b")).await.unwrap()["metadata"]["ownerReferences"].is_null());
+    world.end().await;
+}
