@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use muster_api::conditions::is_true_for;
+use muster_api::constants::WORK_APPLIED;
 use muster_work::apply::Digest;
 use muster_work::conditions::describe;
 use muster_work::inventory::Item;
@@ -67,7 +69,17 @@ pub(super) async fn begin_release(
         is_present,
         goes_back,
     );
-    pass.memory.ledger.release = Some(release);
+    let is_applied = is_true_for(
+        &pass.parts[0].before.conditions,
+        WORK_APPLIED,
+        first.generation,
+    );
+    let is_finished = previous.is_none() && is_applied && pass.dry_run.is_none();
+    pass.memory.ledger.release = Some(if is_finished {
+        release.into_finished()
+    } else {
+        release
+    });
     if previous.is_none() && pass.dry_run.is_none() {
         pass.records.save_ledger(pass.env, pass.memory).await?;
     }

@@ -67,6 +67,7 @@ pub(super) async fn clean_up(
         return Ok(());
     }
     pass.memory.forget_records();
+    (pass.memory.ledger.release).take_if(|_| pass.limits.is_dry_run);
     pass.records.save_ledger(pass.env, pass.memory).await?;
     pass.memory.pruning.deferred.clear();
     // After the hub was restored or replaced, the spec of a new work may still be catching up.

@@ -211,11 +211,11 @@ impl ObjectPlan {
     }
 
     fn decide(&mut self, live: Option<&Value>) -> Result<Next, Failure> {
-        if matches!(self.wish.want, Want::Nothing) {
-            return Ok(Next::Done);
-        }
         if let Some(step) = live.and_then(|it| self.inherit(it)) {
             return Ok(Next::Step(step));
+        }
+        if matches!(self.wish.want, Want::Nothing) {
+            return Ok(Next::Done);
         }
         if !matches!(self.phase, Phase::Applied | Phase::Left) {
             if let (Some(manifest), Some(live)) = (&self.wish.guarded, live) {

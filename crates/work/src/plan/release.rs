@@ -52,8 +52,10 @@ pub struct Delivery {
 
 impl Delivery {
     /// Neither a work that is created again nor a change of its options alone is a new revision.
-    fn supersedes(&self, earlier: &Self) -> bool {
+    /// Nor is the way back from a revision that never arrived.
+    fn supersedes(&self, earlier: &Self, goes_back: bool) -> bool {
         self.work == earlier.work
+            && (!goes_back || self.generation == earlier.generation + 1)
             && self.generation != earlier.generation
             && self.written != earlier.written
             && !earlier.has_stubs
@@ -95,7 +97,7 @@ impl Release {
         let is_current = |it: &Self| {
             it.manifests == manifests
                 && it.event != Event::Delete
-                && !(it.delivery.as_ref()).is_some_and(|it| delivery.supersedes(it))
+                && !(it.delivery.as_ref()).is_some_and(|it| delivery.supersedes(it, goes_back))
         };
         let is_installed = match previous {
             Some(previous) if is_current(previous) => {
@@ -120,6 +122,16 @@ impl Release {
             prepared: false,
             delivery: Some(delivery),
             since: None,
+        }
+    }
+
+    /// Returns the release as one that another agent has finished, so that it starts no hook again.
+    #[must_use]
+    pub fn into_finished(self) -> Self {
+        Self {
+            id: None,
+            done: true,
+            ..self
         }
     }
 

@@ -414,6 +414,12 @@ fn a_release_is_new_with_each_revision_and_an_install_until_one_is_done() {
         work: Digest::of(&"other"),
         ..delivery(2)
     };
+    let back =
+        |generation| Release::of(chart.iter(), delivery(generation), Some(&first), true, true);
+    assert!(
+        !back(2).done && back(3).done,
+        "only what has arrived is rolled back"
+    );
     for same in [delivery(1), orphaned, recreated] {
         assert_eq!(next(&first, same).id, first.id);
     }
