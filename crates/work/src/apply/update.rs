@@ -47,13 +47,18 @@ impl Desired {
         Ok(Self { object, rule, hash })
     }
 
-    /// Returns the fields of the manifest that `live` lacks or has with another value.
+    /// Returns the fields of the manifest that `live` lacks or has with another value. A value
+    /// that a Secret keeps or a controller has filled in is no difference.
     pub fn missing_in(&self, live: &Value) -> Diff {
         let has_value = match live {
             Value::Null => contains::contains_at,
             _ => contains::contains_stored,
         };
-        Diff::missing(live, &self.to_value(), has_value)
+        let mut manifest = self.object.clone();
+        if let Some(live) = live.as_object().filter(|_| self.rule.has_placeholders()) {
+            self.rule.preserve(&mut manifest, live);
+        }
+        Diff::missing(live, &Value::Object(manifest), has_value)
     }
 
     /// Returns the prepared manifest.

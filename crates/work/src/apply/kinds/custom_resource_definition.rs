@@ -25,6 +25,10 @@ const NAMED_SCHEMAS: [&str; 4] = [
 pub(super) struct CustomResourceDefinition;
 
 impl Rule for CustomResourceDefinition {
+    fn has_placeholders(&self) -> bool {
+        true
+    }
+
     fn preserve(&self, desired: &mut Object, live: &Object) {
         let existing = CONVERSION_CLIENT
             .iter()

@@ -8,6 +8,7 @@
 //! | Role, ClusterRole and their bindings | the manifest owns every rule and subject |
 //! | NetworkPolicy, PodDisruptionBudget, ValidatingAdmissionPolicy and its binding, CustomResourceDefinition | the manifest owns the spec |
 //! | ValidatingWebhookConfiguration, MutatingWebhookConfiguration | the manifest owns the webhooks, except for an injected CA bundle |
+//! | APIService | an injected CA bundle is preserved |
 //! | StorageClass, CSIDriver | the manifest owns the content; recreated if an update would be rejected |
 //! | Job, PersistentVolume, PersistentVolumeClaim | fields filled in by the cluster are preserved |
 //! | all others | must contain every field of the manifest |
@@ -34,7 +35,9 @@ mod webhooks;
 
 pub(super) use fields::{Object, preserve};
 pub(super) use rule::Rule;
-pub(super) use secret::fold_string_data;
+pub use secret::{KEEP_VALUES_ANNOTATION, keep_values};
+pub(super) use secret::{fold_string_data, keeps_values};
+pub(super) use webhooks::is_stand_in;
 
 use crate::manifest::Gvk;
 
@@ -64,6 +67,7 @@ pub(super) fn rule_for(gvk: Gvk<'_>) -> &'static dyn Rule {
         ("apiextensions.k8s.io", "CustomResourceDefinition") if gvk.version == "v1" => {
             &custom_resource_definition::CustomResourceDefinition
         }
+        ("apiregistration.k8s.io", "APIService") => &webhooks::ApiService,
         ("storage.k8s.io", "StorageClass") => &storage::StorageClass,
         ("storage.k8s.io", "CSIDriver") => &storage::CsiDriver,
         _ => &General,

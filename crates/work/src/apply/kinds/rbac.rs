@@ -23,6 +23,10 @@ impl Rule for Role {
 pub(super) struct ClusterRole;
 
 impl Rule for ClusterRole {
+    fn has_placeholders(&self) -> bool {
+        true
+    }
+
     fn preserve(&self, desired: &mut Object, live: &Object) {
         if desired.get("aggregationRule").is_none_or(Value::is_null) {
             return;

@@ -21,6 +21,11 @@ pub(in crate::apply) trait Rule: Debug + Sync {
     /// Copies fields that the cluster owns from the live object.
     fn preserve(&self, _desired: &mut Object, _live: &Object) {}
 
+    /// Returns whether [`Self::preserve`] replaces values that only hold a place in the manifest.
+    fn has_placeholders(&self) -> bool {
+        false
+    }
+
     /// Returns the fields that must match the manifest exactly. Additions to them are drift.
     /// Additions to other fields are ignored.
     fn owned(&self) -> &'static [&'static str] {

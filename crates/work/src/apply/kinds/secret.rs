@@ -4,9 +4,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use super::fields::{Object, entries, fill, preserve};
+use super::fields::{Object, entries, fill, metadata_value, preserve};
 use super::rule::Rule;
 use crate::apply::ApplyError;
+
+/// Annotation on the manifest of a Secret: with `true`, its keys keep the values that a cluster has.
+pub const KEEP_VALUES_ANNOTATION: &str = "muster.dev/keep-values";
 
 /// Default Secret type.
 const OPAQUE: &str = "Opaque";
@@ -19,11 +22,16 @@ const SERVICE_ACCOUNT_TOKEN: &str = "kubernetes.io/service-account-token";
 pub(super) struct Secret;
 
 impl Rule for Secret {
+    fn has_placeholders(&self) -> bool {
+        true
+    }
+
     fn prepare(&self, manifest: &mut Object) -> Result<(), ApplyError> {
         fold_string_data(manifest)
     }
 
     fn preserve(&self, desired: &mut Object, live: &Object) {
+        keep_live_values(desired, live);
         preserve(desired, live, "immutable");
         if secret_type(desired) != secret_type(live) {
             return;
@@ -51,6 +59,42 @@ impl Rule for Secret {
         secret_type(live) != secret_type(desired)
             || live.get("immutable") == Some(&Value::Bool(true))
     }
+}
+
+/// Returns whether a manifest is a Secret with the [`KEEP_VALUES_ANNOTATION`].
+pub(in crate::apply) fn keeps_values(manifest: &Object) -> bool {
+    let has = |field, value: &str| manifest.get(field).is_some_and(|it| it == value);
+    has("apiVersion", "v1")
+        && has("kind", "Secret")
+        && metadata_value(manifest, "annotations", KEEP_VALUES_ANNOTATION) == Some("true")
+}
+
+/// Gives the keys of a Secret with the [`KEEP_VALUES_ANNOTATION`] the values that they have in
+/// `live`. Returns whether it has any such key.
+pub fn keep_values(manifest: &mut Value, live: &Value) -> bool {
+    let objects = manifest.as_object_mut().zip(live.as_object());
+    objects.is_some_and(|(manifest, live)| keep_live_values(manifest, live))
+}
+
+fn keep_live_values(manifest: &mut Object, live: &Object) -> bool {
+    let existing = live.get("data").and_then(Value::as_object);
+    let Some(existing) = existing.filter(|_| keeps_values(manifest)) else {
+        return false;
+    };
+    let mut kept = Object::new();
+    for field in ["data", "stringData"] {
+        if let Some(Value::Object(values)) = manifest.get_mut(field) {
+            values.retain(|key, _| {
+                kept.extend(existing.get(key).map(|it| (key.clone(), it.clone())));
+                !existing.contains_key(key)
+            });
+        }
+    }
+    let has_kept = !kept.is_empty();
+    if has_kept && let Some(data) = entries(manifest, "data") {
+        data.extend(kept);
+    }
+    has_kept
 }
 
 fn secret_type(secret: &Object) -> &str {

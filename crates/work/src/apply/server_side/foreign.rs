@@ -5,6 +5,7 @@ use muster_apimachinery::fieldpath::Element;
 use serde_json::{Map, Value};
 
 use super::managed::{KeySchemes, elements, owned, with_keys};
+use super::takeover::entry_matches;
 
 type Object = Map<String, Value>;
 
@@ -44,6 +45,23 @@ pub(in crate::apply) fn preserve_foreign(target: &mut Object, live: &Object, exc
             copy(children, live, target.entry(name).or_insert(Value::Null));
         }
     }
+}
+
+/// Returns the update that has the effect of applying `desired` as `manager`, if `live` had these
+/// entries. The server adds its defaults again.
+pub(super) fn merged(mut desired: Value, live: &Value, entries: &[Value], manager: &str) -> Value {
+    let others = entries
+        .iter()
+        .filter(|it| !entry_matches(it, manager, "Apply"));
+    for fields in others.filter_map(|it| it["fieldsV1"].as_object()) {
+        copy(fields, live, &mut desired);
+    }
+    if let Some(Value::Object(metadata)) = desired.get_mut("metadata") {
+        for field in ["uid", "resourceVersion"] {
+            metadata.insert(field.to_owned(), live["metadata"][field].clone());
+        }
+    }
+    desired
 }
 
 /// Returns whether `manifest` has any of the leaves in `fields`.

@@ -12,22 +12,29 @@
 //! | hash annotation matches | live values | live values |
 //! | hash annotation differs or is missing | live values | manifest values |
 
+mod additions;
 mod conflict;
 mod foreign;
+mod handover;
 mod ignore;
 mod jq;
 mod managed;
+mod nulls;
 mod owner;
+mod placeholders;
 mod removal;
 mod takeover;
+mod unions;
+mod writers;
 
 use std::sync::Arc;
 
 use muster_api::constants::{DEFAULT_FIELD_MANAGER, MANIFEST_CONFIG_SPEC_HASH_ANNOTATION_KEY};
 use muster_api::work::ServerSideApplyConfig;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use thiserror::Error;
 
+pub use super::kinds::{KEEP_VALUES_ANNOTATION, keep_values};
 pub use conflict::conflicts_only_with_own_updates;
 pub(super) use foreign::preserve_foreign;
 pub use ignore::{IgnoreFields, IgnoreFieldsError, Ignored, MAX_IGNORED_PATHS, MAX_JQ_EXPRESSIONS};
@@ -37,12 +44,14 @@ pub use removal::PointerError;
 pub use takeover::{take_over_earlier_manager, take_over_updates};
 
 use super::hash::{Digest, strip_creation_timestamps, value_hash};
-use super::kinds::fold_string_data;
+use super::kinds::{fold_string_data, keeps_values};
 use super::metadata::strip_server_fields;
 use super::projection::project;
 use crate::manifest::{Gvk, ParsedManifest};
 use crate::ownership::OwnerChange;
+use crate::protection::is_intact;
 use crate::secrets::is_secret;
+use handover::Handover;
 use managed::{applied_fields, covers, extract, preserve_ignored};
 
 /// An invalid server-side apply configuration.
@@ -85,6 +94,13 @@ pub struct LastIntent {
     owned: [u8; 32],
 }
 
+/// The object to apply.
+struct Content {
+    object: Value,
+    /// Whether it repeats values of the live object, which must not replace newer ones.
+    has_live_values: bool,
+}
+
 impl LastIntent {
     /// Returns whether it is from this intent.
     pub fn is_of(&self, intent: &Intent) -> bool {
@@ -96,6 +112,8 @@ impl Intent {
     /// Prepares a manifest. Drops the server-owned fields found in exported manifests (UID,
     /// resource version, status, …), null creation timestamps, and the namespace of a
     /// cluster-scoped kind. Unlike with `Update`, owner references are kept as ordinary fields.
+    ///
+    /// With `force`, a field that is `null` counts as not set.
     ///
     /// `ignore` must be compiled from the same `config`.
     pub fn new(
@@ -117,6 +135,9 @@ impl Intent {
             }
         }
         strip_creation_timestamps(&mut object);
+        if config.force {
+            nulls::strip_nulls(&mut object);
+        }
         let is_secret = is_secret(Gvk::of(&object));
         if let Value::Object(fields) = &mut object {
             fields.remove("status");
@@ -124,7 +145,7 @@ impl Intent {
             fields.retain(|_, value| !value.is_null());
             // The server turns `stringData` into fields that no manager owns, so their drift would
             // not show, and a removed key would stay.
-            if is_secret && config.force && !ignore.is_configured() {
+            if is_secret && config.force && !ignore.is_configured() || keeps_values(fields) {
                 // If a key is in both, the server's rule decides.
                 let _ = fold_string_data(fields);
             }
@@ -186,14 +207,79 @@ impl Intent {
         {
             return Ok(IntentPlan::Unchanged);
         }
-        let desired = match self.desired(live) {
+        let mut desired = match self.content(live) {
             Err(error) if is_secret(Gvk::of(&self.object)) => return Err(error.about_secret()),
             desired => desired?,
         };
         Ok(match live {
-            Some(live) if self.is_applied(live, &desired) => IntentPlan::Unchanged,
-            _ => IntentPlan::Apply(desired),
+            Some(live) if self.is_applied(live, &desired.object) => IntentPlan::Unchanged,
+            Some(live) if desired.has_live_values => {
+                desired.object["metadata"]["resourceVersion"] = resource_version(live).into();
+                IntentPlan::Apply(desired.object)
+            }
+            _ => IntentPlan::Apply(desired.object),
         })
+    }
+
+    /// Returns the merge patch that must be sent before an apply and after it, until there is none.
+    /// It changes only `metadata.managedFields`, and costs as much as [`Self::plan`].
+    ///
+    /// It makes the work's earlier writes part of what it applies. `is_ours_alone` says whether this
+    /// work, and no other, has applied the object. With `force`, it also lets the apply remove what
+    /// the manifest has dropped or displaced, unless the object [is intact](is_intact).
+    pub fn preparation(&self, live: &Value, is_ours_alone: bool) -> Option<Value> {
+        let renamed = is_ours_alone.then(|| take_over_earlier_manager(live, &self.manager));
+        let entries = (renamed.flatten())
+            .or_else(|| take_over_updates(live, &self.manager))
+            .or_else(|| {
+                let desired = self.forced(live).filter(|_| !is_intact(live))?;
+                let mut handover = Handover::new(&self.manager, &desired, live);
+                handover.end_sharing();
+                handover.free_dropped();
+                handover.claim_displaced();
+                handover.is_needed().then(|| handover.entries.into())
+            })?;
+        let metadata = &live["metadata"];
+        Some(json!({"metadata": {
+            "uid": metadata["uid"],
+            "resourceVersion": metadata["resourceVersion"],
+            "managedFields": entries,
+        }}))
+    }
+
+    /// Returns whether the apply must remove a value of another writer from an
+    /// [intact](is_intact) object. The server reports no conflict for that, so the caller marks the
+    /// object as overwritten, and then asks for the [preparation](Self::preparation).
+    pub fn overwrites(&self, live: &Value) -> bool {
+        let desired = is_intact(live).then(|| self.forced(live)).flatten();
+        desired.is_some_and(|desired| {
+            let mut handover = Handover::new(&self.manager, &desired, live);
+            if handover.succeeds_a_tool() {
+                handover.free_dropped();
+            }
+            handover.claim_displaced();
+            handover.is_needed()
+        })
+    }
+
+    /// Returns the object that a dry run sends as an update instead of the apply, if the result of
+    /// the apply depends on the [preparation](Self::preparation), which a dry run cannot send.
+    pub fn prediction(&self, live: &Value) -> Option<Value> {
+        let desired = self.forced(live)?;
+        let mut handover = Handover::new(&self.manager, &desired, live);
+        handover.free_dropped();
+        handover.claim_displaced();
+        // An intact object is only prepared once the apply has overwritten something.
+        let is_prepared = || !is_intact(live) || self.overwrites(live) || handover.has_conflict();
+        (handover.is_needed() && is_prepared())
+            .then(|| foreign::merged(desired.clone(), live, &handover.entries, &self.manager))
+    }
+
+    /// Describes the fields that people have added to the object, which no apply removes. Returns
+    /// `None` if there are none, without `force`, and for an object that is only patched.
+    pub fn additions(&self, live: &Value) -> Option<String> {
+        (self.force && !is_intact(live))
+            .then(|| additions::describe(&self.object, live, &self.manager))?
     }
 
     /// Returns `managedFields` in which the applied fields no longer include the reference from
@@ -241,7 +327,27 @@ impl Intent {
         })
     }
 
-    /// Returns the object to apply.
+    /// Returns the object to apply by force. [`Self::plan`] reports the errors.
+    fn forced(&self, live: &Value) -> Option<Value> {
+        let content = self.force.then(|| self.content(Some(live)))?;
+        Some(content.ok()?.object)
+    }
+
+    fn content(&self, live: Option<&Value>) -> Result<Content, IgnoreFieldsError> {
+        let mut object = self.desired(live)?;
+        let mut has_live_values = false;
+        if let Some(live) = live {
+            has_live_values = keep_values(&mut object, live);
+            has_live_values |=
+                self.force && placeholders::leave_to_controllers(&mut object, live, &self.manager);
+        }
+        Ok(Content {
+            object,
+            has_live_values,
+        })
+    }
+
+    /// Returns the manifest, with the ignored fields as they are on the cluster.
     fn desired(&self, live: Option<&Value>) -> Result<Value, IgnoreFieldsError> {
         if !self.ignore.is_configured() {
             return Ok(self.object.clone());
@@ -311,5 +417,7 @@ fn resource_version(live: &Value) -> &str {
         .unwrap_or_default()
 }
 
+#[cfg(test)]
+mod forced_tests;
 #[cfg(test)]
 mod tests;

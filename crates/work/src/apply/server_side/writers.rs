@@ -1,0 +1,63 @@
+//! Classifies the writers in `metadata.managedFields`.
+
+use muster_apimachinery::fieldpath::FieldSet;
+use serde_json::Value;
+
+use crate::protection::{MARK_MANAGER, is_of_a_work};
+
+/// The field managers of kubectl, Helm, Argo CD and Flux, and the one to which the server ascribes an
+/// object without managers.
+const DEPLOY_TOOLS: [&str; 11] = [
+    "argocd-application-controller",
+    "argocd-controller",
+    "before-first-apply",
+    "helm",
+    "helm-controller",
+    "kubectl",
+    "kubectl-client-side-apply",
+    "kubectl-create",
+    "kubectl-last-applied",
+    "kubectl-replace",
+    "kustomize-controller",
+];
+
+/// Who is behind an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Writer {
+    /// An agent, for any work.
+    Agent,
+    /// A tool that writes whole manifests.
+    DeployTool,
+    /// A person, with a command such as `kubectl edit`.
+    Person,
+    /// Any other client, and every write to a subresource.
+    Controller,
+}
+
+impl Writer {
+    pub(super) fn of(entry: &Value) -> Self {
+        match entry["manager"].as_str().unwrap_or_default() {
+            _ if entry["subresource"]
+                .as_str()
+                .is_some_and(|it| !it.is_empty()) =>
+            {
+                Self::Controller
+            }
+            name if name == MARK_MANAGER || is_of_a_work(entry) => Self::Agent,
+            name if DEPLOY_TOOLS.contains(&name) => Self::DeployTool,
+            name if name.starts_with("kubectl-") || name == "k9s" => Self::Person,
+            _ => Self::Controller,
+        }
+    }
+}
+
+/// Returns the entries of an object.
+pub(super) fn entries_of(live: &Value) -> &[Value] {
+    let entries = live["metadata"]["managedFields"].as_array();
+    entries.map_or(&[], Vec::as_slice)
+}
+
+/// Returns the fields of an entry, or none if they are malformed.
+pub(super) fn fields_of(entry: &Value) -> FieldSet {
+    FieldSet::from_json(&entry["fieldsV1"]).unwrap_or_default()
+}
