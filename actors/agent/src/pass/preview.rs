@@ -273,7 +273,11 @@ async fn dry_run(
             };
             let manager = intent.manager();
             let apply = |force| spoke.write(target, Verb::Apply { manager, force }, &object, true);
-            match apply(intent.force()).await {
+            let result = match live.and_then(|it| intent.prediction(it)) {
+                Some(update) => spoke.write(target, Verb::Replace, &update, true).await,
+                None => apply(intent.force()).await,
+            };
+            match result {
                 Err(error) if conflicts_only_with_own_updates(manager, error.causes()) => {
                     apply(true).await
                 }

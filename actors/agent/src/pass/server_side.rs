@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use muster_work::apply::server_side::{
     IgnoreFieldsError, Intent, IntentPlan, LastIntent, add_owner, conflicts_only_with_own_updates,
-    require_uid, take_over_earlier_manager, take_over_updates,
+    require_uid,
 };
 use muster_work::ownership::{OwnerChange, references_of};
 use muster_work::protection::{OVERWRITTEN_ANNOTATION, is_intact};
@@ -50,6 +50,15 @@ pub(super) async fn apply_intent(
     earlier: Earlier,
     claims: ClaimKeeper<'_>,
 ) -> Result<(Value, Option<Written>), ApplyError> {
+    let mark = || {
+        [(OVERWRITTEN_ANNOTATION.to_owned(), "true".into())]
+            .into_iter()
+            .collect()
+    };
+    let live = match live {
+        Some(live) if intent.overwrites(&live) => Some(spoke.mark(target, &live, mark()).await?),
+        live => live,
+    };
     let (mut live, mut plan) = planned(intent, live, earlier.last).await;
     let mut written = None;
 
@@ -58,7 +67,8 @@ pub(super) async fn apply_intent(
     while let (Ok(next), Some(object)) = (&plan, &live)
         && (earlier.is_first_pass || matches!(next, IntentPlan::Apply(_)))
         && tries > 0
-        && let Some(patch) = takeover_patch(object, intent, earlier.is_ours_alone)
+        && let Some(patch) = intent
+            .preparation(object, earlier.is_ours_alone)
             .or_else(|| release_patch(object, intent, owner))
     {
         tries -= 1;
@@ -99,9 +109,11 @@ pub(super) async fn apply_intent(
                     apply(true).await?
                 }
                 Err(error) if error.is_field_conflict() && intent.force() => {
-                    let mark = [(OVERWRITTEN_ANNOTATION.to_owned(), "true".into())];
                     let live = intact.ok_or(error)?;
-                    spoke.mark(target, live, mark.into_iter().collect()).await?;
+                    let live = spoke.mark(target, live, mark()).await?;
+                    if let Some(patch) = intent.preparation(&live, earlier.is_ours_alone) {
+                        spoke.merge::<Value>(target, &patch).await?;
+                    }
                     apply(true).await?
                 }
                 applied => applied?,
@@ -133,15 +145,24 @@ pub(super) async fn apply_intent(
             Err(error) => return Err(error.into()),
         }
     }
+    if written.is_some()
+        && let Some(patch) = intent.preparation(&live, earlier.is_ours_alone)
+    {
+        // The next apply prepares what it needs, so a conflict does no harm.
+        live = spoke.merge(target, &patch).await.unwrap_or(live);
+    }
+    if let Some(written) = &mut written
+        && let Some(additions) = intent.additions(&live)
+    {
+        let separator = if written.warnings.is_empty() {
+            ""
+        } else {
+            "; "
+        };
+        written.warnings = format!("{}{separator}{additions}", written.warnings);
+    }
     metrics::applied(wrote);
     Ok((live, written))
-}
-
-/// The patch that makes the work's former writes part of what it applies; `None` if there are none.
-fn takeover_patch(live: &Value, intent: &Intent, is_ours_alone: bool) -> Option<Value> {
-    let renamed = is_ours_alone.then(|| take_over_earlier_manager(live, intent.manager()));
-    let fields = (renamed.flatten()).or_else(|| take_over_updates(live, intent.manager()))?;
-    Some(metadata_patch(live, "managedFields", &fields))
 }
 
 /// The patch that keeps the next apply from removing the owner reference, if it would.
