@@ -55,6 +55,21 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
     ("README.md", "Test it", By("this very run")),
     ("docs/applications.md", "Applications", Here),
     ("docs/applications.md", "Flux and Argo CD", Here),
+    (
+        "docs/coming-from-helm.md",
+        "Taking a release over",
+        By("hand, on a real control plane"),
+    ),
+    (
+        "docs/coming-from-helm.md",
+        "Helm's release Secret",
+        By("hand, on a real control plane"),
+    ),
+    (
+        "docs/coming-from-helm.md",
+        "Going back to Helm",
+        By("hand, on a real control plane"),
+    ),
     ("docs/getting-started.md", "Ship an application", Here),
     ("docs/getting-started.md", "Run it", Here),
     ("docs/getting-started.md", "Roll out and roll back", Here),
