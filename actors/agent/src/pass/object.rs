@@ -39,6 +39,7 @@ struct After {
     stand_in: Option<Value>,
     /// The write of its content, if there was one.
     written: Option<Written>,
+    additions: Option<String>,
 }
 
 /// Takes a manifest's turn.
@@ -228,6 +229,7 @@ async fn carry_out<'a>(
         Err(error) if plan.is_only_tidying() => note(pass, subject, &error).await,
         Err(error) => return failed(pass, subject, error).await,
     }
+    after.additions = plan.additions();
     after.live = plan.live.take().map_or(Live::NotFound, Live::Found);
     after.written = plan.written.take();
     let Some(run) = plan.wish.run.as_ref().filter(|_| pass.dry_run.is_none()) else {
@@ -256,6 +258,7 @@ impl After {
             live,
             stand_in: None,
             written: None,
+            additions: None,
         }
     }
 }
@@ -348,6 +351,7 @@ async fn report(
         _ => after.live.outcome(),
     };
     let mut report = ManifestReport::new(subject.meta.clone(), applied, seen);
+    report.additions = after.additions.filter(|_| hidden.is_none());
     let reading = after.live.reading();
     match (hidden, after.stand_in.or(after.live.into_object())) {
         (Some(why), _) if !plans.feedback.is_empty() || !plans.rules.is_empty() => {

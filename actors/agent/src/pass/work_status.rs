@@ -10,7 +10,7 @@ use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
 use muster_work::availability::{FetchOutcome, manifest_available};
-use muster_work::conditions::notes::{CONTESTED, WARNING};
+use muster_work::conditions::notes::{CONTESTED, EDITED, WARNING};
 use muster_work::conditions::{
     self, ApplyFailure, Status, aggregate, manifest_applied, merge_manifest_conditions,
     prune_rule_conditions, work_applied, work_deleting,
@@ -69,6 +69,8 @@ pub(crate) struct ManifestReport {
     pub(crate) warnings: Option<String>,
     /// The fight over the object, if there is one.
     pub(crate) fight: Option<String>,
+    /// The fields that people have added to it.
+    pub(crate) additions: Option<String>,
 }
 
 impl ManifestReport {
@@ -88,6 +90,7 @@ impl ManifestReport {
             polled: None,
             warnings: None,
             fight: None,
+            additions: None,
         }
     }
 
@@ -143,6 +146,8 @@ pub(crate) fn compose(
         }
         let fight = report.fight.as_deref().unwrap_or_default();
         CONTESTED.set(&mut manifest.conditions, fight, generation, now);
+        let additions = report.additions.as_deref().unwrap_or_default();
+        EDITED.set(&mut manifest.conditions, additions, generation, now);
     }
     of_manifests(before, manifests, generation, now)
 }
@@ -244,7 +249,7 @@ fn of_manifests(
     if !manifests.iter().any(has_drift) {
         status.conditions.retain(|it| it.type_ != MANIFEST_DRIFTED);
     }
-    for note in [WARNING, CONTESTED] {
+    for note in [WARNING, CONTESTED, EDITED] {
         note.set(
             &mut status.conditions,
             &note.summary(&manifests),

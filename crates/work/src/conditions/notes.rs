@@ -25,6 +25,11 @@ pub const CONTESTED: Note = Note {
     type_: "Contested",
     reason: "RepeatedDrift",
 };
+/// Of a manifest and its work: a person has added fields to the object.
+pub const EDITED: Note = Note {
+    type_: "Edited",
+    reason: "FieldsAddedByHand",
+};
 /// Of a work: objects have left this generation, and stay on the cluster.
 pub const KEPT: Note = Note {
     type_: "Kept",
@@ -48,7 +53,7 @@ pub const ASSEMBLED: Note = Note {
 
 /// Returns whether a condition is one of these, and worth a warning.
 pub fn is_note(condition: &Condition) -> bool {
-    let all = [WARNING, CONTESTED, KEPT, PRUNING_DEFERRED];
+    let all = [WARNING, CONTESTED, EDITED, KEPT, PRUNING_DEFERRED];
     all.iter().any(|note| note.is(condition))
 }
 

@@ -143,6 +143,7 @@ struct Answers {
     successor: Option<Value>,
     conflicts: u8,
     patches: u8,
+    has_skipped: bool,
 }
 
 fn is_terminating(live: &Value) -> bool {
@@ -405,12 +406,9 @@ impl ObjectPlan {
             add_owner(&mut object, &self.wish.owner);
             return Ok(Some(Step::Create(write(object, intent.force()))));
         };
-        // A value that is replaced cannot be given back, so the object has to know first.
-        if self.phase == (Phase::Forcing { overwrites: true })
-            && is_intact(live)
-            && let Some(step) = self.patch(mark(live, &json!({OVERWRITTEN_ANNOTATION: "true"})))
-        {
-            return Ok(Some(step));
+        // The apply would only show its effect after the preparation, which a dry run skips.
+        if let Some(object) = self.answers.has_skipped.then(|| intent.prediction(live)).flatten() {
+            return Ok(Some(Step::Update(Write::plain(object))));
         }
         require_uid(&mut object, live);
         let force =
@@ -420,6 +418,10 @@ impl ObjectPlan {
 
     /// Returns the step that sorts out who owns which field.
     fn prepare(&self, intent: &Intent, live: &Value) -> Option<Step> {
+        // A value that is replaced cannot be given back, so the object has to know first.
+        if is_intact(live) && self.phase == (Phase::Forcing { overwrites: true }) || intent.overwrites(live) {
+            return self.patch(mark(live, &json!({OVERWRITTEN_ANNOTATION: "true"})));
+        }
         let references = references_of(live);
         let records = references.iter().filter(|it| is_record(it));
         let (ours, others): (Vec<_>, Vec<_>) =
@@ -575,7 +577,7 @@ impl ObjectPlan {
 
     /// Goes on without a step, as a dry run does.
     pub fn skipped(&mut self, step: &Step) {
-        self.answers.patches = MAX_PATCHES;
+        (self.answers.patches, self.answers.has_skipped) = (MAX_PATCHES, true);
         if let Step::Delete(permit) = step {
             self.answers.removal = Some(Removal::Wait(None));
             if permit.cause() == Cause::Recreated {
@@ -620,6 +622,14 @@ impl ObjectPlan {
             _ => return false,
         }
         true
+    }
+
+    /// Describes the fields that people have added to the object, and that no apply removes.
+    pub fn additions(&self) -> Option<String> {
+        match &self.wish.want {
+            Want::Content(Content::ServerSide(intent)) => intent.additions(self.live.as_ref()?),
+            _ => None,
+        }
     }
 
     /// Returns what to remember of the apply, and the object's fingerprint if the server has stored
