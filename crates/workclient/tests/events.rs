@@ -395,6 +395,52 @@ async fn an_agent_that_was_away_catches_up() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_agent_that_was_away_gets_the_last_spec_of_a_deleted_work() {
+    let dir = tempfile::tempdir().unwrap();
+    for file in [None, Some(dir.path().join("works.redb"))] {
+        let (bus, api) = (Loopback::new(), hub_api().await);
+        let _hub = Hub::start(&bus, api.client()).await;
+        let there = on_hub(&api, "edge-a");
+        let edge = Edge::start(&bus, "edge-a", file.clone()).await;
+        create(&there, "w", "first").await;
+        until(&there, "applied", |works| works.values().all(is_done)).await;
+        edge.stop().await;
+        let last = json!({"metadata": {"labels": {"c": "3"}}, "spec": spec("last")});
+        change(&there, "w", last).await;
+        delete(&there, "w").await;
+        tokio::time::sleep(Duration::from_secs(60)).await;
+
+        let edge = Edge::start(&bus, "edge-a", file).await;
+        // Its deletion takes a while.
+        edge.hand.abort();
+        let here = edge.api("edge-a");
+        let is_deleted = |it: &ManifestWork| it.metadata.deletion_timestamp.is_some();
+        let works = until(&here, "deleted", |works| works.values().any(is_deleted)).await;
+        assert_eq!(json!(works["w"].spec), spec("last"));
+        assert_eq!(works["w"].labels()["c"], "3");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_that_the_broker_refuses_is_sent_without_its_spec() {
+    let (bus, api) = (Loopback::new(), hub_api().await);
+    let refusals = Arc::new(AtomicUsize::new(0));
+    let _hub = Hub::start(
+        &SizeLimited(bus.clone(), Arc::clone(&refusals)),
+        api.client(),
+    )
+    .await;
+    let there = on_hub(&api, "edge-a");
+    let _edge = Edge::start(&bus, "edge-a", None).await;
+    create(&there, "w", "first").await;
+    until(&there, "applied", |works| works.values().all(is_done)).await;
+    change(&there, "w", json!({"spec": spec(&"x".repeat(10_000))})).await;
+    delete(&there, "w").await;
+    until(&there, "gone", BTreeMap::is_empty).await;
+    assert!(refusals.load(Ordering::SeqCst) > 0);
+}
+
 /// Returns the UID of the work whose spec or status this is.
 fn uid_of(outgoing: &Outgoing) -> Option<&String> {
     let mut properties = outgoing.message.properties.iter();

@@ -662,9 +662,17 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         entry: &OutboxEntry,
         refusal: Option<&str>,
     ) -> Encoded<C::Resource> {
-        // A spec cannot be reduced.
+        // A spec cannot be reduced, but a deletion can do without it.
         if refusal.is_some() {
-            return Encoded::Nothing;
+            if !self.store.find(uid).is_some_and(|it| it.deleting) {
+                return Encoded::Nothing;
+            }
+            let mut encoded = self.encode_change(uid, &Action::DeleteRequest, None).await;
+            if let Encoded::Message(Outgoing { message, .. }, ..) = &mut encoded {
+                message.payload.clear();
+                message.content_type = None;
+            }
+            return encoded;
         }
         match entry {
             OutboxEntry::Forget {

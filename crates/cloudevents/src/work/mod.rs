@@ -257,6 +257,9 @@ pub fn uid(source: &str, namespace: &str, name: &str) -> String {
 
 /// Encodes a work as a spec event.
 ///
+/// Differs from upstream: a deletion carries the spec if that is valid, because the agent may have
+/// missed its last update. Maestro does the same, and sdk-go ignores the data of a deletion.
+///
 /// # Errors
 ///
 /// Fails if the manifests are invalid, the metadata is too large, or the form cannot carry the
@@ -291,17 +294,21 @@ pub fn encode_spec(
             .with(METADATA, meta)
             .with(LOG_TRACING, tracing);
     }
-    if let Some(time) = &work.metadata.deletion_timestamp {
-        let mut event = event.with(DELETION_TIMESTAMP, time.0.to_string());
-        if form != Form::Bundles {
-            // The enhancement proposal sets a content type even without data.
-            event.content_type = Some(crate::event::JSON.to_owned());
-        }
-        return Ok(event);
+    let data = check_manifests(&work.spec.workload.manifests)
+        .map_err(CodecError::Manifests)
+        .and_then(|()| payload::encode_spec(form, work.uid(), &work.spec));
+    let Some(time) = &work.metadata.deletion_timestamp else {
+        return Ok(event.with_json(data?));
+    };
+    event = event.with(DELETION_TIMESTAMP, time.0.to_string());
+    match data {
+        Ok(data) => event = event.with_json(data),
+        // The enhancement proposal sets a content type even without data.
+        Err(_) if form != Form::Bundles => event.content_type = Some(crate::event::JSON.to_owned()),
+        // An invalid spec must not block a deletion.
+        Err(_) => {}
     }
-    check_manifests(&work.spec.workload.manifests).map_err(CodecError::Manifests)?;
-    let data = payload::encode_spec(form, work.uid(), &work.spec)?;
-    Ok(event.with_json(data))
+    Ok(event)
 }
 
 /// Encodes the deletion of a work that only the agent has, at the agent's version.
@@ -327,7 +334,7 @@ pub fn encode_orphan(
     }
 }
 
-/// Decodes a spec event. A work that is being deleted has an empty spec.
+/// Decodes a spec event. A deletion without a valid spec has an empty one.
 ///
 /// # Errors
 ///
@@ -369,7 +376,7 @@ pub fn decode_spec(event: &Event) -> Result<ManifestWork, CodecError> {
         meta.deletion_timestamp = Some(metadata::time(time));
         // Replace the source's finalizers, so that the agent always cleans up.
         meta.finalizers = Some(vec![MANIFEST_WORK_FINALIZER.to_owned()]);
-        ManifestWorkSpec::default()
+        payload::decode_spec(form, &event.data).unwrap_or_default()
     } else {
         let spec = payload::decode_spec(form, &event.data)?;
         validation::check_received(&spec.workload.manifests).map_err(CodecError::Manifests)?;

@@ -170,9 +170,15 @@ async fn the_hub_serves_ocms_work_agent() {
                 let is_new = |event: &_| work::decode_spec(event).unwrap().version() == version;
                 let sent =
                     work::decode_spec(&events.as_mut().unwrap().until(is_new).await).unwrap();
+                // Unlike OCM's, a deletion has the last spec.
+                let expected = if recorded.is_deleting() {
+                    json!(works.get("demo").await.unwrap().spec)
+                } else {
+                    json!(recorded.spec)
+                };
                 assert_eq!(
                     (json!(sent.spec), sent.is_deleting()),
-                    (json!(recorded.spec), recorded.is_deleting())
+                    (expected, recorded.is_deleting())
                 );
             }
             Frame::Publish(event) => {

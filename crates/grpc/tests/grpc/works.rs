@@ -172,7 +172,9 @@ async fn a_status_keeps_its_generation_and_a_deletion_waits_for_the_agent() {
     let live = events.next().await;
     peer.resync(BUNDLES, "edge-a", &[(&uid, 3)]).await.unwrap();
     for deletion in [live, events.next().await] {
-        assert!(deletion.get(DELETION_TIMESTAMP).is_some() && deletion.data.is_empty());
+        assert!(deletion.get(DELETION_TIMESTAMP).is_some());
+        let last = muster_cloudevents::work::decode_spec(&deletion).unwrap();
+        assert_eq!(last.spec, works.get("web").await.unwrap().spec);
         assert!(
             deletion
                 .require(METADATA)

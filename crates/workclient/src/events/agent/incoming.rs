@@ -99,9 +99,21 @@ impl Incoming {
         serde_json::from_str::<ManifestWorkSpec>(json).is_ok_and(|spec| spec == self.0.spec)
     }
 
-    /// A deletion may arrive without a spec, so the stored one stays.
+    /// The agent may have missed the last update, so a deletion's spec replaces the stored one. If
+    /// it has none, the stored one stays.
     fn mark_for_deletion(&self, mut stored: RawObject) -> RawObject {
         let (metadata, sent) = (&mut stored.metadata, &self.0.metadata);
+        if !self.0.spec.workload.manifests.is_empty() {
+            stored.spec = to_raw_value(&self.0.spec).ok();
+            // Large metadata arrives trimmed, so nothing is removed.
+            let labels = sent.labels.clone().unwrap_or_default();
+            metadata.labels.get_or_insert_default().extend(labels);
+            let annotations = sent.annotations.clone().unwrap_or_default();
+            metadata
+                .annotations
+                .get_or_insert_default()
+                .extend(annotations);
+        }
         if metadata.deletion_timestamp.is_none() {
             metadata
                 .deletion_timestamp
@@ -111,7 +123,7 @@ impl Incoming {
                 metadata.generation = Some(self.0.version());
             }
         }
-        // The agent may have missed the update that brought these.
+        // These count even without a spec.
         for key in [REMOVAL_ANNOTATION, CONSENT_ANNOTATION] {
             copy(key, sent.annotations.as_ref(), &mut metadata.annotations);
         }

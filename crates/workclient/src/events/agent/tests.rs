@@ -37,6 +37,13 @@ fn event(deleted_at: Option<&str>) -> Outgoing {
     source.send(Action::UpdateRequest, &work.unwrap()).unwrap()
 }
 
+/// Returns its deletion, with this data. sdk-go sends none.
+fn deletion(data: &str) -> Outgoing {
+    let mut deletion = event(Some("2026-01-01T00:00:00Z"));
+    deletion.message.payload = data.to_owned().into();
+    deletion
+}
+
 fn set_property(event: &mut Outgoing, suffix: &str, value: String) {
     let mut properties = event.message.properties.iter_mut();
     let property = properties.find(|(name, _)| name.ends_with(suffix));
@@ -96,10 +103,7 @@ impl Edge {
 
         let (api, params) = (self.api(), PatchParams::default());
         let mut name = String::new();
-        for (event, reason) in [
-            (spec, "Created"),
-            (event(Some("2026-01-01T00:00:00Z")), "Deleting"),
-        ] {
+        for (event, reason) in [(spec, "Created"), (deletion(""), "Deleting")] {
             self.publish(event).await;
             let work = self.stored().await.expect("it is stored");
             assert_eq!(work.spec, sent.spec);
@@ -119,6 +123,23 @@ impl Edge {
 async fn assert_completes(metadata: &Value, manifest: &str) {
     let data = format!(r#"{{"manifests":[{CONFIG_MAP},{manifest}]}}"#);
     assert!(Edge::start().await.completes(metadata, data).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_valid_spec_in_a_deletion_replaces_the_stored_one() {
+    let last = CONFIG_MAP.replace("\"m\"", "\"last\"");
+    for (data, expected) in [
+        (format!(r#"{{"manifests":[{last}]}}"#), &*last),
+        (r#"{"manifests":[]}"#.to_owned(), CONFIG_MAP),
+        ("{".to_owned(), CONFIG_MAP),
+    ] {
+        let edge = Edge::start().await;
+        edge.publish(event(None)).await;
+        edge.publish(deletion(&data)).await;
+        let work = edge.stored().await.unwrap();
+        assert!(work.metadata.deletion_timestamp.is_some());
+        assert_eq!(work.spec.workload.manifests[0].as_json(), expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]

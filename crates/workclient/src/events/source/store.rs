@@ -164,12 +164,11 @@ impl HubWorks {
 
     /// Decodes a work for sending.
     fn decode(&self, raw: RawManifestWork) -> Result<Arc<ManifestWork>, ReadError> {
-        // A deletion carries no spec, so an invalid spec cannot block it.
-        let spec = if raw.metadata.deletion_timestamp.is_some() {
-            ManifestWorkSpec::default()
-        } else {
-            let spec = raw.spec.as_ref().map_or("{}", |spec| spec.get());
-            serde_json::from_str(spec).map_err(|error| ReadError::Invalid(error.into()))?
+        let spec = match serde_json::from_str(raw.spec.as_ref().map_or("{}", |spec| spec.get())) {
+            Ok(spec) => spec,
+            // An invalid spec must not block a deletion.
+            Err(_) if raw.metadata.deletion_timestamp.is_some() => ManifestWorkSpec::default(),
+            Err(error) => return Err(ReadError::Invalid(error.into())),
         };
         let mut work = ManifestWork {
             metadata: raw.metadata,
