@@ -1,10 +1,12 @@
 //! What a new spec would change on one cluster, for `muster diff`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use muster_api::conditions::{FALSE, TRUE, find};
 use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_DRIFTED};
 use muster_api::work::{FieldValue, ManifestCondition, ManifestWorkSpec, ManifestWorkStatus};
+use serde::{Serialize, Serializer};
 use serde_json::Value;
 
 use crate::conditions::notes::WARNING;
@@ -18,73 +20,100 @@ use crate::protection::{deletes_its_claims, is_custom, keep_annotation};
 use crate::removal::Keep;
 use crate::scaling::Scaling;
 
-/// The changes on one cluster. Clusters with equal previews are shown together.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+/// The changes on one cluster. Objects are named by their [keys](object_key).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Preview {
-    /// A verb and a diff for each object that would change.
-    pub changes: BTreeMap<String, String>,
+    /// What would happen to each object that changes.
+    pub changes: BTreeMap<String, Change>,
     /// The error of each object that could not be applied.
     pub errors: BTreeMap<String, String>,
+    /// The warnings of the cluster's API server.
+    pub warnings: BTreeMap<String, String>,
+    /// The objects among the errors whose type the cluster does not serve.
+    pub unserved: BTreeSet<String>,
     /// Why this rests on what the hub knows instead of a dry run.
     pub estimated: Option<String>,
-    /// The objects among the changes that would be deleted and are data, each with its
-    /// [key](object_key).
-    pub data: BTreeMap<String, String>,
-    /// The custom resources of an estimate, each with its key. They are data if they own claims.
-    pub unsure: BTreeMap<String, String>,
+    /// The objects among the changes that would be deleted and are data.
+    pub data: BTreeSet<String>,
+    /// The objects of an estimate that only their cluster can tell from data.
+    pub doubts: BTreeMap<String, Doubt>,
     /// Those that would leave the set and stay on the cluster, although nobody has asked for that.
     pub kept: BTreeSet<String>,
     /// Whether the agent deletes data without a consent, as OCM's and earlier releases do.
     pub ignores_protection: bool,
 }
 
-/// The manifests of a spec in order, each with the name of its object.
+/// What a manifest does not tell about its object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Doubt {
+    /// Whether the Namespace is empty.
+    Contents,
+    /// Whether the custom resource owns claims.
+    Claims,
+}
+
+/// What would happen to one object.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Change {
+    /// An effect that follows from the manifests.
+    Effect(Effect),
+    /// An agent's description of an effect. It is only printed; the [`Stake`] says whether data goes.
+    Reported(String),
+    /// A Namespace goes if it is empty.
+    DeleteIfEmpty,
+    /// A custom resource stays if it owns claims.
+    KeepIfItOwnsClaims,
+}
+
+/// A verb on the first line, and the diff below.
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Effect(effect) => f.write_str(&effect.text().unwrap_or_default()),
+            Self::Reported(text) => f.write_str(text),
+            Self::DeleteIfEmpty => f.write_str("delete, if nothing is left in it"),
+            Self::KeepIfItOwnsClaims => f.write_str("keep, if it owns claims"),
+        }
+    }
+}
+
+impl Serialize for Change {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+/// The manifests of a spec in order, each with the key of its object.
 #[derive(Debug, Clone, Default)]
 pub struct Manifests(Vec<(String, Value)>);
 
-/// Names an object as a diff does.
-pub fn object_name(kind: &str, namespace: &str, name: &str) -> String {
-    let slash = if namespace.is_empty() { "" } else { "/" };
-    format!("{kind} {namespace}{slash}{name}")
+const NAMESPACE: (&str, &str) = ("", "Namespace");
+const DEFINITION: (&str, &str) = ("apiextensions.k8s.io", "CustomResourceDefinition");
+
+fn type_of(manifest: &Value) -> (&str, &str) {
+    let Gvk { group, kind, .. } = Gvk::of(manifest);
+    (group, kind)
 }
 
-/// The kinds that hold data, containers first.
-const DATA_KINDS: [&str; 4] = [
-    "Namespace",
-    "CustomResourceDefinition",
-    "PersistentVolumeClaim",
-    "PersistentVolume",
-];
+fn is_container(manifest: &Value) -> bool {
+    [NAMESPACE, DEFINITION].contains(&type_of(manifest))
+}
 
-fn is_one_of(name: &str, kinds: &[&str]) -> bool {
-    let kind = name.split(' ').next();
-    kind.is_some_and(|kind| kinds.contains(&kind))
+fn holds_data(manifest: &Value) -> bool {
+    let storage = [("", "PersistentVolumeClaim"), ("", "PersistentVolume")];
+    is_container(manifest) || storage.contains(&type_of(manifest))
 }
 
 impl Manifests {
     /// Reads the manifests of a spec.
     pub fn of(spec: &Value) -> Self {
-        let all = spec["workload"]["manifests"]
-            .as_array()
-            .into_iter()
-            .flatten();
-        let named = all.map(|manifest| {
-            let text = |pointer| {
-                manifest
-                    .pointer(pointer)
-                    .and_then(Value::as_str)
-                    .unwrap_or_default()
-            };
-            (
-                object_name(
-                    text("/kind"),
-                    text("/metadata/namespace"),
-                    text("/metadata/name"),
-                ),
-                manifest.clone(),
-            )
-        });
-        Self(named.collect())
+        let all = spec["workload"]["manifests"].as_array();
+        Self::new(all.cloned().unwrap_or_default())
+    }
+
+    /// Takes manifests in their order.
+    pub fn new(all: Vec<Value>) -> Self {
+        Self(all.into_iter().map(|it| (key_of(&it), it)).collect())
     }
 
     fn by_name(&self) -> BTreeMap<&str, &Value> {
@@ -113,9 +142,7 @@ impl Manifests {
     /// the set's works. With no manifests, it asks what deleting the works would do.
     pub fn removals(&self, old: &Self, set: &str) -> Removals {
         let left = self.left(old);
-        let has_container = left
-            .iter()
-            .any(|(name, _)| is_one_of(name, &DATA_KINDS[..2]));
+        let has_container = left.iter().any(|(_, it)| is_container(it));
         let remaining = self.0.iter().filter(|_| has_container);
         Removals {
             set: set.to_owned(),
@@ -127,11 +154,12 @@ impl Manifests {
     /// Names the claims that go out of use when these replace `old`; see [`Scaling`].
     pub fn scaled_claims(&self, old: &Self) -> Vec<String> {
         let (old, mut claims) = (old.by_name(), Vec::new());
+        let claim = Gvk::new("v1", "PersistentVolumeClaim");
         for (name, manifest) in &self.0 {
             let namespace = manifest["metadata"]["namespace"].as_str().unwrap_or("");
             let scaling = old.get(&**name).map(|it| Scaling::between(it, manifest));
             let leaving = scaling.unwrap_or_default().leaving.into_iter();
-            claims.extend(leaving.map(|it| object_name("PersistentVolumeClaim", namespace, &it)));
+            claims.extend(leaving.map(|it| object_key(claim, namespace, &it)));
         }
         claims
     }
@@ -143,9 +171,9 @@ impl Manifests {
 
     /// Returns whether one of these objects may be data. Only its cluster knows for sure.
     pub fn may_hold_data(&self) -> bool {
-        self.0.iter().any(|(name, manifest)| {
-            let Gvk { group, kind, .. } = Gvk::of(manifest);
-            is_one_of(name, &DATA_KINDS) || kind == "StatefulSet" || is_custom(group)
+        self.0.iter().any(|(_, manifest)| {
+            let type_ = type_of(manifest);
+            holds_data(manifest) || type_ == ("apps", "StatefulSet") || is_custom(type_.0)
         })
     }
 
@@ -200,115 +228,112 @@ fn scalar(value: &FieldValue) -> Option<Value> {
 }
 
 impl Preview {
-    /// Returns a preview with only the objects that would leave the work, going by their manifests.
-    fn removals(old: &Manifests, new: &Manifests) -> Self {
-        let mut preview = Self::default();
-        for (name, manifest) in new.left(old) {
-            let effect = match keep_annotation(manifest) {
-                Some(key) => Effect::Keep(Keep::Annotated(key).to_string()),
-                None if is_one_of(name, &DATA_KINDS[..2]) => {
-                    Effect::Delete(vec!["everything in it".to_owned()])
-                }
-                None if deletes_its_claims(manifest) => {
-                    Effect::Delete(vec!["its claims".to_owned()])
-                }
-                None => Effect::Delete(Vec::new()),
-            };
-            let is_deleted = matches!(effect, Effect::Delete(_));
-            if is_deleted && (is_one_of(name, &DATA_KINDS) || deletes_its_claims(manifest)) {
-                preview.data.insert(name.clone(), key_of(manifest));
-            } else if is_deleted && is_custom(Gvk::of(manifest).group) {
-                preview.unsure.insert(name.clone(), key_of(manifest));
-            }
-            let text = effect.text().unwrap_or_default();
-            preview.changes.insert(name.clone(), text);
+    /// Notes the effect on an object, unless nothing would change.
+    pub fn add(&mut self, key: &str, effect: Effect) {
+        if !matches!(&effect, Effect::Update(diff) if diff.is_empty()) {
+            self.changes.insert(key.to_owned(), Change::Effect(effect));
         }
-        preview
+    }
+
+    /// Adds an object that would leave the work, going by its manifest.
+    fn add_removal(&mut self, key: &str, manifest: &Value) {
+        if let Some(annotation) = keep_annotation(manifest) {
+            return self.add(key, Effect::Keep(Keep::Annotated(annotation).to_string()));
+        }
+        let claims = deletes_its_claims(manifest).then_some("its claims");
+        let contents = is_container(manifest).then_some("everything in it");
+        let with = contents.or(claims).map(str::to_owned);
+        if with.is_some() || holds_data(manifest) {
+            self.data.insert(key.to_owned());
+        }
+        self.add(key, Effect::Delete(Vec::from_iter(with)));
+        let doubt = match type_of(manifest) {
+            NAMESPACE => Doubt::Contents,
+            (group, _) if is_custom(group) => Doubt::Claims,
+            _ => return,
+        };
+        self.doubts.insert(key.to_owned(), doubt);
     }
 
     /// Corrects an estimate for a protected set, whose Namespaces go only if they are empty.
     pub fn assume_protection(&mut self) {
-        let is_namespace = |name: &String, _: &mut String| is_one_of(name, &DATA_KINDS[..1]);
-        let mut data = std::mem::take(&mut self.data);
-        data.retain(|name, key| {
-            if is_namespace(name, key) {
-                let change = "delete, if nothing is left in it".to_owned();
-                self.changes.insert(name.clone(), change);
-            }
-            !is_namespace(name, key)
-        });
-        self.data = data;
-        for (name, key) in &self.unsure {
-            let delete = Effect::Delete(vec!["any claims that it owns".to_owned()]).text();
-            self.changes.extend(delete.map(|text| (name.clone(), text)));
-            self.data.insert(name.clone(), key.clone());
+        for (key, doubt) in &self.doubts {
+            let change = match doubt {
+                Doubt::Contents => {
+                    self.data.remove(key);
+                    Change::DeleteIfEmpty
+                }
+                Doubt::Claims => {
+                    self.data.insert(key.clone());
+                    Change::Effect(Effect::Delete(vec!["any claims that it owns".to_owned()]))
+                }
+            };
+            self.changes.insert(key.clone(), change);
         }
     }
 
     /// Adds the claims that StatefulSets no longer use, and that only a protected set keeps.
     pub fn add_scaling(&mut self, old: &Manifests, new: &Manifests, is_protected: bool) {
-        for name in new.scaled_claims(old) {
-            let effect = if is_protected {
-                self.kept.insert(name.clone());
-                Effect::Keep(Keep::NoConsent.to_string())
+        for key in new.scaled_claims(old) {
+            if is_protected {
+                self.keep(key);
             } else {
-                Effect::Delete(Vec::new())
-            };
-            self.changes.extend(effect.text().map(|text| (name, text)));
+                self.add(&key, Effect::Delete(Vec::new()));
+            }
         }
     }
 
     /// Turns the deletions of data into what a protected set does without a consent.
     pub fn keep_data(&mut self) {
-        for name in std::mem::take(&mut self.data).into_keys() {
-            let kept = if self.unsure.contains_key(&name) {
-                Some("keep, if it owns claims".to_owned())
-            } else {
-                Effect::Keep(Keep::NoConsent.to_string()).text()
-            };
-            self.changes.extend(kept.map(|text| (name.clone(), text)));
-            self.kept.insert(name);
+        for key in std::mem::take(&mut self.data) {
+            self.keep(key);
         }
     }
 
+    fn keep(&mut self, key: String) {
+        let change = match self.doubts.get(&key) {
+            Some(Doubt::Claims) => Change::KeepIfItOwnsClaims,
+            _ => Change::Effect(Effect::Keep(Keep::NoConsent.to_string())),
+        };
+        self.changes.insert(key.clone(), change);
+        self.kept.insert(key);
+    }
+
     /// Turns the errors of objects whose type the cluster lacks into creations, if `new` has their
-    /// CRD. A dry run does not create that.
+    /// CRD. A dry run does not create that, and it may be in another work.
     pub fn assume_types_of(&mut self, new: &Manifests) {
         let types: Vec<_> = new.0.iter().flat_map(|(_, it)| defined_types(it)).collect();
-        for (name, manifest) in &new.0 {
-            let error = self.errors.get(name);
-            if error.is_some_and(|it| it.contains("doesn't have a resource type"))
-                && types.contains(&Gvk::of(manifest))
-            {
-                self.errors.remove(name);
-                let create = Effect::Create(Diff::between(&Value::Null, manifest));
-                self.changes
-                    .extend(create.text().map(|it| (name.clone(), it)));
+        for (key, manifest) in &new.0 {
+            if types.contains(&Gvk::of(manifest)) && self.unserved.remove(key) {
+                self.errors.remove(key);
+                self.add(key, Effect::Create(Diff::between(&Value::Null, manifest)));
             }
         }
     }
 
     /// Compares the manifests themselves.
     pub fn estimate(old: &Manifests, new: &Manifests, why: Option<&str>) -> Self {
-        let (mut preview, known) = (Self::removals(old, new), old.by_name());
-        for (name, manifest) in &new.0 {
-            let effect = match known.get(&**name) {
+        let mut preview = Self {
+            estimated: why.map(str::to_owned),
+            ..Self::default()
+        };
+        for (key, manifest) in new.left(old) {
+            preview.add_removal(key, manifest);
+        }
+        let known = old.by_name();
+        for (key, manifest) in &new.0 {
+            let effect = match known.get(&**key) {
                 Some(before) => Effect::Update(Diff::between(before, manifest)),
                 None => Effect::Create(Diff::between(&Value::Null, manifest)),
             };
-            preview
-                .changes
-                .extend(effect.text().map(|text| (name.clone(), text)));
+            preview.add(key, effect);
         }
-        Self {
-            estimated: why.map(str::to_owned),
-            ..preview
-        }
+        preview
     }
 
     /// Replaces what was estimated with the status of a [dry run](crate::dry_run) of `new`. Returns
     /// `None` if the agent did not understand it, or its status was cut.
-    pub fn with_dry_run(self, new: &Manifests, status: &ManifestWorkStatus) -> Option<Self> {
+    pub fn with_dry_run(mut self, new: &Manifests, status: &ManifestWorkStatus) -> Option<Self> {
         let entries = &status.resource_status.manifests;
         let is_understood = entries
             .iter()
@@ -319,54 +344,54 @@ impl Preview {
         {
             return None;
         }
-        let mut preview = self;
         let (answers, removals) = entries.split_at(new.0.len());
-        let names = new.0.iter().map(|(name, _)| name.clone());
-        let removals = removals.iter().map(|entry| {
-            let meta = &entry.resource_meta;
-            (object_name(&meta.kind, &meta.namespace, &meta.name), entry)
-        });
-        for (name, entry) in names.zip(answers).chain(removals) {
-            preview.changes.remove(&name);
-            preview.take_stake(&name, entry);
-            let text = |type_, status| {
-                let found = find(&entry.conditions, type_).filter(|it| it.status == status);
-                found.map(|it| (name.clone(), it.message.clone()))
-            };
-            preview.errors.extend(text(MANIFEST_APPLIED, FALSE));
-            preview.changes.extend(text(MANIFEST_DRIFTED, TRUE));
-            if let Some(warning) = WARNING.find(&entry.conditions) {
-                let change = preview.changes.entry(name);
-                let change = change.or_insert_with(|| "no change".to_owned());
-                change.extend(["\nwarning: ", &warning.message]);
-            }
+        for ((key, _), entry) in new.0.iter().zip(answers) {
+            self.take_answer(key, entry);
         }
-        preview.assume_types_of(new);
-        Some(preview)
+        for entry in removals {
+            let meta = &entry.resource_meta;
+            let gvk = Gvk {
+                group: &meta.group,
+                version: &meta.version,
+                kind: &meta.kind,
+            };
+            self.take_answer(&object_key(gvk, &meta.namespace, &meta.name), entry);
+        }
+        self.assume_types_of(new);
+        Some(self)
     }
 
-    /// Without a word from the agent, an object is data if its manifest looks like it.
-    fn take_stake(&mut self, name: &str, entry: &ManifestCondition) {
+    fn take_answer(&mut self, key: &str, entry: &ManifestCondition) {
+        let message = |type_, status| {
+            let found = find(&entry.conditions, type_).filter(|it| it.status == status);
+            found.map(|it| it.message.clone())
+        };
+        self.changes.remove(key);
+        if let Some(text) = message(MANIFEST_DRIFTED, TRUE) {
+            self.changes.insert(key.to_owned(), Change::Reported(text));
+        }
+        if let Some(error) = message(MANIFEST_APPLIED, FALSE) {
+            self.errors.insert(key.to_owned(), error);
+            if entry.resource_meta.resource.is_empty() {
+                self.unserved.insert(key.to_owned());
+            }
+        }
+        if let Some(warning) = WARNING.find(&entry.conditions) {
+            self.warnings
+                .insert(key.to_owned(), warning.message.clone());
+        }
+        // Without a word from the agent, an object is data if its manifest looks like it.
         let Some(stake) = Stake::read(&entry.conditions) else {
             let has_failed = find(&entry.conditions, MANIFEST_DRIFTED).is_none();
-            self.ignores_protection |= self.data.contains_key(name) && !has_failed;
+            self.ignores_protection |= self.data.contains(key) && !has_failed;
             return;
         };
-        self.data.remove(name);
-        self.unsure.remove(name);
-        let meta = &entry.resource_meta;
-        let gvk = Gvk {
-            group: &meta.group,
-            version: &meta.version,
-            kind: &meta.kind,
-        };
+        self.data.remove(key);
+        self.doubts.remove(key);
         match stake {
             Stake::None => {}
-            Stake::Kept => self.kept.extend([name.to_owned()]),
-            Stake::Deleted => {
-                let key = object_key(gvk, &meta.namespace, &meta.name);
-                self.data.insert(name.to_owned(), key);
-            }
+            Stake::Kept => self.kept.extend([key.to_owned()]),
+            Stake::Deleted => self.data.extend([key.to_owned()]),
         }
     }
 }
@@ -411,9 +436,55 @@ mod tests {
         let mut preview = Preview::estimate(&old, &Manifests::default(), None);
         assert!(preview.data.is_empty());
         preview.assume_protection();
-        assert_eq!(preview.data["Db a"], "Db.db.example.com a");
+        assert!(preview.data.iter().eq(["Db.db.example.com a"]));
         preview.keep_data();
-        assert_eq!(preview.changes["Db a"], "keep, if it owns claims");
+        assert_eq!(
+            preview.changes["Db.db.example.com a"],
+            Change::KeepIfItOwnsClaims
+        );
+    }
+
+    fn one(api_version: &str, kind: &str) -> Value {
+        json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": "web"}})
+    }
+
+    #[test]
+    fn a_kind_of_another_group_is_another_object() {
+        let [old, new] = ["networking.istio.io/v1", "gateway.networking.k8s.io/v1"]
+            .map(|it| Manifests::new(vec![one(it, "Gateway")]));
+        let expected = json!({"Gateway.networking.istio.io web": "delete",
+            "Gateway.gateway.networking.k8s.io web": "create\n+ metadata.name: \"web\""});
+        assert_eq!(json!(Preview::estimate(&old, &new, None).changes), expected);
+
+        let custom = Manifests::new(vec![one("bus.example.com/v1", "Namespace")]);
+        let mut preview = Preview::estimate(&custom, &Manifests::default(), None);
+        preview.assume_protection();
+        assert!(preview.data.iter().eq(["Namespace.bus.example.com web"]));
+    }
+
+    #[test]
+    fn only_an_object_without_a_resource_waits_for_its_crd() {
+        let mut crd = one("apiextensions.k8s.io/v1", "CustomResourceDefinition");
+        crd["spec"] = json!({"group": "example.com", "names": {"kind": "Db"},
+            "versions": [{"name": "v1", "served": true}]});
+        for (resource, is_created) in [("", true), ("dbs", false)] {
+            let failed = json!({"resourceMeta": {"ordinal": 0, "resource": resource}, "conditions": [
+                {"type": "Applied", "status": "False", "reason": "Any", "message": "any text",
+                    "lastTransitionTime": "2026-01-01T00:00:00Z"}]});
+            let status = serde_json::from_value(json!({"resourceStatus": {"manifests": [failed]}}));
+            let part = Manifests::new(vec![one("example.com/v1", "Db")]);
+            let preview = Preview::default().with_dry_run(&part, &status.unwrap());
+            let mut preview = preview.unwrap();
+            preview.assume_types_of(&Manifests::new(vec![
+                crd.clone(),
+                one("example.com/v1", "Db"),
+            ]));
+            assert_eq!(preview.errors.is_empty(), is_created);
+            assert_eq!(
+                preview.changes.contains_key("Db.example.com web"),
+                is_created
+            );
+        }
     }
 
     #[test]

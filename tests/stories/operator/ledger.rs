@@ -55,7 +55,7 @@ impl Ledger {
     pub(super) fn read(&mut self, command: &Stamp, of_kept: bool, output: &str) -> Vec<String> {
         let lines = output.lines().skip_while(|line| *line != HEADING);
         let listed = lines.filter_map(|line| line.strip_prefix("  ")?.strip_suffix(": delete"));
-        let listed: Vec<_> = listed.map(str::to_owned).collect();
+        let listed: Vec<_> = listed.filter_map(without_group).collect();
         let counts = |object: &&String| of_kept || !object.starts_with(NAMESPACE);
         let consents = listed.iter().filter(counts).map(|object| Consent {
             object: object.clone(),
@@ -100,6 +100,12 @@ impl Ledger {
         let covers = |listed: &str| may_be_named && listed == object.name || object.is_in(listed);
         self.following.contains(&object.uid) || self.consents.iter().any(|it| covers(&it.object))
     }
+}
+
+/// The census names an object by its kind alone.
+fn without_group(listed: &str) -> Option<String> {
+    let (type_, name) = listed.split_once(' ')?;
+    Some(format!("{} {name}", type_.split('.').next()?))
 }
 
 /// Checks the invariant itself, which would otherwise pass by allowing everything.

@@ -283,7 +283,7 @@ async fn a_preview_says_what_would_be_deleted_and_what_kept() {
         "Namespace shop": "delete\n- with configmaps (1): a",
         "PersistentVolumeClaim ns1/theirs": "keep, because muster did not create it"});
     assert_eq!(json!(nothing.changes), expected);
-    assert!(nothing.data.keys().eq(["Namespace shop"]));
+    assert!(nothing.data.iter().eq(["Namespace shop"]));
 
     let mut spec = crd_and_object();
     let mut misspelt = in_shop(map("b"));
@@ -293,15 +293,22 @@ async fn a_preview_says_what_would_be_deleted_and_what_kept() {
         .unwrap()
         .push(misspelt);
     let Preview {
-        changes, errors, ..
+        changes,
+        errors,
+        warnings,
+        ..
     } = preview("other", spec).await;
     assert!(errors.is_empty(), "{errors:?}");
     assert_eq!(
-        changes["Namespace shop"],
+        changes["Namespace shop"].to_string(),
         "keep, because the set needs it for ConfigMap b"
     );
-    assert!(changes["Guestbook ns1/guestbook1"].starts_with("create"));
-    assert!(changes["ConfigMap shop/b"].ends_with("warning: unknown field \"dta\""));
+    assert!(
+        changes["Guestbook.my.domain ns1/guestbook1"]
+            .to_string()
+            .starts_with("create")
+    );
+    assert_eq!(warnings["ConfigMap shop/b"], "unknown field \"dta\"");
     assert!(world.get(SHOP).await.is_some() && world.get(CRD).await.is_none());
     world.end().await;
 }

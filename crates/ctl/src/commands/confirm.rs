@@ -100,7 +100,7 @@ impl Question<'_> {
             ));
             return Ok(None);
         }
-        let listed = report(&previews, |it, name| it.data.contains_key(name));
+        let listed = report(&previews, |it, name| it.data.contains(name));
         let mut consent = None;
         if let Some(listed) = &listed {
             match (
@@ -141,7 +141,7 @@ impl Question<'_> {
                 true => Change::Deselection,
                 false => Change::Pruning,
             };
-            let objects = preview.data.values().cloned().collect();
+            let objects = preview.data.clone();
             (cluster.clone(), Listed { change, objects })
         });
         listed.collect()
@@ -149,8 +149,7 @@ impl Question<'_> {
 
     fn name_kept(&self, mut previews: BTreeMap<String, Preview>, has_consent: bool) {
         if !has_consent {
-            let lost =
-                |it: &Preview, name: &str| it.ignores_protection && it.data.contains_key(name);
+            let lost = |it: &Preview, name: &str| it.ignores_protection && it.data.contains(name);
             if let Some(lost) = report(&previews, lost) {
                 print::note(format_args!(
                     "these agents do not know protectData:\n{lost}"

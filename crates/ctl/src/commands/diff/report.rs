@@ -9,61 +9,79 @@ use muster_work::preview::Preview;
 /// The most cluster names in a heading.
 const MAX_NAMES: usize = 5;
 
-/// The distinct previews, the most common first.
-pub(crate) struct Report(Vec<(Preview, Vec<String>)>);
+/// The preview of each cluster.
+pub(crate) struct Report(BTreeMap<String, Preview>);
 
 impl Report {
-    pub(crate) fn new(previews: BTreeMap<String, Preview>) -> Self {
-        let mut groups = BTreeMap::<_, Vec<_>>::new();
-        for (cluster, preview) in previews {
-            groups.entry(preview).or_default().push(cluster);
-        }
-        let mut groups: Vec<_> = groups.into_iter().collect();
-        groups.sort_by_key(|(_, clusters)| (Reverse(clusters.len()), clusters.first().cloned()));
-        Self(groups)
+    pub(crate) const fn new(previews: BTreeMap<String, Preview>) -> Self {
+        Self(previews)
     }
 
     pub(super) fn has_changes(&self) -> bool {
-        self.0.iter().any(|(it, _)| !it.changes.is_empty())
+        self.0.values().any(|it| !it.changes.is_empty())
     }
 
     pub(super) fn deletes_data(&self) -> bool {
-        self.0.iter().any(|(it, _)| !it.data.is_empty())
+        self.0.values().any(|it| !it.data.is_empty())
     }
 
     pub(super) fn has_errors(&self) -> bool {
-        self.0.iter().any(|(it, _)| !it.errors.is_empty())
+        self.0.values().any(|it| !it.errors.is_empty())
     }
 }
 
+/// What follows the names of the clusters that have a preview.
+struct Body<'a>(&'a Preview);
+
+impl fmt::Display for Body<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let preview = self.0;
+        if let Some(why) = &preview.estimated {
+            write!(f, ", estimated because {why}")?;
+        }
+        f.write_str(":")?;
+        if preview.changes.is_empty() && preview.errors.is_empty() {
+            f.write_str(" no changes")?;
+        }
+        for (object, error) in &preview.errors {
+            write!(f, "\n  {object}: error: {error}")?;
+        }
+        for (object, change) in &preview.changes {
+            let change = change.to_string();
+            write!(
+                f,
+                "\n  {object}: {}",
+                change.trim_end().replace('\n', "\n    ")
+            )?;
+        }
+        for (object, warning) in &preview.warnings {
+            write!(f, "\n  {object}: warning: {warning}")?;
+        }
+        Ok(())
+    }
+}
+
+/// The most common diff is first.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_empty() {
             return f.write_str("no clusters are selected");
         }
-        for (index, (preview, clusters)) in self.0.iter().enumerate() {
+        let mut groups = BTreeMap::<_, Vec<&str>>::new();
+        for (cluster, preview) in &self.0 {
+            groups
+                .entry(Body(preview).to_string())
+                .or_default()
+                .push(cluster);
+        }
+        let mut groups: Vec<_> = groups.into_iter().collect();
+        groups.sort_by_key(|(_, clusters)| (Reverse(clusters.len()), clusters.first().copied()));
+        for (index, (body, clusters)) in groups.iter().enumerate() {
             let (count, gap) = (clusters.len(), if index == 0 { "" } else { "\n\n" });
             let names = clusters[..count.min(MAX_NAMES)].join(", ");
             let s = if count == 1 { "" } else { "s" };
             let more = if count > MAX_NAMES { ", …" } else { "" };
-            write!(f, "{gap}in {count} cluster{s} ({names}{more})")?;
-            if let Some(why) = &preview.estimated {
-                write!(f, ", estimated because {why}")?;
-            }
-            f.write_str(":")?;
-            if preview.changes.is_empty() && preview.errors.is_empty() {
-                f.write_str(" no changes")?;
-            }
-            for (object, error) in &preview.errors {
-                write!(f, "\n  {object}: error: {error}")?;
-            }
-            for (object, change) in &preview.changes {
-                write!(
-                    f,
-                    "\n  {object}: {}",
-                    change.trim_end().replace('\n', "\n    ")
-                )?;
-            }
+            write!(f, "{gap}in {count} cluster{s} ({names}{more}){body}")?;
         }
         Ok(())
     }
@@ -71,12 +89,18 @@ impl fmt::Display for Report {
 
 #[cfg(test)]
 mod tests {
+    use muster_work::preview::Change;
+
     use super::*;
 
     #[test]
     fn equal_diffs_are_summed_and_the_most_common_is_first() {
         let changed = Preview {
-            changes: [("ConfigMap a".to_owned(), "update\n+ data.a: 2".to_owned())].into(),
+            changes: [(
+                "ConfigMap a".to_owned(),
+                Change::Reported("update\n+ data.a: 2".to_owned()),
+            )]
+            .into(),
             ..Preview::default()
         };
         let mut previews: BTreeMap<_, _> = (1..=7)

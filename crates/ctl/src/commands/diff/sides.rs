@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use muster_fleet::blueprint::RenderError;
+use muster_work::consent::key_of;
 use muster_work::preview::{Manifests, Preview};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -55,16 +56,15 @@ impl Sides {
         let mut old = manifests(self.old.iter().map(|it| &it.spec));
         // An object that moves between works is a stub in the one that it leaves.
         let is_bare = |it: &Value| it.as_object().is_some_and(|it| it.len() <= 3);
-        let whole: BTreeSet<_> = old.iter().filter(|it| !is_bare(it)).map(identity).collect();
-        old.retain(|it| !is_bare(it) || !whole.contains(&identity(it)));
+        let whole: BTreeSet<_> = old.iter().filter(|it| !is_bare(it)).map(key_of).collect();
+        old.retain(|it| !is_bare(it) || !whole.contains(&key_of(it)));
         let new = manifests(&self.new);
-        let wanted: BTreeSet<_> = new.iter().map(identity).collect();
-        let gone = old.iter().filter(|it| !wanted.contains(&identity(it)));
-        let named = |all: Vec<Value>| Manifests::of(&json!({"workload": {"manifests": all}}));
+        let wanted: BTreeSet<_> = new.iter().map(key_of).collect();
+        let gone = old.iter().filter(|it| !wanted.contains(&key_of(it)));
         Contents {
-            gone: named(gone.cloned().collect()),
-            old: named(old),
-            new: named(new),
+            gone: Manifests::new(gone.cloned().collect()),
+            old: Manifests::new(old),
+            new: Manifests::new(new),
         }
     }
 
@@ -95,13 +95,6 @@ fn manifests<'a>(specs: impl IntoIterator<Item = &'a Arc<RawValue>>) -> Vec<Valu
         }
     };
     specs.into_iter().flat_map(of_spec).collect()
-}
-
-fn identity(manifest: &Value) -> [String; 3] {
-    ["/kind", "/metadata/namespace", "/metadata/name"].map(|pointer| {
-        let text = manifest.pointer(pointer).and_then(Value::as_str);
-        text.unwrap_or_default().to_owned()
-    })
 }
 
 #[cfg(test)]

@@ -15,10 +15,13 @@ use muster_api::work::RawManifestWork;
 use muster_apiserver::age;
 use muster_fleet::replicaset::owner_label;
 use muster_kubeclient::list_each;
+use muster_query::carrier::OTHER_WORKS;
 use muster_query::kept::{Action, Entry, MAX_UIDS, Order, Request};
+use muster_work::consent::object_key;
 use muster_work::dry_run::Effect;
 use muster_work::kept::Kept;
-use muster_work::preview::{Manifests, Preview, object_name};
+use muster_work::manifest::Gvk;
+use muster_work::preview::{Manifests, Preview};
 use serde_json::json;
 
 use self::survey::Survey;
@@ -92,7 +95,13 @@ struct Selection {
 }
 
 fn name_of(kept: &Kept) -> String {
-    object_name(&kept.kind, &kept.object.namespace, &kept.object.name)
+    let object = &kept.object;
+    let gvk = Gvk {
+        group: &object.group,
+        version: &object.version,
+        kind: &kept.kind,
+    };
+    object_key(gvk, &object.namespace, &object.name)
 }
 
 impl KeptArgs {
@@ -267,7 +276,8 @@ impl Selection {
 /// Fails if the works cannot be listed.
 pub async fn name_what_stays(client: Client, cluster: &str) -> kube::Result<()> {
     let api = Api::<RawManifestWork>::namespaced(client, cluster);
-    let protected = ListParams::default().labels(&format!("{PROTECT_DATA_LABEL}=true"));
+    let protected =
+        ListParams::default().labels(&format!("{PROTECT_DATA_LABEL}=true,{OTHER_WORKS}"));
     let mut all = Preview::default();
     let each = |work: RawManifestWork| {
         let manifests = Manifests::of(&diff::parse(work.spec.as_deref()));
@@ -292,8 +302,8 @@ pub async fn name_what_stays(client: Client, cluster: &str) -> kube::Result<()> 
 fn report<'a>(effects: impl IntoIterator<Item = (&'a str, &'a Entry, Effect)>) -> String {
     let mut previews = BTreeMap::<_, Preview>::new();
     for (cluster, entry, effect) in effects {
-        let changes = &mut previews.entry(cluster.to_owned()).or_default().changes;
-        changes.extend(effect.text().map(|text| (name_of(&entry.kept), text)));
+        let preview = previews.entry(cluster.to_owned()).or_default();
+        preview.add(&name_of(&entry.kept), effect);
     }
     diff::Report::new(previews).to_string()
 }
