@@ -1,11 +1,12 @@
 //! Deletes the parts, Secrets and placements that `muster apply` has written and no set uses.
 //!
 //! They exist before the write of their set, which may be refused or never come. So one goes only if
-//! two rounds in a row find it unused.
+//! two rounds in a row find it unused. Each round also removes the carriers that have expired.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
+use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::Secret;
@@ -21,6 +22,7 @@ use muster_workclient::api_text::text;
 use serde::de::DeserializeOwned;
 use tracing::{info, warn};
 
+use crate::queries::carriers;
 use crate::views::SetView;
 
 /// The UIDs of the objects that a round has found unused.
@@ -42,6 +44,10 @@ struct Candidates {
 
 /// Runs one round. `before` is the result of the previous one.
 pub(super) async fn collect(client: Client, before: Unused) -> Unused {
+    if let Err(error) = Box::pin(carriers::expire(client.clone(), Timestamp::now())).await {
+        let error = text(&error);
+        warn!(error, "failed to look for expired carriers, retrying");
+    }
     let mut all = BTreeMap::<String, Candidates>::new();
     list::<ControllerRevision>(&client, &mut all, |it| &mut it.parts).await;
     list::<Secret>(&client, &mut all, |it| &mut it.secrets).await;

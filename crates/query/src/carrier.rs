@@ -1,16 +1,24 @@
-//! The work that takes a question to an agent, and whose status brings the answer back.
+//! The short-lived work that takes a question to an agent, and whose status brings the answer back.
 //!
-//! Its only manifest is a `ClusterQuery`. An agent that does not know that kind fails to apply it,
-//! and so changes nothing. The answer is in conditions, because no set aggregates those.
+//! Live queries, `muster kept` and dry runs all use one. It comes from [`work`], readers of works
+//! skip it with [`OTHER_WORKS`], and whoever has asked deletes it. If they are gone, it
+//! [expires](is_expired).
+//!
+//! The only manifest for a live query is a `ClusterQuery`. An agent that does not know that kind fails
+//! to apply it, and so changes nothing. The answer is in conditions, because no set aggregates those.
 
 use jiff::Timestamp;
+use kube::ResourceExt;
+use kube::api::{ApiResource, DynamicObject, ObjectMeta};
+use muster_api::work::ManifestWork;
 use muster_work::conditions::{self, Status};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::fleet_query::MAX_AGE;
 use crate::{Answer, InvalidQuestion, Question, State};
 
-/// The label of carriers. Its value identifies the query.
+/// The label of carriers. Its value identifies the request.
 pub const LABEL: &str = "muster.dev/query";
 /// A label selector for all other works.
 pub const OTHER_WORKS: &str = "!muster.dev/query";
@@ -26,7 +34,59 @@ pub(crate) const API_VERSION: &str = "muster.dev/v1alpha1";
 const KIND: &str = "ClusterQuery";
 const ANSWERED: &str = "Answered";
 
-/// What a carrier asks.
+/// Who asks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// A live query.
+    Query,
+    /// A request of `muster kept`.
+    Kept,
+    /// The dry run at this position among those of a cluster.
+    DryRun(usize),
+}
+
+impl Purpose {
+    /// Returns the name of the carrier of a request.
+    pub fn name(self, id: &str) -> String {
+        match self {
+            Self::Query => format!("muster-query-{id}"),
+            Self::Kept => format!("muster-kept-{id}"),
+            Self::DryRun(position) => format!("muster-diff-{id}-{position}"),
+        }
+    }
+
+    /// Returns `None` unless a work is a carrier. The label alone does not make a user's work one.
+    pub fn of(work: &ObjectMeta) -> Option<Self> {
+        let (name, id) = (work.name.as_deref()?, work.labels.as_ref()?.get(LABEL)?);
+        let position = name.rsplit('-').next().and_then(|it| it.parse().ok());
+        let mut all = [Self::Query, Self::Kept]
+            .into_iter()
+            .chain(position.map(Self::DryRun));
+        all.find(|it| it.name(id) == name)
+    }
+}
+
+/// Returns the type of carriers.
+pub fn resource() -> ApiResource {
+    ApiResource::erase::<ManifestWork>(&())
+}
+
+/// Returns the carrier of a request.
+pub fn work(purpose: Purpose, id: &str, spec: &Value) -> DynamicObject {
+    let mut work = DynamicObject::new(&purpose.name(id), &resource()).data(json!({"spec": spec}));
+    work.labels_mut().insert(LABEL.to_owned(), id.to_owned());
+    work
+}
+
+/// Returns whether nobody waits for the answer of a carrier any longer.
+pub fn is_expired(work: &ObjectMeta, now: Timestamp) -> bool {
+    let is_old = |created: Timestamp| {
+        std::time::Duration::try_from(now.duration_since(created)).is_ok_and(|age| age > MAX_AGE)
+    };
+    work.deletion_timestamp.is_some() || work.creation_timestamp.iter().any(|it| is_old(it.0))
+}
+
+/// What the carrier of a live query asks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
     /// The question.

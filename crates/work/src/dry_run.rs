@@ -17,7 +17,8 @@ use crate::inventory::Item;
 
 const API_VERSION: &str = "muster.dev/v1alpha1";
 const KIND: &str = "DryRun";
-/// The hub deletes a dry run after this time, in case its client is gone.
+/// OCM's hub deletes a dry run after this time, in case its client is gone. muster's expires it like
+/// any carrier.
 const TTL_SECONDS: u32 = 600;
 /// The most text in the diffs of one work, in bytes.
 pub const MAX_WORK_BYTES: usize = 32 << 10;

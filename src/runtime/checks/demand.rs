@@ -38,7 +38,8 @@ impl Demand {
         name: &str,
         report: &mut Report,
     ) -> Option<Self> {
-        let (mut demand, all) = (Self::default(), ListParams::default());
+        let mut demand = Self::default();
+        let all = ListParams::default().labels(muster_query::carrier::OTHER_WORKS);
         let listed = list_each(&api, &all, |work| demand.add(&work));
         let listed = timeout(LIST_TIMEOUT, Box::pin(listed)).await;
         match listed {

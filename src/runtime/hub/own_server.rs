@@ -67,6 +67,10 @@ impl OwnServer {
         .garbage_collection(GarbageCollection {
             orphan_after: vec![MANIFEST_WORK_REPLICA_SET_FINALIZER.to_owned()],
         })
+        .omit_from_backups(
+            "manifestworks.work.open-cluster-management.io",
+            muster_query::carrier::LABEL,
+        )
         .admission(cluster_admission.clone())
         .admission(team_admission.clone())
         .admission(Arc::new(QueryAdmission));

@@ -11,8 +11,9 @@ use tokio::process::Command;
 use super::fixture::{has, on_terminal, shop};
 use crate::stories::rollouts::rollout::{placement, set};
 use crate::support::bed::{Bed, EDGE, Setup};
+use crate::support::live::LIMIT;
 use crate::support::muster::PROGRAM;
-use crate::support::{Driver, Servers, Story, unique_name};
+use crate::support::{Driver, Servers, Story, eventually, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
     let mut stories = on_each_bed![
@@ -23,6 +24,7 @@ pub(super) fn stories() -> Vec<Story> {
         the_parts_of_a_set_have_one_diff,
         a_terminal_is_asked_before_data_is_deleted,
         bad_input_writes_nothing,
+        no_reader_sees_a_dry_run,
     ]);
     stories
 }
@@ -58,7 +60,10 @@ async fn the_parts_of_a_set_have_one_diff(servers: Arc<Servers>) -> Result<()> {
         .await?;
     has(
         &printed,
-        &["(edge):", &format!("Basket {name}/first: create")],
+        &[
+            "(edge):",
+            &format!("Basket.{name}.example.com {name}/first: create"),
+        ],
     )?;
     ensure!(
         bed.kubectl("get mwrs,placements,controllerrevisions -o name", "")
@@ -78,7 +83,8 @@ async fn the_parts_of_a_set_have_one_diff(servers: Arc<Servers>) -> Result<()> {
         .filter(|it| it.starts_with("  ") && !it.starts_with("   "))
         .collect();
     let crds = ["baskets", "tills"];
-    let crds = crds.map(|it| format!("  CustomResourceDefinition {it}.{name}.example.com: update"));
+    let kind = "CustomResourceDefinition.apiextensions.k8s.io";
+    let crds = crds.map(|it| format!("  {kind} {it}.{name}.example.com: update"));
     ensure!(changed == crds, "{printed}");
     let printed = bed
         .exits(1, "diff shop -f -", &shop(name, "v2", "web:1", 0))
@@ -219,6 +225,38 @@ async fn orphaned_objects_outlive_their_set(
         let metadata = &live["metadata"];
         let is_free = metadata["ownerReferences"].is_null();
         ensure!(is_free && metadata["deletionTimestamp"].is_null(), "{live}");
+    }
+    Ok(())
+}
+
+async fn no_reader_sees_a_dry_run(servers: Arc<Servers>) -> Result<()> {
+    let mut bed = Bed::start(&servers, Driver::Kube).await?;
+    bed.exits(0, "apply web -f - --all-clusters --wait", MAP)
+        .await?;
+    bed.stop_agent(EDGE).await?;
+    let mut diff = Command::new(PROGRAM)
+        .args(["diff", "web", "--timeout", "10m", "--kubeconfig"])
+        .arg(bed.hub_file())
+        .kill_on_drop(true)
+        .spawn()?;
+    eventually(LIMIT, "the dry run", || async {
+        let carriers = "get manifestworks -A -l muster.dev/query -o name";
+        has(&bed.kubectl(carriers, "").await?, &["muster-diff-"])
+    })
+    .await?;
+    diff.kill().await?;
+    let dir = tempfile::tempdir()?;
+    let backup = dir.path().join("backup");
+    bed.exits(0, &format!("store export {}", backup.display()), "")
+        .await?;
+    for seen in [
+        bed.exits(0, "get works", "").await?,
+        std::fs::read_to_string(backup)?,
+    ] {
+        ensure!(
+            seen.contains("web-") && !seen.contains("muster-diff-"),
+            "{seen}"
+        );
     }
     Ok(())
 }

@@ -1,14 +1,15 @@
-//! Creates and removes the [carriers](muster_query::carrier) of queries.
+//! Creates and removes [carriers](muster_query::carrier).
 
 use futures::{StreamExt, stream};
+use jiff::Timestamp;
 use kube::api::{
-    ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams,
+    DeleteParams, DynamicObject, ListParams, ObjectMeta, Patch, PatchParams, PostParams,
 };
 use kube::core::PartialObjectMeta;
 use kube::{Api, Client, ResourceExt};
 use muster_api::work::ManifestWork;
 use muster_kubeclient::list_each;
-use muster_query::carrier::LABEL;
+use muster_query::carrier::{self, LABEL, Purpose};
 use serde_json::{Value, json};
 
 /// The most writes of one query in flight. A set gets four times as many.
@@ -17,7 +18,8 @@ pub(super) const CONCURRENT_WRITES: usize = 8;
 /// A carrier that exists, or may.
 #[derive(Debug)]
 pub(super) struct Carrier {
-    /// The session that it belongs to.
+    pub(super) purpose: Purpose,
+    /// The request that it belongs to.
     pub(super) id: String,
     pub(super) cluster: String,
     pub(super) is_deleted: bool,
@@ -25,23 +27,10 @@ pub(super) struct Carrier {
 
 /// Returns the works of a cluster, or of all.
 pub(super) fn api(client: Client, cluster: Option<&str>) -> Api<DynamicObject> {
-    let resource = ApiResource::erase::<ManifestWork>(&());
     match cluster {
-        Some(cluster) => Api::namespaced_with(client, cluster, &resource),
-        None => Api::all_with(client, &resource),
+        Some(cluster) => Api::namespaced_with(client, cluster, &carrier::resource()),
+        None => Api::all_with(client, &carrier::resource()),
     }
-}
-
-fn name(id: &str) -> String {
-    format!("muster-query-{id}")
-}
-
-/// Returns a carrier. Its label hides it from the readers of works.
-pub(super) fn work(name: &str, id: &str, spec: &Value) -> DynamicObject {
-    let resource = ApiResource::erase::<ManifestWork>(&());
-    let mut work = DynamicObject::new(name, &resource).data(json!({"spec": spec}));
-    work.labels_mut().insert(LABEL.to_owned(), id.to_owned());
-    work
 }
 
 pub(super) async fn create(
@@ -50,21 +39,24 @@ pub(super) async fn create(
     cluster: &str,
     spec: &Value,
 ) -> kube::Result<()> {
-    let work = work(&name(id), id, spec);
+    let work = carrier::work(Purpose::Query, id, spec);
     let api = api(client, Some(cluster));
     api.create(&PostParams::default(), &work).await.map(drop)
 }
 
-pub(super) async fn list(client: Client) -> kube::Result<Vec<Carrier>> {
+pub(super) async fn list(
+    client: Client,
+    includes: impl Fn(Purpose, &ObjectMeta) -> bool + Send + Sync,
+) -> kube::Result<Vec<Carrier>> {
     let (api, mut all) = (
         Api::<PartialObjectMeta<ManifestWork>>::all(client),
         Vec::new(),
     );
     list_each(&api, &ListParams::default().labels(LABEL), |work| {
-        let id = work.labels().get(LABEL).cloned().unwrap_or_default();
-        // The label alone does not make a user's work ours.
-        all.extend((work.name_any() == name(&id)).then(|| Carrier {
-            id,
+        let purpose = Purpose::of(&work.metadata).filter(|it| includes(*it, &work.metadata));
+        all.extend(purpose.map(|purpose| Carrier {
+            purpose,
+            id: work.labels().get(LABEL).cloned().unwrap_or_default(),
             cluster: work.namespace().unwrap_or_default(),
             is_deleted: work.metadata.deletion_timestamp.is_some(),
         }));
@@ -77,10 +69,8 @@ pub(super) async fn list(client: Client) -> kube::Result<Vec<Carrier>> {
 /// answer and has no objects. The next sweep finds those that fail.
 pub(super) async fn remove(client: Client, carriers: Vec<Carrier>) {
     let remove = |carrier: Carrier| {
-        let (api, name) = (
-            api(client.clone(), Some(&carrier.cluster)),
-            name(&carrier.id),
-        );
+        let api = api(client.clone(), Some(&carrier.cluster));
+        let name = carrier.purpose.name(&carrier.id);
         async move {
             if carrier.is_deleted {
                 let patch = Patch::Merge(json!({"metadata": {"finalizers": null}}));
@@ -95,4 +85,55 @@ pub(super) async fn remove(client: Client, carriers: Vec<Carrier>) {
     stream::iter(carriers)
         .for_each_concurrent(CONCURRENT_WRITES, remove)
         .await;
+}
+
+/// Removes the carriers that nobody waits for.
+pub(crate) async fn expire(client: Client, now: Timestamp) -> kube::Result<()> {
+    let expired = list(client.clone(), move |_, work| {
+        carrier::is_expired(work, now)
+    })
+    .await?;
+    remove(client, expired).await;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_apiserver::ApiServer;
+    use muster_query::fleet_query::MAX_AGE;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn carriers_of_every_purpose_expire_without_their_agent() {
+        let crds = muster_api::crds::hub().into_iter();
+        let server = crds.fold(ApiServer::builder(), |builder, crd| builder.crd(crd));
+        let server = server.build().await.unwrap();
+        let works = api(server.client(), Some("default"));
+        let mut all = [
+            Purpose::Query,
+            Purpose::Kept,
+            Purpose::DryRun(3),
+            Purpose::Query,
+        ]
+        .map(|it| carrier::work(it, "a", &json!({})));
+        all[3].metadata.name = Some("of-a-user".to_owned());
+        for mut work in all {
+            work.finalizers_mut().push("test/agent".to_owned());
+            works.create(&PostParams::default(), &work).await.unwrap();
+        }
+        let left_after = async |now| {
+            for _round in 0..2 {
+                expire(server.client(), now).await.unwrap();
+            }
+            let left = works.list(&ListParams::default()).await.unwrap();
+            left.iter().map(ResourceExt::name_any).collect::<Vec<_>>()
+        };
+        assert_eq!(left_after(Timestamp::now()).await.len(), 4);
+        assert_eq!(
+            left_after(Timestamp::now() + 2 * MAX_AGE).await,
+            ["of-a-user"]
+        );
+        server.shutdown().await;
+    }
 }

@@ -214,9 +214,9 @@ impl Task {
 
     async fn ask(&self, cluster: &str, spec: &Value) -> Answer {
         let api = carriers::api(self.client.clone(), Some(cluster));
-        let name = format!("muster-kept-{}", self.uid());
+        let work = carrier::work(carrier::Purpose::Kept, &self.uid(), spec);
+        let name = work.name_any();
         let asked = async {
-            let work = carriers::work(&name, &self.uid(), spec);
             match api.create(&PostParams::default(), &work).await {
                 Err(kube::Error::Api(status)) if status.is_already_exists() => {}
                 // It has no namespace for works before it is accepted.

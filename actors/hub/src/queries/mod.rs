@@ -4,7 +4,7 @@
 //! exist start again, and a sweep removes the carriers of earlier sessions.
 
 mod audience;
-mod carriers;
+pub(super) mod carriers;
 pub(super) mod kept;
 mod session;
 
@@ -18,6 +18,7 @@ use actix::{
 use kube::api::DynamicObject;
 use kube::runtime::watcher;
 use kube::{Api, ResourceExt};
+use muster_query::carrier::Purpose;
 use muster_query::fleet_query::resource;
 use muster_runtime::supervision::{Snapshot, Stop, Timer};
 use muster_runtime::watching::{WatchEvent, watch};
@@ -118,7 +119,8 @@ impl Queries {
     }
 
     fn sweep(&mut self, ctx: &mut Context<Self>) {
-        let listed = self.deps.io.run(carriers::list(self.deps.client.clone()));
+        let of_queries = carriers::list(self.deps.client.clone(), |it, _| it == Purpose::Query);
+        let listed = self.deps.io.run(of_queries);
         ctx.spawn(listed.into_actor(self).map(|listed, actor, ctx| {
             let Ok(Ok(mut left)) = listed else {
                 debug!("failed to list the carriers of queries, retrying");

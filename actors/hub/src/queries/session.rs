@@ -111,6 +111,7 @@ impl Session {
             () = &mut left => true,
         };
         let carriers = self.asked.drain(..).map(|cluster| Carrier {
+            purpose: carrier::Purpose::Query,
             id: self.id.clone(),
             cluster,
             is_deleted: false,

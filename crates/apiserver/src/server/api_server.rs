@@ -18,7 +18,7 @@ use crate::encryption::Keyring;
 use crate::http::service::ApiService;
 use crate::resources::registry::{Registry, resource_key};
 use crate::store::Limits;
-use crate::verbs::state::{ServerState, WatchQueues};
+use crate::verbs::state::{ServerState, Transient, WatchQueues};
 use crate::verbs::stats::Stats;
 
 /// Past events kept per resource. Kubernetes' watch cache grows to 102,400; 4,096 covers a client
@@ -43,6 +43,7 @@ pub struct ApiServerBuilder {
     authorization: Authorization,
     anonymous: bool,
     requires_namespaces: bool,
+    transient: Option<Transient>,
     crds: Vec<(CustomResourceDefinition, bool)>,
     indexed_labels: &'static [(&'static str, &'static str)],
     history_events: usize,
@@ -86,6 +87,13 @@ impl ApiServerBuilder {
     /// Sets whether objects can only be created in a namespace that exists. By default they can.
     pub fn require_namespaces(mut self, required: bool) -> Self {
         self.requires_namespaces = required;
+        self
+    }
+
+    /// Leaves the objects of a resource that have a label out of backups. The resource is named as in
+    /// a [`BackupEntry`](crate::BackupEntry).
+    pub const fn omit_from_backups(mut self, resource: &'static str, label: &'static str) -> Self {
+        self.transient = Some(Transient { resource, label });
         self
     }
 
@@ -181,6 +189,7 @@ impl ApiServerBuilder {
             self.watch_queues,
         );
         state.requires_namespaces = self.requires_namespaces;
+        state.transient = self.transient;
         let inner = Arc::new(state);
         let mut setup = Setup {
             crds: self.crds,
@@ -222,6 +231,7 @@ impl ApiServer {
             authorization: Authorization::default(),
             anonymous: true,
             requires_namespaces: true,
+            transient: None,
             crds: Vec::new(),
             indexed_labels: &[],
             history_events: HISTORY_EVENTS,

@@ -250,18 +250,18 @@ impl Store {
     pub(crate) fn snapshot_all(
         &self,
         rank: impl Fn(&str) -> u8,
+        includes: impl Fn(&str, &Stored) -> bool,
     ) -> (Arc<Snapshot>, Vec<(Arc<str>, usize)>) {
         let mut state = self.cache.lock();
-        let mut resources: Vec<_> = state
-            .collections
-            .iter()
-            .map(|(name, c)| (name.clone(), c.objects.len()))
-            .collect();
-        resources.sort_by_key(|(name, _)| (rank(name), name.clone()));
-        let objects = resources
-            .iter()
-            .flat_map(|(name, _)| state.select(name, &Scope::All))
-            .collect();
+        let mut names: Vec<_> = state.collections.keys().cloned().collect();
+        names.sort_by_key(|name| (rank(name), name.clone()));
+        let (mut objects, mut resources) = (Vec::new(), Vec::new());
+        for name in names {
+            let mut own = state.select(&name, &Scope::All);
+            own.retain(|stored| includes(&name, stored));
+            resources.push((name, own.len()));
+            objects.append(&mut own);
+        }
         let revision = state.revision;
         (state.snapshot(revision, objects), resources)
     }

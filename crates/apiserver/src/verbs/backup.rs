@@ -66,9 +66,13 @@ pub enum RestoreError {
 
 /// Streams all objects. CRDs and namespaces come first, because others depend on them.
 pub(crate) fn stream(server: &ServerState, budget: Arc<Budget>) -> ApiBody {
-    let (snapshot, resources) = server
-        .store
-        .snapshot_all(|resource| u8::from(!matches!(resource, CRDS | NAMESPACES)));
+    let (snapshot, resources) = server.store.snapshot_all(
+        |resource| u8::from(!matches!(resource, CRDS | NAMESPACES)),
+        |resource, stored| {
+            let transient = server.transient.filter(|it| it.resource == resource);
+            transient.is_none_or(|it| stored.label(it.label).is_none())
+        },
+    );
     let mut resources = resources
         .into_iter()
         .flat_map(|(name, count)| std::iter::repeat_n(name, count));

@@ -28,6 +28,13 @@ pub(crate) struct WatchQueues {
     pub(crate) local: usize,
 }
 
+/// The objects that no backup has.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Transient {
+    pub(crate) resource: &'static str,
+    pub(crate) label: &'static str,
+}
+
 /// The components of a running server.
 pub(crate) struct ServerState {
     pub(crate) store: Arc<Store>,
@@ -48,6 +55,7 @@ pub(crate) struct ServerState {
     pub(crate) stopping: CancellationToken,
     /// Whether objects can only be created in a namespace that exists.
     pub(crate) requires_namespaces: bool,
+    pub(crate) transient: Option<Transient>,
     /// Set once the objects are loaded and their types are served.
     is_ready: AtomicBool,
     /// Changes when a shared storage has been loaded again.
@@ -87,6 +95,7 @@ impl ServerState {
             blocking_pool: BlockingPool::default(),
             stopping: CancellationToken::new(),
             requires_namespaces: true,
+            transient: None,
             is_ready: AtomicBool::new(false),
             reloads: watch::Sender::default(),
             withheld: watch::Sender::default(),

@@ -9,6 +9,7 @@ use kube::api::{ListParams, PartialObjectMeta, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use muster_api::constants::EPOCH_ANNOTATION;
 use muster_api::work::ManifestWork;
+use muster_query::carrier::OTHER_WORKS;
 use serde_json::json;
 
 use crate::runtime;
@@ -50,7 +51,7 @@ impl NewEpochArgs {
         let each = |it: PartialObjectMeta<_>| {
             works.push((it.namespace(), it.name_any(), it.metadata.generation));
         };
-        list_each(&api, &ListParams::default(), each)
+        list_each(&api, &ListParams::default().labels(OTHER_WORKS), each)
             .await
             .map_err(failed_to("list ManifestWorks"))?;
         let writes = stream::iter(&works).map(async |(cluster, name, generation)| {

@@ -1,6 +1,6 @@
 //! Asks the agents what a spec would change.
 //!
-//! A question is a short-lived work, so it takes whichever transport the cluster uses. A cluster gets
+//! A question is a [carrier], so it takes whichever transport the cluster uses. A cluster gets
 //! one for each work of the set, and one about the objects that would leave.
 
 use std::collections::BTreeMap;
@@ -13,8 +13,9 @@ use kube::api::{Api, DeleteParams, PostParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use muster_api::conditions;
 use muster_api::constants::WORK_APPLIED;
-use muster_api::work::{ManifestWork, ManifestWorkStatus, RawManifestWork};
+use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_fleet::replicaset::owner_label;
+use muster_query::carrier::{self, LABEL, Purpose};
 use muster_work::dry_run::DryRun;
 use muster_work::preview::{Manifests, Preview};
 use serde_json::Value;
@@ -26,8 +27,6 @@ use crate::commands::set::{CONCURRENT_WRITES, Target};
 use crate::error::{CommandError, api_message};
 use crate::print;
 
-/// Marks the works of one invocation.
-const LABEL: &str = "muster.dev/diff";
 /// The hub has to store the questions. Clusters beyond this many bytes get an estimate.
 const MAX_QUESTION_BYTES: usize = 256 << 20;
 
@@ -111,10 +110,6 @@ struct DryRuns<'a> {
 }
 
 impl<'a> DryRuns<'a> {
-    fn name(&self, position: usize) -> String {
-        format!("muster-diff-{}-{position}", self.id)
-    }
-
     /// Returns the new specs to try.
     fn specs(&self, sides: &Sides) -> Vec<Value> {
         let specs = sides.new.iter().filter(|_| self.scope == Scope::All);
@@ -156,7 +151,7 @@ impl<'a> DryRuns<'a> {
             }
             let this = &*self;
             let writes = stream::iter(questions).map(|(cluster, (position, spec))| async move {
-                (cluster, this.ask(cluster, position, spec).await)
+                (cluster, this.ask(cluster, position, &spec).await)
             });
             let results: Vec<_> = writes.buffer_unordered(CONCURRENT_WRITES).collect().await;
             for (cluster, result) in results {
@@ -166,12 +161,11 @@ impl<'a> DryRuns<'a> {
         }
     }
 
-    async fn ask(&self, cluster: &str, position: usize, spec: Value) -> kube::Result<()> {
-        let spec = serde_json::from_value(spec).map_err(kube::Error::SerdeError)?;
-        let mut work = ManifestWork::new(&self.name(position), spec);
-        work.labels_mut().clone_from(&self.plan.labels);
-        work.labels_mut().insert(LABEL.to_owned(), self.id.clone());
-        let api = Api::namespaced(self.target.access.client.clone(), cluster);
+    async fn ask(&self, cluster: &str, position: usize, spec: &Value) -> kube::Result<()> {
+        let mut work = carrier::work(Purpose::DryRun(position), &self.id, spec);
+        work.labels_mut().extend(self.plan.labels.clone());
+        let client = self.target.access.client.clone();
+        let api = Api::namespaced_with(client, cluster, &carrier::resource());
         api.create(&PostParams::default(), &work).await.map(drop)
     }
 
@@ -194,13 +188,10 @@ impl<'a> DryRuns<'a> {
         {
             let Ok(work) = work else { continue };
             let status: ManifestWorkStatus = parse(work.status.as_deref());
-            let (cluster, name) = (work.namespace().unwrap_or_default(), work.name_any());
-            let position = name
-                .rsplit('-')
-                .next()
-                .and_then(|it| it.parse::<usize>().ok());
-            let answers = self.asked.get_mut(&*cluster).zip(position);
-            if let Some(answer @ None) = answers.and_then(|(all, at)| all.get_mut(at))
+            let cluster = work.namespace().unwrap_or_default();
+            if let Some(Purpose::DryRun(position)) = Purpose::of(&work.metadata)
+                && let Some(answers) = self.asked.get_mut(&*cluster)
+                && let Some(answer @ None) = answers.get_mut(position)
                 && conditions::find(&status.conditions, WORK_APPLIED).is_some()
                 && !self.failures.contains_key(&*cluster)
             {
@@ -216,7 +207,7 @@ impl<'a> DryRuns<'a> {
         let writes = stream::iter(works).map(|(cluster, position)| async move {
             let api =
                 Api::<RawManifestWork>::namespaced(self.target.access.client.clone(), cluster);
-            let name = self.name(position);
+            let name = Purpose::DryRun(position).name(&self.id);
             match api.delete(&name, &DeleteParams::default()).await {
                 Err(kube::Error::Api(status)) if status.is_not_found() => None,
                 // What could not be created need not be deleted.
