@@ -87,6 +87,9 @@ pub enum ManifestError {
     /// `metadata.name` is missing, so the object cannot be tracked.
     #[error("name must be set in manifest")]
     NoName,
+    /// The manifest is a list of this kind. The message starts with upstream's wording.
+    #[error("name must be set in manifest: {0} is a list; make each of its items a manifest")]
+    List(String),
     /// `metadata.generateName` is set.
     #[error("generateName must not be set in manifest")]
     GenerateName,
@@ -161,7 +164,12 @@ impl ParsedManifest {
     /// Rejects missing and generated names, because such objects cannot be tracked.
     pub fn check_name(&self) -> Result<(), ManifestError> {
         if self.name().is_empty() {
-            return Err(ManifestError::NoName);
+            return Err(match self.gvk().kind {
+                kind if kind.ends_with("List") && self.object.get("items").is_some() => {
+                    ManifestError::List(prefix(kind, MAX_QUOTED_BYTES).to_owned())
+                }
+                _ => ManifestError::NoName,
+            });
         }
         if !self.metadata("generateName").is_empty() {
             return Err(ManifestError::GenerateName);
@@ -543,9 +551,9 @@ mod tests {
         );
         assert_eq!(
             admission_error([
-                json!({"apiVersion": "v1", "kind": "List", "items": [config_map("a", "b", "")]})
+                json!({"apiVersion": "v1", "kind": "ConfigMapList", "items": [config_map("a", "b", "")]})
             ]),
-            "name must be set in manifest"
+            "name must be set in manifest: ConfigMapList is a list; make each of its items a manifest"
         );
         assert_eq!(
             admission_error([json!(true)]),

@@ -49,6 +49,7 @@ struct Head {
     kind: String,
     #[serde(default)]
     metadata: HeadMeta,
+    items: Option<serde::de::IgnoredAny>,
 }
 
 #[derive(Deserialize, Default)]
@@ -105,6 +106,7 @@ pub fn check_manifests(manifests: &[Manifest]) -> Result<(), ManifestsError> {
             api_version,
             kind,
             metadata,
+            items,
         } = manifest
             .read()
             .map_err(|error| ManifestsError::NotAnObject {
@@ -113,6 +115,10 @@ pub fn check_manifests(manifests: &[Manifest]) -> Result<(), ManifestsError> {
             })?;
         if kind.is_empty() || api_version.is_empty() {
             return Err(ManifestsError::MissingType { ordinal });
+        }
+        if metadata.name.is_empty() && items.is_some() && kind.ends_with("List") {
+            let error = "it is a list; make each of its items a manifest".to_owned();
+            return Err(ManifestsError::NotAnObject { ordinal, error });
         }
         if metadata.name.is_empty() && metadata.generate_name.is_empty() {
             return Err(ManifestsError::MissingName);
@@ -148,6 +154,9 @@ mod tests {
         let error = |manifests: &[Value]| check(manifests).unwrap_err().to_string();
         assert_eq!(error(&[]), "Workload manifests should not be empty");
         assert_eq!(error(&[object(&json!({}))]), "name must be set in manifest");
+        let list = json!({"apiVersion": "v1", "kind": "ConfigMapList", "items": []});
+        let refusal = check_manifests(&[Manifest::from_value(&list).unwrap()]).unwrap_err();
+        assert!(refusal.to_string().contains("it is a list"), "{refusal}");
         assert_eq!(
             error(&[object(&json!({"name": "a", "generateName": "a-"}))]),
             "generateName must not be set in manifest"
