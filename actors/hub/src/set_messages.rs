@@ -10,6 +10,7 @@ use muster_api::constants::UNDONE_ANNOTATION;
 use muster_fleet::blueprint::ClusterValues;
 use muster_fleet::replicaset::{
     ConfigError, Dependencies, PlacementFacts, Presence, SetConfig, SetConsent, WorkFacts, WorkKey,
+    is_undo,
 };
 use tokio::sync::watch;
 
@@ -26,8 +27,10 @@ pub(super) struct Compiled {
     pub(super) config: SetConfig,
     pub(super) error: Option<ConfigError>,
     pub(super) consent: Option<SetConsent>,
-    /// Whether `muster rollout undo` has written this generation.
+    /// Whether `muster rollout undo` has written this generation, and gone to an older revision.
     pub(super) is_undone: bool,
+    /// Whether it has written this template, be that older or newer than the one before.
+    pub(super) is_undo: bool,
 }
 
 impl Compiled {
@@ -52,6 +55,7 @@ impl Compiled {
         let annotations = set.metadata.annotations.as_ref();
         let undone = annotations.and_then(|all| all.get(UNDONE_ANNOTATION)?.parse().ok());
         Self {
+            is_undo: is_undo(&set.metadata, &config.blueprint.hash()),
             config,
             error,
             consent: SetConsent::read(&set.metadata),

@@ -30,6 +30,8 @@ pub mod extension {
     pub const SPEC_DIGEST: &str = "specdigest";
     /// The last restore of a work. Only muster has this extension.
     pub const EPOCH: &str = "epoch";
+    /// Set on a deletion that is to run no hooks. Only muster has this extension.
+    pub const NO_HOOKS: &str = "nohooks";
     /// Set by an agent that evicts by itself what its source does not have. Only muster has this
     /// extension.
     pub const EVICTS: &str = "evicts";

@@ -3,6 +3,7 @@
 //! Nothing here awaits, logs or reads a clock. Actors carry out the decisions.
 
 pub mod adoption;
+pub mod annotations;
 pub mod applied_work;
 pub mod apply;
 pub mod availability;
@@ -19,6 +20,7 @@ pub mod feedback;
 pub mod finished_works;
 pub mod freeze;
 pub mod health;
+pub mod hook_events;
 pub mod inventory;
 pub mod kept;
 pub mod manifest;

@@ -13,6 +13,7 @@ use crate::conditions::notes::WARNING;
 use crate::consent::{key_of, object_key};
 use crate::diff::Diff;
 use crate::dry_run::{Effect, Removals, Stake};
+use crate::hook_events::{DELETE_EVENTS, events, variants};
 use crate::inventory::Item;
 use crate::manifest::{Gvk, defined_types};
 use crate::manifest_config::wildcard_match;
@@ -29,6 +30,8 @@ pub struct Preview {
     pub errors: BTreeMap<String, String>,
     /// The warnings of the cluster's API server.
     pub warnings: BTreeMap<String, String>,
+    /// The delete hooks that would run, each with its events.
+    pub hooks: BTreeMap<String, Vec<&'static str>>,
     /// The objects among the errors whose type the cluster does not serve.
     pub unserved: BTreeSet<String>,
     /// Why this rests on what the hub knows instead of a dry run.
@@ -279,6 +282,18 @@ impl Preview {
                 self.keep(key);
             } else {
                 self.add(&key, Effect::Delete(Vec::new()));
+            }
+        }
+    }
+
+    /// Adds the hooks that run when the works with these manifests are deleted.
+    pub fn add_delete_hooks(&mut self, old: &Manifests) {
+        for (key, manifest) in &old.0 {
+            let mut own = events(manifest);
+            own.extend(variants(manifest).iter().flat_map(events));
+            own.retain(|it| DELETE_EVENTS.contains(it));
+            if !own.is_empty() {
+                self.hooks.insert(key.clone(), own);
             }
         }
     }

@@ -419,6 +419,17 @@ async fn an_agent_that_was_away_gets_the_last_spec_of_a_deleted_work() {
         let works = until(&here, "deleted", |works| works.values().any(is_deleted)).await;
         assert_eq!(json!(works["w"].spec), spec("last"));
         assert_eq!(works["w"].labels()["c"], "3");
+
+        // This one arrives even if the metadata is trimmed.
+        let annotations = json!({"muster.dev/no-hooks": "true", "long": "x".repeat(10_000)});
+        change(
+            &there,
+            "w",
+            json!({"metadata": {"annotations": annotations}}),
+        )
+        .await;
+        let skips = |it: &ManifestWork| it.annotations().contains_key("muster.dev/no-hooks");
+        until(&here, "told", |works| skips(&works["w"])).await;
     }
 }
 

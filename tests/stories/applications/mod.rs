@@ -6,6 +6,7 @@ mod lifecycle;
 mod previews;
 mod published;
 mod reading;
+mod releases;
 mod slips;
 
 use crate::support::Story;
@@ -17,6 +18,7 @@ pub(crate) fn stories() -> Vec<Story> {
         lifecycle::stories(),
         previews::stories(),
         reading::stories(),
+        releases::stories(),
         slips::stories(),
     ];
     all.into_iter().flatten().collect()

@@ -263,7 +263,7 @@ async fn no_reader_sees_a_dry_run(servers: Arc<Servers>) -> Result<()> {
 
 async fn bad_input_writes_nothing(servers: Arc<Servers>) -> Result<()> {
     let bed = Bed::start(&servers, Driver::Kube).await?;
-    let twice = format!("{MAP}\n---\n{MAP}");
+    let twice = format!("{MAP}\n---\n{}", MAP.replace("kind", "data: {a: b}, kind"));
     let broken = format!("{MAP}\n---\nkind: [");
     for (code, flags, input, expected) in [
         (2, "--all-clusters", "", "stdin: no objects found"),

@@ -3,25 +3,19 @@
 use std::time::Duration;
 
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
-use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use kube::api::{ListParams, Patch, PatchParams};
-use kube::core::PartialObjectMeta;
-use kube::{Api, Client, ResourceExt};
-use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as OWNER_LABEL;
-use muster_api::work::ManifestWork;
-use muster_fleet::replicaset::owner_label;
-use muster_kubeclient::list_each;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Client};
 use muster_work::freeze::{FROZEN_ANNOTATION, FROZEN_UNTIL_ANNOTATION, Freeze};
 use serde_json::json;
 use tracing::warn;
 
 use super::lookups::Reconcile;
 use super::state::ReplicaSetAggregator;
+use super::work_annotations::annotate_works;
 use crate::views::{ObjectName, SetView};
 use crate::write_error::WriteError;
 
-const CONCURRENT_WRITES: usize = 32;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The wall clock can jump, so no timer runs longer.
 const MAX_DELAY: Duration = Duration::from_secs(60);
@@ -88,31 +82,8 @@ async fn tell(
     stored: Freeze,
 ) -> Result<Freeze, WriteError> {
     let (freeze, params) = (stored.at(Timestamp::now()), &PatchParams::default());
-    let owner = format!("{OWNER_LABEL}={}", owner_label(&set.namespace, &set.name));
-    let (works, mut outdated) = (
-        Api::<PartialObjectMeta<ManifestWork>>::all(client.clone()),
-        vec![],
-    );
-    list_each(&works, &ListParams::default().labels(&owner), |work| {
-        let cluster = work.namespace().unwrap_or_default();
-        let until = freeze.until(&cluster).map(|it| it.to_string());
-        if work.annotations().get(FROZEN_UNTIL_ANNOTATION) != until.as_ref() {
-            outdated.push((cluster, work.name_any(), until));
-        }
-    })
-    .await?;
-    let writes = stream::iter(outdated).map(|(cluster, name, until)| {
-        let api = Api::<ManifestWork>::namespaced(client.clone(), &cluster);
-        let patch = json!({"metadata": {"annotations": {FROZEN_UNTIL_ANNOTATION: until}}});
-        async move {
-            api.patch_metadata(&name, params, &Patch::Merge(patch))
-                .await
-                .map(drop)
-        }
-    });
-    // One cluster that fails must not keep the others from freezing.
-    let written: Vec<_> = writes.buffer_unordered(CONCURRENT_WRITES).collect().await;
-    written.into_iter().collect::<kube::Result<()>>()?;
+    let until = |cluster: &str| freeze.until(cluster).map(|it| it.to_string());
+    annotate_works(&client, &set, FROZEN_UNTIL_ANNOTATION, until).await?;
     if freeze != stored {
         let annotations = json!({FROZEN_ANNOTATION: freeze.annotation()});
         let patch = json!({"metadata": {"resourceVersion": version, "annotations": annotations}});

@@ -17,6 +17,7 @@ mod freezing;
 mod guard;
 mod history;
 mod lookups;
+mod no_hooks;
 mod parts;
 mod peaks;
 mod phase_gauge;
@@ -29,6 +30,7 @@ mod state;
 mod status_builder;
 mod status_updates;
 mod sweep;
+mod work_annotations;
 mod work_requests;
 mod work_template;
 

@@ -146,7 +146,9 @@ impl ReplicaSetAggregator {
         let foreground = self.view.as_ref().is_some_and(|view| {
             view.spec.cascade_deletion_policy == CascadeDeletionPolicy::Foreground
         });
-        if !self.begin_deletion(Self::reconcile, ctx) {
+        if !self.pass_on_no_hooks(Self::reconcile, ctx)
+            || !self.begin_deletion(Self::reconcile, ctx)
+        {
             return;
         }
         self.start_writes(ctx);
@@ -167,12 +169,13 @@ impl ReplicaSetAggregator {
         };
         let (key, compiled) = (action.key().clone(), self.compiled.as_deref());
         let consent = compiled.and_then(|it| it.consent.as_ref());
-        let goes_back = matches!(self.set.course(), Course::Back { .. })
-            || compiled.is_some_and(|it| it.is_undone);
+        let has_failed = matches!(self.set.course(), Course::Back { .. });
+        let goes_back = has_failed || compiled.is_some_and(|it| it.is_undone);
         let template = WorkTemplate {
             values: self.values.borrow().get(&action.key().cluster).cloned(),
             blueprint: Arc::clone(blueprint),
             goes_back,
+            is_undo: !has_failed && compiled.is_some_and(|it| it.is_undo),
             consent: consent.and_then(|it| it.to_prune(&key.cluster)),
             part: match action {
                 WorkAction::Part { part, .. } => *part,

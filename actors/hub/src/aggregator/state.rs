@@ -72,6 +72,14 @@ pub(super) struct Freezing {
     pub(super) timer: Timer,
 }
 
+/// Whether the works know that their deletion skips hooks.
+#[derive(Debug, Default)]
+pub(super) struct NoHooks {
+    /// The UID of the set whose works do.
+    pub(super) told_for: Option<String>,
+    pub(super) is_busy: bool,
+}
+
 /// What the set's annotation knows of its recent sizes.
 #[derive(Debug, Default)]
 pub(super) struct StoredPeaks {
@@ -144,6 +152,7 @@ pub struct ReplicaSetAggregator {
     pub(super) renderer: Option<Arc<Blueprint>>,
     pub(super) guard: Guard,
     pub(super) freezing: Freezing,
+    pub(super) no_hooks: NoHooks,
     pub(super) peaks: StoredPeaks,
     pub(super) history: History,
     /// Whether the router has sent the initial state.
@@ -208,6 +217,7 @@ impl ReplicaSetAggregator {
             renderer: None,
             guard: Guard::default(),
             freezing: Freezing::default(),
+            no_hooks: NoHooks::default(),
             peaks: StoredPeaks::default(),
             history: History::default(),
             router_synced: false,

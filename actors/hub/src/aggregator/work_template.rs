@@ -8,6 +8,7 @@ use muster_api::constants as names;
 use muster_api::work::ManifestWorkStatus;
 use muster_fleet::blueprint::{Blueprint, ClusterValues, Patcher, RenderError};
 use muster_fleet::replicaset::Departing;
+use muster_work::annotations::UNDO_ANNOTATION;
 use muster_work::consent::Consent;
 use serde_json::value::RawValue;
 
@@ -20,6 +21,8 @@ pub(super) struct WorkTemplate {
     pub(super) values: Option<Arc<ClusterValues>>,
     /// Whether the blueprint is that of a rollback.
     pub(super) goes_back: bool,
+    /// Whether `muster rollout undo` has brought the blueprint back.
+    pub(super) is_undo: bool,
     /// The data that may leave the work.
     pub(super) consent: Option<Consent>,
     /// The position of the work in a large set.
@@ -73,6 +76,7 @@ impl WorkTemplate {
         let started = Timestamp::now().to_string();
         let mut annotations = BTreeMap::from([(names::ROLLOUT_STARTED_ANNOTATION, started)]);
         annotations.extend(stamp.map(|stamp| (names::RENDERED_ANNOTATION, stamp.to_string())));
+        annotations.extend(self.is_undo.then(|| (UNDO_ANNOTATION, "true".to_owned())));
         if self.goes_back {
             annotations.insert(names::ROLLBACK_ANNOTATION, "true".to_owned());
         } else if let Some(consent) = &self.consent {

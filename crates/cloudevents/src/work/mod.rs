@@ -27,8 +27,9 @@ pub use hash::status_hash;
 pub use validation::{MAX_MANIFEST_BYTES, ManifestsError, check_manifests, check_size};
 
 use crate::event::extension::{
-    CLUSTER_NAME, DELETION_TIMESTAMP, EPOCH, LOG_TRACING, METADATA, ORIGINAL_SOURCE, RESOURCE_ID,
-    RESOURCE_VERSION, SEQUENCE_ID, SPEC_DIGEST, STATUS_HASH, TRACE_PARENT, TRACE_STATE,
+    CLUSTER_NAME, DELETION_TIMESTAMP, EPOCH, LOG_TRACING, METADATA, NO_HOOKS, ORIGINAL_SOURCE,
+    RESOURCE_ID, RESOURCE_VERSION, SEQUENCE_ID, SPEC_DIGEST, STATUS_HASH, TRACE_PARENT,
+    TRACE_STATE,
 };
 use crate::event_type::TypeParts;
 use crate::protocol::Codec;
@@ -42,8 +43,12 @@ pub const MOST_MANIFEST_BYTES: usize = MAX_MANIFEST_BYTES;
 /// Annotation with the [digest](SPEC_DIGEST) that a source has sent with a spec.
 pub const DIGEST_ANNOTATION: &str = "muster.dev/spec-digest";
 
+/// Annotation on a work whose deletion is to run no hooks.
+pub const NO_HOOKS_ANNOTATION: &str = "muster.dev/no-hooks";
+
 /// The annotations that spec and status events of every form carry, and their extensions.
-const CARRIED: [(&str, &str); 4] = [
+const CARRIED: [(&str, &str); 5] = [
+    (NO_HOOKS_ANNOTATION, NO_HOOKS),
     (muster_api::constants::EPOCH_ANNOTATION, EPOCH),
     (DIGEST_ANNOTATION, SPEC_DIGEST),
     ("muster.dev/traceparent", TRACE_PARENT),

@@ -5,26 +5,42 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use futures::{StreamExt, TryStreamExt, stream};
 use kube::ResourceExt;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
-use muster_api::constants::{CONSENT_ANNOTATION, PAUSED_ANNOTATION, REASON_SET_DELETED};
+use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, Preconditions};
+use muster_api::conditions;
+use muster_api::constants::{
+    CONSENT_ANNOTATION, PAUSED_ANNOTATION, REASON_SET_DELETED, WORK_DELETING,
+};
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_fleet::replicaset::{Progress, find_cycle};
 use muster_kubeclient::list_each;
+use muster_work::annotations::NO_HOOKS_ANNOTATION;
 use serde_json::json;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::confirm::Question;
 use super::diff::{self, Plan};
 use super::interrupt::interruptible;
 use super::orphan::{GoneArgs, Orphaning, orphaning_spec, some_of};
-use super::set::{SetArgs, Target};
+use super::set::{CONCURRENT_WRITES, SetArgs, Target};
 use crate::error::{CommandError, finish};
 use crate::output::print_line;
 use crate::value_parsers::duration;
-use crate::{fetch, process};
+use crate::{fetch, print, process};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The least time before and between the notes on what a deletion waits for.
+const NOTE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// What a command still waits for.
+#[derive(Debug, Default)]
+struct Pending {
+    clusters: BTreeSet<String>,
+    /// In the words of the hub or an agent. It may be empty.
+    reason: String,
+}
 
 #[derive(Debug, Args)]
 #[command(mut_arg("agent_gone", |it| it.requires("orphan")))]
@@ -38,6 +54,9 @@ pub struct DeleteArgs {
     /// Show what would be deleted in which cluster, and delete nothing.
     #[arg(long, conflicts_with = "orphan")]
     dry_run: bool,
+    /// Skip Helm's delete hooks. This also ends a deletion that waits for one.
+    #[arg(long)]
+    no_hooks: bool,
     /// Delete its data too, without asking. Otherwise a script keeps it.
     #[arg(short, long)]
     yes: bool,
@@ -58,13 +77,27 @@ impl DeleteArgs {
     pub fn run(self) -> ExitCode {
         finish(process::block_on(Box::pin(async {
             let target = Target::open(&self.set).await?;
-            let set = target.get().await?;
+            let set = match target.get().await {
+                Err(missing @ CommandError::NotFound(_)) if self.no_hooks && !self.dry_run => {
+                    return interruptible(self.skip_hooks_of_works(&target, missing)).await;
+                }
+                set => set?,
+            };
             refuse_with_dependents(&target).await?;
             if self.dry_run {
-                return diff::show(&target, &Plan::of_deletion(&target).await?, None).await;
+                let mut plan = Plan::of_deletion(&target).await?;
+                if self.no_hooks {
+                    plan.skip_hooks();
+                }
+                return diff::show(&target, &plan, None).await;
             }
-            if !self.orphan && set.metadata.deletion_timestamp.is_none() {
+            let is_first = set.metadata.deletion_timestamp.is_none();
+            if !self.orphan && is_first {
                 Box::pin(self.ask(&target, &set)).await?;
+            }
+            if self.no_hooks || is_first {
+                let value = self.no_hooks.then_some("true");
+                annotate(&target, &set, NO_HOOKS_ANNOTATION, value).await?;
             }
             interruptible(self.delete(&target, &set)).await
         })))
@@ -80,18 +113,51 @@ impl DeleteArgs {
             generation: set.metadata.generation.unwrap_or_default(),
         };
         let consent = question.consent().await?;
-        if consent.as_ref() == set.annotations().get(CONSENT_ANNOTATION) {
+        annotate(target, set, CONSENT_ANNOTATION, consent.as_deref()).await
+    }
+
+    /// A set that is deleted in the background goes before its works, and cannot tell them.
+    async fn skip_hooks_of_works(
+        &self,
+        target: &Target,
+        missing: CommandError,
+    ) -> Result<(), CommandError> {
+        let mut works = Vec::new();
+        let listed = target.works(|work| works.push(work.metadata)).await;
+        works.retain(|it| it.deletion_timestamp.is_some());
+        if listed.is_err() || works.is_empty() {
+            return Err(missing);
+        }
+        let patch = json!({"metadata": {"annotations": {NO_HOOKS_ANNOTATION: "true"}}});
+        let (patch, params) = (&Patch::Merge(patch), &PatchParams::default());
+        let writes = stream::iter(works).map(|work| async move {
+            let (cluster, name) = (
+                work.namespace.unwrap_or_default(),
+                work.name.unwrap_or_default(),
+            );
+            let api = Api::<RawManifestWork>::namespaced(target.access.client.clone(), &cluster);
+            match api.patch_metadata(&name, params, patch).await {
+                Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
+                patched => patched
+                    .map(drop)
+                    .map_err(|it| target.failed("change a work of", it)),
+            }
+        });
+        writes
+            .buffer_unordered(CONCURRENT_WRITES)
+            .try_collect::<()>()
+            .await?;
+        self.await_end(target, None).await?;
+        print_line(format_args!("{target} deleted"))
+    }
+
+    /// Waits for the works, and for the set with this UID.
+    async fn await_end(&self, target: &Target, uid: Option<&str>) -> Result<(), CommandError> {
+        if !self.wait {
             return Ok(());
         }
-        let metadata = json!({"uid": set.uid(), "annotations": {CONSENT_ANNOTATION: consent}});
-        let (params, patch) = (
-            PatchParams::default(),
-            Patch::Merge(json!({"metadata": metadata})),
-        );
-        let patched = target.sets().patch(&target.name, &params, &patch).await;
-        patched
-            .map(drop)
-            .map_err(|source| target.failed("change", source))
+        self.wait_for(target, "is still being deleted", || remains(target, uid))
+            .await
     }
 
     async fn delete(
@@ -110,10 +176,7 @@ impl DeleteArgs {
         });
         let deleted = target.sets().delete(&target.name, &same).await;
         deleted.map_err(|source| target.failed("delete", source))?;
-        if self.wait {
-            let what = "is still being deleted";
-            self.wait_for(target, what, || remains(target, set)).await?;
-        }
+        self.await_end(target, set.metadata.uid.as_deref()).await?;
         print_line(format_args!("{target} deleted{kept}"))
     }
 
@@ -144,14 +207,14 @@ impl DeleteArgs {
         let what = "is paused and not deleted";
         let unseen = || async {
             let is_unseen = Progress::from_set(&target.get().await?) == Progress::Unseen;
-            Ok(is_unseen.then(BTreeSet::new))
+            Ok(is_unseen.then(Pending::default))
         };
         self.wait_for(target, what, unseen).await?;
         unconfirmed.extend(orphaning.run(format!("{target} {what}")).await?);
         Ok(format!("; its objects stay{unconfirmed}"))
     }
 
-    /// Polls until `pending` returns `None` instead of the clusters that it waits for.
+    /// Polls until `pending` returns `None` instead of what it waits for.
     async fn wait_for<Fut>(
         &self,
         target: &Target,
@@ -159,28 +222,54 @@ impl DeleteArgs {
         pending: impl Fn() -> Fut,
     ) -> Result<(), CommandError>
     where
-        Fut: Future<Output = Result<Option<BTreeSet<String>>, CommandError>>,
+        Fut: Future<Output = Result<Option<Pending>, CommandError>>,
     {
-        let mut last = BTreeSet::new();
+        let mut last = Pending::default();
         let polled = timeout(self.timeout, async {
-            while let Some(clusters) = pending().await? {
-                last = clusters;
+            let (mut noted, mut noted_at) = (String::new(), Instant::now());
+            while let Some(now) = pending().await? {
+                last = now;
+                let is_new = !last.reason.is_empty() && last.reason != noted;
+                if is_new && noted_at.elapsed() >= NOTE_INTERVAL {
+                    print::note(&last.reason);
+                    (noted, noted_at) = (last.reason.clone(), Instant::now());
+                }
                 sleep(POLL_INTERVAL).await;
             }
             Ok(())
         });
         polled.await.unwrap_or_else(|_| {
-            let whom = if last.is_empty() {
+            let Pending { clusters, reason } = &last;
+            let whom = if clusters.is_empty() {
                 "the hub".to_owned()
             } else {
-                some_of(&last)
+                some_of(clusters)
             };
+            let separator = if reason.is_empty() { "" } else { "; " };
             Err(CommandError::Incomplete(format!(
-                "{target} {what}: waited {:?} for {whom}",
+                "{target} {what}: waited {:?} for {whom}{separator}{reason}",
                 self.timeout
             )))
         })
     }
+}
+
+/// Gives a set an annotation, or takes that away.
+async fn annotate(
+    target: &Target,
+    set: &ManifestWorkReplicaSet,
+    key: &str,
+    value: Option<&str>,
+) -> Result<(), CommandError> {
+    if set.annotations().get(key).map(String::as_str) == value {
+        return Ok(());
+    }
+    let patch = json!({"metadata": {"uid": set.uid(), "annotations": {key: value}}});
+    let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
+    let patched = target.sets().patch(&target.name, &params, &patch).await;
+    patched
+        .map(drop)
+        .map_err(|source| target.failed("change", source))
 }
 
 /// The hub would keep the works until those sets have left, and a deletion cannot be called off.
@@ -230,21 +319,33 @@ async fn pause_and_orphan(target: &Target) -> Result<(), CommandError> {
         .map_err(|source| target.failed("pause", source))
 }
 
-/// Returns the clusters that still have works, as long as these or the set exist.
-async fn remains(
-    target: &Target,
-    set: &ManifestWorkReplicaSet,
-) -> Result<Option<BTreeSet<String>>, CommandError> {
+/// Returns what the deletion waits for, as long as works or the set with this UID exist.
+async fn remains(target: &Target, uid: Option<&str>) -> Result<Option<Pending>, CommandError> {
     let now = fetch::get(&target.sets(), &target.name).await;
     let now = now.map_err(|source| target.failed("read", source))?;
-    if now.as_ref().is_some_and(|it| it.uid() != set.uid()) {
+    if now
+        .as_ref()
+        .is_some_and(|it| it.metadata.uid.as_deref() != uid)
+    {
         return Ok(None);
     }
+    let status = now.as_ref().and_then(|it| it.status.as_ref());
+    let mut reason = status.map(|it| it.message.clone());
     let mut clusters = BTreeSet::new();
-    match target.works(|work| clusters.extend(work.namespace())).await {
+    let each = |work: RawManifestWork| {
+        let cluster = work.namespace().unwrap_or_default();
+        if reason.is_none() {
+            let status: ManifestWorkStatus = diff::parse(work.status.as_deref());
+            let deleting = conditions::find(&status.conditions, WORK_DELETING);
+            reason = deleting.map(|it| format!("cluster {cluster}: {}", it.message));
+        }
+        clusters.insert(cluster);
+    };
+    match target.works(each).await {
         // A team may not read the works of its clusters.
         Err(error) if error.is_forbidden() => {}
         listed => listed?,
     }
-    Ok((now.is_some() || !clusters.is_empty()).then_some(clusters))
+    let reason = reason.unwrap_or_default();
+    Ok((now.is_some() || !clusters.is_empty()).then_some(Pending { clusters, reason }))
 }

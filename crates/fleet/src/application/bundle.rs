@@ -3,11 +3,15 @@
 use std::collections::HashMap;
 
 use muster_api::constants::RECREATE_ANNOTATION;
+use muster_work::consent::{key_of, object_key};
+use muster_work::hook_events::{self, RELEASE_EVENTS};
 use muster_work::manifest::{Gvk, is_cluster_scoped};
 use muster_yaml::documents::Document;
 use serde_json::{Value, json};
 
+use super::duplicates::Variants;
 use super::error::ApplicationError;
+use super::list_maps;
 use super::order::{self, Phase};
 
 /// Every cluster has these, so no set should own them.
@@ -22,6 +26,8 @@ pub struct Bundle {
     pub(super) adds_namespace: bool,
     /// The Helm hooks that are left out, such as `Pod web-test (test)`.
     pub left_out: Vec<String>,
+    /// What was corrected in the input, each with its place.
+    pub warnings: Vec<String>,
 }
 
 impl Bundle {
@@ -29,50 +35,37 @@ impl Bundle {
     ///
     /// # Errors
     ///
-    /// Fails if two documents describe one object, or none is left.
+    /// Fails if documents or their entries contradict each other, or none is left.
     pub fn new(documents: Vec<Document>, namespace: &str) -> Result<Self, ApplicationError> {
         let custom = custom_scopes(&documents);
-        let (mut manifests, mut left_out, mut seen) = (Vec::new(), Vec::new(), HashMap::new());
+        let (mut objects, mut positions) = (Vec::<Variants>::new(), HashMap::new());
+        let (mut left_out, mut warnings) = (Vec::new(), Vec::new());
         for mut document in documents {
-            let Some(phase) = Phase::of(&document.object) else {
-                let events = order::hook(&document.object).unwrap_or_default();
-                left_out.push(format!(
-                    "{} {} ({events})",
-                    document.kind(),
-                    document.name()
-                ));
+            if Phase::of(&document.object).is_none() {
+                left_out.push(describe_hook(&document));
                 continue;
-            };
-            let generated = document.object["metadata"]["generateName"].as_str();
-            if generated.is_some_and(|it| !it.is_empty()) {
-                return Err(ApplicationError::GenerateName(document.to_string()));
             }
-            let Gvk { group, kind, .. } = Gvk::of(&document.object);
-            let type_ = (group.to_owned(), kind.to_owned());
-            let is_global = is_cluster_scoped(group, kind) || custom.get(&type_) == Some(&true);
-            let is_job = (group, kind) == ("batch", "Job");
-            let own = (!is_global).then(|| document.namespace().unwrap_or(namespace).to_owned());
-            let metadata = &mut document.object["metadata"];
-            if let Some(own) = &own {
-                metadata["namespace"] = own.as_str().into();
-            } else if let Value::Object(fields) = metadata {
-                fields.remove("namespace");
+            complete(&mut document, namespace, &custom)?;
+            warnings.extend(list_maps::deduplicate(&mut document)?);
+            let at = *positions
+                .entry(key_of(&document.object))
+                .or_insert(objects.len());
+            match objects.get_mut(at) {
+                Some(variants) => variants.add(document)?,
+                None => objects.push(Variants::new(document)),
             }
-            if is_job && metadata["annotations"][RECREATE_ANNOTATION].is_null() {
-                metadata["annotations"][RECREATE_ANNOTATION] = "true".into();
-            }
-            let identity = (type_, own, document.name().to_owned());
-            if let Some(first) = seen.insert(identity, document.origin.clone()) {
-                return Err(ApplicationError::Duplicate(document.to_string(), first));
-            }
-            manifests.push((phase, document));
+        }
+        let mut manifests = Vec::new();
+        for variants in objects {
+            let document = variants.merge()?;
+            manifests.extend(Phase::of(&document.object).map(|phase| (phase, document)));
         }
         if manifests.is_empty() {
             return Err(ApplicationError::Empty);
         }
-        let type_ = (String::new(), "Namespace".to_owned());
-        let adds_namespace = !BUILT_IN_NAMESPACES.contains(&namespace)
-            && !seen.contains_key(&(type_, None, namespace.to_owned()));
+        let own = object_key(Gvk::new("v1", "Namespace"), "", namespace);
+        let adds_namespace =
+            !BUILT_IN_NAMESPACES.contains(&namespace) && !positions.contains_key(&own);
         if adds_namespace {
             let object =
                 json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
@@ -85,7 +78,19 @@ impl Bundle {
             namespace: namespace.to_owned(),
             adds_namespace,
             left_out,
+            warnings,
         })
+    }
+
+    /// Leaves out the hooks for rollbacks and deletions, which a set without hooks would run at once.
+    pub fn omit_later_hooks(&mut self) {
+        self.manifests.retain(|(_, document)| {
+            let events = hook_events::events(&document.object);
+            let stays = events.first().is_none_or(|it| RELEASE_EVENTS.contains(it));
+            self.left_out
+                .extend((!stays).then(|| describe_hook(document)));
+            stays
+        });
     }
 
     /// Leaves out the target namespace, unless it was in the input.
@@ -100,6 +105,38 @@ impl Bundle {
     pub const fn objects(&self) -> usize {
         self.manifests.len()
     }
+}
+
+fn describe_hook(hook: &Document) -> String {
+    let events = hook_events::written(&hook.object).unwrap_or_default();
+    format!("{} {} ({events})", hook.kind(), hook.name())
+}
+
+/// Gives an object its namespace or none, and lets a Job be created again.
+fn complete(
+    document: &mut Document,
+    namespace: &str,
+    custom_scopes: &HashMap<(String, String), bool>,
+) -> Result<(), ApplicationError> {
+    let generated = document.object["metadata"]["generateName"].as_str();
+    if generated.is_some_and(|it| !it.is_empty()) {
+        return Err(ApplicationError::GenerateName(document.to_string()));
+    }
+    let Gvk { group, kind, .. } = Gvk::of(&document.object);
+    let type_ = (group.to_owned(), kind.to_owned());
+    let is_global = is_cluster_scoped(group, kind) || custom_scopes.get(&type_) == Some(&true);
+    let is_job = (group, kind) == ("batch", "Job");
+    let own = (!is_global).then(|| document.namespace().unwrap_or(namespace).to_owned());
+    let metadata = &mut document.object["metadata"];
+    if let Some(own) = own {
+        metadata["namespace"] = own.into();
+    } else if let Value::Object(fields) = metadata {
+        fields.remove("namespace");
+    }
+    if is_job && metadata["annotations"][RECREATE_ANNOTATION].is_null() {
+        metadata["annotations"][RECREATE_ANNOTATION] = "true".into();
+    }
+    Ok(())
 }
 
 /// Returns for the group and kind of each CRD whether it is cluster-scoped.

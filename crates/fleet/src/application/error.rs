@@ -8,6 +8,9 @@ use crate::rollout::{GateError, StrategyError};
 pub const MAX_APPLICATION_BYTES: usize = 32 << 20;
 /// The most parts of a set, besides its template.
 pub const MAX_PARTS: usize = 160;
+/// The most bytes of JSON in the further hooks of one name: half of what Kubernetes allows for an
+/// object's annotations.
+pub(super) const MAX_VARIANT_BYTES: usize = 128 << 10;
 
 /// Manifests or flags that cannot be used. A message about an object starts with its place.
 #[derive(Debug, thiserror::Error)]
@@ -15,9 +18,29 @@ pub enum ApplicationError {
     /// Nothing is left to deliver.
     #[error("the input has only Helm hooks that are left out")]
     Empty,
-    /// Two documents describe one object.
-    #[error("{0}: the same object is at {1}")]
+    /// Two documents describe one object differently.
+    #[error("{0}: the same object is at {1}, with other contents")]
     Duplicate(String, String),
+    /// Two hooks for different events are one Secret.
+    #[error(
+        "{0}: the same Secret is a hook at {1}; give them different names, because the values \
+         of the second could not be hidden"
+    )]
+    SecretVariant(String, String),
+    /// Hooks of one name do not fit into one manifest.
+    #[error("{0}: the other hooks of this name have more than {MAX_VARIANT_BYTES} bytes as JSON")]
+    VariantsTooLarge(String),
+    /// A list has two entries with one key, and neither can be dropped.
+    #[error("{entry}, {why}")]
+    RepeatedKey {
+        /// The object, the list and the key.
+        entry: String,
+        /// Why that is refused.
+        why: &'static str,
+    },
+    /// `--keep-values` has a name that the manifests lack.
+    #[error("--keep-values {0}: the input has no such Secret")]
+    NoSuchSecret(String),
     /// The object could not be tracked.
     #[error("{0}: metadata.generateName must not be set")]
     GenerateName(String),

@@ -1,15 +1,18 @@
 //! Turns rendered manifests into a set, for `muster apply`.
 //!
 //! ```text
-//! documents ─► bundle (namespaces, hooks, order) ─► split (template and parts) ─► objects for the hub
+//! documents ─► bundle (namespaces, duplicates, order) ─► split (template and parts) ─► objects for the hub
 //! ```
 
 mod bundle;
 mod changes;
+mod duplicates;
 mod error;
 mod history;
+mod list_maps;
 mod objects;
 mod order;
+mod secret_values;
 mod secrets;
 mod split;
 #[cfg(test)]
@@ -19,5 +22,6 @@ pub use self::bundle::Bundle;
 pub use self::changes::{CANARY, Changes, Clusters, Edit};
 pub use self::error::{ApplicationError, MAX_APPLICATION_BYTES, MAX_PARTS};
 pub use self::history::{History, Settings};
-pub use self::objects::{Objects, PLACEMENT_OF_LABEL, STAGED_LABEL, target_namespace};
+pub use self::objects::{Objects, PLACEMENT_OF_LABEL, STAGED_LABEL, runs_hooks, target_namespace};
+pub use self::secret_values::{ChangedSecret, EarlierValues, mark_kept_values};
 pub use self::secrets::secret_prefix;

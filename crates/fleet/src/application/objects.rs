@@ -11,8 +11,9 @@ use muster_api::placement::Placement;
 use muster_api::replicaset::{CascadeDeletionPolicy, LocalPlacementReference};
 use muster_api::rollout::{RolloutStrategy, RolloutType};
 use muster_api::set::{ManifestWorkReplicaSet, SetOptions};
-use muster_api::set_options::{ANNOTATION_PREFIX, OnFailure};
+use muster_api::set_options::{ANNOTATION_PREFIX, Hooks, OnFailure};
 use muster_api::work::{Manifest, ManifestConfigOption, ManifestWorkSpec};
+use muster_work::annotations::UNDO_ANNOTATION;
 use serde_json::{Value, from_value, json};
 
 use super::bundle::Bundle;
@@ -38,6 +39,13 @@ const ARGO_OPTIONS: &str = "argocd.argoproj.io/sync-options";
 pub fn target_namespace(set: &ManifestWorkReplicaSet) -> Option<&str> {
     let namespace = set.annotations().get(TARGET_NAMESPACE_ANNOTATION);
     namespace.map(String::as_str)
+}
+
+/// Returns whether a set has `hooks: Helm` after an apply.
+pub fn runs_hooks(set: &ManifestWorkReplicaSet) -> bool {
+    let options = (set.spec.options.clone()).with_annotations(set.metadata.annotations.as_ref());
+    let own = options.ok().and_then(|it| it.hooks);
+    own.map_or_else(|| target_namespace(set).is_none(), |it| it == Hooks::Helm)
 }
 
 /// A set, and what has to exist before it.
@@ -79,7 +87,7 @@ impl Objects {
     ) -> Result<Self, ApplicationError> {
         let earlier_namespace = target_namespace(&set).map(str::to_owned);
         // These are about the change before this one.
-        for key in [CONSENT_ANNOTATION, UNDONE_ANNOTATION] {
+        for key in [CONSENT_ANNOTATION, UNDONE_ANNOTATION, UNDO_ANNOTATION] {
             set.annotations_mut().remove(key);
         }
         let mut options = std::mem::take(&mut set.spec.options)

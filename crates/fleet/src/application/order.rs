@@ -1,5 +1,6 @@
 //! The order in which the objects of an application are applied.
 
+use muster_work::hook_events;
 use muster_work::manifest::Gvk;
 use serde_json::Value;
 
@@ -49,27 +50,23 @@ pub(super) enum Phase {
     PostHook(i64),
 }
 
-/// Returns the events of a Helm hook, separated by commas.
-pub(super) fn hook(object: &Value) -> Option<&str> {
-    object["metadata"]["annotations"]["helm.sh/hook"].as_str()
-}
-
 impl Phase {
-    /// Returns `None` for a hook that runs at neither install nor upgrade.
+    /// Returns `None` for a hook that muster does not run, such as a test.
     pub(super) fn of(object: &Value) -> Option<Self> {
         let weight = object["metadata"]["annotations"]["helm.sh/hook-weight"].as_str();
         // Helm also takes an invalid weight as 0.
         let weight = weight.and_then(|it| it.parse().ok()).unwrap_or(0);
-        let events = hook(object).map(str::to_lowercase);
-        let runs_at = |wanted: [&str; 2]| {
-            let mut all = events.iter().flat_map(|it| it.split(','));
-            all.any(|it| wanted.contains(&it.trim()))
-        };
-        let phase = if events.is_none() {
+        let events = hook_events::events(object);
+        let runs_at = |wanted: [&str; 2]| wanted.iter().any(|it| events.contains(it));
+        let phase = if hook_events::written(object).is_none() {
             Self::Ordinary
         } else if runs_at(["pre-install", "pre-upgrade"]) {
             Self::PreHook(weight)
         } else if runs_at(["post-install", "post-upgrade"]) {
+            Self::PostHook(weight)
+        } else if runs_at(["pre-rollback", "pre-delete"]) {
+            Self::PreHook(weight)
+        } else if runs_at(["post-rollback", "post-delete"]) {
             Self::PostHook(weight)
         } else {
             return None;

@@ -90,10 +90,15 @@ impl Extraction<'_> {
         {
             return None;
         }
-        let secret = Secret::deserialize(secret).ok()?;
-        let mut data = secret.data.unwrap_or_default();
-        let texts = secret.string_data.into_iter().flatten();
-        data.extend(texts.map(|(key, text)| (key, ByteString(text.into_bytes()))));
-        Some(data)
+        values_of(secret)
     }
+}
+
+/// Returns the entries of `data` and `stringData`, or `None` if they are invalid.
+pub(super) fn values_of(secret: &Value) -> Option<BTreeMap<String, ByteString>> {
+    let secret = Secret::deserialize(secret).ok()?;
+    let mut data = secret.data.unwrap_or_default();
+    let texts = secret.string_data.into_iter().flatten();
+    data.extend(texts.map(|(key, text)| (key, ByteString(text.into_bytes()))));
+    Some(data)
 }

@@ -2,6 +2,7 @@ use kube::ResourceExt;
 use muster_api::LabelSelector;
 use muster_api::rollout::RolloutType;
 use muster_api::set::{ManifestWorkReplicaSet, SetOptions};
+use muster_work::hook_events;
 use muster_work::manifest::DEFAULT_MANIFEST_LIMIT_BYTES;
 use muster_yaml::documents::Document;
 use proptest::prelude::*;
@@ -100,15 +101,19 @@ fn objects_get_their_namespace_and_their_order() {
     let all = works(&first(&input, &everywhere()).unwrap()).concat();
     assert_eq!(
         names(&all),
-        "/shop /Global shop/first shop/second other/elsewhere /role shop/web /global shop/unknown \
-         shop/post"
+        "/shop /Global shop/first shop/undo shop/second other/elsewhere /role shop/web /global \
+         shop/unknown shop/post"
     );
     assert_eq!(
         all[2]["metadata"]["annotations"]["muster.dev/recreate"],
         "true"
     );
+    let mut bundle = bundle(&input, "shop").unwrap();
+    assert_eq!(bundle.left_out, ["Job test (test)"]);
+    bundle.omit_later_hooks();
+    assert_eq!(bundle.objects(), all.len() - 1);
     assert_eq!(
-        bundle(&input, "shop").unwrap().left_out,
+        bundle.left_out,
         ["Job test (test)", "Job undo (pre-rollback,post-delete)"]
     );
 }
@@ -133,7 +138,7 @@ fn unusable_manifests_are_named() {
     same["metadata"]["namespace"] = "shop".into();
     assert_eq!(
         refusal(&[config_map("a", 1), same]),
-        "f:2: ConfigMap a: the same object is at f:1"
+        "f:2: ConfigMap a: the same object is at f:1, with other contents"
     );
     assert!(refusal(&[hook("t", "test", "")]).contains("only Helm hooks"));
     assert!(refusal(&[config_map("a", 480_000)]).starts_with("f:1: ConfigMap a: has 480"));
@@ -146,6 +151,177 @@ fn unusable_manifests_are_named() {
     // The least favourable size: two of them never share a work.
     let largest = first(&many(141, 237_000), &everywhere()).unwrap();
     assert_eq!(largest.parts.len(), 140);
+}
+
+#[test]
+fn copies_count_once_and_hooks_of_one_name_share_a_manifest() {
+    let (upgrade, install) = (
+        hook("schema", "pre-upgrade", "1"),
+        hook("schema", "post-install", "2"),
+    );
+    let crd = crd("Widget", "Namespaced");
+    let input = [
+        crd.clone(),
+        upgrade.clone(),
+        install.clone(),
+        crd,
+        upgrade.clone(),
+    ];
+    let all = works(&first(&input, &everywhere()).unwrap()).concat();
+    assert_eq!(names(&all), "/shop /Widget shop/schema");
+    assert_eq!(hook_events::events(&all[2]), ["post-install"]);
+    let [variant] = &hook_events::variants(&all[2])[..] else {
+        panic!("{}", all[2]);
+    };
+    assert_eq!(hook_events::events(variant), ["pre-upgrade"]);
+    assert_eq!(variant["metadata"]["namespace"], "shop");
+
+    let secret =
+        |hook: &Value| json!({"apiVersion": "v1", "kind": "Secret", "metadata": hook["metadata"]});
+    let mut large = upgrade.clone();
+    large["spec"] = "x".repeat(128 << 10).into();
+    for (input, expected) in [
+        (
+            [
+                upgrade.clone(),
+                hook("schema", "pre-install,pre-upgrade", ""),
+            ],
+            "is at f:1",
+        ),
+        (
+            [upgrade.clone(), object("batch/v1", "Job", "schema")],
+            "is at f:1",
+        ),
+        (
+            [secret(&install), secret(&upgrade)],
+            "the same Secret is a hook at f:1",
+        ),
+        ([install, large], "more than 131072 bytes"),
+    ] {
+        let error = bundle(&input, "shop").unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_repeated_key_gives_way_unless_that_loses_something() {
+    let resolve = |pod: Value| {
+        let mut web = object("apps/v1", "Deployment", "web");
+        web["spec"]["template"]["spec"] = pod;
+        let mut bundle = bundle(&[web], "default").map_err(|it| it.to_string())?;
+        let pod = bundle.manifests[0].1.object["spec"]["template"]["spec"].take();
+        Ok::<_, String>((pod, bundle.warnings))
+    };
+    let env = |pairs: &[(&str, &str)]| {
+        let all = pairs
+            .iter()
+            .map(|(name, value)| json!({"name": name, "value": value}));
+        json!({"containers": [{"name": "web", "env": Value::from_iter(all)}]})
+    };
+    let (pod, warnings) = resolve(env(&[("A", "1"), ("B", "$$(A)"), ("A", "2")])).unwrap();
+    assert_eq!(pod, env(&[("B", "$$(A)"), ("A", "2")]));
+    assert_eq!(
+        warnings,
+        [
+            "f:1: Deployment web: spec.template.spec.containers[0].env has A twice; the last one counts"
+        ]
+    );
+    let ports = |all: Value| json!({"initContainers": [{"ports": all}]});
+    let (tcp, udp) = (
+        json!({"containerPort": 53}),
+        json!({"containerPort": 53, "protocol": "UDP"}),
+    );
+    let named = json!({"containerPort": 53, "protocol": "TCP", "name": "dns"});
+    let alias = |names: &[&str]| json!({"ip": "192.0.2.1", "hostnames": names});
+    for (input, expected) in [
+        (
+            env(&[("A", "1"), ("B", "$(A)"), ("A", "1")]),
+            env(&[("A", "1"), ("B", "$(A)")]),
+        ),
+        (ports(json!([tcp, udp, named])), ports(json!([udp, named]))),
+        (
+            json!({"hostAliases": [alias(&["a"]), alias(&["b"])]}),
+            json!({"hostAliases": [alias(&["a", "b"])]}),
+        ),
+    ] {
+        assert_eq!(resolve(input).unwrap().0, expected);
+    }
+    for (input, expected) in [
+        (
+            env(&[("A", "1"), ("A", "$(A):2")]),
+            "has A twice, and a variable refers",
+        ),
+        (
+            ports(json!([named, tcp])),
+            "has 53/TCP twice, with different names",
+        ),
+        (
+            json!({"volumes": [{"name": "a"}, {"name": "a"}]}),
+            "spec.volumes has a twice, which",
+        ),
+    ] {
+        let error = resolve(input).unwrap_err();
+        assert!(
+            error.starts_with("f:1: Deployment web: ") && error.contains(expected),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn changed_values_are_named_unless_they_are_kept() {
+    let secret = |name: &str, texts: Value| {
+        json!({"apiVersion": "v1", "kind": "Secret", "stringData": texts,
+            "metadata": {"name": name, "namespace": "shop"}})
+    };
+    let mut earlier = EarlierValues::default();
+    for name in ["db", "api"] {
+        earlier.add_manifest(&secret(name, json!({"user": "a", "password": "old"})));
+    }
+    let new = json!({"user": "a", "password": "new", "added": "b"});
+    let input = ["db", "api"].map(|name| secret(name, new.clone()));
+    let mut set = ManifestWorkReplicaSet::default();
+    let mut apply = |flag: Edit<Vec<String>>| {
+        let mut bundle = bundle(&input, "default")?;
+        mark_kept_values(&mut bundle, &mut set, &flag)?;
+        let changed = earlier.restore_in(&mut bundle);
+        assert!(changed.iter().all(|it| it.keys == ["password"]));
+        let names: Vec<_> = changed.into_iter().map(|it| it.name).collect();
+        Ok::<_, ApplicationError>((
+            names.join(" "),
+            bundle.manifests[0].1.object["stringData"].take(),
+        ))
+    };
+    let kept = (
+        "shop/api".to_owned(),
+        json!({"user": "a", "password": "old", "added": "b"}),
+    );
+    assert_eq!(apply(Edit::Set(vec!["db".to_owned()])).unwrap(), kept);
+    assert_eq!(apply(Edit::Keep).unwrap(), kept);
+    assert_eq!(
+        apply(Edit::Clear).unwrap(),
+        ("shop/db shop/api".to_owned(), new)
+    );
+    let error = apply(Edit::Set(vec!["other/db".to_owned()])).unwrap_err();
+    assert!(matches!(error, ApplicationError::NoSuchSecret(_)));
+}
+
+#[test]
+fn an_apply_ends_an_undo() {
+    let mut before = first(&[config_map("a", 1)], &everywhere()).unwrap();
+    let template = crate::replicaset::revision_hash(&before.set).unwrap();
+    let is_undo = |it: &Objects| crate::replicaset::is_undo(&it.set.metadata, &template);
+    let mark = crate::replicaset::undo_mark(&template, 3);
+    before
+        .set
+        .annotations_mut()
+        .insert("muster.dev/undo".to_owned(), mark);
+    before.set.metadata.generation = Some(3);
+    assert!(is_undo(&before));
+    assert!(!crate::replicaset::is_undo(&before.set.metadata, &[0; 32]));
+    assert!(!is_undo(&again(&before, &Changes::default()).unwrap()));
+    before.set.metadata.generation = Some(4);
+    assert!(!is_undo(&before));
 }
 
 #[test]

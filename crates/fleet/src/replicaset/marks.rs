@@ -6,10 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use jiff::Timestamp;
+use kube::api::ObjectMeta;
 use muster_api::constants::{
     APPROVAL_ANNOTATION_PREFIX, FAILED_ANNOTATION, REMOVAL_APPROVAL_ANNOTATION, RETRIED_ANNOTATION,
 };
+use muster_work::annotations::UNDO_ANNOTATION;
 use serde::{Deserialize, Serialize};
+
+use crate::blueprint::template_id;
 
 type Annotations<'a> = Option<&'a BTreeMap<String, String>>;
 
@@ -99,4 +103,21 @@ pub fn retried(annotations: Annotations<'_>) -> Option<Timestamp> {
 pub fn approved_removal(annotations: Annotations<'_>) -> Option<Timestamp> {
     let approval = Approval::parse(annotations?.get(REMOVAL_APPROVAL_ANNOTATION)?);
     approval.template.parse().ok()
+}
+
+/// Returns the annotation of a set to which `muster rollout undo` gives a template. The set then has
+/// `generation`, or the one before if only its annotations have changed.
+pub fn undo_mark(template: &[u8; 32], generation: i64) -> String {
+    format!("{}@{generation}", template_id(template))
+}
+
+/// Returns whether an undo has given a set its template, and its spec has not changed since.
+pub fn is_undo(set: &ObjectMeta, template: &[u8; 32]) -> bool {
+    let mark = set
+        .annotations
+        .as_ref()
+        .and_then(|all| all.get(UNDO_ANNOTATION));
+    let generation = set.generation.unwrap_or_default();
+    let mut generations = generation..=generation.saturating_add(1);
+    mark.is_some_and(|mark| generations.any(|it| *mark == undo_mark(template, it)))
 }

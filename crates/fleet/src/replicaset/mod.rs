@@ -68,7 +68,9 @@ pub use inputs::{
     Decision, Inputs, Pause, PlacementFacts, PlacementRef, PlanError, Template, WorkFacts,
     is_paused,
 };
-pub use marks::{Approval, Failure, approved_groups, approved_removal, retried};
+pub use marks::{
+    Approval, Failure, approved_groups, approved_removal, is_undo, retried, undo_mark,
+};
 pub use milestones::{Milestone, Milestones};
 pub use naming::{MAX_WORK_NAME, owner_label, placement_label, revision_name, work_name};
 pub use peaks::Peaks;

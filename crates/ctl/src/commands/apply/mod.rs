@@ -11,6 +11,7 @@ use clap::Args;
 use kube::ResourceExt;
 use muster_api::constants::CONSENT_ANNOTATION;
 use muster_api::set::SetOptions;
+use muster_fleet::application::EarlierValues;
 use muster_yaml::documents::Document;
 use serde_json::json;
 
@@ -71,6 +72,7 @@ impl ApplyArgs {
             documents,
             &self.flags,
             None,
+            &EarlierValues::default(),
         )?;
         let mut objects = proposal.objects;
         objects.mark_for_git_ops();

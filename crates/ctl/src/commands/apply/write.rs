@@ -13,6 +13,7 @@ use muster_api::constants::{CONSENT_ANNOTATION, UNDONE_ANNOTATION};
 use muster_api::placement::{Placement, PlacementStatus};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::application::{CANARY, History, Objects, STAGED_LABEL};
+use muster_work::annotations::UNDO_ANNOTATION;
 use serde_json::{Value, json};
 
 use crate::access::is_missing;
@@ -110,7 +111,9 @@ pub(in crate::commands) async fn write(
 /// Returns the annotations of a set, except those that are about its last change.
 fn lasting(set: &ManifestWorkReplicaSet) -> impl Iterator<Item = (&String, &String)> {
     let all = set.annotations().iter();
-    all.filter(|(key, _)| ![CONSENT_ANNOTATION, UNDONE_ANNOTATION].contains(&key.as_str()))
+    all.filter(|(key, _)| {
+        ![CONSENT_ANNOTATION, UNDONE_ANNOTATION, UNDO_ANNOTATION].contains(&key.as_str())
+    })
 }
 
 /// The name of a part stands for its content, so one that exists is right.

@@ -244,6 +244,9 @@ impl<'a> DryRuns<'a> {
         };
         let is_protected = self.plan.is_protected && !preview.ignores_protection;
         preview.add_scaling(&contents.old, &contents.new, is_protected);
+        if sides.runs_hooks && sides.new.is_empty() {
+            preview.add_delete_hooks(&contents.old);
+        }
         preview
     }
 

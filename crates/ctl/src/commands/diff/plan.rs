@@ -12,6 +12,7 @@ use muster_api::cluster::ManagedCluster;
 use muster_api::conditions;
 use muster_api::constants as names;
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_api::set_options::Hooks;
 use muster_api::work::RawManifestWork;
 use muster_fleet::application::Objects;
 use muster_fleet::blueprint::{ClusterValues, Patcher, Variations};
@@ -176,6 +177,13 @@ impl Plan {
         Ok(Self::new(existing(target).await?, &known))
     }
 
+    /// Makes it a plan for `--no-hooks`.
+    pub(crate) fn skip_hooks(&mut self) {
+        for sides in self.clusters.values_mut() {
+            sides.runs_hooks = false;
+        }
+    }
+
     fn new(mut clusters: BTreeMap<String, Sides>, known: &Known) -> Self {
         for (cluster, sides) in &mut clusters {
             sides.is_offline = known
@@ -200,12 +208,15 @@ async fn existing(target: &Target) -> Result<BTreeMap<String, Sides>, CommandErr
         let (name, cluster) = (work.name_any(), work.namespace().unwrap_or_default());
         let is_first = !work.labels().contains_key(names::PART_LABEL);
         let is_protected = Policy::of(work.labels()).is_on();
+        let hooks = work.labels().get(names::HOOKS_LABEL);
+        let runs_hooks = hooks.is_some_and(|it| it == Hooks::Helm.as_str());
         let Some(spec) = work.spec else { return };
         let same = last.get(&name).filter(|it| it.get() == spec.get()).cloned();
         let spec = same.unwrap_or_else(|| spec.into());
         last.insert(name.clone(), Arc::clone(&spec));
         let status = work.status.filter(|_| is_first);
         let sides = clusters.entry(cluster).or_default();
+        sides.runs_hooks |= runs_hooks;
         sides.old.push(Work {
             name,
             spec,

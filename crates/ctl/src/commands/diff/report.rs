@@ -40,7 +40,7 @@ impl fmt::Display for Body<'_> {
             write!(f, ", estimated because {why}")?;
         }
         f.write_str(":")?;
-        if preview.changes.is_empty() && preview.errors.is_empty() {
+        if preview.changes.is_empty() && preview.errors.is_empty() && preview.hooks.is_empty() {
             f.write_str(" no changes")?;
         }
         for (object, error) in &preview.errors {
@@ -53,6 +53,9 @@ impl fmt::Display for Body<'_> {
                 "\n  {object}: {}",
                 change.trim_end().replace('\n', "\n    ")
             )?;
+        }
+        for (object, events) in &preview.hooks {
+            write!(f, "\n  {object}: run as a {} hook", events.join(" and "))?;
         }
         for (object, warning) in &preview.warnings {
             write!(f, "\n  {object}: warning: {warning}")?;

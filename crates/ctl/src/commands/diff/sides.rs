@@ -34,6 +34,8 @@ pub(super) struct Sides {
     pub(super) error: Option<RenderError>,
     /// Whether the hub has lost its agent.
     pub(super) is_offline: bool,
+    /// Whether deleting its works runs their delete hooks.
+    pub(super) runs_hooks: bool,
 }
 
 /// The manifests of both sides.

@@ -81,6 +81,10 @@ pub(crate) struct SetFlags {
     /// Make the objects that exist already the set's own, so that they go with it.
     #[arg(long)]
     take_over: bool,
+    /// Keep the values that this Secret has, and only add new keys: NAME or NAMESPACE/NAME
+    /// (repeatable). An empty value lets them change again.
+    #[arg(long, value_name = "SECRET", value_parser = secret)]
+    keep_values: Vec<Edit<String>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -132,6 +136,10 @@ impl SetFlags {
             on_failure: Some(FailureAction::Wait),
             ..Self::default()
         }
+    }
+
+    pub(super) fn kept_values(&self) -> Edit<Vec<String>> {
+        list(&self.keep_values)
     }
 
     pub(super) fn changes(&self) -> Changes {
@@ -217,6 +225,13 @@ fn dependency(text: &str) -> Result<Edit<String>, ValueError> {
         return Ok(Edit::Clear);
     }
     name(text, is_dns_subdomain, "ManifestWorkReplicaSet").map(Edit::Set)
+}
+
+fn secret(text: &str) -> Result<Edit<String>, ValueError> {
+    if text.is_empty() {
+        return Ok(Edit::Clear);
+    }
+    name(text, |it| it.splitn(2, '/').all(is_dns_subdomain), "Secret").map(Edit::Set)
 }
 
 /// An unset shell variable must not select the whole fleet.
@@ -333,6 +348,7 @@ mod tests {
             ("--max-failures=101%", "a number or a percentage"),
             ("--min-success-time=5ms", "whole seconds"),
             ("--target-namespace=a.b", "not a namespace name"),
+            ("--keep-values=a,b", "not a Secret name"),
             ("--gate=later", "expected manual"),
             ("--gate={type: Manual, deadlin: 1h}", "no field deadlin"),
         ] {

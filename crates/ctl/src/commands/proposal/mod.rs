@@ -1,5 +1,6 @@
 //! The set that the files and flags of `muster apply` or `muster diff` describe.
 
+mod earlier_values;
 mod flags;
 mod secrets;
 
@@ -9,10 +10,13 @@ use kube::{Resource, ResourceExt};
 use muster_api::constants::EXECUTOR_LABEL;
 use muster_api::placement::Placement;
 use muster_api::set::ManifestWorkReplicaSet;
-use muster_fleet::application::{Bundle, Objects, target_namespace};
+use muster_fleet::application::{
+    Bundle, ChangedSecret, EarlierValues, Objects, mark_kept_values, runs_hooks, target_namespace,
+};
 use muster_yaml::documents::Document;
 use serde::de::DeserializeOwned;
 
+use self::earlier_values::earlier_values;
 pub(super) use self::flags::{FileArgs, SetFlags};
 use super::set::Target;
 use crate::error::{CommandError, failed_to};
@@ -119,6 +123,10 @@ impl Proposal {
             .await
             .ok();
         let executor = own.as_ref().and_then(|it| it.labels().get(EXECUTOR_LABEL));
+        let mut earlier = EarlierValues::default();
+        if let Some(set) = &existing {
+            earlier = Box::pin(earlier_values(target, set, &documents)).await?;
+        }
         let mut proposal = Self::new(
             (namespace, &target.name),
             existing,
@@ -126,6 +134,7 @@ impl Proposal {
             documents,
             flags,
             executor.and_then(|it| it.split('.').next()),
+            &earlier,
         )?;
         proposal.name_secrets(target).await?;
         Ok(proposal)
@@ -140,6 +149,7 @@ impl Proposal {
         documents: Vec<Document>,
         flags: &SetFlags,
         home: Option<&str>,
+        earlier: &EarlierValues,
     ) -> Result<Self, CommandError> {
         if let Some(set) = find_set(&documents, namespace, name) {
             return Err(CommandError::usage(format_args!(
@@ -158,8 +168,20 @@ impl Proposal {
         if flags.no_create_namespace || home == Some(target) {
             bundle.omit_namespace();
         }
+        if !runs_hooks(&set) {
+            bundle.omit_later_hooks();
+        }
+        mark_kept_values(&mut bundle, &mut set, &flags.kept_values())
+            .map_err(CommandError::usage)?;
         for hook in &bundle.left_out {
             print::note(format_args!("left out the Helm hook {hook}"));
+        }
+        bundle.warnings.iter().for_each(print::note);
+        for ChangedSecret { name, keys } in earlier.restore_in(&mut bundle) {
+            let keys = keys.join(", ");
+            print::note(format_args!(
+                "Secret {name} gets new values for {keys}; --keep-values {name} keeps the old ones"
+            ));
         }
         let objects = Objects::new(set, placement, &bundle, &flags.changes());
         Ok(Self {

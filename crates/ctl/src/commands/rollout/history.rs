@@ -11,8 +11,9 @@ use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_fleet::replicaset::{
     Outcome, Pause, Revision, Undo, is_concealed, is_controlled_by, is_paused, last_good,
-    masked_spec, owner_label, reveal, stored_template, stored_variations, undo,
+    masked_spec, owner_label, reveal, stored_template, stored_variations, undo, undo_mark,
 };
+use muster_work::annotations::UNDO_ANNOTATION;
 use serde_json::{Value, json};
 
 use super::args::HistoryArgs;
@@ -192,8 +193,15 @@ pub(super) async fn roll_back(
         let variations = object.and_then(stored_variations).unwrap_or_default();
         operations.extend(restore(set, &json!(variations)));
         operations.extend(settings::restore(target, set, &known, to).await?);
+        let generation = set.metadata.generation.unwrap_or_default() + 1;
+        operations.extend(to.template.map(|template| {
+            let (path, mark) = (
+                annotation_path(UNDO_ANNOTATION),
+                undo_mark(&template, generation),
+            );
+            json!({"op": "add", "path": path, "value": mark})
+        }));
         if goes_back {
-            let generation = set.metadata.generation.unwrap_or_default() + 1;
             let path = annotation_path(names::UNDONE_ANNOTATION);
             operations.push(json!({"op": "add", "path": path, "value": generation.to_string()}));
         }

@@ -10,7 +10,7 @@ use muster_api::constants::{
 use muster_api::work::{ManifestWork, ManifestWorkSpec};
 use muster_apiserver::{Mirror, MirrorError, RawObject};
 use muster_cloudevents::resync::Resource;
-use muster_cloudevents::work::DIGEST_ANNOTATION;
+use muster_cloudevents::work::{DIGEST_ANNOTATION, NO_HOOKS_ANNOTATION};
 use serde_json::value::to_raw_value;
 
 use super::naming::{NAME_ANNOTATION, RECEIVED_LABEL};
@@ -124,7 +124,7 @@ impl Incoming {
             }
         }
         // These count even without a spec.
-        for key in [REMOVAL_ANNOTATION, CONSENT_ANNOTATION] {
+        for key in [REMOVAL_ANNOTATION, CONSENT_ANNOTATION, NO_HOOKS_ANNOTATION] {
             copy(key, sent.annotations.as_ref(), &mut metadata.annotations);
         }
         copy(

@@ -1,0 +1,146 @@
+//! Finds the values of Secrets that an apply changes, and keeps those that are to stay.
+//!
+//! A chart that makes up a password does so anew in each `helm template`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use k8s_openapi::ByteString;
+use kube::ResourceExt;
+use muster_api::set::ManifestWorkReplicaSet;
+use muster_api::set_options::SecretTarget;
+use muster_work::annotations::KEEP_VALUES_ANNOTATION;
+use muster_work::hook_events;
+use muster_work::manifest::Gvk;
+use muster_work::secrets::is_secret;
+use muster_yaml::documents::Document;
+use serde_json::{Value, json};
+
+use super::bundle::Bundle;
+use super::changes::Edit;
+use super::error::ApplicationError;
+use super::secrets::values_of;
+
+/// Annotation on a set: the last values of `--keep-values`, separated by commas.
+const KEPT_ANNOTATION: &str = "muster.dev/kept-values";
+
+type Values = BTreeMap<String, ByteString>;
+
+/// The values that a set has, by the `namespace/name` of their Secret on the clusters.
+#[derive(Default)]
+pub struct EarlierValues(BTreeMap<String, Values>);
+
+impl fmt::Debug for EarlierValues {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}
+
+/// A Secret that gets other values.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangedSecret {
+    /// Its `namespace/name`.
+    pub name: String,
+    /// The keys of those values.
+    pub keys: Vec<String>,
+}
+
+fn full_name(secret: &Value) -> String {
+    let text = |field| secret["metadata"][field].as_str().unwrap_or_default();
+    format!("{}/{}", text("namespace"), text("name"))
+}
+
+fn secrets(bundle: &mut Bundle) -> impl Iterator<Item = &mut Document> {
+    let all = bundle.manifests.iter_mut().map(|(_, document)| document);
+    all.filter(|it| is_secret(Gvk::of(&it.object)))
+}
+
+/// Annotates the Secrets that `--keep-values` names, in this apply or else in an earlier one.
+///
+/// # Errors
+///
+/// Fails if the flag names a Secret that the manifests lack.
+pub fn mark_kept_values(
+    bundle: &mut Bundle,
+    set: &mut ManifestWorkReplicaSet,
+    flag: &Edit<Vec<String>>,
+) -> Result<(), ApplicationError> {
+    let stored = set.annotations_mut().remove(KEPT_ANNOTATION);
+    let mut names = stored.map(|it| it.split(',').map(str::to_owned).collect());
+    flag.apply(&mut names);
+    let Some(names) = names else { return Ok(()) };
+    for name in &names {
+        let mut is_found = false;
+        for secret in
+            secrets(bundle).filter(|it| it.name() == name || full_name(&it.object) == *name)
+        {
+            secret.object["metadata"]["annotations"][KEEP_VALUES_ANNOTATION] = "true".into();
+            is_found = true;
+        }
+        if !is_found && *flag != Edit::Keep {
+            return Err(ApplicationError::NoSuchSecret(name.clone()));
+        }
+    }
+    set.annotations_mut()
+        .insert(KEPT_ANNOTATION.to_owned(), names.join(","));
+    Ok(())
+}
+
+impl EarlierValues {
+    /// Adds the values in a manifest of the set, if it is a Secret.
+    pub fn add_manifest(&mut self, manifest: &Value) {
+        if is_secret(Gvk::of(manifest)) {
+            self.0
+                .extend(values_of(manifest).map(|it| (full_name(manifest), it)));
+        }
+    }
+
+    /// Adds the values that the set refers to.
+    pub fn add_reference(&mut self, target: &SecretTarget, values: Values) {
+        self.0
+            .insert(full_name(&json!({"metadata": target})), values);
+    }
+
+    /// Gives the Secrets that keep their values the earlier ones, so that the set stays as it is.
+    /// Returns the other Secrets whose values change.
+    pub fn restore_in(&self, bundle: &mut Bundle) -> Vec<ChangedSecret> {
+        let mut changed = Vec::new();
+        for Document { object, .. } in secrets(bundle) {
+            let (name, new) = (full_name(object), values_of(object).unwrap_or_default());
+            let mut earlier: Vec<_> = self.0.get(&name).into_iter().flatten().collect();
+            earlier.retain(|(key, value)| new.get(*key).is_some_and(|it| it != *value));
+            if object["metadata"]["annotations"][KEEP_VALUES_ANNOTATION] == "true" {
+                for (key, value) in earlier {
+                    set_value(object, key, value);
+                }
+            } else if !earlier.is_empty() && !is_only_installed(object) {
+                let keys = earlier.into_iter().map(|(key, _)| key.clone()).collect();
+                changed.push(ChangedSecret { name, keys });
+            }
+        }
+        changed
+    }
+}
+
+/// An upgrade does not apply such a hook.
+fn is_only_installed(secret: &Value) -> bool {
+    let events = hook_events::events(secret);
+    !events.is_empty()
+        && events
+            .iter()
+            .all(|it| ["pre-install", "post-install"].contains(it))
+}
+
+/// A value stays in its field if it can, because a manifest with variables is stored as it is.
+fn set_value(secret: &mut Value, key: &str, value: &ByteString) {
+    if let Some(Value::Object(texts)) = secret.get_mut("stringData")
+        && let Some(own) = texts.get_mut(key)
+    {
+        if let Ok(text) = str::from_utf8(&value.0) {
+            *own = text.into();
+            return;
+        }
+        texts.remove(key);
+    }
+    secret["data"][key] = json!(value);
+}

@@ -1,0 +1,11 @@
+//! Annotations by which commands and the hub tell an agent about hooks and Secrets.
+
+/// On a work, `"true"`: `muster rollout undo` has brought its spec back. On a set: which revision
+/// that is.
+pub const UNDO_ANNOTATION: &str = "muster.dev/undo";
+/// On a work, `"true"`: its deletion runs no hooks. A set that is being deleted passes it on.
+pub const NO_HOOKS_ANNOTATION: &str = "muster.dev/no-hooks";
+/// On the manifest of a Secret, `"true"`: a key that the cluster has keeps its value.
+pub const KEEP_VALUES_ANNOTATION: &str = "muster.dev/keep-values";
+/// On the manifest of a hook: the manifests of the same object for other events, as a JSON list.
+pub const HOOK_VARIANTS_ANNOTATION: &str = "muster.dev/hook-variants";
