@@ -16,6 +16,7 @@ mod stories {
     pub(crate) mod api_semantics;
     pub(crate) mod applications;
     pub(crate) mod benches;
+    pub(crate) mod charts;
     pub(crate) mod clients;
     pub(crate) mod conformance;
     pub(crate) mod embedded_hub;
@@ -59,6 +60,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let subjects = [
         // These have the longest stories, which would keep the run waiting at its end.
         stories::operator::stories(),
+        stories::charts::stories(),
         stories::applications::stories(),
         stories::watching::stories(),
         stories::networks::stories(),

@@ -301,16 +301,24 @@ impl Bed {
         &self.dir
     }
 
-    /// Returns what the agent has written to the cluster so far, as `verb URI`.
-    pub(crate) fn writes(&self) -> Result<Vec<String>> {
+    /// Returns the entries of the audit log for what the agent has written to the cluster so far.
+    pub(crate) fn audited_writes(&self) -> Result<Vec<Value>> {
         let user = format!("system:serviceaccount:kube-system:{}", self.account);
-        let all = self.plane.writes()?;
-        let own = all.iter().filter(|it| it["user"]["username"] == *user);
+        let mut all = self.plane.writes()?;
+        all.retain(|it| {
+            let uri = it["requestURI"].as_str().unwrap_or_default();
+            // Access reviews and dry runs change nothing.
+            let is_write = !uri.contains("accessreviews") && !uri.contains("dryRun=");
+            is_write && it["user"]["username"] == *user
+        });
+        Ok(all)
+    }
+
+    /// Returns the same as `verb URI`.
+    pub(crate) fn writes(&self) -> Result<Vec<String>> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let lines = own.map(|it| format!("{} {}", text(&it["verb"]), text(&it["requestURI"])));
-        // Access reviews and dry runs change nothing.
-        let is_write = |it: &String| !it.contains("accessreviews") && !it.contains("dryRun=");
-        Ok(lines.filter(is_write).collect())
+        let line = |it: &Value| format!("{} {}", text(&it["verb"]), text(&it["requestURI"]));
+        Ok(self.audited_writes()?.iter().map(line).collect())
     }
 
     /// Counts the objects that agents have created by a request whose URI starts like this.
