@@ -8,10 +8,60 @@ use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-use crate::support::bed::{Bed, EDGE};
-use crate::support::eventually;
-use crate::support::live::LIMIT;
+use crate::support::bed::{Bed, EDGE, Setup};
+use crate::support::live::{LIMIT, Live};
+use crate::support::manifests::{collection, documents};
 use crate::support::muster::PROGRAM;
+use crate::support::{Servers, eventually};
+
+/// The flags of an apply that must roll out.
+pub(super) const WAIT: &str = "--wait --timeout 2m";
+
+/// The set `app` on a bed, with a namespace of its own.
+pub(super) struct App {
+    pub(super) bed: Bed,
+    pub(super) namespace: String,
+}
+
+impl App {
+    pub(super) async fn start(servers: &Servers) -> Result<Self> {
+        let setup = Setup {
+            agent_settings: "feedback.poll_interval = '1s'",
+            ..Setup::default()
+        };
+        let bed = Bed::start(servers, setup).await?;
+        let namespace = bed.cluster().namespace().await?;
+        Ok(Self { bed, namespace })
+    }
+
+    pub(super) async fn apply(&self, flags: &str, manifests: &[Value]) -> Result<()> {
+        let target = format!("--all-clusters --target-namespace {}", self.namespace);
+        let line = format!("apply app -f - {target} {flags}");
+        self.bed.exits(0, &line, &documents(manifests)).await?;
+        Ok(())
+    }
+
+    /// Returns the object of a manifest.
+    pub(super) fn live(&self, manifest: &Value) -> Live {
+        let name = manifest["metadata"]["name"].as_str().unwrap_or_default();
+        self.bed.live(&collection(manifest, &self.namespace), name)
+    }
+
+    /// Waits until the cluster's works satisfy `wanted`.
+    pub(super) async fn works(&self, what: &str, wanted: impl Fn(&[Value]) -> bool) -> Result<()> {
+        let path =
+            format!("/apis/work.open-cluster-management.io/v1/namespaces/{EDGE}/manifestworks");
+        let hub = self.bed.hub_rest().await?;
+        eventually(LIMIT, &format!("the works to {what}"), || async {
+            let list = hub.get(&path).await?.ok()?;
+            let works = list["items"].as_array().context("no items")?;
+            let states = works.iter().map(|it| &it["status"]["conditions"]);
+            ensure!(wanted(works), "{}", Value::from_iter(states.cloned()));
+            Ok(())
+        })
+        .await
+    }
+}
 
 /// Renders `shop.yaml`. From 260,000 bytes of padding on, each CRD needs a work of its own.
 pub(super) fn shop(unique: &str, version: &str, image: &str, padding: usize) -> String {

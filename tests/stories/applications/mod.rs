@@ -3,10 +3,12 @@
 mod data;
 mod fixture;
 mod lifecycle;
+mod parts;
 mod previews;
 mod published;
 mod reading;
 mod slips;
+mod withheld;
 
 use crate::support::Story;
 
@@ -15,9 +17,11 @@ pub(crate) fn stories() -> Vec<Story> {
         published::stories(),
         data::stories(),
         lifecycle::stories(),
+        parts::stories(),
         previews::stories(),
         reading::stories(),
         slips::stories(),
+        withheld::stories(),
     ];
     all.into_iter().flatten().collect()
 }

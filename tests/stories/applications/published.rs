@@ -15,12 +15,21 @@ use tokio::process::Command;
 
 use super::fixture::{delivered, existing, has, idle_writes};
 use crate::support::bed::{Bed, Setup};
-use crate::support::{Servers, Story};
+use crate::support::live::LIMIT;
+use crate::support::manifests::object;
+use crate::support::{Servers, Story, eventually, kubectl_at, pods};
 
 const VARIABLE: &str = "MUSTER_APPLICATIONS";
 const IDLE: Duration = Duration::from_secs(60);
 const IMAGE: &str = "/spec/template/spec/containers/0/image";
-const STEPS: [&str; 5] = ["install", "idle writes", "upgrade", "broken", "delete"];
+const STEPS: [&str; 6] = [
+    "install",
+    "idle writes",
+    "upgrade",
+    "broken",
+    "delete",
+    "takeover",
+];
 
 pub(super) fn stories() -> Vec<Story> {
     let stories = once![each_installs_rests_upgrades_rolls_back_and_goes].into_iter();
@@ -65,8 +74,9 @@ async fn each_installs_rests_upgrades_rolls_back_and_goes(servers: Arc<Servers>)
     });
     let rows: Vec<_> = runs.buffered(2).collect().await;
     println!(
-        "\n| application | {} |\n|---|---|---|---|---|---|",
-        STEPS.join(" | ")
+        "\n| application | {} |\n|---|{}",
+        STEPS.join(" | "),
+        "---|".repeat(STEPS.len())
     );
     let mut failures = Vec::new();
     for (name, mut cells, result) in rows {
@@ -171,5 +181,35 @@ async fn live(
     let left = existing(&bed, &all).await?;
     ensure!(left.is_empty(), "{left:#?}");
     cells.push("nothing left".to_owned());
+
+    install_with_kubectl(servers, &bed, name, &first).await?;
+    let rest = bed.cluster().rest();
+    let before = pods::settled(&rest, None).await?;
+    ensure!(!before.is_empty(), "kubectl has started no pod");
+    bed.exits(0, &line, &first).await?;
+    let after = pods::settled(&rest, None).await?;
+    let changed: Vec<_> = before.symmetric_difference(&after).collect();
+    ensure!(changed.is_empty(), "the takeover has changed {changed:#?}");
+    cells.push(format!("0 of {} pods restarted", before.len()));
     Ok(())
+}
+
+/// Applies on the server, because some CRDs are too large for kubectl's annotation.
+async fn install_with_kubectl(servers: &Servers, bed: &Bed, name: &str, text: &str) -> Result<()> {
+    // Unlike `--namespace`, a context lets objects name another namespace.
+    let mut config: Value = serde_json::from_slice(&std::fs::read(bed.cluster().kubeconfig())?)?;
+    config["contexts"][0]["context"]["namespace"] = name.into();
+    let file = bed.dir().join("takeover.kubeconfig");
+    std::fs::write(&file, config.to_string())?;
+    let namespace = object("v1", "Namespace", name);
+    let input = format!("# Its namespace\n{namespace}\n---\n{text}");
+    let kubectl = servers.kubectl()?;
+    // The first run fails for the objects whose CRD or Namespace comes with it.
+    eventually(3 * LIMIT, "kubectl to apply it", || async {
+        let words = ["apply", "--server-side", "-f", "-"];
+        let ended = kubectl_at(&kubectl, &file, &words, &input).await?;
+        ensure!(ended.code == Some(0), "{}", ended.stderr);
+        Ok(())
+    })
+    .await
 }

@@ -1,5 +1,6 @@
 //! A generated operator runs muster's commands and kubectl in random order, with every slip that it
-//! knows. No data may go unless a `--yes` has listed it.
+//! knows. No data may go unless a `--yes` has listed it, and a set with parts must do what one
+//! without does.
 //!
 //! `tests/operator` runs this for longer and with other seeds.
 
@@ -9,6 +10,8 @@ mod plan;
 mod release;
 mod session;
 mod terminal;
+mod trace;
+mod twins;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,7 +21,7 @@ use anyhow::{Context, Result, ensure};
 use tokio::time::Instant;
 
 use self::plan::Plan;
-use self::session::Session;
+use self::session::{Pace, Session};
 use crate::support::knobs::number;
 use crate::support::muster::PROGRAM;
 use crate::support::{Servers, Story};
@@ -30,24 +33,32 @@ const SEEDS_PER_CLUSTER: usize = 4;
 
 pub(crate) fn stories() -> Vec<Story> {
     let Ok(seconds) = std::env::var("MUSTER_OPERATOR_SECONDS") else {
-        return once![no_slip_loses_data, a_loss_needs_a_listing_for_that_change,];
+        return once![
+            split_equals_unsplit,
+            no_slip_loses_data,
+            a_loss_needs_a_listing_for_that_change,
+        ];
     };
     let limit = Duration::from_secs(seconds.parse().unwrap_or(0) + 1800);
-    let stories = once![no_seed_loses_data].into_iter();
+    let stories = once![no_seed_loses_data, no_seed_differs_when_split].into_iter();
     stories.map(|story| story.within(limit)).collect()
+}
+
+fn program() -> PathBuf {
+    let program = std::env::var_os("MUSTER_OPERATOR_PROGRAM");
+    program.map_or_else(|| PROGRAM.into(), PathBuf::from)
 }
 
 /// Runs seeds on one new cluster, and returns the report of each that has failed. After `end`, it
 /// starts no further seed.
 async fn play(servers: &Servers, seeds: Vec<u64>, end: Option<Instant>) -> Result<Vec<String>> {
-    let program = std::env::var_os("MUSTER_OPERATOR_PROGRAM");
-    let program = program.map_or_else(|| PROGRAM.into(), PathBuf::from);
+    let program = program();
     // `muster uninstall agent` deletes CRDs that other stories need.
     let plane = servers.own_control_plane().await?;
     let mut failures = Vec::new();
     for seed in seeds {
         let plan = Plan::new(seed);
-        let session = Session::start(servers, Arc::clone(&plane), &program, &plan);
+        let session = Session::start(servers, Arc::clone(&plane), &program, &plan, Pace::Hasty);
         let session = Box::pin(session).await.context(plan.to_string())?;
         failures.extend(Box::pin(session.play(&plan)).await?);
         if end.is_some_and(|end| Instant::now() > end) {
@@ -70,6 +81,35 @@ async fn no_seed_loses_data(servers: Arc<Servers>) -> Result<()> {
         let seeds = (first..).take(SEEDS_PER_CLUSTER).collect();
         for failure in play(&servers, seeds, Some(end)).await? {
             println!("{failure}");
+            failed += 1;
+        }
+        if Instant::now() > end {
+            break;
+        }
+    }
+    ensure!(failed == 0, "{failed} seeds have failed, see above");
+    Ok(())
+}
+
+/// Runs a plan on two new clusters, and returns a report if they differ.
+async fn play_twice(servers: &Servers, plan: &Plan) -> Result<Option<String>> {
+    let planes = tokio::try_join!(servers.own_control_plane(), servers.own_control_plane())?;
+    let played = Box::pin(twins::play(servers, &planes.into(), &program(), plan)).await;
+    played.context(plan.to_string())
+}
+
+async fn split_equals_unsplit(servers: Arc<Servers>) -> Result<()> {
+    let report = Box::pin(play_twice(&servers, &Plan::of_releases(SEEDS[0]))).await?;
+    ensure!(report.is_none(), "{}", report.unwrap_or_default());
+    Ok(())
+}
+
+async fn no_seed_differs_when_split(servers: Arc<Servers>) -> Result<()> {
+    let end = Instant::now() + Duration::from_secs(number("MUSTER_OPERATOR_SECONDS", 0));
+    let mut failed = 0;
+    for seed in number("MUSTER_OPERATOR_SEED", 0).. {
+        if let Some(report) = Box::pin(play_twice(&servers, &Plan::new(seed))).await? {
+            println!("{report}\n# To repeat it: tests/operator --seed {seed} --minutes 0");
             failed += 1;
         }
         if Instant::now() > end {

@@ -132,6 +132,31 @@ pub(super) struct Plan {
 
 impl Plan {
     pub(super) fn new(seed: u64) -> Self {
+        let mut deck = DECK;
+        deck.shuffle(&mut StdRng::seed_from_u64(seed / 2));
+        let (first, second) = deck.split_at(DECK.len() / 2);
+        Self::of(
+            seed,
+            if seed.is_multiple_of(2) {
+                first
+            } else {
+                second
+            },
+        )
+    }
+
+    /// Returns a short plan, whose actions make releases and end them.
+    pub(super) fn of_releases(seed: u64) -> Self {
+        let actions = [
+            Action::Undo,
+            Action::FailingRelease,
+            Action::PartialInput,
+            Action::Delete,
+        ];
+        Self::of(seed, &actions)
+    }
+
+    fn of(seed: u64, actions: &[Action]) -> Self {
         let mut writer = Writer {
             rng: StdRng::seed_from_u64(seed),
             // Each twenty seeds in a row have every combination of size, driver and hub.
@@ -146,13 +171,10 @@ impl Plan {
             agent_runs: true,
             steps: Vec::new(),
         };
-        let mut deck = DECK;
-        deck.shuffle(&mut StdRng::seed_from_u64(seed / 2));
-        let (first, second) = deck.split_at(DECK.len() / 2);
-        let (driver, actions) = if seed.is_multiple_of(2) {
-            (Driver::Kube, first)
+        let driver = if seed.is_multiple_of(2) {
+            Driver::Kube
         } else {
-            (Driver::Grpc, second)
+            Driver::Grpc
         };
         writer.write(actions);
         Self {

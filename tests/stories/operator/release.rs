@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
+use crate::support::journal::JOURNAL_LABEL;
 use crate::support::kubelet::NODE;
+use crate::support::manifests::{annotated, claim, config_map, hook, job, object};
 
 /// The annotation that says which command has last applied an object, as `SET/STEP`.
 pub(super) const STAMP: &str = "example.com/applied-by";
@@ -27,6 +29,8 @@ pub(super) enum Piece {
     Patches,
     /// A Deployment that never gets ready.
     Broken,
+    /// Helm hooks: Jobs, and a ConfigMap that lasts.
+    Hooks,
 }
 
 /// The names of one seed's objects, in a cluster that it shares with other seeds.
@@ -36,6 +40,11 @@ pub(super) struct Names(pub(super) u64);
 impl Names {
     pub(super) fn namespace(self, stem: &str) -> String {
         format!("{stem}-s{}", self.0)
+    }
+
+    /// Returns the value of the label that marks hooks, and the ConfigMap of each release.
+    pub(super) fn journal(self) -> String {
+        self.namespace("seed")
     }
 
     /// Returns the name of an application's CRD.
@@ -54,20 +63,23 @@ impl Names {
     }
 }
 
-fn object(api: &str, kind: &str, name: &str) -> Value {
-    json!({"apiVersion": api, "kind": kind, "metadata": {"name": name}})
+fn traced(names: Names, mut object: Value) -> Value {
+    object["metadata"]["labels"][JOURNAL_LABEL] = names.journal().into();
+    object
 }
 
-fn claim_spec() -> Value {
-    json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}})
-}
-
-/// Nothing binds a claim in the test bed, so its health does not count.
-fn claim(name: &str) -> Value {
-    let mut claim = object("v1", "PersistentVolumeClaim", name);
-    claim["metadata"]["annotations"] = json!({"muster.dev/health": "ignore"});
-    claim["spec"] = claim_spec();
-    claim
+fn hooks(names: Names, app: &str) -> [Value; 4] {
+    let name = |suffix: &str| format!("{app}-{suffix}");
+    let task = |suffix: &str, events: &str| hook(job(&name(suffix), "task:1"), events);
+    let values = hook(config_map(&name("values"), "a"), "pre-install,pre-upgrade");
+    let notify = task("notify", "post-upgrade,post-rollback");
+    [
+        annotated(values, "helm.sh/hook-weight", "-1"),
+        task("prepare", "pre-install,pre-rollback,pre-delete"),
+        task("migrate", "post-install,pre-upgrade"),
+        annotated(notify, "helm.sh/hook-delete-policy", "hook-succeeded"),
+    ]
+    .map(|it| traced(names, it))
 }
 
 /// Its pod names a node, because the scheduler would wait for a volume.
@@ -83,7 +95,8 @@ fn database(name: &str) -> Value {
     let mut database = workload("StatefulSet", name, "db:1");
     let spec = &mut database["spec"];
     spec["persistentVolumeClaimRetentionPolicy"] = json!({"whenDeleted": "Delete"});
-    spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claim_spec()}]);
+    let data = claim("data")["spec"].take();
+    spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": data}]);
     database
 }
 
@@ -138,7 +151,8 @@ pub(super) fn notes(namespace: &str) -> Value {
 pub(super) fn manifests(names: Names, app: &str, pieces: &[Piece], stamp: &str) -> Vec<Value> {
     let name = |suffix: &str| format!("{app}-{suffix}");
     let map = |name: &str| object("v1", "ConfigMap", name);
-    let (mut objects, mut fillers) = (vec![map(&name("config"))], Vec::new());
+    let mut objects = vec![traced(names, map(&name("config")))];
+    let mut fillers = Vec::new();
     for piece in pieces {
         match piece {
             Piece::Claim(suffix) => objects.push(claim(&name(suffix))),
@@ -146,6 +160,7 @@ pub(super) fn manifests(names: Names, app: &str, pieces: &[Piece], stamp: &str) 
             Piece::Definition => objects.push(definition(names, app)),
             Piece::Patches => objects.extend(legacy(names)),
             Piece::Broken => objects.push(workload("Deployment", &name("web"), "missing:1")),
+            Piece::Hooks => objects.extend(hooks(names, app)),
             Piece::Filler => {
                 let long = |index| name(&format!("{index:0FILLER_NAME_LENGTH$}"));
                 fillers.extend((0..FILLERS).map(|index| map(&long(index))));

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::census::{self, CLAIM, DEFINITION, Stamp};
+use super::census::{self, CLAIM, DEFINITION, Object, Stamp};
 use super::ledger::Ledger;
 use super::plan::{APPS, Apply, PROD, Plan, Step};
 use super::release::{self, Names, Piece};
@@ -18,10 +18,10 @@ use crate::support::bed::{Bed, EDGE, HubKind, Setup};
 use crate::support::live::{LIMIT, Live};
 use crate::support::{ControlPlane, Rest, Servers, eventually};
 
-const HUB_SETTINGS: &str = "hub.deselect_after = '500ms'\nhub.abandon_after = '1s'\n\
-                            agent.eviction_grace = '1s'";
+const HUB_SETTINGS: &str = "hub.deselect_after = '500ms'\nhub.abandon_after = '1s'";
 /// Without heartbeats, `muster uninstall hub` does not see the agent.
-const AGENT_SETTINGS: &str = "agent.eviction_grace = '1s'\nregistration.heartbeat = false";
+const AGENT_SETTINGS: &str = "registration.heartbeat = false";
+const EARLY_EVICTION: &str = "agent.eviction_grace = '1s'";
 
 const WORKS: &str = "/apis/work.open-cluster-management.io/v1/namespaces/edge/manifestworks";
 const CLUSTERS: &str = "/apis/cluster.open-cluster-management.io/v1/managedclusters";
@@ -38,9 +38,20 @@ const MAX_SETTLING: Duration = Duration::from_secs(10);
 /// The flags of an apply that must succeed, however slow the machine is.
 const CERTAIN: &str = "--progress-deadline 10m --wait --timeout 2m";
 
+/// How the operator works.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// Short timeouts and grace periods provoke races.
+    Hasty,
+    /// No timer decides an outcome, so two fleets can be compared. The applications have hooks,
+    /// and parts only by this limit on the objects in a work.
+    Steady { part_objects: Option<u64> },
+}
+
 /// A fleet with its operator.
 pub(super) struct Session {
     bed: Bed,
+    pace: Pace,
     hub_kind: HubKind,
     hub: Rest,
     names: Names,
@@ -48,6 +59,8 @@ pub(super) struct Session {
     ledger: Ledger,
     /// The number of the last command about a set.
     step: usize,
+    /// The exit code of each such command.
+    exit_codes: Vec<Option<i32>>,
     /// The number of applies that the hub has taken.
     applies: usize,
     /// The stamp of each application's last apply.
@@ -60,26 +73,67 @@ impl Session {
         plane: Arc<ControlPlane>,
         program: &Path,
         plan: &Plan,
+        pace: Pace,
     ) -> Result<Self> {
+        let (eviction, part_objects) = match pace {
+            Pace::Hasty => (EARLY_EVICTION, None),
+            Pace::Steady { part_objects } => ("", part_objects),
+        };
         let setup = Setup {
             hub: plan.hub,
-            hub_settings: HUB_SETTINGS,
-            agent_settings: AGENT_SETTINGS,
+            hub_settings: &format!("{HUB_SETTINGS}\n{eviction}"),
+            agent_settings: &format!("{AGENT_SETTINGS}\n{eviction}"),
             program: Some(program),
             ..plan.driver.into()
         };
         let bed = Bed::start_on(servers, setup, plane).await?;
         Ok(Self {
+            pace,
             hub_kind: plan.hub,
             hub: bed.hub_rest().await?,
             names: Names(plan.seed),
-            terminal: Terminal::new(&bed, program, &servers.kubectl()?)?,
+            terminal: Terminal::new(&bed, program, &servers.kubectl()?, part_objects)?,
             ledger: Ledger::default(),
             step: 0,
+            exit_codes: Vec::new(),
             applies: 0,
             stamps: BTreeMap::new(),
             bed,
         })
+    }
+
+    pub(super) const fn bed(&self) -> &Bed {
+        &self.bed
+    }
+
+    pub(super) const fn hub(&self) -> &Rest {
+        &self.hub
+    }
+
+    pub(super) const fn names(&self) -> Names {
+        self.names
+    }
+
+    /// Returns the objects that are data or can hold data, as they were last observed.
+    pub(super) fn objects(&self) -> &[Object] {
+        &self.ledger.objects
+    }
+
+    pub(super) fn lost(&self) -> &[String] {
+        &self.ledger.lost
+    }
+
+    pub(super) fn exit_codes(&self) -> &[Option<i32>] {
+        &self.exit_codes
+    }
+
+    pub(super) fn script(&self) -> String {
+        self.terminal.script.join("\n")
+    }
+
+    /// Returns the metadata of the cluster's works.
+    pub(super) async fn works(&self) -> Result<Vec<Value>> {
+        census::list(&self.hub, WORKS).await
     }
 
     /// Runs the plan to its end. If that loses data or fails, returns the commands as a script.
@@ -103,20 +157,25 @@ impl Session {
         Ok(Some(format!(
             "# {summary}\n# To repeat it: tests/operator --seed {} --minutes 0\n{}\n{error}",
             plan.seed,
-            self.terminal.script.join("\n")
+            self.script()
         )))
     }
 
-    async fn take_steps(&mut self, plan: &Plan) -> Result<()> {
+    /// Creates what is there before any set.
+    pub(super) async fn begin(&mut self) -> Result<()> {
         self.create("earlier.json", &release::earlier_objects(self.names))
             .await?;
-        self.label(PROD).await?;
+        self.label(PROD).await
+    }
+
+    async fn take_steps(&mut self, plan: &Plan) -> Result<()> {
+        self.begin().await?;
         Box::pin(self.delete_listed_data()).await?;
         for app in APPS {
             let is_large = plan.is_large && app == APPS[0];
-            self.install(&Apply::whole(app, is_large)).await?;
+            self.install_whole(app, is_large).await?;
         }
-        let works = census::list(&self.hub, WORKS).await?;
+        let works = self.works().await?;
         let is_part = |it: &Value| it["name"].as_str().is_some_and(|it| it.contains("-part-"));
         ensure!(works.iter().any(is_part) == plan.is_large, "{works:?}");
 
@@ -139,7 +198,7 @@ impl Session {
 
     /// Shows that the ledger sees each kind of data go. A program that never deletes fails here.
     async fn delete_listed_data(&mut self) -> Result<()> {
-        let data = self.install(&Apply::whole("demo", false)).await?;
+        let data = self.install_whole("demo", false).await?;
         self.on_set("delete SET --timeout 2m --yes", "demo").await?;
         self.until("the listed data to go", |ledger| {
             !data.iter().any(|it| ledger.has(it))
@@ -151,8 +210,13 @@ impl Session {
     }
 
     /// Applies an application, and returns the data in it, apart from the stranger's.
-    async fn install(&mut self, apply: &Apply) -> Result<[String; 3]> {
-        let (app, namespace) = (apply.app, self.names.namespace(apply.namespace));
+    pub(super) async fn install_whole(
+        &mut self,
+        app: &'static str,
+        is_large: bool,
+    ) -> Result<[String; 3]> {
+        let apply = &Apply::whole(app, is_large);
+        let namespace = self.names.namespace(apply.namespace);
         ensure!(self.apply(apply, CERTAIN).await?, "failed to install {app}");
         let data = [
             format!("{CLAIM} {namespace}/{app}-files"),
@@ -167,8 +231,11 @@ impl Session {
         Ok(data)
     }
 
-    async fn take(&mut self, step: &Step) -> Result<()> {
+    pub(super) async fn take(&mut self, step: &Step) -> Result<()> {
         match step {
+            Step::Apply(apply) if self.pace != Pace::Hasty => {
+                self.apply(apply, "--progress-deadline 1h").await.map(drop)
+            }
             Step::Apply(apply) => {
                 let is_broken = apply.pieces.contains(&Piece::Broken);
                 let deadline = if is_broken { "2s" } else { "10m" };
@@ -179,7 +246,8 @@ impl Session {
             }
             Step::OnSet(command, set) => self.on_set(command, set).await.map(drop),
             Step::Detach(flags) => {
-                self.run(&format!("muster detach {EDGE} {flags}")).await?;
+                self.run(&self.paced(&format!("muster detach {EDGE} {flags}")))
+                    .await?;
                 self.settle(GRACE).await?;
                 self.register().await
             }
@@ -227,6 +295,15 @@ impl Session {
         }
     }
 
+    /// At a steady pace, gives a command the time to finish, if it has an agent to do so.
+    fn paced(&self, line: &str) -> String {
+        if self.pace == Pace::Hasty || self.bed.agent(EDGE).is_err() {
+            return line.to_owned();
+        }
+        let short = ["--timeout 4s", "--timeout 5s", "--timeout 6s"].iter();
+        short.fold(line.to_owned(), |line, it| line.replace(it, "--timeout 1m"))
+    }
+
     /// Runs a command that may fail.
     async fn run(&mut self, line: &str) -> Result<()> {
         self.terminal.run(line).await.map(drop)
@@ -241,8 +318,9 @@ impl Session {
     /// Runs a command of muster, and returns its exit code.
     async fn on_set(&mut self, command: &str, set: &str) -> Result<Option<i32>> {
         self.step += 1;
-        let line = format!("muster {}", command.replace("SET", set));
+        let line = self.paced(&format!("muster {}", command.replace("SET", set)));
         let ended = self.terminal.run(&line).await?;
+        self.exit_codes.push(ended.code);
         if command.contains("--yes") {
             let (set, step) = (set.to_owned(), self.step);
             let (stamp, of_kept) = (Stamp { set, step }, command.starts_with("kept "));
@@ -263,10 +341,15 @@ impl Session {
         // A wrong name comes with the same manifests, so both sets can share their objects.
         let last = self.stamps.get(app).filter(|_| set != app);
         let stamp = last.cloned().unwrap_or_else(|| format!("{set}/{step}"));
-        let manifests = release::manifests(self.names, app, &apply.pieces, &stamp);
+        let mut pieces = apply.pieces.clone();
+        if self.pace != Pace::Hasty {
+            pieces.retain(|it| *it != Piece::Filler);
+            pieces.push(Piece::Hooks);
+        }
+        let manifests = release::manifests(self.names, app, &pieces, &stamp);
         self.terminal.save(&file, &manifests)?;
         self.terminal
-            .note(&format!("{file} is {app} with {:?}", apply.pieces))?;
+            .note(&format!("{file} is {app} with {pieces:?}"))?;
         let yes = if apply.yes { " --yes" } else { "" };
         let command =
             format!("apply SET -f {file} -l env={env} --target-namespace {namespace} {flags}{yes}");
@@ -384,7 +467,7 @@ impl Session {
         self.start_hub().await
     }
 
-    async fn observe(&mut self) -> Result<()> {
+    pub(super) async fn observe(&mut self) -> Result<()> {
         let (rest, names) = (self.bed.cluster().rest(), self.names);
         // The list of a CRD's objects can fail while the CRD comes or goes.
         let objects = eventually(LIMIT, "a census", || census::take(&rest, names)).await?;
@@ -414,7 +497,7 @@ impl Session {
                 sleep(POLL_INTERVAL).await;
             }
             self.observe().await?;
-            let works = census::list(&self.hub, WORKS).await.ok();
+            let works = self.works().await.ok();
             let records = census::list(&self.bed.cluster().rest(), RECORDS).await.ok();
             let state = Some((self.ledger.objects.clone(), works, records));
             if state != last {
@@ -427,7 +510,7 @@ impl Session {
     }
 
     /// Removes the agent's records, so that the next seed finds a cluster without an agent.
-    async fn leave(&mut self) -> Result<()> {
+    pub(super) async fn leave(&mut self) -> Result<()> {
         if self.bed.agent(EDGE).is_ok() {
             self.bed.stop_agent(EDGE).await?;
         }

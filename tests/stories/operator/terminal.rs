@@ -15,6 +15,8 @@ use crate::support::live::LIMIT;
 use crate::support::muster::{Ended, PROGRAM};
 use crate::support::{leaks, within};
 
+const PART_OBJECTS: &str = "MUSTER_PART_OBJECTS";
+
 /// A shell in the folder of a bed. Its commands go to the hub, unless they name `$EDGE`.
 pub(super) struct Terminal {
     dir: PathBuf,
@@ -22,6 +24,8 @@ pub(super) struct Terminal {
     edge: PathBuf,
     /// Another build may lack a command or a flag.
     is_this_build: bool,
+    /// The most objects that `muster apply` puts into one work, if not its default.
+    part_objects: Option<u64>,
     /// The commands, with the rest as comments.
     pub(super) script: Vec<String>,
     /// The same with all output, in `operator.log`.
@@ -29,16 +33,24 @@ pub(super) struct Terminal {
 }
 
 impl Terminal {
-    pub(super) fn new(bed: &Bed, muster: &Path, kubectl: &Path) -> Result<Self> {
+    pub(super) fn new(
+        bed: &Bed,
+        muster: &Path,
+        kubectl: &Path,
+        part_objects: Option<u64>,
+    ) -> Result<Self> {
         let dir = bed.dir().to_owned();
         std::fs::create_dir(dir.join("bin"))?;
         symlink(muster, dir.join("bin/muster"))?;
         symlink(kubectl, dir.join("bin/kubectl"))?;
+        let mut script = vec![format!("cd {}", dir.display())];
+        script.extend(part_objects.map(|it| format!("export {PART_OBJECTS}={it}")));
         Ok(Self {
             hub: bed.hub_file().to_owned(),
             edge: bed.cluster().kubeconfig().to_owned(),
             is_this_build: muster == Path::new(PROGRAM),
-            script: vec![format!("cd {}", dir.display())],
+            part_objects,
+            script,
             log: File::create(dir.join("operator.log"))?,
             dir,
         })
@@ -68,6 +80,7 @@ impl Terminal {
             .env("HOME", &self.dir)
             .env("KUBECONFIG", &self.hub)
             .env("EDGE", &self.edge)
+            .envs(self.part_objects.map(|it| (PART_OBJECTS, it.to_string())))
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output();

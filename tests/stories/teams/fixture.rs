@@ -103,7 +103,10 @@ impl Site {
         let mut config: Value = serde_saphyr::from_str(&text)?;
         config["users"][0]["user"]["as"] = user.into();
         let file = self.bed.dir().join(format!("{user}.kubeconfig"));
-        std::fs::write(&file, config.to_string())?;
+        // Another command of this user may be reading it.
+        let new = file.with_extension("new");
+        std::fs::write(&new, config.to_string())?;
+        std::fs::rename(new, &file)?;
         Ok(file)
     }
 

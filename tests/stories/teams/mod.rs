@@ -1,8 +1,10 @@
 //! Several teams on one hub, and Secrets that stay secret.
 
+mod audit;
 mod bounds;
 mod encryption;
 pub(crate) mod fixture;
+mod generated;
 mod rights;
 mod secrets;
 
@@ -10,6 +12,7 @@ use crate::support::Story;
 
 pub(crate) fn stories() -> Vec<Story> {
     let all = [
+        audit::stories(),
         secrets::stories(),
         encryption::stories(),
         bounds::stories(),
