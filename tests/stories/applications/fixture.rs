@@ -56,7 +56,7 @@ impl App {
             let list = hub.get(&path).await?.ok()?;
             let works = list["items"].as_array().context("no items")?;
             let states = works.iter().map(|it| &it["status"]["conditions"]);
-            ensure!(wanted(works), "{}", Value::from_iter(states.cloned()));
+            ensure!(wanted(works), "{}", states.cloned().collect::<Value>());
             Ok(())
         })
         .await

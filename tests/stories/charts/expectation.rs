@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::chart::{Chart, Kind, Release};
+use super::chart::{Chart, Hook, Kind, Release};
 use super::difference::Difference;
 use super::side::{CLAIM, DEFINITION, Event, Key, Object, Outcome};
 use super::step::Step;
@@ -64,10 +64,7 @@ impl Expectation {
         }
         // The chart that Helm gets makes up for this one.
         let was_in_the_way = |(key, object): (&Key, &Object)| {
-            let blocks = facts
-                .chart
-                .hook(&key.name)
-                .is_some_and(|it| it.blocks_helm());
+            let blocks = facts.chart.hook(&key.name).is_some_and(Hook::blocks_helm);
             blocks && object.is_new && facts.helm_before.objects.contains_key(key)
         };
         if outcome.objects.iter().any(was_in_the_way) {
@@ -135,7 +132,7 @@ impl Facts<'_> {
             Event::Prune(_) => self.current.is_none(),
             Event::Write { name, .. } => {
                 let hook = self.chart.hook(name);
-                self.is_rollback() && hook.is_some_and(|it| it.is_lasting_upgrade_hook())
+                self.is_rollback() && hook.is_some_and(Hook::is_lasting_upgrade_hook)
             }
             _ => false,
         }
@@ -218,7 +215,7 @@ fn restore_hooks(facts: &Facts<'_>, outcome: &mut Outcome) {
     };
     for (key, object) in &mut outcome.objects {
         let hook = facts.chart.hook(&key.name);
-        if hook.is_some_and(|it| it.is_lasting_upgrade_hook()) {
+        if hook.is_some_and(Hook::is_lasting_upgrade_hook) {
             object.content["text"] = current.version.to_string().into();
         }
     }

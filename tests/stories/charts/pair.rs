@@ -121,7 +121,7 @@ impl<'a> Pair<'a> {
             self.run_muster(step, release.is_some())
         );
         helm?;
-        let mut lines = Vec::from_iter(muster?);
+        let mut lines: Vec<_> = muster?.into_iter().collect();
         self.history.take(step);
         lines.extend(self.compare(step, is_same_input, !lines.is_empty()).await?);
         if self.pods_if(*step == Step::Again).await? != pods {

@@ -297,7 +297,8 @@ impl Run<'_> {
 
     async fn kubectl(&self, command: &str, namespace: &str, objects: &[Value]) -> Result<()> {
         let line = format!("{command} -n {namespace} -f -");
-        let (words, input) = (Vec::from_iter(line.split(' ')), text(namespace, objects));
+        let words: Vec<_> = line.split(' ').collect();
+        let input = text(namespace, objects);
         let ended = self
             .bed
             .cluster()

@@ -147,13 +147,11 @@ impl Plan {
 
     /// Returns a short plan, whose actions make releases and end them.
     pub(super) fn of_releases(seed: u64) -> Self {
-        let actions = [
-            Action::Undo,
-            Action::FailingRelease,
-            Action::PartialInput,
-            Action::Delete,
-        ];
-        Self::of(seed, &actions)
+        let actions = [Action::Undo, Action::FailingRelease, Action::PartialInput];
+        let mut plan = Self::of(seed, &actions);
+        let delete = Step::OnSet("delete SET --timeout 1m --yes", APPS[0]);
+        plan.steps.push(delete);
+        plan
     }
 
     fn of(seed: u64, actions: &[Action]) -> Self {
