@@ -3,11 +3,13 @@
 mod data;
 mod fixture;
 mod lifecycle;
+mod parts;
 mod previews;
 mod published;
 mod reading;
 mod releases;
 mod slips;
+mod withheld;
 
 use crate::support::Story;
 
@@ -16,10 +18,12 @@ pub(crate) fn stories() -> Vec<Story> {
         published::stories(),
         data::stories(),
         lifecycle::stories(),
+        parts::stories(),
         previews::stories(),
         reading::stories(),
         releases::stories(),
         slips::stories(),
+        withheld::stories(),
     ];
     all.into_iter().flatten().collect()
 }
