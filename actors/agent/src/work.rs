@@ -18,6 +18,7 @@ use muster_api::constants::{
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
 use muster_query::{carrier, kept};
+use muster_work::annotations::{NO_HOOKS_ANNOTATION, UNDO_ANNOTATION};
 use muster_work::conditions::notes::EXTENSIONS;
 use muster_work::consent::Consent;
 use muster_work::executor::Rights;
@@ -25,7 +26,6 @@ use muster_work::extensions;
 use muster_work::freeze::FROZEN_UNTIL_ANNOTATION;
 use muster_work::manifest::ParsedManifest;
 use muster_work::parts::{Header, split_name};
-use muster_work::plan::hook::{NO_HOOKS_ANNOTATION, UNDO_ANNOTATION};
 use muster_work::protection::Policy;
 use serde_json::value::RawValue;
 

@@ -47,6 +47,8 @@ pub enum Clusters {
 /// The flags that were given.
 #[derive(Debug, Clone, Default)]
 pub struct Changes {
+    /// The most objects in one work, if that is to be fewer than fit.
+    pub part_objects: Option<usize>,
     /// The clusters.
     pub clusters: Option<Clusters>,
     /// The first group of the set's own placement.

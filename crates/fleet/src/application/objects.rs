@@ -128,7 +128,11 @@ impl Objects {
         let template = &mut set.spec.manifest_work_template;
         template.workload.manifests.clear();
         configure(template, bundle, earlier_namespace.as_deref())?;
-        let mut works = split(bundle, serde_json::to_vec(template)?.len())?;
+        let mut works = split(
+            bundle,
+            serde_json::to_vec(template)?.len(),
+            changes.part_objects,
+        )?;
         let mut extraction = Extraction {
             set: &name,
             namespace: namespace.as_deref(),

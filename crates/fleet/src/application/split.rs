@@ -23,6 +23,7 @@ const STUB_FRAME_BYTES: usize = 260;
 pub(super) fn split(
     bundle: &Bundle,
     shared_bytes: usize,
+    most_objects: Option<usize>,
 ) -> Result<Vec<Vec<Manifest>>, ApplicationError> {
     let room = (DEFAULT_MANIFEST_LIMIT_BYTES - STUB_BYTES - HUB_BYTES).saturating_sub(shared_bytes);
     let (mut sized, mut total, mut all_bytes, mut all_stubs) = (Vec::new(), 0, 0, 0);
@@ -48,7 +49,8 @@ pub(super) fn split(
     let (mut works, mut work) = (Vec::new(), Vec::new());
     let (mut used, mut stubs, mut last) = (0, 0, (Phase::Definitions, ""));
     for (manifest, phase, kind, bytes, stub) in sized {
-        let is_full = used + bytes > room || stubs + stub > STUB_BYTES;
+        let is_full =
+            used + bytes > room || stubs + stub > STUB_BYTES || Some(work.len()) == most_objects;
         // Ending early where the kind changes keeps a change of size from moving all later objects.
         let is_half_full = used > room / 2 || stubs > STUB_BYTES / 2;
         let ends_definitions = last.1 == "CustomResourceDefinition" && phase != last.0;

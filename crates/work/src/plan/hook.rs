@@ -2,12 +2,7 @@
 
 use serde_json::Value;
 
-/// On a work: `true` while its spec is one that `muster rollout undo` has brought back.
-pub const UNDO_ANNOTATION: &str = "muster.dev/undo";
-/// On a work: `true` skips its delete hooks.
-pub const NO_HOOKS_ANNOTATION: &str = "muster.dev/no-hooks";
-/// On a hook: the manifests of the same object for other events, as a JSON list.
-pub const VARIANTS_ANNOTATION: &str = "muster.dev/hook-variants";
+use crate::annotations::HOOK_VARIANTS_ANNOTATION;
 
 fn lists(manifest: &Value, key: &str, word: &str) -> bool {
     let list = manifest["metadata"]["annotations"][key].as_str();
@@ -39,7 +34,7 @@ pub(super) fn weight(manifest: &Value) -> i64 {
 pub fn for_event(manifest: &Value, event: &str) -> Option<Value> {
     let mut own = manifest.clone();
     let annotations = own.pointer_mut("/metadata/annotations")?.as_object_mut()?;
-    let variants = annotations.remove(VARIANTS_ANNOTATION);
+    let variants = annotations.remove(HOOK_VARIANTS_ANNOTATION);
     let variants = variants.and_then(|it| serde_json::from_str::<Vec<Value>>(it.as_str()?).ok());
     let is_same_object = |it: &Value| {
         let fields = [

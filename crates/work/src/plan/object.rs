@@ -407,7 +407,12 @@ impl ObjectPlan {
             return Ok(Some(Step::Create(write(object, intent.force()))));
         };
         // The apply would only show its effect after the preparation, which a dry run skips.
-        if let Some(object) = self.answers.has_skipped.then(|| intent.prediction(live)).flatten() {
+        if let Some(object) = self
+            .answers
+            .has_skipped
+            .then(|| intent.prediction(live))
+            .flatten()
+        {
             return Ok(Some(Step::Update(Write::plain(object))));
         }
         require_uid(&mut object, live);
@@ -419,7 +424,9 @@ impl ObjectPlan {
     /// Returns the step that sorts out who owns which field.
     fn prepare(&self, intent: &Intent, live: &Value) -> Option<Step> {
         // A value that is replaced cannot be given back, so the object has to know first.
-        if is_intact(live) && self.phase == (Phase::Forcing { overwrites: true }) || intent.overwrites(live) {
+        if is_intact(live) && self.phase == (Phase::Forcing { overwrites: true })
+            || intent.overwrites(live)
+        {
             return self.patch(mark(live, &json!({OVERWRITTEN_ANNOTATION: "true"})));
         }
         let references = references_of(live);

@@ -85,6 +85,9 @@ pub(crate) struct SetFlags {
     /// (repeatable). An empty value lets them change again.
     #[arg(long, value_name = "SECRET", value_parser = secret)]
     keep_values: Vec<Edit<String>>,
+    /// The most objects in one work, for tests of large sets.
+    #[arg(long, env = "MUSTER_PART_OBJECTS", hide = true)]
+    part_objects: Option<std::num::NonZeroUsize>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -147,6 +150,7 @@ impl SetFlags {
         let selector = self.selector.clone().or(everything);
         let named = Some(self.placements.clone()).filter(|it| !it.is_empty());
         Changes {
+            part_objects: self.part_objects.map(Into::into),
             clusters: selector
                 .map(Clusters::Selector)
                 .or(named.map(Clusters::Placements)),

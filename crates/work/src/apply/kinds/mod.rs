@@ -35,7 +35,7 @@ mod webhooks;
 
 pub(super) use fields::{Object, preserve};
 pub(super) use rule::Rule;
-pub use secret::{KEEP_VALUES_ANNOTATION, keep_values};
+pub use secret::keep_values;
 pub(super) use secret::{fold_string_data, keeps_values};
 pub(super) use webhooks::is_stand_in;
 

@@ -6,10 +6,8 @@ use serde_json::Value;
 
 use super::fields::{Object, entries, fill, metadata_value, preserve};
 use super::rule::Rule;
+use crate::annotations::KEEP_VALUES_ANNOTATION;
 use crate::apply::ApplyError;
-
-/// Annotation on the manifest of a Secret: with `true`, its keys keep the values that a cluster has.
-pub const KEEP_VALUES_ANNOTATION: &str = "muster.dev/keep-values";
 
 /// Default Secret type.
 const OPAQUE: &str = "Opaque";

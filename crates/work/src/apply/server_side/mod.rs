@@ -34,7 +34,7 @@ use muster_api::work::ServerSideApplyConfig;
 use serde_json::{Map, Value, json};
 use thiserror::Error;
 
-pub use super::kinds::{KEEP_VALUES_ANNOTATION, keep_values};
+pub use super::kinds::keep_values;
 pub use conflict::conflicts_only_with_own_updates;
 pub(super) use foreign::preserve_foreign;
 pub use ignore::{IgnoreFields, IgnoreFieldsError, Ignored, MAX_IGNORED_PATHS, MAX_JQ_EXPRESSIONS};
