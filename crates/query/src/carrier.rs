@@ -1,7 +1,7 @@
 //! The short-lived work that takes a question to an agent, and whose status brings the answer back.
 //!
 //! Live queries, `muster kept` and dry runs all use one. It comes from [`work`], readers of works
-//! skip it with [`OTHER_WORKS`], and whoever has asked deletes it. If they are gone, it
+//! skip it with [`OTHER_WORKS`], and the side that has asked deletes it. If that is gone, it
 //! [expires](is_expired).
 //!
 //! The only manifest for a live query is a `ClusterQuery`. An agent that does not know that kind fails
