@@ -9,3 +9,5 @@ pub const NO_HOOKS_ANNOTATION: &str = "muster.dev/no-hooks";
 pub const KEEP_VALUES_ANNOTATION: &str = "muster.dev/keep-values";
 /// On the manifest of a hook: the manifests of the same object for other events, as a JSON list.
 pub const HOOK_VARIANTS_ANNOTATION: &str = "muster.dev/hook-variants";
+/// On a Job or Pod: the events of a hook that is [deferred](crate::hook_events::defer).
+pub const DEFERRED_HOOK_ANNOTATION: &str = "muster.dev/deferred-hook";

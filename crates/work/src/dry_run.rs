@@ -31,6 +31,9 @@ pub struct DryRun {
     /// The positions of the manifests that the cluster already has in this form, in order.
     #[serde(default)]
     pub unchanged: Vec<usize>,
+    /// Whether the cluster has the application, of which this may be only a part.
+    #[serde(default)]
+    pub installed: bool,
     /// The objects that would leave.
     #[serde(default)]
     pub removals: Removals,

@@ -11,6 +11,9 @@ use muster_api::constants::{
     HOOKS_LABEL, KEEP_ANNOTATION, PROTECT_DATA_LABEL, RECREATE_ANNOTATION, WORK_APPLIED,
 };
 
+use crate::annotations::{
+    DEFERRED_HOOK_ANNOTATION, HOOK_VARIANTS_ANNOTATION, KEEP_VALUES_ANNOTATION,
+};
 use crate::conditions::notes::EXTENSIONS;
 use crate::parts::Header;
 use crate::protection::{HELM_POLICY_ANNOTATION, Policy};
@@ -22,7 +25,14 @@ const PARTS: &str = "the order of hooks across parts";
 /// Returns those that are keys in a spec, which is compact JSON, and the label that protects data.
 fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
     let hook = labels.contains_key(HOOKS_LABEL).then_some("helm.sh/hook");
-    let all = [KEEP_ANNOTATION, HELM_POLICY_ANNOTATION, RECREATE_ANNOTATION];
+    let all = [
+        KEEP_ANNOTATION,
+        HELM_POLICY_ANNOTATION,
+        RECREATE_ANNOTATION,
+        KEEP_VALUES_ANNOTATION,
+        HOOK_VARIANTS_ANNOTATION,
+        DEFERRED_HOOK_ANNOTATION,
+    ];
     let is_key = |key: &&str| spec.contains(&format!("\"{key}\":"));
     let protection = Policy::of(labels).is_on().then_some(PROTECT_DATA_LABEL);
     let keys = all.into_iter().chain(hook).filter(is_key);

@@ -11,12 +11,11 @@ pub(super) enum Difference {
     RestoredHooks,
     Pruning,
     Definition,
-    FailedInstall,
     TestHooks,
 }
 
 impl Difference {
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::SameInput,
         Self::InPlace,
         Self::ExistingHook,
@@ -25,7 +24,6 @@ impl Difference {
         Self::RestoredHooks,
         Self::Pruning,
         Self::Definition,
-        Self::FailedInstall,
         Self::TestHooks,
     ];
 
@@ -40,7 +38,6 @@ impl Difference {
             Self::RestoredHooks => "Lasting upgrade hooks in a rollback",
             Self::Pruning => "Pruning",
             Self::Definition => "A CRD in a rollback",
-            Self::FailedInstall => "The automatic removal of a failed first install",
             Self::TestHooks => "Test hooks",
         }
     }

@@ -44,9 +44,8 @@ impl Expectation {
             // Objects of one kind are deleted in no order.
             outcome.events.retain(|it| !matches!(it, Event::Prune(_)));
         }
-        let rules: [(Difference, Rule); 9] = [
+        let rules: [(Difference, Rule); 8] = [
             (Difference::TestHooks, leave_out_tests),
-            (Difference::FailedInstall, run_no_delete_hooks),
             (Difference::HooksGo, delete_hooks),
             (Difference::InPlace, update_in_place),
             (Difference::Data, keep_data),
@@ -164,14 +163,6 @@ fn leave_out_tests(facts: &Facts<'_>, outcome: &mut Outcome) {
     let is_test = |name: &str| facts.chart.hook(name).is_some_and(|it| it.events == "test");
     outcome.events.retain(|it| !it.hook().is_some_and(is_test));
     outcome.objects.retain(|key, _| !is_test(&key.name));
-}
-
-fn run_no_delete_hooks(facts: &Facts<'_>, outcome: &mut Outcome) {
-    if matches!(facts.step, Step::ApplyAndRollBack(_)) && facts.current.is_none() {
-        let hook = |event: &Event| facts.chart.hook(event.hook()?);
-        let is_for_deletion = |it: &Event| hook(it).is_some_and(|it| it.events.contains("delete"));
-        outcome.events.retain(|it| !is_for_deletion(it));
-    }
 }
 
 fn delete_hooks(facts: &Facts<'_>, outcome: &mut Outcome) {

@@ -170,13 +170,7 @@ impl<'a> Pair<'a> {
         let lines = match step {
             Step::Apply(release) => vec![Line::new(&upgrade, !self.fails_in_a_hook(release))],
             Step::Again => vec![Line::new(&upgrade, true)],
-            Step::ApplyAndRollBack(_) if self.history.current().is_none() => {
-                vec![Line::new(
-                    &format!("{upgrade} --rollback-on-failure"),
-                    false,
-                )]
-            }
-            // The flag would also make Helm wait for pods before the post hooks.
+            // --rollback-on-failure would also make Helm wait for pods before the post hooks.
             Step::ApplyAndRollBack(_) => vec![Line::new(&upgrade, false), rollback],
             Step::Undo | Step::Abort => vec![rollback],
             Step::Test => vec![Line::new("test app", true)],

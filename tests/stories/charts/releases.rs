@@ -22,7 +22,7 @@ pub(super) fn stories() -> Vec<Story> {
     let fixed = once![
         a_chart_with_data_is_upgraded_rolled_back_and_uninstalled,
         a_running_release_is_taken_over_and_survives_a_failed_hook,
-        a_failed_first_install_is_removed,
+        the_fix_of_a_failed_install_is_an_upgrade,
         a_failed_delete_hook_stops_the_deletion,
         the_manual_lists_each_difference,
     ];
@@ -85,9 +85,7 @@ async fn a_chart_with_data_is_upgraded_rolled_back_and_uninstalled(
         Step::Abort,
         Step::Uninstall,
     ];
-    let mut differences = Difference::ALL.to_vec();
-    differences.retain(|it| *it != Difference::FailedInstall);
-    play(&servers, &chart, &steps, &differences).await
+    play(&servers, &chart, &steps, &Difference::ALL).await
 }
 
 async fn a_running_release_is_taken_over_and_survives_a_failed_hook(
@@ -113,17 +111,17 @@ async fn a_running_release_is_taken_over_and_survives_a_failed_hook(
     play(&servers, &chart, &steps, &[Difference::RestoredHooks]).await
 }
 
-async fn a_failed_first_install_is_removed(servers: Arc<Servers>) -> Result<()> {
+async fn the_fix_of_a_failed_install_is_an_upgrade(servers: Arc<Servers>) -> Result<()> {
     let chart = chart(vec![
-        job("prepare", "pre-install"),
+        Hook::new(Kind::Secret, "login", "pre-install"),
         job("seed", "post-install"),
-        job("drain", "pre-delete"),
-        job("sweep", "post-delete"),
+        job("migrate", "pre-upgrade"),
     ]);
-    let steps = [Step::ApplyAndRollBack(Release::with_failing_hook(
-        1, "seed",
-    ))];
-    play(&servers, &chart, &steps, &[Difference::FailedInstall]).await
+    let steps = [
+        Step::Apply(Release::with_failing_hook(1, "seed")),
+        Step::Apply(Release::good(2)),
+    ];
+    play(&servers, &chart, &steps, &[]).await
 }
 
 async fn a_failed_delete_hook_stops_the_deletion(servers: Arc<Servers>) -> Result<()> {

@@ -30,7 +30,7 @@ use crate::pass::state::{Pass, Tally};
 /// How long the hooks before a deletion may take, and those after it. It is Helm's default.
 const DELETE_HOOK_DEADLINE: Duration = Duration::from_secs(300);
 
-/// Decides which release the manifests are. A new one is stored before any of its objects, whose
+/// Decides which release the manifests are. An install is stored before any of its objects, whose
 /// presence would make an install look like an upgrade.
 pub(super) async fn begin_release(
     pass: &mut Pass<'_>,
@@ -50,9 +50,6 @@ pub(super) async fn begin_release(
         .release
         .clone()
         .filter(|_| pass.dry_run.is_none());
-    let is_present = previous.is_some()
-        || pass.records.all.iter().any(Record::has_objects)
-        || is_present(pass.env, manifests).await?;
     let has_secrets = || manifests.wanted().any(|it| it.gvk().kind == "Secret");
     let delivery = Delivery {
         work: Digest::of(&&*first.uid),
@@ -62,13 +59,24 @@ pub(super) async fn begin_release(
         has_stubs: first.is_handing_over(),
     };
     let goes_back = first.is_rollback || hooks.is_undo;
-    let release = Release::of(
-        manifests.wanted(),
-        delivery,
-        previous.as_ref(),
-        is_present,
-        goes_back,
-    );
+    let of = |is_present| {
+        Release::of(
+            manifests.wanted(),
+            delivery.clone(),
+            previous.as_ref(),
+            is_present,
+            goes_back,
+        )
+    };
+    let mut release = of(false);
+    let starts_install = release.starts_install(previous.as_ref());
+    if starts_install
+        && (pass.dry_run.is_some_and(|it| it.installed)
+            || previous.is_none() && pass.records.all.iter().any(Record::has_objects)
+            || is_present(pass.env, manifests).await?)
+    {
+        release = of(true);
+    }
     let is_applied = is_true_for(
         &pass.parts[0].before.conditions,
         WORK_APPLIED,
@@ -80,7 +88,7 @@ pub(super) async fn begin_release(
     } else {
         release
     });
-    if previous.is_none() && pass.dry_run.is_none() {
+    if starts_install && pass.dry_run.is_none() {
         pass.records.save_ledger(pass.env, pass.memory).await?;
     }
     Ok(())

@@ -34,10 +34,7 @@ pub(super) async fn apply_all(
     let mut objects: Vec<Option<Object>> = places.iter().map(|_| None).collect();
     while let Some(turn) = sequence.next(pass.memory.ledger.release.as_mut()) {
         let (at, place) = (turn.at, places[turn.at]);
-        let has_failed = objects[at]
-            .as_ref()
-            .is_some_and(|it| it.report.applied.is_err());
-        if has_failed || pass.dry_run.is_some() && objects[at].is_some() {
+        if pass.dry_run.is_some() && objects[at].is_some() {
             continue;
         }
         let mut object = Box::pin(take(pass, turn, place, is_assembled)).await;
@@ -46,7 +43,12 @@ pub(super) async fn apply_all(
             let complete = DryRun::complete(pass.parts[0].work.generation, Timestamp::now());
             report.derived.get_or_insert_default().push(complete);
         } else if report.applied.is_err() {
-            sequence.fail(|| describe(&report.meta));
+            sequence.fail(at, || describe(&report.meta));
+            if let (Some(release), true) =
+                (&mut pass.memory.ledger.release, object.has_failed_for_good)
+            {
+                release.abort(at);
+            }
         }
         objects[at] = Some(object);
     }
@@ -137,6 +139,7 @@ async fn take(pass: &mut Pass<'_>, turn: Turn, place: Place, is_assembled: bool)
     };
     let (part, tracked) = (place.part, unread.tracked);
     Object {
+        has_failed_for_good: false,
         part,
         report,
         tracked,

@@ -111,6 +111,7 @@ pub(super) async fn object<'a>(
         Err(error) => failed(pass, subject, error).await,
     };
     (pass.tally.reads).extend(after.live.read(meta, concern).map(|it| (subject.at, it)));
+    let has_failed_for_good = matches!(after.applied, Err(ApplyError::HookFailed(_)));
     let is_foreign = matches!(after.applied, Err(ApplyError::Plan(Failure::Adoption(_))));
     let tracked = if pass.dry_run.is_some() || is_foreign {
         Tracked::Absent
@@ -131,6 +132,7 @@ pub(super) async fn object<'a>(
         part,
         report,
         tracked,
+        has_failed_for_good,
     }
 }
 

@@ -85,6 +85,8 @@ pub(super) struct Object {
     pub(super) part: usize,
     pub(super) report: ManifestReport,
     pub(super) tracked: Tracked,
+    /// Whether it is a hook that has run and failed.
+    pub(super) has_failed_for_good: bool,
 }
 
 /// A manifest's entry in the records.

@@ -57,7 +57,8 @@ impl Bundle {
         }
         let mut manifests = Vec::new();
         for variants in objects {
-            let document = variants.merge()?;
+            let mut document = variants.merge()?;
+            hook_events::defer(&mut document.object);
             manifests.extend(Phase::of(&document.object).map(|phase| (phase, document)));
         }
         if manifests.is_empty() {

@@ -3,16 +3,11 @@
 use serde_json::Value;
 
 use crate::annotations::HOOK_VARIANTS_ANNOTATION;
-
-fn lists(manifest: &Value, key: &str, word: &str) -> bool {
-    let list = manifest["metadata"]["annotations"][key].as_str();
-    let mut words = list.unwrap_or_default().split(',');
-    words.any(|it| it.trim().eq_ignore_ascii_case(word))
-}
+use crate::hook_events::{arm, events, variants, written};
 
 /// Returns whether a manifest is a hook.
 pub fn is_hook(manifest: &Value) -> bool {
-    manifest["metadata"]["annotations"]["helm.sh/hook"].is_string()
+    written(manifest).is_some()
 }
 
 /// Returns whether a hook runs to completion. Any other is done once it exists.
@@ -22,7 +17,9 @@ pub fn is_run(manifest: &Value) -> bool {
 
 /// Returns whether a hook has a delete policy, such as `hook-succeeded`.
 pub fn has_policy(manifest: &Value, policy: &str) -> bool {
-    lists(manifest, "helm.sh/hook-delete-policy", policy)
+    let list = manifest["metadata"]["annotations"]["helm.sh/hook-delete-policy"].as_str();
+    let mut policies = list.unwrap_or_default().split(',');
+    policies.any(|it| it.trim().eq_ignore_ascii_case(policy))
 }
 
 pub(super) fn weight(manifest: &Value) -> i64 {
@@ -34,8 +31,8 @@ pub(super) fn weight(manifest: &Value) -> i64 {
 pub fn for_event(manifest: &Value, event: &str) -> Option<Value> {
     let mut own = manifest.clone();
     let annotations = own.pointer_mut("/metadata/annotations")?.as_object_mut()?;
-    let variants = annotations.remove(HOOK_VARIANTS_ANNOTATION);
-    let variants = variants.and_then(|it| serde_json::from_str::<Vec<Value>>(it.as_str()?).ok());
+    annotations.remove(HOOK_VARIANTS_ANNOTATION);
+    arm(&mut own);
     let is_same_object = |it: &Value| {
         let fields = [
             "/apiVersion",
@@ -47,6 +44,6 @@ pub fn for_event(manifest: &Value, event: &str) -> Option<Value> {
             .iter()
             .all(|at| it.pointer(at) == manifest.pointer(at))
     };
-    let mut all = [own].into_iter().chain(variants.unwrap_or_default());
-    all.find(|it| lists(it, "helm.sh/hook", event) && is_same_object(it))
+    let mut all = [own].into_iter().chain(variants(manifest));
+    all.find(|it| events(it).contains(&event) && is_same_object(it))
 }

@@ -8,7 +8,9 @@ use super::step::{Step, Write, metadata_patch};
 use super::wish::{Content, Last, Past, Peers, Want, Wish};
 use crate::adoption;
 use crate::apply::runs::{self, Ended, has_finished};
-use crate::apply::server_side::{IgnoreFieldsError, Intent, IntentPlan, add_owner, require_uid};
+use crate::apply::server_side::{
+    IgnoreFieldsError, Intent, IntentPlan, add_owner, keep_values, require_uid,
+};
 use crate::apply::sharing::Sharing;
 use crate::apply::{ApplyError, Desired, Digest, UpdatePlan, plan_update};
 use crate::manifest::ParsedManifest;
@@ -397,6 +399,9 @@ impl ObjectPlan {
         let IntentPlan::Apply(mut object) = plan else {
             return Ok(None);
         };
+        if let Some(deleted) = &self.answers.deleted {
+            keep_values(&mut object, deleted);
+        }
         let write = |object, force| Write {
             object,
             manager: Some(intent.manager().to_owned()),

@@ -72,6 +72,9 @@ pub struct Release {
     /// Whether the hooks before the ordinary manifests have succeeded.
     #[serde(default)]
     pub prepared: bool,
+    /// The position of a hook that has failed for good.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) aborted_at: Option<usize>,
     /// Makes hooks run again. Without it, as from an earlier agent, they run once for each manifest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) id: Option<Digest>,
@@ -83,8 +86,8 @@ pub struct Release {
 }
 
 impl Release {
-    /// Returns the release of these manifests. Without a `previous` one, `is_present` says whether
-    /// the cluster has the application.
+    /// Returns the release of these manifests. Unless one was finished before, `is_present` says
+    /// whether the cluster has the application.
     pub fn of<'a>(
         manifests: impl Iterator<Item = &'a ParsedManifest>,
         delivery: Delivery,
@@ -101,12 +104,15 @@ impl Release {
         };
         let is_installed = match previous {
             Some(previous) if is_current(previous) => {
+                // A failed hook gets another try with each generation.
+                let is_same = previous.delivery.as_ref() == Some(&delivery);
                 return Self {
+                    aborted_at: previous.aborted_at.filter(|_| is_same),
                     delivery: Some(delivery),
                     ..previous.clone()
                 };
             }
-            Some(previous) => previous.done || previous.event != Event::Install,
+            Some(previous) => previous.done || previous.event != Event::Install || is_present,
             None => is_present,
         };
         let event = match (is_installed, goes_back) {
@@ -120,9 +126,20 @@ impl Release {
             event,
             done: false,
             prepared: false,
+            aborted_at: None,
             delivery: Some(delivery),
             since: None,
         }
+    }
+
+    /// Returns whether it is an install that starts with this pass.
+    pub fn starts_install(&self, previous: Option<&Self>) -> bool {
+        self.event == Event::Install && previous.is_none_or(|it| it.id != self.id)
+    }
+
+    /// Takes note that the hook at a position has failed for good.
+    pub const fn abort(&mut self, at: usize) {
+        self.aborted_at = Some(at);
     }
 
     /// Returns the release as one that another agent has finished, so that it starts no hook again.
@@ -146,6 +163,7 @@ impl Release {
             event: Event::Delete,
             done: false,
             prepared: false,
+            aborted_at: None,
             ..self
         }
     }

@@ -1,12 +1,13 @@
 //! Gives each manifest of an application its turn, whichever work has carried it.
 
+use std::collections::HashSet;
 use std::vec::IntoIter;
 
 use serde_json::Value;
 
 use super::hook::{self, has_policy};
 use super::release::{Event, Release};
-use crate::apply::{Digest, apply_order, kind_rank};
+use crate::apply::{Digest, apply_order};
 use crate::manifest::{ManifestError, ParsedManifest};
 
 /// The position of a manifest in a release. Hooks have a weight.
@@ -65,6 +66,8 @@ pub struct Sequence {
     failed: Option<String>,
     /// Whether the remaining manifests wait for that.
     is_blocked: bool,
+    /// The manifests that have failed or wait, and so get no further turn.
+    open: HashSet<usize>,
 }
 
 fn is_spent(manifest: &Value) -> bool {
@@ -125,7 +128,7 @@ fn turns_of(hook: &Value, release: &Release) -> Vec<(Stage, Role, Value)> {
 }
 
 impl Sequence {
-    /// Orders manifests by stage, weight and kind, and hooks of one kind by name. Without a release
+    /// Orders manifests by stage and kind, and hooks by weight, name and kind. Without a release
     /// there are no hooks. A deletion has only hooks: those before it, or else those after it.
     pub fn new(
         manifests: Vec<Result<ParsedManifest, ManifestError>>,
@@ -166,28 +169,27 @@ impl Sequence {
         entries.sort_by_cached_key(|Entry { stage, turn }| {
             let hook = turn.manifest.as_ref().ok();
             let hook = hook.filter(|_| matches!(turn.role, Role::Hook(_)));
-            (
-                *stage,
-                hook.map(|it| (kind_rank(it.gvk().kind), it.name().to_owned())),
-            )
+            (*stage, hook.map(|it| it.name().to_owned()))
         });
         Self {
             entries: entries.into_iter(),
             previous: Stage::Skipped,
             failed: None,
             is_blocked: false,
+            open: HashSet::new(),
         }
     }
 
-    /// Takes note of an object that was not applied. That stops only what a hook makes wait.
-    pub fn fail(&mut self, object: impl FnOnce() -> String) {
+    /// Takes note of a manifest that was not applied. That stops only what a hook makes wait.
+    pub fn fail(&mut self, at: usize, object: impl FnOnce() -> String) {
         self.failed.get_or_insert_with(object);
+        self.open.insert(at);
     }
 
     /// Returns the next turn, and records in the release how far it has come.
     pub fn next(&mut self, mut release: Option<&mut Release>) -> Option<Turn> {
         loop {
-            let entry = self.entries.next();
+            let entry = self.entries.find(|it| !self.open.contains(&it.turn.at));
             let Some(release) = release.as_deref_mut().filter(|it| !it.done) else {
                 return entry.map(|it| it.turn);
             };
@@ -201,15 +203,19 @@ impl Sequence {
                 release.prepared |= entry.is_none() || release.event != Event::Delete;
             }
             let Entry { mut turn, .. } = entry?;
-            match &self.failed {
-                Some(_) if self.is_blocked && turn.role == Role::Discard => {
-                    // It has had its turn in this pass, unless its phase was over before.
-                    if stage == Stage::AfterPre && release.prepared {
-                        return Some(turn);
-                    }
-                    continue;
+            // As Helm does, a failed phase cleans up after the hooks that have succeeded.
+            let is_aborted = release.aborted_at.is_some_and(|at| at != turn.at);
+            match (&self.failed, &turn.role, &turn.manifest) {
+                (_, Role::Discard, _) if is_aborted || !self.is_blocked => {}
+                (_, Role::Discard, _) if stage == Stage::AfterPre && release.prepared => {}
+                (_, Role::Discard, _) => continue,
+                (Some(failed), ..) if self.is_blocked => {
+                    turn.role = Role::Wait(failed.clone());
+                    self.open.insert(turn.at);
                 }
-                Some(failed) if self.is_blocked => turn.role = Role::Wait(failed.clone()),
+                (_, Role::Hook(_), Ok(hook)) if is_aborted && is_spent(&hook.object) => {
+                    turn.role = Role::Discard;
+                }
                 _ => {}
             }
             return Some(turn);

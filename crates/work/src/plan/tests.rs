@@ -337,7 +337,10 @@ fn turns(chart: &[ParsedManifest], release: &mut Release, failing: &str) -> Stri
     while let Some(turn) = sequence.next(Some(release)) {
         let name = turn.manifest.unwrap().name().to_owned();
         if name == failing {
-            sequence.fail(|| name.clone());
+            sequence.fail(turn.at, || name.clone());
+            if name == "fatal" {
+                release.abort(turn.at);
+            }
         }
         names.extend(match turn.role {
             Role::Skip => None,
@@ -369,7 +372,7 @@ fn each_event_has_its_hooks_in_their_order() {
         |is_present, goes_back| Release::of(chart.iter(), delivery(1), None, is_present, goes_back);
     assert_eq!(
         turns(&chart, &mut of(false, false), ""),
-        "ns config z a b -z main post"
+        "ns config a b z -z main post"
     );
     assert_eq!(
         turns(&chart, &mut of(true, true), ""),
@@ -378,11 +381,11 @@ fn each_event_has_its_hooks_in_their_order() {
     let mut upgrade = of(true, false);
     assert_eq!(
         turns(&chart, &mut upgrade, "b"),
-        "ns config both z b ?main ?both ?post"
+        "ns config both b ?z ?main ?both ?post"
     );
     assert_eq!(
         turns(&chart, &mut upgrade, "main"),
-        "ns config both z b -z main ?both ?post"
+        "ns config both b z -z main ?both ?post"
     );
     assert_eq!(
         turns(&chart, &mut upgrade, ""),
@@ -396,13 +399,15 @@ fn each_event_has_its_hooks_in_their_order() {
 }
 
 #[test]
-fn a_release_is_new_with_each_revision_and_an_install_until_one_is_done() {
+fn a_release_is_new_with_each_revision_and_an_install_until_the_application_is_there() {
     let chart = chart(CHART);
     let next = |previous: &Release, delivery| {
         Release::of(chart.iter(), delivery, Some(previous), true, false)
     };
     let mut first = Release::of(chart.iter(), delivery(1), None, false, false);
-    assert_eq!(next(&first, delivery(2)).event, first.event);
+    let again = Release::of(chart.iter(), delivery(2), Some(&first), false, false);
+    assert!(again.starts_install(Some(&first)));
+    assert!(!next(&first, delivery(2)).starts_install(Some(&first)));
     first.done = true;
     let second = next(&first, delivery(2));
     assert!(!second.done && second.id != first.id && second.event != first.event);
@@ -437,4 +442,16 @@ fn the_release_of_an_earlier_agent_goes_on() {
         sequence.next(Some(&mut release)).unwrap().role,
         Role::Hook(None)
     );
+}
+
+#[test]
+fn a_hook_that_fails_for_good_takes_the_spent_ones_before_it() {
+    let chart = chart(
+        "Role a pre-install 0 hook-succeeded
+        Job fatal pre-install 1 hook-succeeded
+        Role b pre-install 2 hook-succeeded",
+    );
+    let mut release = Release::of(chart.iter(), delivery(1), None, false, false);
+    assert_eq!(turns(&chart, &mut release, "fatal"), "a fatal ?b -a");
+    assert_eq!(turns(&chart, &mut release, "fatal"), "-a fatal ?b -a");
 }

@@ -118,7 +118,11 @@ impl<'a> DryRuns<'a> {
 
     fn questions(&self, sides: &Sides) -> Vec<Value> {
         let Contents { old, new, .. } = sides.contents();
-        let wrap = |spec: &Value| DryRun::wrap(spec, &Manifests::of(spec).unchanged(&old));
+        let wrap = |spec: &Value| {
+            let mut question = DryRun::wrap(spec, &Manifests::of(spec).unchanged(&old));
+            question["workload"]["manifests"][0]["installed"] = (!old.is_empty()).into();
+            question
+        };
         let mut questions: Vec<_> = self.specs(sides).iter().map(wrap).collect();
         let owner = owner_label(&self.target.access.namespace, &self.target.name);
         let removals = new.removals(&old, &owner);

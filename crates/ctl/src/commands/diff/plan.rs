@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Namespace, Secret};
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
 use muster_api::cluster::ManagedCluster;
@@ -58,6 +58,10 @@ impl Plan {
         let blueprint = blueprint.map_err(|error| target.refused(error))?;
         let blueprint =
             blueprint.with_secrets(secret_data(target, objects, blueprint.variations()).await?);
+        let blueprint = match executor(target).await {
+            Some(executor) => blueprint.with_executor(executor),
+            None => blueprint,
+        };
         let known = match known(target).await {
             Err(error) if blueprint.uses_values() => return Err(error),
             known => known.unwrap_or_default(),
@@ -198,6 +202,15 @@ impl Plan {
             ..Self::default()
         }
     }
+}
+
+/// Returns the executor that the hub gives the works of a team's namespace.
+async fn executor(target: &Target) -> Option<Value> {
+    let namespaces = Api::<Namespace>::all(target.access.client.clone());
+    let namespace = namespaces.get(&target.access.namespace).await.ok()?;
+    Some(muster_fleet::teams::executor(
+        namespace.labels().get(names::EXECUTOR_LABEL)?,
+    ))
 }
 
 /// Reads the works of the set. Equal specs share their memory.
