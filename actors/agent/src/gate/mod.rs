@@ -1,53 +1,19 @@
 //! Carries out the steps of a [plan](muster_work::plan). No other module can write an object of a
 //! work, because the methods of the [`Writer`](writer::Writer) that do are private to this one.
 
+mod admission;
 mod scaling;
 pub(crate) mod writer;
 
-use muster_api::constants::DEFAULT_FIELD_MANAGER;
-use muster_work::executor::{Denial, Rights, Verb, denial_message};
-use muster_work::plan::gate::{Limits, Passage, Refusal, admit, verbs};
-use muster_work::plan::step::{Step, Write};
-use muster_work::protection::MARK_MANAGER;
+use muster_work::plan::gate::Passage;
+use muster_work::plan::step::Step;
 use serde_json::Value;
-use tracing::info;
 
+pub(crate) use self::admission::Gate;
+use self::admission::Stored;
 use crate::apply_error::ApplyError;
-use crate::cache::access::Reviews;
-use crate::client::calls::ApiError;
-use crate::client::spoke::Target;
-use crate::env::Env;
-use crate::metrics;
 
-/// What has come of a step.
-#[derive(Debug)]
-pub(crate) struct Stored {
-    /// The object, unless it is gone.
-    pub(crate) live: Option<Value>,
-    pub(crate) warnings: String,
-    /// False for a deletion of an object that has changed or gone since it was read.
-    pub(crate) is_accepted: bool,
-}
-
-/// The way to one object.
-pub(crate) struct Gate<'a> {
-    env: &'a Env,
-    limits: Limits<'a>,
-    target: Target<'a>,
-    /// What the executor has been found to be allowed.
-    granted: Vec<Verb>,
-}
-
-impl<'a> Gate<'a> {
-    pub(crate) const fn new(env: &'a Env, limits: Limits<'a>, target: Target<'a>) -> Self {
-        Self {
-            env,
-            limits,
-            target,
-            granted: Vec::new(),
-        }
-    }
-
+impl Gate<'_> {
     /// Carries out a step on the object as it was read. Returns `None` if a dry run skips it.
     pub(crate) async fn pass(
         &mut self,
@@ -56,7 +22,7 @@ impl<'a> Gate<'a> {
     ) -> Result<Option<Stored>, ApplyError> {
         match self.admit(step, live).await? {
             Passage::Skip => Ok(None),
-            Passage::Rehearse => Ok(Some(self.send(step, live, true).await?)),
+            Passage::DryRun => Ok(Some(self.send(step, live, true).await?)),
             Passage::Send(scaling) => {
                 if let Some(set) = live {
                     self.keep_claims(set, scaling).await?;
@@ -64,120 +30,5 @@ impl<'a> Gate<'a> {
                 Ok(Some(self.send(step, live, false).await?))
             }
         }
-    }
-
-    /// Fails unless the executor, if there is one, has these verbs on the object.
-    pub(crate) async fn require(&mut self, verbs: &[Verb]) -> Result<(), ApplyError> {
-        for verb in verbs.iter().filter(|_| !self.limits.rights.is_agent()) {
-            if !self.has(*verb).await? {
-                return Err(self.denied(&Denial::Verb(*verb)));
-            }
-        }
-        Ok(())
-    }
-
-    async fn has(&mut self, verb: Verb) -> Result<bool, ApplyError> {
-        if !self.granted.contains(&verb) {
-            let may = self.env.may(self.limits.rights, verb, self.target).await;
-            self.granted
-                .extend(may.map_err(ApplyError::Review)?.then_some(verb));
-        }
-        Ok(self.granted.contains(&verb))
-    }
-
-    fn denied(&self, denial: &Denial) -> ApplyError {
-        ApplyError::Denied(match self.limits.rights {
-            Rights::Executor(executor) => denial_message(executor, self.target.id(), denial),
-            Rights::Agent | Rights::Nothing => "the executor is invalid".to_owned(),
-        })
-    }
-
-    async fn admit(&mut self, step: &Step, live: Option<&Value>) -> Result<Passage, ApplyError> {
-        for verb in verbs(step, live) {
-            self.has(*verb).await?;
-        }
-        let passage = admit(step, live, self.limits, &self.granted).map_err(|it| match it {
-            Refusal::Denied(verb) => self.denied(&Denial::Verb(verb)),
-            Refusal::Frozen(end) => ApplyError::Frozen(end),
-            Refusal::Undecided => ApplyError::Terminating(self.target.to_string()),
-        })?;
-        // Only the server knows whether a role grants more than the executor has.
-        if let (Step::Create(write) | Step::Update(write), Rights::Executor(executor)) =
-            (step, self.limits.rights)
-        {
-            let reviews = Reviews {
-                spoke: &self.env.spoke,
-                access: &self.env.access,
-                executor,
-                target: self.target,
-            };
-            let allowed = Box::pin(reviews.may_grant(&write.object)).await;
-            allowed
-                .map_err(ApplyError::Review)?
-                .map_err(|it| self.denied(&it))?;
-        }
-        Ok(passage)
-    }
-
-    async fn send(
-        &self,
-        step: &Step,
-        live: Option<&Value>,
-        dry_run: bool,
-    ) -> Result<Stored, ApiError> {
-        let (writer, target) = (&self.env.writer, self.target);
-        let (live, warnings) = match step {
-            Step::Create(write) => match writer.write(target, write, true, dry_run).await {
-                // The namespace may be among the manifests, and a dry run has not created it.
-                Err(error) if dry_run && error.is_missing_namespace() => {
-                    (write.object.clone(), String::new())
-                }
-                written => written?,
-            },
-            Step::Update(write) | Step::Withdraw(write) => {
-                writer.write(target, write, false, dry_run).await?
-            }
-            Step::Try(object) => {
-                let write = Write::plain(object.clone());
-                writer.write(target, &write, true, true).await?
-            }
-            Step::Mark(patch)
-            | Step::Own(patch)
-            | Step::LetGo(patch)
-            | Step::Release { patch, .. } => {
-                let is_mark = matches!(step, Step::Mark(_));
-                let manager = if is_mark {
-                    MARK_MANAGER
-                } else {
-                    DEFAULT_FIELD_MANAGER
-                };
-                (
-                    writer.patch(target, None, manager, patch).await?,
-                    String::new(),
-                )
-            }
-            Step::Delete(permit) => {
-                // Not if it has changed, since another work may have become an owner.
-                let text = |field| live?["metadata"][field].as_str();
-                let (uid, version) = (text("uid").unwrap_or_default(), text("resourceVersion"));
-                let is_accepted = writer.remove(target, uid, version).await?;
-                if is_accepted {
-                    let (cluster, cause) = (self.env.cluster.as_str(), permit.cause());
-                    info!(cluster, object = %target, cause = cause.as_str(), "deleted object");
-                    metrics::deleted(cause);
-                }
-                // Most objects go at once. Checking now saves a pass and a short-lived status.
-                return Ok(Stored {
-                    live: writer.get(target).await?,
-                    warnings: String::new(),
-                    is_accepted,
-                });
-            }
-        };
-        Ok(Stored {
-            live: Some(live),
-            warnings,
-            is_accepted: true,
-        })
     }
 }

@@ -14,7 +14,7 @@ use muster_work::scaling::Scaling;
 use serde_json::Value;
 use tracing::info;
 
-use super::Gate;
+use super::admission::Gate;
 use crate::apply_error::ApplyError;
 use crate::client::kept;
 use crate::client::spoke::Target;

@@ -13,10 +13,10 @@ use crate::apply_error::ApplyError;
 use crate::client::rest_mapper::MapError;
 use crate::client::spoke::Target;
 use crate::object_key::{gvk_of, key_of};
+use crate::pass::goal::Subject;
 use crate::pass::object::object;
 use crate::pass::part::Place;
 use crate::pass::state::{Object, Pass, Tracked};
-use crate::pass::wish::Subject;
 use crate::pass::work_status::{ManifestReport, NotApplied, ReadOutcome};
 use crate::work::Work;
 
@@ -45,7 +45,7 @@ pub(super) async fn apply_all(
         } else if report.applied.is_err() {
             sequence.fail(at, || describe(&report.meta));
             if let (Some(release), true) =
-                (&mut pass.memory.ledger.release, object.has_failed_for_good)
+                (&mut pass.memory.ledger.release, object.has_run_and_failed)
             {
                 release.abort(at);
             }
@@ -139,7 +139,7 @@ async fn take(pass: &mut Pass<'_>, turn: Turn, place: Place, is_assembled: bool)
     };
     let (part, tracked) = (place.part, unread.tracked);
     Object {
-        has_failed_for_good: false,
+        has_run_and_failed: false,
         part,
         report,
         tracked,

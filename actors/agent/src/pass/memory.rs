@@ -6,7 +6,7 @@ use std::sync::Arc;
 use muster_work::apply::drift::{Drift, FIGHT_TIMEOUT, pause_after};
 use muster_work::apply::ledger::Ledger;
 use muster_work::apply::server_side::IgnoreFields;
-use muster_work::plan::wish::Last;
+use muster_work::plan::goal::Last;
 use tokio::time::Instant;
 
 use crate::application::Application;

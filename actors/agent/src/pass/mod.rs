@@ -6,6 +6,7 @@
 mod contents;
 pub(crate) mod deletion;
 pub(crate) mod evaluation;
+mod goal;
 pub(crate) mod health;
 mod hooks;
 pub(crate) mod judge;
@@ -27,5 +28,4 @@ mod removal;
 pub(crate) mod report;
 mod state;
 mod steps;
-mod wish;
 pub(crate) mod work_status;

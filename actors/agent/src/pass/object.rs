@@ -12,22 +12,22 @@ use muster_work::executor::{Executor, Rights, Verb, read_denied_message, verbs_t
 use muster_work::feedback::Feedback;
 use muster_work::health::{self, Health};
 use muster_work::manifest::{DuplicateManifest, ParsedManifest};
+use muster_work::plan::goal::{Content, Want};
 use muster_work::plan::object::{Failure, ObjectPlan, Written};
 use muster_work::plan::sequence::Role;
-use muster_work::plan::wish::{Content, Want};
 use serde_json::Value;
 
 use crate::apply_error::ApplyError;
 use crate::gate::Gate;
 use crate::metrics;
 use crate::object_key::gvk_of;
+use crate::pass::goal::{self, Subject};
 use crate::pass::health::{awaits_pods, conditions};
 use crate::pass::live::{Live, look_up};
 use crate::pass::memory::Repairs;
 use crate::pass::part::completes;
 use crate::pass::state::{Object, Pass, Tracked};
 use crate::pass::steps::Course;
-use crate::pass::wish::{self, Subject};
 use crate::pass::work_status::{ManifestReport, NotApplied, ReadOutcome};
 use crate::plans::Plans;
 
@@ -64,7 +64,7 @@ pub(super) async fn object<'a>(
     let is_first = duplicate.is_ok();
     let mut gate = Gate::new(pass.env, pass.limits, subject.target());
     let mut planned = match duplicate {
-        Ok(()) => Box::pin(wish::plan(pass, subject, parsed)).await,
+        Ok(()) => Box::pin(goal::plan(pass, subject, parsed)).await,
         Err(error) => Err(error),
     };
     if planned.is_ok() && subject.is_active() {
@@ -79,7 +79,7 @@ pub(super) async fn object<'a>(
             .observer
             .plans(pass.memory, subject.at, *config, gvk_of(meta))
             .await;
-        let is_run = planned.as_ref().is_ok_and(|it| it.0.wish.run.is_some());
+        let is_run = planned.as_ref().is_ok_and(|it| it.0.goal.run.is_some());
         let is_judged = pass.observer.checks_health || is_run && subject.role != Role::Apply;
         if is_judged && health::applies_to(gvk_of(meta)) {
             (scrape, plans.rules) = (&FeedbackScrapeType::Watch, plans.rules.with_health());
@@ -95,7 +95,7 @@ pub(super) async fn object<'a>(
     let concern = concern(
         pass,
         subject,
-        planned.as_ref().ok().map(|it| &it.0.wish.want),
+        planned.as_ref().ok().map(|it| &it.0.goal.want),
     );
     let after = match planned {
         Ok((plan, version)) => {
@@ -111,7 +111,7 @@ pub(super) async fn object<'a>(
         Err(error) => failed(pass, subject, error).await,
     };
     (pass.tally.reads).extend(after.live.read(meta, concern).map(|it| (subject.at, it)));
-    let has_failed_for_good = matches!(after.applied, Err(ApplyError::HookFailed(_)));
+    let has_run_and_failed = matches!(after.applied, Err(ApplyError::HookFailed(_)));
     let is_foreign = matches!(after.applied, Err(ApplyError::Plan(Failure::Adoption(_))));
     let tracked = if pass.dry_run.is_some() || is_foreign {
         Tracked::Absent
@@ -132,7 +132,7 @@ pub(super) async fn object<'a>(
         part,
         report,
         tracked,
-        has_failed_for_good,
+        has_run_and_failed,
     }
 }
 
@@ -210,7 +210,7 @@ async fn carry_out<'a>(
     plans: &Plans,
 ) -> After {
     let mut after = After::of(Live::NotFound);
-    if !matches!(plan.wish.want, Want::Content(_)) {
+    if !matches!(plan.goal.want, Want::Content(_)) {
         match look_up(pass, &subject.meta).await {
             Live::Found(live) => plan.read(Some(live), false),
             Live::NotFound => plan.read(None, false),
@@ -234,7 +234,7 @@ async fn carry_out<'a>(
     after.additions = plan.additions();
     after.live = plan.live.take().map_or(Live::NotFound, Live::Found);
     after.written = plan.written.take();
-    let Some(run) = plan.wish.run.as_ref().filter(|_| pass.dry_run.is_none()) else {
+    let Some(run) = plan.goal.run.as_ref().filter(|_| pass.dry_run.is_none()) else {
         return after;
     };
     let ended = plan.ended.as_ref();
@@ -392,9 +392,9 @@ async fn report(
         }
         report.polled = watched.poll_reason().map(ToString::to_string);
     }
-    let rehearsed = after.written.filter(|_| pass.dry_run.is_some());
+    let tried = after.written.filter(|_| pass.dry_run.is_some());
     report.warnings =
-        (rehearsed.map(|it| it.warnings)).or_else(|| pass.memory.warnings.get(key).cloned());
+        (tried.map(|it| it.warnings)).or_else(|| pass.memory.warnings.get(key).cloned());
     report.fight = pass.memory.repairs.get(key).and_then(Repairs::fight);
     report.plans = plans;
     report

@@ -7,20 +7,20 @@ use muster_work::apply::sharing::{Removes, Rival};
 use muster_work::manifest::ParsedManifest;
 use muster_work::manifest_config::ManifestConfigs;
 use muster_work::ownership::{is_record, references_of};
-use muster_work::plan::wish::{Peers, Want, Wish};
+use muster_work::plan::goal::{Goal, Peers, Want};
 use serde_json::Value;
 
 use crate::env::Env;
 use crate::work::Work;
 
 /// Returns the peers of a work of this `set`. Works of no set share objects as they do in OCM.
-pub(super) fn peers(env: &Env, set: Option<&str>, wish: &Wish, live: &Value) -> Peers {
+pub(super) fn peers(env: &Env, set: Option<&str>, goal: &Goal, live: &Value) -> Peers {
     let (mut peers, mut is_earlier) = (Peers::default(), true);
     for reference in references_of(live)
         .iter()
         .filter(|it| set.is_some() && is_record(it))
     {
-        if wish.records.contains(&reference.name) {
+        if goal.records.contains(&reference.name) {
             is_earlier = false;
             continue;
         }
@@ -32,7 +32,7 @@ pub(super) fn peers(env: &Env, set: Option<&str>, wish: &Wish, live: &Value) -> 
             Some((_, other)) if Some(other) == set => peers.has_sibling = true,
             // The label is `namespace.name`, and a namespace has no dot.
             Some((work, other)) => {
-                let rival = rival(work, wish, is_earlier);
+                let rival = rival(work, goal, is_earlier);
                 peers
                     .rivals
                     .extend(rival.map(|it| (other.replacen('.', "/", 1), it)));
@@ -44,13 +44,13 @@ pub(super) fn peers(env: &Env, set: Option<&str>, wish: &Wish, live: &Value) -> 
 }
 
 /// Returns `None` if the work does not keep the object's content.
-fn rival(work: &Work, wish: &Wish, is_earlier: bool) -> Option<Rival> {
-    let (meta, Want::Content(content)) = (&wish.meta, &wish.want) else {
+fn rival(work: &Work, goal: &Goal, is_earlier: bool) -> Option<Rival> {
+    let (meta, Want::Content(content)) = (&goal.meta, &goal.want) else {
         return None;
     };
     let spec = work.spec().ok()?;
     let mut configs = ManifestConfigs::new(&spec.manifest_configs);
-    let config = configs.find(wish.id()).ok()?;
+    let config = configs.find(goal.id()).ok()?;
     let settings = config
         .update_strategy
         .and_then(|it| it.server_side_apply.clone());

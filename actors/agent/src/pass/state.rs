@@ -86,7 +86,7 @@ pub(super) struct Object {
     pub(super) report: ManifestReport,
     pub(super) tracked: Tracked,
     /// Whether it is a hook that has run and failed.
-    pub(super) has_failed_for_good: bool,
+    pub(super) has_run_and_failed: bool,
 }
 
 /// A manifest's entry in the records.

@@ -8,9 +8,9 @@ use muster_work::apply::server_side::conflicts_only_with_own_updates;
 use muster_work::condition_rules::RulePlan;
 use muster_work::conditions::notes::WARNING;
 use muster_work::event_draft::EventDraft;
+use muster_work::plan::goal::Want;
 use muster_work::plan::object::{Next, ObjectPlan, Rejection};
 use muster_work::plan::step::Step;
-use muster_work::plan::wish::Want;
 use serde_json::Value;
 use tracing::info;
 
@@ -20,12 +20,12 @@ use crate::events;
 use crate::gate::Gate;
 use crate::metrics::{self, Write};
 use crate::pass::evaluation::{blocking, derive_conditions};
+use crate::pass::goal::Subject;
 use crate::pass::judge::judge_in_place;
 use crate::pass::memory::Repairs;
 use crate::pass::part::completes;
 use crate::pass::peers::peers;
 use crate::pass::state::Pass;
-use crate::pass::wish::Subject;
 
 /// Asks a plan, on a blocking thread if that may be slow.
 async fn ask<T: Send + 'static>(
@@ -86,7 +86,7 @@ impl Course<'_, '_> {
         mut self,
         mut plan: Box<ObjectPlan>,
     ) -> (Box<ObjectPlan>, Result<(), ApplyError>) {
-        let is_repeat = plan.past.is_repeat(&plan.wish.want);
+        let is_repeat = plan.past.is_repeat(&plan.goal.want);
         let result = loop {
             let next;
             (plan, next) = ask(plan, ObjectPlan::next).await;
@@ -105,7 +105,7 @@ impl Course<'_, '_> {
         if result.is_err() || self.pass.dry_run.is_some() {
             return (plan, result);
         }
-        match plan.wish.want {
+        match plan.goal.want {
             Want::Content(_) => {}
             Want::Owner => {
                 memory.applied.extend(last.map(|it| (key.into(), it)));
@@ -120,7 +120,7 @@ impl Course<'_, '_> {
         } else if !memory.ledger.normalized.is_empty() {
             memory.ledger.normalized.remove(&Digest::of(&key));
         }
-        if plan.wish.run.is_some() && plan.ended.is_none() {
+        if plan.goal.run.is_some() && plan.ended.is_none() {
             memory.ledger.runs.remove(&Digest::of(&key));
             memory.is_waiting |= plan.live.is_some();
         }
@@ -138,9 +138,9 @@ impl Course<'_, '_> {
                 let is_complete = self.is_complete(live.as_ref()).await;
                 plan.read(live, is_complete);
             }
-            Next::Peers => plan.shared_with(peers(env, limits.policy.set, &plan.wish, live)),
+            Next::Peers => plan.shared_with(peers(env, limits.policy.set, &plan.goal, live)),
             Next::Judge(cause) => {
-                let owner = plan.wish.record();
+                let owner = plan.goal.record();
                 let removal = judge_in_place(env, limits, subject.target(), live, owner, cause);
                 plan.judged(Box::pin(removal).await?);
             }
@@ -163,7 +163,7 @@ impl Course<'_, '_> {
                 if let (Step::Delete(permit), true) = (step, stored.is_accepted) {
                     let note = format!("deleted {}", self.subject.target());
                     let draft = EventDraft::normal(permit.cause().as_str(), note);
-                    self.pass.env.events.of_record(plan.wish.record(), draft);
+                    self.pass.env.events.of_record(plan.goal.record(), draft);
                 }
                 self.has_written = true;
                 plan.stored(step, stored.live, stored.warnings);

@@ -1,6 +1,6 @@
 //! Finds the values of Secrets that an apply changes, and keeps those that are to stay.
 //!
-//! A chart that makes up a password does so anew in each `helm template`.
+//! A chart that makes up a password does so again in each `helm template`.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -117,7 +117,7 @@ pub fn cluster_state(
         .applied
         .filter(|applied| applied.observes(generation));
     let Some(applied) = applied.filter(|applied| applied.is_true()) else {
-        // What waits for a failed hook is never applied.
+        // The manifests after a failed hook are never applied.
         let degraded = conditions
             .degraded
             .filter(|_| conditions.has_health && applied.is_some());

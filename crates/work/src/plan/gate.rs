@@ -40,7 +40,7 @@ pub enum Passage {
     /// It is sent, once the claims that it scales away are safe.
     Send(Scaling),
     /// It is sent as a dry run.
-    Rehearse,
+    DryRun,
     /// It is not sent, because it would take effect.
     Skip,
 }
@@ -102,8 +102,8 @@ pub fn admit(
         (Step::Delete(permit), _) if !live.is_some_and(|it| permit.covers(it)) => {
             return Err(Refusal::Undecided);
         }
-        (Step::Try(_), _) => Passage::Rehearse,
-        (Step::Create(_) | Step::Update(_), _) if limits.is_dry_run => Passage::Rehearse,
+        (Step::Try(_), _) => Passage::DryRun,
+        (Step::Create(_) | Step::Update(_), _) if limits.is_dry_run => Passage::DryRun,
         _ if limits.is_dry_run => Passage::Skip,
         (Step::Update(write), Some(live)) if limits.policy.protects(live) => {
             Passage::Send(Scaling::between(live, &write.object))

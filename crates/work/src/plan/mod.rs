@@ -11,6 +11,7 @@
 
 pub mod departure;
 pub mod gate;
+pub mod goal;
 pub mod hook;
 pub mod object;
 pub mod release;
@@ -18,4 +19,3 @@ pub mod sequence;
 pub mod step;
 #[cfg(test)]
 mod tests;
-pub mod wish;

@@ -72,7 +72,7 @@ pub struct Release {
     /// Whether the hooks before the ordinary manifests have succeeded.
     #[serde(default)]
     pub prepared: bool,
-    /// The position of a hook that has failed for good.
+    /// The position of a hook that has failed permanently.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) aborted_at: Option<usize>,
     /// Makes hooks run again. Without it, as from an earlier agent, they run once for each manifest.
@@ -137,7 +137,7 @@ impl Release {
         self.event == Event::Install && previous.is_none_or(|it| it.id != self.id)
     }
 
-    /// Takes note that the hook at a position has failed for good.
+    /// Takes note that the hook at a position has failed permanently.
     pub const fn abort(&mut self, at: usize) {
         self.aborted_at = Some(at);
     }

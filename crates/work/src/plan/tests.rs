@@ -7,11 +7,11 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::gate::{Limits, Passage, admit};
+use super::goal::{Content, Disposal, Goal, Past, Peers, Want};
 use super::object::{Next, ObjectPlan, Rejection};
 use super::release::{Delivery, Release};
 use super::sequence::{Role, Sequence};
 use super::step::Step;
-use super::wish::{Content, Disposal, Past, Peers, Want, Wish};
 use crate::apply::runs::{FINALIZER, Run};
 use crate::apply::server_side::{IgnoreFields, Intent};
 use crate::apply::{Desired, Digest};
@@ -28,7 +28,7 @@ const KINDS: [[&str; 3]; 3] = [
 ];
 const VERBS: [Verb; 4] = [Verb::Create, Verb::Update, Verb::Patch, Verb::Delete];
 
-/// A work's wish for one object, the object, and what limits the work.
+/// A work's goal for one object, the object, and what limits the work.
 #[derive(Debug, Clone)]
 struct Case {
     kind: usize,
@@ -104,7 +104,7 @@ impl Case {
         Some(live)
     }
 
-    fn wish(&self) -> Wish {
+    fn goal(&self) -> Goal {
         let (mut object, recreates) = (self.manifest("new"), self.has(Switch::Recreates));
         let run =
             (self.kind == 2).then(|| Run::prepare(&mut object, recreates, Some(&Digest::of(&1))));
@@ -127,7 +127,7 @@ impl Case {
             PROTECT_DATA_LABEL.to_owned(),
             self.has(Switch::Protected).to_string(),
         );
-        Wish {
+        Goal {
             meta,
             want,
             owner: OwnerChange::new(record("ours"), !self.has(Switch::Orphan)),
@@ -149,15 +149,15 @@ impl Case {
             .granted
             .as_ref()
             .map(|_| serde_json::from_value(executor).unwrap());
-        let (rights, wish): (Rights, _) = (executor.unwrap_or_default(), self.wish());
-        let labels = Arc::clone(&wish.labels);
+        let (rights, goal): (Rights, _) = (executor.unwrap_or_default(), self.goal());
+        let labels = Arc::clone(&goal.labels);
         let limits = Limits {
             frozen_until: self.has(Switch::Frozen).then_some(Timestamp::MAX),
             is_dry_run: self.has(Switch::DryRun),
             ..Limits::new(&rights, Policy::of(&labels))
         };
         let (mut plan, mut used) = (
-            ObjectPlan::new(wish, Past::default(), self.has(Switch::Blind)),
+            ObjectPlan::new(goal, Past::default(), self.has(Switch::Blind)),
             Vec::new(),
         );
         for _ in 0..40 {
@@ -181,7 +181,7 @@ impl Case {
                     }
                 }
                 (Ok((verbs, stored)), passage) => {
-                    if passage != Passage::Rehearse {
+                    if passage != Passage::DryRun {
                         used.extend(verbs);
                         cluster.clone_from(&stored);
                     }
@@ -231,10 +231,10 @@ fn answer(plan: &mut ObjectPlan, question: &Next, live: Option<Value>, policy: P
         Next::Judge(cause) => {
             let facts = Facts {
                 cause: Some(*cause),
-                id: plan.wish.id(),
+                id: plan.goal.id(),
                 live: live.as_ref().unwrap(),
                 recorded_uid: "first",
-                owner: plan.wish.record(),
+                owner: plan.goal.record(),
                 recorded_at: None,
                 is_orphaned: false,
                 kept_by: None,
@@ -295,9 +295,9 @@ proptest! {
     }
 
     #[test]
-    fn an_unhindered_plan_ends_with_the_content_and_one_record_of_the_application(case in cases()) {
-        let hindrances = [Switch::Frozen, Switch::DryRun, Switch::Immutable, Switch::Orphan];
-        let switches = hindrances.into_iter().fold(case.switches, |all, it| all & !(1 << it as u16));
+    fn an_unblocked_plan_ends_with_the_content_and_one_record_of_the_application(case in cases()) {
+        let blockers = [Switch::Frozen, Switch::DryRun, Switch::Immutable, Switch::Orphan];
+        let switches = blockers.into_iter().fold(case.switches, |all, it| all & !(1 << it as u16));
         let case = Case { kind: 0, want: case.want % 2 * 2, granted: None, switches, ..case };
         let mut after = case.live();
         case.follow(&mut after);
@@ -445,7 +445,7 @@ fn the_release_of_an_earlier_agent_goes_on() {
 }
 
 #[test]
-fn a_hook_that_fails_for_good_takes_the_spent_ones_before_it() {
+fn a_hook_that_fails_permanently_takes_the_spent_ones_before_it() {
     let chart = chart(
         "Role a pre-install 0 hook-succeeded
         Job fatal pre-install 1 hook-succeeded

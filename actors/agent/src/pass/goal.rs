@@ -12,10 +12,10 @@ use muster_work::apply::{Desired, Digest};
 use muster_work::manifest::ParsedManifest;
 use muster_work::manifest_config::EffectiveConfig;
 use muster_work::ownership::OwnerChange;
+use muster_work::plan::goal::{Content, Disposal, Goal, Past, Want};
 use muster_work::plan::hook;
 use muster_work::plan::object::{Failure, ObjectPlan};
 use muster_work::plan::sequence::Role;
-use muster_work::plan::wish::{Content, Disposal, Past, Want, Wish};
 use muster_work::protection::{holds_data, is_definition, keep_annotation};
 
 use crate::apply_error::ApplyError;
@@ -123,7 +123,7 @@ pub(super) async fn plan<'a>(
         owner.anchor = pass.env.spoke.anchor().await?;
     }
     let guarded = guarded.filter(|_| matches!(want, Want::Content(_)));
-    let wish = Wish {
+    let goal = Goal {
         meta: meta.clone(),
         want,
         owner: OwnerChange::new(owner, !is_orphan),
@@ -134,7 +134,7 @@ pub(super) async fn plan<'a>(
         guarded: guarded.transpose().map_err(Failure::from)?,
     };
     let is_new = pass.records.are_new && !pass.tally.has_found && pass.dry_run.is_none();
-    Ok((Box::new(ObjectPlan::new(wish, history, is_new)), version))
+    Ok((Box::new(ObjectPlan::new(goal, history, is_new)), version))
 }
 
 fn past(pass: &Pass<'_>, subject: &Subject<'_>) -> Past {

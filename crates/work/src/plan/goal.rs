@@ -93,7 +93,7 @@ pub enum Want {
 
 /// What a work wants of one object.
 #[derive(Debug)]
-pub struct Wish {
+pub struct Goal {
     /// The object.
     pub meta: ManifestResourceMeta,
     /// What it should be.
@@ -121,7 +121,7 @@ pub struct Disposal {
     pub on_failure: bool,
 }
 
-impl Wish {
+impl Goal {
     /// Returns the object's identity.
     pub fn id(&self) -> ObjectId<'_> {
         ObjectId {

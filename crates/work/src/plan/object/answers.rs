@@ -1,0 +1,107 @@
+//! What a plan makes of the answers to its questions and steps.
+
+use serde_json::Value;
+
+use super::state::{MAX_CONFLICTS, MAX_PATCHES, ObjectPlan, Phase, Rejection, Written};
+use crate::plan::goal::{Content, Peers, Want};
+use crate::plan::step::Step;
+use crate::removal::{Cause, Removal};
+
+impl ObjectPlan {
+    /// Takes the object. One that `is_complete` by its rules is not written, which could undo that.
+    pub fn read(&mut self, live: Option<Value>, is_complete: bool) {
+        (self.live, self.answers.is_read) = (live, true);
+        (self.answers.peers, self.answers.removal) = (None, None);
+        if is_complete && self.phase != Phase::Applied {
+            self.phase = Phase::Left;
+        }
+    }
+
+    /// Takes the other owners.
+    pub fn shared_with(&mut self, peers: Peers) {
+        self.answers.peers = Some(peers);
+    }
+
+    /// Takes the decision about the deletion.
+    pub fn judged(&mut self, removal: Removal) {
+        self.answers.removal = Some(removal);
+    }
+
+    /// Takes the object as a step has left it, and the server's warnings.
+    pub fn stored(&mut self, step: &Step, stored: Option<Value>, warnings: String) {
+        match step {
+            Step::Try(_) => return self.tried(),
+            Step::Create(_) | Step::Update(_) => {
+                let deleted = self.answers.deleted.take();
+                self.written = Some(Written {
+                    is_recreated: deleted.is_some(),
+                    before: deleted.or(self.live.take()),
+                    warnings,
+                });
+                (self.phase, self.past.normalized) = (Phase::Applied, None);
+                self.answers.removal = None;
+            }
+            Step::Delete(_) => {
+                self.answers.deleted = self.live.take();
+                self.answers.removal = Some(Removal::Wait(None));
+            }
+            _ => self.answers.patches += 1,
+        }
+        self.live = stored;
+    }
+
+    fn tried(&mut self) {
+        if let Phase::Replacing { is_tried, .. } = &mut self.phase {
+            *is_tried = true;
+        }
+    }
+
+    /// Goes on without a step, as a dry run does.
+    pub fn skipped(&mut self, step: &Step) {
+        (self.answers.patches, self.answers.has_skipped) = (MAX_PATCHES, true);
+        if let Step::Delete(permit) = step {
+            self.answers.removal = Some(Removal::Wait(None));
+            if permit.cause() == Cause::Recreated {
+                self.phase = Phase::Left;
+                self.written = Some(Written {
+                    before: self.live.clone(),
+                    is_recreated: true,
+                    ..Written::default()
+                });
+            }
+        }
+    }
+
+    /// Takes the server's refusal of a step. Returns whether the plan goes on.
+    pub fn rejected(&mut self, step: &Step, rejection: Rejection) -> bool {
+        let is_forced =
+            matches!(&self.goal.want, Want::Content(Content::ServerSide(it)) if it.force());
+        match (step, rejection) {
+            // Authorization, quotas and validation reject a create before the name is checked.
+            _ if self.phase == Phase::Blind => {
+                (self.phase, self.answers.is_read) = (Phase::Comparing, false);
+            }
+            (Step::Try(_), Rejection::Exists) => self.tried(),
+            // Until a later pass succeeds in this, the record says the same.
+            (Step::Mark(_), _) if self.phase == Phase::Applied => {
+                self.answers.patches = MAX_PATCHES;
+            }
+            (_, Rejection::Stale | Rejection::Exists) if self.answers.conflicts < MAX_CONFLICTS => {
+                self.answers.conflicts += 1;
+                self.answers.is_read = false;
+            }
+            (Step::Update(write), Rejection::OwnFields) if !write.force => {
+                self.phase = Phase::Forcing { overwrites: false };
+            }
+            (Step::Update(write), Rejection::ForeignFields) if !write.force && is_forced => {
+                self.phase = Phase::Forcing { overwrites: true };
+            }
+            (Step::Update(_), Rejection::Immutable(change)) if self.goal.disposal.to_recreate => {
+                let is_tried = false;
+                self.phase = Phase::Replacing { change, is_tried };
+            }
+            _ => return false,
+        }
+        true
+    }
+}

@@ -1,0 +1,179 @@
+//! The steps that write the content of an object.
+
+use serde_json::{Value, json};
+
+use super::state::{Failure, Next, ObjectPlan, Phase, mark};
+use crate::apply::server_side::{Intent, IntentPlan, add_owner, keep_values, require_uid};
+use crate::apply::sharing::Sharing;
+use crate::apply::{Desired, Digest, UpdatePlan, plan_update};
+use crate::manifest::ParsedManifest;
+use crate::ownership::{is_record, references_of};
+use crate::plan::goal::{Content, Peers, Want};
+use crate::plan::step::{Step, Write, metadata_patch};
+use crate::protection::{OVERWRITTEN_ANNOTATION, is_intact};
+
+impl ObjectPlan {
+    /// Returns what the content needs, or `None` once it is applied or left.
+    pub(super) fn write_content(&mut self, live: Option<&Value>) -> Result<Option<Next>, Failure> {
+        let (Want::Content(content), false) = (&self.goal.want, self.phase == Phase::Left) else {
+            self.phase = Phase::Left;
+            return Ok(None);
+        };
+        let Some(live) = live else {
+            let successor = self.answers.successor.clone().map(Write::plain);
+            let step = successor.map(Step::Create);
+            let step = step.map_or_else(|| self.content_step(content, None), |it| Ok(Some(it)))?;
+            return Ok(step.map(Next::Step));
+        };
+        if let Phase::Replacing { change, is_tried } = &self.phase {
+            // The name is checked last, so this finds what else is wrong while the object exists.
+            if !is_tried {
+                return Ok(Some(Next::Step(Step::Try(content.manifest()))));
+            }
+            let change = change.clone();
+            let kept = |why| Failure::Kept { why, change };
+            return self.make_room(live).map(Some).map_err(kept);
+        }
+        if let Some(step) = self.marks(live, false) {
+            return Ok(Some(Next::Step(step)));
+        }
+        let is_normalized = |it: &Digest| *it == content.fingerprint(live);
+        if matches!(content, Content::CreateOnly(_))
+            || self.past.normalized.as_ref().is_some_and(is_normalized)
+        {
+            self.phase = Phase::Left;
+            return Ok(None);
+        }
+        let Some(step) = self.content_step(content, Some(live))? else {
+            (self.phase, self.past.normalized) = (Phase::Applied, None);
+            return Ok(None);
+        };
+        let Some(peers) = &self.answers.peers else {
+            return Ok(Some(Next::Peers));
+        };
+        let may_write = self.peers_allow(peers, content, live);
+        // In a conflict, so that the object stays if the other set lets go of it. With a sibling,
+        // because that takes our write for drift until it sees a second owner.
+        if (may_write.is_err() || peers.has_sibling)
+            && let Some(step) = self.own(live)
+        {
+            return Ok(Some(Next::Step(step)));
+        }
+        match step {
+            _ if !may_write? => self.phase = Phase::Left,
+            Step::Create(successor) => {
+                self.answers.successor = Some(successor.object);
+                let (change, is_tried) = ("the change is immutable".to_owned(), true);
+                self.phase = Phase::Replacing { change, is_tried };
+                return self.write_content(Some(live));
+            }
+            step => return Ok(Some(Next::Step(step))),
+        }
+        Ok(None)
+    }
+
+    /// Compares the content. To create an object that exists means to replace it.
+    fn content_step(
+        &self,
+        content: &Content,
+        live: Option<&Value>,
+    ) -> Result<Option<Step>, Failure> {
+        let desired = match content {
+            Content::Update(desired) | Content::CreateOnly(desired) => desired,
+            Content::ServerSide(intent) => return self.apply_step(intent, live),
+        };
+        Ok(
+            match plan_update(desired, live, &self.goal.owner, self.past.history()) {
+                UpdatePlan::Unchanged => None,
+                UpdatePlan::Replace(it) => Some(Step::Update(Write::plain(it))),
+                UpdatePlan::Create(it) | UpdatePlan::Recreate(it) => {
+                    Some(Step::Create(Write::plain(it)))
+                }
+            },
+        )
+    }
+
+    fn apply_step(&self, intent: &Intent, live: Option<&Value>) -> Result<Option<Step>, Failure> {
+        let last = self.past.intent().filter(|_| self.answers.patches == 0);
+        let plan = intent.plan(live, last)?;
+        // Even if the applied fields match, another strategy may have added some in the meantime.
+        let is_first_pass = self.past.intent().is_none() && !self.past.is_applied;
+        if let Some(live) = live.filter(|_| is_first_pass || plan != IntentPlan::Unchanged)
+            && let Some(step) = self.prepare(intent, live)
+        {
+            return Ok(Some(step));
+        }
+        let IntentPlan::Apply(mut object) = plan else {
+            return Ok(None);
+        };
+        if let Some(deleted) = &self.answers.deleted {
+            keep_values(&mut object, deleted);
+        }
+        let write = |object, force| Write {
+            object,
+            manager: Some(intent.manager().to_owned()),
+            force,
+        };
+        let Some(live) = live else {
+            add_owner(&mut object, &self.goal.owner);
+            return Ok(Some(Step::Create(write(object, intent.force()))));
+        };
+        // The apply would only show its effect after the preparation, which a dry run skips.
+        if let Some(object) = self
+            .answers
+            .has_skipped
+            .then(|| intent.prediction(live))
+            .flatten()
+        {
+            return Ok(Some(Step::Update(Write::plain(object))));
+        }
+        require_uid(&mut object, live);
+        let force =
+            matches!(self.phase, Phase::Forcing { .. }) || intent.force() && !is_intact(live);
+        Ok(Some(Step::Update(write(object, force))))
+    }
+
+    /// Returns the step that sorts out who owns which field.
+    pub(super) fn prepare(&self, intent: &Intent, live: &Value) -> Option<Step> {
+        // A value that is replaced cannot be given back, so the object has to know first.
+        if is_intact(live) && self.phase == (Phase::Forcing { overwrites: true })
+            || intent.overwrites(live)
+        {
+            return self.patch(mark(live, &json!({OVERWRITTEN_ANNOTATION: "true"})));
+        }
+        let references = references_of(live);
+        let records = references.iter().filter(|it| is_record(it));
+        let (ours, others): (Vec<_>, Vec<_>) =
+            records.partition(|it| it.name == self.goal.record().name);
+        let is_ours_alone = others.is_empty() && (self.past.was_ours || !ours.is_empty());
+        let patch = intent.preparation(live, is_ours_alone);
+        (patch.and_then(|it| self.patch(Step::Own(it)))).or_else(|| self.free_owner(intent, live))
+    }
+
+    /// Keeps the next apply from removing the owner reference.
+    pub(super) fn free_owner(&self, intent: &Intent, live: &Value) -> Option<Step> {
+        let fields = intent.release_owner(live, &self.goal.owner)?;
+        self.patch(Step::Own(metadata_patch(live, "managedFields", &fields)))
+    }
+
+    /// Returns whether a write would leave the other owners' manifests intact, or prevails over them.
+    fn peers_allow(&self, peers: &Peers, content: &Content, live: &Value) -> Result<bool, Failure> {
+        // One of the two is about to hand the object over, and they may have different revisions.
+        if peers.has_sibling && self.past.is_repeat(&self.goal.want) {
+            return Ok(false);
+        }
+        for (set, rival) in &peers.rivals {
+            let (object, namespaced) = (content.manifest(), !self.goal.meta.namespace.is_empty());
+            let ours = Desired::new(ParsedManifest { ordinal: 0, object }, namespaced)?;
+            match rival.judge(&ours, live) {
+                Sharing::Write => {}
+                Sharing::Leave => return Ok(false),
+                Sharing::Conflict(field) => {
+                    let set = set.clone();
+                    return Err(Failure::Conflict { set, field });
+                }
+            }
+        }
+        Ok(true)
+    }
+}
