@@ -51,7 +51,7 @@ impl Application {
             }
             let belongs = |it: &Work| match &first.header {
                 _ if first.deleting => it.deleting || first.removal.is_some(),
-                _ if it.deleting => false,
+                _ if it.deleting && !is_surplus => false,
                 Some(header) if !is_surplus => {
                     let expected = Header {
                         position,

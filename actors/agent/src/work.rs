@@ -77,8 +77,8 @@ pub struct Work {
 pub(crate) struct Hooks {
     /// When the hub has written its spec.
     pub(crate) written: Option<String>,
-    /// Whether a user has brought that spec back.
-    pub(crate) is_undo: bool,
+    /// If a user has brought that spec back, when it was first rolled out.
+    pub(crate) undone_to: Option<Timestamp>,
     /// Whether its deletion runs none.
     pub(crate) are_skipped: bool,
 }
@@ -108,7 +108,8 @@ impl From<RawManifestWork> for Work {
             .filter(|it| *it == "Helm")
             .map(|_| Hooks {
                 written: annotation(ROLLOUT_STARTED_ANNOTATION).map(str::to_owned),
-                is_undo: is_set(UNDO_ANNOTATION),
+                undone_to: annotation(UNDO_ANNOTATION)
+                    .map(|it| it.parse().unwrap_or(Timestamp::MIN)),
                 are_skipped: is_set(NO_HOOKS_ANNOTATION),
             });
         let set = labels.get(MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY);

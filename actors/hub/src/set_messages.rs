@@ -10,7 +10,7 @@ use muster_api::constants::UNDONE_ANNOTATION;
 use muster_fleet::blueprint::ClusterValues;
 use muster_fleet::replicaset::{
     ConfigError, Dependencies, PlacementFacts, Presence, SetConfig, SetConsent, WorkFacts, WorkKey,
-    is_undo,
+    undone_to,
 };
 use tokio::sync::watch;
 
@@ -29,8 +29,8 @@ pub(super) struct Compiled {
     pub(super) consent: Option<SetConsent>,
     /// Whether `muster rollout undo` has written this generation, and gone to an older revision.
     pub(super) is_undone: bool,
-    /// Whether it has written this template, be that older or newer than the one before.
-    pub(super) is_undo: bool,
+    /// If it has written this template, when that was first rolled out.
+    pub(super) undone_to: Option<String>,
 }
 
 impl Compiled {
@@ -55,7 +55,7 @@ impl Compiled {
         let annotations = set.metadata.annotations.as_ref();
         let undone = annotations.and_then(|all| all.get(UNDONE_ANNOTATION)?.parse().ok());
         Self {
-            is_undo: is_undo(&set.metadata, &config.blueprint.hash()),
+            undone_to: undone_to(&set.metadata, &config.blueprint.hash()),
             config,
             error,
             consent: SetConsent::read(&set.metadata),

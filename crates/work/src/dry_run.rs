@@ -34,6 +34,9 @@ pub struct DryRun {
     /// Whether the cluster has the application, of which this may be only a part.
     #[serde(default)]
     pub installed: bool,
+    /// Whether any manifest of the application changes, so that unchanged hooks run too.
+    #[serde(default)]
+    pub revised: bool,
     /// The objects that would leave.
     #[serde(default)]
     pub removals: Removals,

@@ -13,7 +13,7 @@ use crate::conditions::notes::WARNING;
 use crate::consent::{key_of, object_key};
 use crate::diff::Diff;
 use crate::dry_run::{Effect, Removals, Stake};
-use crate::hook_events::{DELETE_EVENTS, events, variants};
+use crate::hook_events::{DELETE_EVENTS, RELEASE_EVENTS, events, variants};
 use crate::inventory::Item;
 use crate::manifest::{Gvk, defined_types};
 use crate::manifest_config::wildcard_match;
@@ -165,6 +165,11 @@ impl Manifests {
             claims.extend(leaving.map(|it| object_key(claim, namespace, &it)));
         }
         claims
+    }
+
+    /// Returns whether `old` has the same manifests, in any order.
+    pub fn equals(&self, old: &Self) -> bool {
+        self.by_name() == old.by_name()
     }
 
     /// Returns whether there are none.
@@ -336,7 +341,12 @@ impl Preview {
             preview.add_removal(key, manifest);
         }
         let known = old.by_name();
-        for (key, manifest) in &new.0 {
+        let is_for_later = |it| {
+            events(it)
+                .first()
+                .is_some_and(|it| !RELEASE_EVENTS.contains(it))
+        };
+        for (key, manifest) in new.0.iter().filter(|it| !is_for_later(&it.1)) {
             let effect = match known.get(&**key) {
                 Some(before) => Effect::Update(Diff::between(before, manifest)),
                 None => Effect::Create(Diff::between(&Value::Null, manifest)),

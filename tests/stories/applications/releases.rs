@@ -62,7 +62,7 @@ async fn kept_values_are_no_release_and_an_undo_marks_its_works(
         bed.exits(0, "rollout status web --timeout 2m", "").await?;
         has(
             &work_annotations(&bed).await?,
-            &[r#""muster.dev/undo":"true""#],
+            &[r#""muster.dev/undo":"20"#],
         )?;
     }
     has(

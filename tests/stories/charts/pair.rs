@@ -208,13 +208,13 @@ impl<'a> Pair<'a> {
             let line = format!("apply app -f - --all-clusters --target-namespace {namespace}");
             Line::new(&format!("{line} {flags}"), succeeds)
         };
-        let stop = "--on-failure stop --progress-deadline 10m";
+        let halt = "--on-failure stop --progress-deadline 10m";
         let rollback = "--on-failure rollback --progress-deadline";
         let lines = match step {
             Step::Apply(release)
                 if release.fault == Some(Fault::Workload) || self.fails_in_a_hook(release) =>
             {
-                vec![apply(stop, true)]
+                vec![apply(halt, true)]
             }
             Step::Apply(_) | Step::Again => vec![apply(&format!("{rollback} 10m {WAIT}"), true)],
             Step::ApplyAndRollBack(_) => vec![apply(&format!("{rollback} 45s {WAIT}"), false)],

@@ -141,8 +141,8 @@ fn cases(group: &str) -> Vec<Case> {
         annotated(widget, "muster.dev/health", "ignore")
     };
     let probe = json!({"tcpSocket": {"port": 80}});
-    let mut scaler = object("autoscaling/v2", "HorizontalPodAutoscaler", "web");
-    scaler["spec"] = json!({"minReplicas": 2, "maxReplicas": 9,
+    let mut autoscaler = object("autoscaling/v2", "HorizontalPodAutoscaler", "web");
+    autoscaler["spec"] = json!({"minReplicas": 2, "maxReplicas": 9,
         "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}});
     let mut scaled = Case::new(
         "replicas that go to an autoscaler",
@@ -151,7 +151,7 @@ fn cases(group: &str) -> Vec<Case> {
     );
     scaled
         .after
-        .push(annotated(scaler, "muster.dev/health", "ignore"));
+        .push(annotated(autoscaler, "muster.dev/health", "ignore"));
     scaled.help = Some(Help::SetLastApplied);
     let mut twice = Case::new(
         "one object twice",
@@ -336,8 +336,8 @@ impl Run<'_> {
         let Some(patch) = &self.case.patch else {
             return Ok(());
         };
-        let path = format!("{}?fieldManager=another", self.live(namespace).path());
-        let answer = self.bed.cluster().rest().json_patch(&path, patch).await?;
+        let url = format!("{}?fieldManager=another", self.live(namespace).path());
+        let answer = self.bed.cluster().rest().json_patch(&url, patch).await?;
         answer.ok().map(drop)
     }
 

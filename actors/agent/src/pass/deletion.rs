@@ -31,7 +31,7 @@ use crate::client::{applied_work, inventory};
 use crate::env::{Env, HubLiveness};
 use crate::metrics::ReconcileResult;
 use crate::pass::hooks::{lives_on, run_delete_hooks};
-use crate::pass::judge::Terms;
+use crate::pass::judge::{Judge, Terms};
 use crate::pass::memory::Memory;
 use crate::pass::occupants::Remover;
 use crate::pass::outcome::Outcome;
@@ -185,7 +185,7 @@ async fn remove_application(
         && is_uninstall(work)
         && first.orphans != Orphans::All
         && (has("pre-delete") || has("post-delete"))
-        && (release.prepared || !lives_on(env, &parts, &manifests))
+        && (release.prepared || !Box::pin(removal.spares_workload(&manifests, &records)).await?)
     {
         if !release.prepared
             && let Some(hook) =
@@ -272,6 +272,27 @@ impl Removal<'_> {
         Ok(progress)
     }
 
+    async fn spares_workload(
+        &self,
+        manifests: &Manifests,
+        records: &[AppliedManifestWork],
+    ) -> Result<bool, ApiError> {
+        let remover = Remover::Works {
+            works: self.works,
+            records: &[],
+            set: None,
+            remaining: &[],
+            may_wait: false,
+        };
+        lives_on(
+            self.env,
+            manifests,
+            records,
+            Judge::new(self.env, self.terms, remover),
+        )
+        .await
+    }
+
     /// Removes the objects of the records, except each that `stays`.
     async fn sweep(
         &self,
@@ -351,24 +372,43 @@ async fn prepare(
     Ok(annotated.unwrap_or(record))
 }
 
-/// Decides for a further work whether the actor of its first removes its objects. One that goes
-/// alone leaves them to the work that the set writes in its place.
-fn left_to_first(env: &Env, work: &Work, memory: &mut Memory) -> Option<Progress> {
-    let (first, position) = work.place().filter(|_| is_follower(env, work))?;
-    let first = env.claims.work(first).filter(Work::has_finalizer)?;
-    let surplus = [REASON_PART_REMOVED, Cause::RolledBack.as_str()];
-    let order = work.removal.as_deref();
-    let is_beyond = position > first.header.as_ref().map_or(0, |it| it.count);
-    if is_beyond && !first.deleting && order.is_none_or(|it| surplus.contains(&it)) {
-        return None;
+/// Decides for a further work that the actor of its first removes its objects, if that is so. One
+/// that goes alone leaves them to the work that the set writes in its place.
+async fn left_to_first(
+    env: &Env,
+    work: &Work,
+    memory: &mut Memory,
+) -> Result<Option<Progress>, ApiError> {
+    let place = work.place().filter(|_| is_follower(env, work));
+    let first = place
+        .and_then(|it| env.claims.work(it.0))
+        .filter(Work::has_finalizer);
+    let Some(((_, position), first)) = place.zip(first) else {
+        return Ok(None);
+    };
+    let waits = Some(Progress::waits(format!("work {}", first.name)));
+    if first.deleting {
+        return Ok(waits);
     }
-    let timeout = order.map_or(UNORDERED_TIMEOUT, |_| SIBLING_TIMEOUT);
+    if position > first.header.as_ref().map_or(0, |it| it.count) {
+        // The application prunes what has left it, once it is healthy.
+        let name = applied_work::name_of(&env.identity, &work.name);
+        let record = applied_work::get(&env.spoke, &name).await?;
+        return Ok(
+            waits.filter(|_| record.is_some_and(|it| !applied_work::recorded(&it).is_empty()))
+        );
+    }
+    let timeout = match work.removal.as_deref() {
+        None => UNORDERED_TIMEOUT,
+        Some(order) if [REASON_PART_REMOVED, Cause::RolledBack.as_str()].contains(&order) => {
+            Duration::ZERO
+        }
+        Some(_) => SIBLING_TIMEOUT,
+    };
     let since = memory.pruning.since.get_or_insert_with(Instant::now);
-    if first.deleting || since.elapsed() < timeout {
-        Some(Progress::waits(format!("work {}", first.name)))
-    } else {
-        (!is_beyond).then_some(Progress::Gone)
-    }
+    Ok(waits
+        .filter(|_| since.elapsed() < timeout)
+        .or(Some(Progress::Gone)))
 }
 
 /// Advances the deletion of an application as far as possible.
@@ -380,10 +420,10 @@ pub(super) async fn run(env: &Env, application: &Application, mut outcome: Outco
         // Only other finalizers remain.
         return outcome;
     }
-    let left = left_to_first(env, work, memory);
-    let is_silent = left.is_some();
+    let left = Box::pin(left_to_first(env, work, memory)).await.transpose();
+    let is_silent = matches!(left, Some(Ok(_)));
     let progress = match left {
-        Some(progress) => Ok(progress),
+        Some(progress) => progress,
         None => Box::pin(remove_application(env, application, memory)).await,
     };
     let (what, error) = match progress {
@@ -407,7 +447,7 @@ pub(super) async fn run(env: &Env, application: &Application, mut outcome: Outco
         Err(error) => (format!("the managed cluster: {error}"), Some(error)),
     };
     (outcome.result, outcome.requeue.pending) = (ReconcileResult::Pending, true);
-    outcome.requeue.pods = !is_silent && work.hooks.is_some();
+    outcome.requeue.pods = is_silent || work.hooks.is_some();
     outcome.error = Some(what.clone());
     if let Some(error) = error {
         outcome = outcome.failed(&error, "spoke");

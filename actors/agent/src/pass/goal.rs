@@ -105,7 +105,13 @@ pub(super) async fn plan<'a>(
     });
     let want = match role {
         // Such an object may have finished and gone, and does not run again.
-        _ if pass.dry_run.is_some() && history.is_applied && (is_run || is_hook) => Want::Nothing,
+        _ if history.is_applied
+            && pass
+                .dry_run
+                .is_some_and(|it| if is_hook { !it.revised } else { is_run }) =>
+        {
+            Want::Nothing
+        }
         Role::Wait(_) => Want::Nothing,
         Role::Skip | Role::Discard if *config.strategy() == Strategy::ReadOnly => Want::Nothing,
         Role::Skip => Want::Heir,

@@ -5,12 +5,15 @@ use std::time::Duration;
 use jiff::Timestamp;
 use muster_api::conditions::is_true_for;
 use muster_api::constants::WORK_APPLIED;
+use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_work::apply::Digest;
 use muster_work::conditions::describe;
 use muster_work::inventory::Item;
+use muster_work::manifest::ParsedManifest;
 use muster_work::plan::gate::Limits;
 use muster_work::plan::hook::is_hook;
 use muster_work::plan::release::{Delivery, Release, evidence};
+use muster_work::removal::Removal;
 use serde_json::Value;
 use tracing::warn;
 
@@ -20,6 +23,7 @@ use crate::client::inventory;
 use crate::client::rest_mapper::MapError;
 use crate::client::spoke::Target;
 use crate::env::Env;
+use crate::pass::judge::{Holder, Judge};
 use crate::pass::manifest::apply_all;
 use crate::pass::memory::Memory;
 use crate::pass::observation::Observer;
@@ -58,7 +62,11 @@ pub(super) async fn begin_release(
             .or_else(|| has_secrets().then(|| first.generation.to_string())),
         has_stubs: first.is_handing_over(),
     };
-    let goes_back = first.is_rollback || hooks.is_undo;
+    let goes_back = match hooks.undone_to {
+        // For a cluster that has missed the revision, it is a step forward.
+        Some(created) => !previous.as_ref().is_some_and(|it| it.predates(created)),
+        None => first.is_rollback,
+    };
     let of = |is_present| {
         Release::of(
             manifests.wanted(),
@@ -97,34 +105,57 @@ pub(super) async fn begin_release(
 /// Returns whether another tool, or another set, has brought the application to the cluster.
 async fn is_present(env: &Env, manifests: &Manifests) -> Result<bool, ApiError> {
     let has_hooks = manifests.wanted().any(|it| is_hook(&it.object));
-    for manifest in evidence(manifests.wanted().filter(|_| has_hooks)) {
+    let evidence = evidence(manifests.wanted().filter(|_| has_hooks));
+    Ok(!existing(env, evidence, 1).await?.is_empty())
+}
+
+/// Reads the objects of manifests, until `most` are found that are not being deleted.
+async fn existing(
+    env: &Env,
+    manifests: Vec<&ParsedManifest>,
+    most: usize,
+) -> Result<Vec<(AppliedManifestResourceMeta, Value)>, ApiError> {
+    let mut found = Vec::new();
+    for manifest in manifests {
+        if found.len() == most {
+            break;
+        }
         let object = match inventory::resolve(&env.spoke, &Item::of(&manifest.object)).await {
             Ok(object) => object,
             Err(MapError::NoKind { .. }) => continue,
             Err(MapError::Discovery { source, .. }) => return Err(source),
         };
         match env.spoke.get::<Value>(Target::from(&object)).await {
-            Ok(Some(live)) if live["metadata"]["deletionTimestamp"].is_null() => return Ok(true),
+            Ok(Some(live)) if live["metadata"]["deletionTimestamp"].is_null() => {
+                found.push((object, live))
+            }
             // The apply reports that.
             Ok(_) | Err(ApiError::Malformed(_)) => {}
             Err(error) if error.is_forbidden() || error.is_invalid() => {}
             Err(error) => return Err(error),
         }
     }
-    Ok(false)
+    Ok(found)
 }
 
-/// Returns whether a work that stays has the application too, as after a set was renamed.
-pub(super) fn lives_on(env: &Env, parts: &[Part<'_>], manifests: &Manifests) -> bool {
-    let mut others = env.claims.works();
-    others.retain(|other| !other.deleting && parts.iter().all(|it| it.work.name != other.name));
-    evidence(manifests.wanted()).into_iter().any(|ours| {
-        let mut candidates = others.iter().filter(|it| it.mentions(ours.name()));
-        candidates.any(|it| {
-            it.manifests()
-                .any(|it| Item::of(&it.object) == Item::of(&ours.object))
-        })
-    })
+/// Returns whether a workload outlives the deletion, as after a rename or a takeover that has failed.
+/// The delete hooks would then hit an application that is in use.
+pub(super) async fn lives_on(
+    env: &Env,
+    manifests: &Manifests,
+    records: &[AppliedManifestWork],
+    mut judge: Judge<'_>,
+) -> Result<bool, ApiError> {
+    for (object, live) in existing(env, evidence(manifests.wanted()), usize::MAX).await? {
+        let mut holders = records.iter().map(Holder::of);
+        let holder = holders.find(|it| it.owner.owns(&live)).unwrap_or_default();
+        let entry = Target::from(&object).entry(&live);
+        let verdict = Box::pin(judge.judge(&entry, &live, &holder));
+        if !matches!(verdict.await?.removal, Removal::Delete(_)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Runs the hooks before a deletion, or after it once those are done. Returns what it waits for.

@@ -39,7 +39,7 @@ impl AgentFixture {
         }
     }
 
-    async fn uid(&self, name: &str) -> Value {
+    async fn uid_of(&self, name: &str) -> Value {
         self.get(cm(name)).await.unwrap()["metadata"]["uid"].take()
     }
 
@@ -79,7 +79,7 @@ async fn an_object_keeps_its_uid_in_another_part_and_hooks_run_once_for_all() {
     );
     world.finish("migrate", "same", true).await;
     world.settled("w").await;
-    let uids = [world.uid("moves").await, world.uid("password").await];
+    let uids = [world.uid_of("moves").await, world.uid_of("password").await];
 
     world
         .write_part(0, "2", vec![password("second"), map("stays", "2")])
@@ -101,7 +101,7 @@ async fn an_object_keeps_its_uid_in_another_part_and_hooks_run_once_for_all() {
     world.settled("w").await;
     world.settled("w-part-1").await;
     assert_eq!(
-        [world.uid("moves").await, world.uid("password").await],
+        [world.uid_of("moves").await, world.uid_of("password").await],
         uids
     );
     assert_eq!(
@@ -187,5 +187,55 @@ async fn a_manifest_keeps_its_object_although_the_agent_never_applied_that() {
     world.work_gone("w").await;
     assert_eq!(world.get(cm("a")).await, None);
     assert!(world.get(cm("b")).await.unwrap()["metadata"]["ownerReferences"].is_null());
+    world.end().await;
+}
+
+#[actix::test]
+async fn a_surplus_part_that_is_deleted_waits_for_the_application_to_prune() {
+    let world = AgentFixture::start().await;
+    let map = |name| config_map(name, json!({}));
+    world.write_part(0, "1", vec![map("a")]).await;
+    world.write_part(1, "1", vec![map("b")]).await;
+    world.settled("w-part-1").await;
+    world
+        .edit_work(
+            "w",
+            workload([hook(job("migrate", "a"), "pre-upgrade"), map("a")]),
+        )
+        .await;
+    world.object(run("migrate"), |it| it.is_some()).await;
+    let order = json!({"metadata": {"annotations": {REMOVAL_ANNOTATION: "PartRemoved"}}});
+    world.patch_work("w-part-1", order).await;
+    world.delete_work("w-part-1").await;
+    world.polls(2).await;
+    assert!(world.get(cm("b")).await.is_some());
+    world.finish("migrate", "a", true).await;
+    world.work_gone("w-part-1").await;
+    assert_eq!(world.get(cm("b")).await, None);
+    world.end().await;
+}
+
+#[actix::test]
+async fn no_delete_hook_hits_a_workload_that_a_failed_takeover_leaves() {
+    let world = AgentFixture::start().await;
+    let _: Value = world
+        .spoke
+        .create(deploy("web"), &deployment("web"))
+        .await
+        .unwrap();
+    let hooks = vec![
+        hook(job("migrate", "a"), "pre-upgrade"),
+        hook(job("drop", "a"), "pre-delete"),
+    ];
+    world.write_part(0, "1", hooks).await;
+    world.write_part(1, "1", vec![deployment("web")]).await;
+    world.finish("migrate", "a", false).await;
+    world
+        .work("w", |it| has_condition(it, WORK_APPLIED, "False"))
+        .await;
+    world.delete_parts().await;
+    // A hook would hold the work, because nothing finishes it.
+    world.work_gone("w").await;
+    assert!(world.get(deploy("web")).await.is_some());
     world.end().await;
 }

@@ -175,7 +175,9 @@ impl ReplicaSetAggregator {
             values: self.values.borrow().get(&action.key().cluster).cloned(),
             blueprint: Arc::clone(blueprint),
             goes_back,
-            is_undo: !has_failed && compiled.is_some_and(|it| it.is_undo),
+            undone_to: compiled
+                .filter(|_| !has_failed)
+                .and_then(|it| it.undone_to.clone()),
             consent: consent.and_then(|it| it.to_prune(&key.cluster)),
             part: match action {
                 WorkAction::Part { part, .. } => *part,

@@ -21,8 +21,8 @@ pub(super) struct WorkTemplate {
     pub(super) values: Option<Arc<ClusterValues>>,
     /// Whether the blueprint is that of a rollback.
     pub(super) goes_back: bool,
-    /// Whether `muster rollout undo` has brought the blueprint back.
-    pub(super) is_undo: bool,
+    /// When the blueprint was first rolled out, if `muster rollout undo` has brought it back.
+    pub(super) undone_to: Option<String>,
     /// The data that may leave the work.
     pub(super) consent: Option<Consent>,
     /// The position of the work in a large set.
@@ -76,7 +76,7 @@ impl WorkTemplate {
         let started = Timestamp::now().to_string();
         let mut annotations = BTreeMap::from([(names::ROLLOUT_STARTED_ANNOTATION, started)]);
         annotations.extend(stamp.map(|stamp| (names::RENDERED_ANNOTATION, stamp.to_string())));
-        annotations.extend(self.is_undo.then(|| (UNDO_ANNOTATION, "true".to_owned())));
+        annotations.extend(self.undone_to.clone().map(|it| (UNDO_ANNOTATION, it)));
         if self.goes_back {
             annotations.insert(names::ROLLBACK_ANNOTATION, "true".to_owned());
         } else if let Some(consent) = &self.consent {

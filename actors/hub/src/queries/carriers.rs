@@ -107,7 +107,10 @@ mod tests {
     #[tokio::test]
     async fn carriers_of_every_purpose_expire_without_their_agent() {
         let crds = muster_api::crds::hub().into_iter();
-        let server = crds.fold(ApiServer::builder(), |builder, crd| builder.crd(crd));
+        let server = crds.fold(
+            ApiServer::builder(),
+            muster_apiserver::ApiServerBuilder::crd,
+        );
         let server = server.build().await.unwrap();
         let works = api(server.client(), Some("default"));
         let mut all = [

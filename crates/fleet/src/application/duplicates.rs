@@ -55,7 +55,11 @@ impl Variants {
     pub(super) fn merge(self) -> Result<Document, ApplicationError> {
         let Self { mut first, others } = self;
         if !others.is_empty() {
-            let text = Value::from_iter(others.into_iter().map(|it| it.object)).to_string();
+            let text = others
+                .into_iter()
+                .map(|it| it.object)
+                .collect::<Value>()
+                .to_string();
             if text.len() > MAX_VARIANT_BYTES {
                 return Err(ApplicationError::VariantsTooLarge(first.to_string()));
             }

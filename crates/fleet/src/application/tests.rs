@@ -216,7 +216,7 @@ fn a_repeated_key_gives_way_unless_that_loses_something() {
         let all = pairs
             .iter()
             .map(|(name, value)| json!({"name": name, "value": value}));
-        json!({"containers": [{"name": "web", "env": Value::from_iter(all)}]})
+        json!({"containers": [{"name": "web", "env": all.collect::<Value>()}]})
     };
     let (pod, warnings) = resolve(env(&[("A", "1"), ("B", "$$(A)"), ("A", "2")])).unwrap();
     assert_eq!(pod, env(&[("B", "$$(A)"), ("A", "2")]));

@@ -105,19 +105,18 @@ pub fn approved_removal(annotations: Annotations<'_>) -> Option<Timestamp> {
     approval.template.parse().ok()
 }
 
-/// Returns the annotation of a set to which `muster rollout undo` gives a template. The set then has
-/// `generation`, or the one before if only its annotations have changed.
-pub fn undo_mark(template: &[u8; 32], generation: i64) -> String {
-    format!("{}@{generation}", template_id(template))
+/// Returns the annotation of a set to which `muster rollout undo` gives a template that was first
+/// rolled out at `created`. The set then has `generation`, or the one before if only its annotations
+/// have changed.
+pub fn undo_mark(template: &[u8; 32], generation: i64, created: &str) -> String {
+    format!("{}@{generation}@{created}", template_id(template))
 }
 
-/// Returns whether an undo has given a set its template, and its spec has not changed since.
-pub fn is_undo(set: &ObjectMeta, template: &[u8; 32]) -> bool {
-    let mark = set
-        .annotations
-        .as_ref()
-        .and_then(|all| all.get(UNDO_ANNOTATION));
+/// Returns when the template of a set was first rolled out, if an undo has brought it back and the
+/// spec has not changed since.
+pub fn undone_to(set: &ObjectMeta, template: &[u8; 32]) -> Option<String> {
+    let mark = set.annotations.as_ref()?.get(UNDO_ANNOTATION)?;
     let generation = set.generation.unwrap_or_default();
     let mut generations = generation..=generation.saturating_add(1);
-    mark.is_some_and(|mark| generations.any(|it| *mark == undo_mark(template, it)))
+    generations.find_map(|it| Some(mark.strip_prefix(&undo_mark(template, it, ""))?.to_owned()))
 }

@@ -81,13 +81,17 @@ fn problem_condition(all: &[Condition], generation: i64) -> Option<(ProblemKind,
     if let Some(applied) = find_current(names::WORK_APPLIED, FALSE) {
         return Some((ProblemKind::Failed, applied));
     }
-    find_current(names::WORK_APPLIED, TRUE)?;
-    let degraded =
-        find_current(names::WORK_DEGRADED, TRUE).map(|found| (ProblemKind::Degraded, found));
-    degraded.or_else(|| {
-        let available = find_current(names::WORK_AVAILABLE, FALSE)?;
-        Some((ProblemKind::NotAvailable, available))
-    })
+    let is_applied = find_current(names::WORK_APPLIED, TRUE).is_some();
+    // Health also counts while other manifests wait for a hook.
+    let degraded = find_current(names::WORK_DEGRADED, TRUE);
+    let degraded = degraded.filter(|it| is_applied || it.reason == names::HEALTH_EVALUATED);
+    degraded
+        .map(|found| (ProblemKind::Degraded, found))
+        .or_else(|| {
+            find_current(names::WORK_APPLIED, TRUE)?;
+            let available = find_current(names::WORK_AVAILABLE, FALSE)?;
+            Some((ProblemKind::NotAvailable, available))
+        })
 }
 
 /// Returns a work's problem at this generation, if any, worded as in [`work_verdict`].

@@ -137,6 +137,15 @@ impl Release {
         self.event == Event::Install && previous.is_none_or(|it| it.id != self.id)
     }
 
+    /// Returns whether the hub has written it before this time.
+    pub fn predates(&self, time: Timestamp) -> bool {
+        let written = self
+            .delivery
+            .as_ref()
+            .and_then(|it| it.written.as_ref()?.parse().ok());
+        written.is_some_and(|written: Timestamp| written < time)
+    }
+
     /// Takes note that the hook at a position has failed permanently.
     pub const fn abort(&mut self, at: usize) {
         self.aborted_at = Some(at);

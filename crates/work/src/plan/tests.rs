@@ -431,6 +431,23 @@ fn a_release_is_new_with_each_revision_and_an_install_until_the_application_is_t
 }
 
 #[test]
+fn a_release_knows_whether_it_is_older_than_a_revision() {
+    let written = Some("2027-01-01T00:00:05.5Z".to_owned());
+    let release = Release::of(
+        [].iter(),
+        Delivery {
+            written,
+            ..delivery(1)
+        },
+        None,
+        false,
+        false,
+    );
+    let predates = |time: &str| release.predates(time.parse().unwrap());
+    assert!(predates("2027-01-01T00:00:06Z") && !predates("2027-01-01T00:00:05Z"));
+}
+
+#[test]
 fn the_release_of_an_earlier_agent_goes_on() {
     let chart = chart("Job b pre-upgrade");
     let manifests = Digest::of(&[&chart[0].object]);

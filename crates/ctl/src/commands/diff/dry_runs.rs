@@ -118,9 +118,13 @@ impl<'a> DryRuns<'a> {
 
     fn questions(&self, sides: &Sides) -> Vec<Value> {
         let Contents { old, new, .. } = sides.contents();
+        let is_revised = !new.equals(&old);
         let wrap = |spec: &Value| {
             let mut question = DryRun::wrap(spec, &Manifests::of(spec).unchanged(&old));
-            question["workload"]["manifests"][0]["installed"] = (!old.is_empty()).into();
+            let dry_run = &mut question["workload"]["manifests"][0];
+            // The agent finds that out better, but only from all manifests.
+            dry_run["installed"] = (sides.new.len() > 1 && !old.is_empty()).into();
+            dry_run["revised"] = is_revised.into();
             question
         };
         let mut questions: Vec<_> = self.specs(sides).iter().map(wrap).collect();

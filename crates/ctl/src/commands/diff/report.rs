@@ -55,7 +55,11 @@ impl fmt::Display for Body<'_> {
             )?;
         }
         for (object, events) in &preview.hooks {
-            write!(f, "\n  {object}: run as a {} hook", events.join(" and "))?;
+            write!(
+                f,
+                "\n  {object}: run as a {} hook, unless a workload stays",
+                events.join(" and ")
+            )?;
         }
         for (object, warning) in &preview.warnings {
             write!(f, "\n  {object}: warning: {warning}")?;

@@ -194,10 +194,12 @@ pub(super) async fn roll_back(
         operations.extend(restore(set, &json!(variations)));
         operations.extend(settings::restore(target, set, &known, to).await?);
         let generation = set.metadata.generation.unwrap_or_default() + 1;
+        let first_seen = object.and_then(|it| it.metadata.creation_timestamp.as_ref());
+        let first_seen = first_seen.map(|it| it.0.to_string()).unwrap_or_default();
         operations.extend(to.template.map(|template| {
             let (path, mark) = (
                 annotation_path(UNDO_ANNOTATION),
-                undo_mark(&template, generation),
+                undo_mark(&template, generation, &first_seen),
             );
             json!({"op": "add", "path": path, "value": mark})
         }));
