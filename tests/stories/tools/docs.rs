@@ -187,6 +187,11 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
     ("deploy/charts/muster/README.md", "Chart muster", Here),
     ("deploy/mosquitto/README.md", "mosquitto", By("mosquitto")),
     ("tests/README.md", "Tests", By("this very run")),
+    (
+        "tests/README.md",
+        "Stories that compare",
+        By("this very run, in their short forms"),
+    ),
 ];
 
 /// Every document that may have some.

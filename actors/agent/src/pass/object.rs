@@ -168,7 +168,7 @@ async fn check_executor(gate: &mut Gate<'_>, subject: &Subject<'_>) -> Result<()
     gate.require(verbs_to_apply(goes_with_work)).await
 }
 
-/// Returns why nothing may be reported of the object, not even whether it exists.
+/// Returns why nothing may be reported of the object.
 async fn hidden(pass: &mut Pass<'_>, gate: &mut Gate<'_>, subject: &Subject<'_>) -> Option<String> {
     let error = gate.require(&[Verb::Get]).await.err()?;
     if let Some(request) = error.request() {
@@ -342,8 +342,12 @@ async fn report(
         }),
         _ => after.applied.map_err(NotApplied::from),
     };
-    let is_unseen = hidden.is_some() || matches!(after.live, Live::NotFound);
-    let seen = match (&subject.role, &hidden) {
+    // A work of no set says whether its object exists, as OCM's tests require.
+    let secret = hidden
+        .as_ref()
+        .filter(|_| pass.limits.policy.set.is_some() || pass.dry_run.is_some());
+    let is_unseen = secret.is_some() || matches!(after.live, Live::NotFound);
+    let seen = match (&subject.role, secret) {
         (Role::Skip, _) if is_unseen => ReadOutcome::NotNeeded("The hook is for another event"),
         (Role::Discard, _) if is_unseen => {
             ReadOutcome::NotNeeded("It has finished, and was removed")
