@@ -1,7 +1,7 @@
 //! Annotations by which commands and the hub tell an agent about hooks and Secrets.
 
-/// On a work, `"true"`: `muster rollout undo` has brought its spec back. On a set: which revision
-/// that is.
+/// On a work whose spec `muster rollout undo` has brought back: when that was first rolled out. On a
+/// set: which revision that is.
 pub const UNDO_ANNOTATION: &str = "muster.dev/undo";
 /// On a work, `"true"`: its deletion runs no hooks. A set that is being deleted passes it on.
 pub const NO_HOOKS_ANNOTATION: &str = "muster.dev/no-hooks";

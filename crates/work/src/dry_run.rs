@@ -31,9 +31,9 @@ pub struct DryRun {
     /// The positions of the manifests that the cluster already has in this form, in order.
     #[serde(default)]
     pub unchanged: Vec<usize>,
-    /// Whether the cluster has the application, of which this may be only a part.
+    /// The [evidence](crate::plan::release::evidence) of the application, of which this may be a part.
     #[serde(default)]
-    pub installed: bool,
+    pub evidence: Vec<Item>,
     /// Whether any manifest of the application changes, so that unchanged hooks run too.
     #[serde(default)]
     pub revised: bool,

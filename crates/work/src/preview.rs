@@ -167,6 +167,11 @@ impl Manifests {
         claims
     }
 
+    /// Returns the objects that show whether a cluster has this application.
+    pub fn evidence(&self) -> Vec<Item> {
+        crate::plan::release::evidence(self.0.iter().map(|it| &it.1))
+    }
+
     /// Returns whether `old` has the same manifests, in any order.
     pub fn equals(&self, old: &Self) -> bool {
         self.by_name() == old.by_name()

@@ -8,8 +8,8 @@ use muster_api::constants::WORK_APPLIED;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_work::apply::Digest;
 use muster_work::conditions::describe;
+use muster_work::dry_run::DryRun;
 use muster_work::inventory::Item;
-use muster_work::manifest::ParsedManifest;
 use muster_work::plan::gate::Limits;
 use muster_work::plan::hook::is_hook;
 use muster_work::plan::release::{Delivery, Release, evidence};
@@ -79,9 +79,8 @@ pub(super) async fn begin_release(
     let mut release = of(false);
     let starts_install = release.starts_install(previous.as_ref());
     if starts_install
-        && (pass.dry_run.is_some_and(|it| it.installed)
-            || previous.is_none() && pass.records.all.iter().any(Record::has_objects)
-            || is_present(pass.env, manifests).await?)
+        && (previous.is_none() && pass.records.all.iter().any(Record::has_objects)
+            || is_present(pass.env, manifests, pass.dry_run).await?)
     {
         release = of(true);
     }
@@ -103,24 +102,32 @@ pub(super) async fn begin_release(
 }
 
 /// Returns whether another tool, or another set, has brought the application to the cluster.
-async fn is_present(env: &Env, manifests: &Manifests) -> Result<bool, ApiError> {
-    let has_hooks = manifests.wanted().any(|it| is_hook(&it.object));
-    let evidence = evidence(manifests.wanted().filter(|_| has_hooks));
+async fn is_present(
+    env: &Env,
+    manifests: &Manifests,
+    dry_run: Option<&DryRun>,
+) -> Result<bool, ApiError> {
+    let all = || manifests.wanted().map(|it| &it.object);
+    let evidence = match dry_run.filter(|it| !it.evidence.is_empty()) {
+        _ if !all().any(is_hook) => return Ok(false),
+        Some(dry_run) => dry_run.evidence.clone(),
+        None => evidence(all()),
+    };
     Ok(!existing(env, evidence, 1).await?.is_empty())
 }
 
-/// Reads the objects of manifests, until `most` are found that are not being deleted.
+/// Reads objects, until `most` are found that are not being deleted.
 async fn existing(
     env: &Env,
-    manifests: Vec<&ParsedManifest>,
+    items: Vec<Item>,
     most: usize,
 ) -> Result<Vec<(AppliedManifestResourceMeta, Value)>, ApiError> {
     let mut found = Vec::new();
-    for manifest in manifests {
+    for item in items {
         if found.len() == most {
             break;
         }
-        let object = match inventory::resolve(&env.spoke, &Item::of(&manifest.object)).await {
+        let object = match inventory::resolve(&env.spoke, &item).await {
             Ok(object) => object,
             Err(MapError::NoKind { .. }) => continue,
             Err(MapError::Discovery { source, .. }) => return Err(source),
@@ -146,7 +153,13 @@ pub(super) async fn lives_on(
     records: &[AppliedManifestWork],
     mut judge: Judge<'_>,
 ) -> Result<bool, ApiError> {
-    for (object, live) in existing(env, evidence(manifests.wanted()), usize::MAX).await? {
+    for (object, live) in existing(
+        env,
+        evidence(manifests.wanted().map(|it| &it.object)),
+        usize::MAX,
+    )
+    .await?
+    {
         let mut holders = records.iter().map(Holder::of);
         let holder = holders.find(|it| it.owner.owns(&live)).unwrap_or_default();
         let entry = Target::from(&object).entry(&live);

@@ -2,10 +2,12 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::hook::is_hook;
 use crate::apply::Digest;
-use crate::manifest::ParsedManifest;
+use crate::inventory::Item;
+use crate::manifest::{Gvk, ParsedManifest};
 use crate::protection::keep_annotation;
 
 /// The most objects that are looked for to find out whether an application is there.
@@ -178,11 +180,9 @@ impl Release {
     }
 }
 
-/// Returns the manifests whose objects show that a cluster has the application: its workloads, or
-/// else whatever an uninstall would have removed.
-pub fn evidence<'a>(
-    manifests: impl Iterator<Item = &'a ParsedManifest>,
-) -> Vec<&'a ParsedManifest> {
+/// Returns the objects that show that a cluster has the application: its workloads, or else whatever
+/// an uninstall would have removed.
+pub fn evidence<'a>(manifests: impl Iterator<Item = &'a Value>) -> Vec<Item> {
     const WORKLOADS: [&str; 4] = ["Deployment", "StatefulSet", "DaemonSet", "CronJob"];
     const LASTING: [&str; 4] = [
         "Namespace",
@@ -191,17 +191,14 @@ pub fn evidence<'a>(
         "PersistentVolume",
     ];
     let ordinary = manifests.filter(|it| {
-        !is_hook(&it.object)
-            && keep_annotation(&it.object).is_none()
-            && !LASTING.contains(&it.gvk().kind)
+        !is_hook(it) && keep_annotation(it).is_none() && !LASTING.contains(&Gvk::of(it).kind)
     });
     let (workloads, others): (Vec<_>, _) =
-        ordinary.partition(|it| WORKLOADS.contains(&it.gvk().kind));
-    let mut found = if workloads.is_empty() {
+        ordinary.partition(|it| WORKLOADS.contains(&Gvk::of(it).kind));
+    let found = if workloads.is_empty() {
         others
     } else {
         workloads
     };
-    found.truncate(MAX_EVIDENCE);
-    found
+    found.into_iter().take(MAX_EVIDENCE).map(Item::of).collect()
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::gate::{Limits, Passage, admit};
 use super::goal::{Content, Disposal, Goal, Past, Peers, Want};
 use super::object::{Next, ObjectPlan, Rejection};
-use super::release::{Delivery, Release};
+use super::release::{Delivery, Release, evidence};
 use super::sequence::{Role, Sequence};
 use super::step::Step;
 use crate::apply::runs::{FINALIZER, Run};
@@ -445,6 +445,25 @@ fn a_release_knows_whether_it_is_older_than_a_revision() {
     );
     let predates = |time: &str| release.predates(time.parse().unwrap());
     assert!(predates("2027-01-01T00:00:06Z") && !predates("2027-01-01T00:00:05Z"));
+}
+
+#[test]
+fn workloads_show_an_application_and_else_what_an_uninstall_removes() {
+    let names = |lines| {
+        let found = evidence(chart(lines).iter().map(|it| &it.object));
+        found
+            .iter()
+            .map(|it| it.name().to_owned())
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(
+        names("Secret a\nDeployment b\nDeployment c pre-install"),
+        ["b"]
+    );
+    assert_eq!(
+        names("Secret a\nNamespace b\nPersistentVolumeClaim c"),
+        ["a"]
+    );
 }
 
 #[test]

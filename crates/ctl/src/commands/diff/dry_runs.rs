@@ -118,12 +118,11 @@ impl<'a> DryRuns<'a> {
 
     fn questions(&self, sides: &Sides) -> Vec<Value> {
         let Contents { old, new, .. } = sides.contents();
-        let is_revised = !new.equals(&old);
+        let (is_revised, evidence) = (!new.equals(&old), serde_json::json!(new.evidence()));
         let wrap = |spec: &Value| {
             let mut question = DryRun::wrap(spec, &Manifests::of(spec).unchanged(&old));
             let dry_run = &mut question["workload"]["manifests"][0];
-            // The agent finds that out better, but only from all manifests.
-            dry_run["installed"] = (sides.new.len() > 1 && !old.is_empty()).into();
+            dry_run["evidence"] = evidence.clone();
             dry_run["revised"] = is_revised.into();
             question
         };
