@@ -30,6 +30,12 @@ impl Item {
         )
     }
 
+    /// Returns a manifest that only names the object.
+    pub fn stub(&self) -> Value {
+        let metadata = serde_json::json!({"namespace": self.2, "name": self.3});
+        serde_json::json!({"apiVersion": self.0, "kind": self.1, "metadata": metadata})
+    }
+
     /// Returns the group, version and kind.
     pub fn gvk(&self) -> Gvk<'_> {
         Gvk::new(&self.0, &self.1)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use muster_work::apply::drift::{Drift, FIGHT_TIMEOUT, pause_after};
 use muster_work::apply::ledger::Ledger;
 use muster_work::apply::server_side::IgnoreFields;
+use muster_work::inventory::Item;
 use muster_work::plan::goal::Last;
 use tokio::time::Instant;
 
@@ -74,6 +75,8 @@ pub(crate) struct Pruning {
     pub(crate) kept: Vec<String>,
     /// A description of those that wait for the work to be healthy.
     pub(crate) deferred: String,
+    /// Those that wait for anything, by their UID.
+    pub(crate) leaving: Vec<(String, Item)>,
 }
 
 /// The repairs of one object that followed each other closely.

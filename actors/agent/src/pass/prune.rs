@@ -7,10 +7,11 @@ use muster_api::conditions as read;
 use muster_api::constants::{MANIFEST_PROGRESSING, WORK_APPLIED};
 use muster_api::work::{AppliedManifestResourceMeta, ManifestWorkStatus};
 use muster_work::apply::refusal::shorten;
-use muster_work::conditions::notes::{KEPT, PRUNING_DEFERRED};
-use muster_work::inventory::Inventory;
+use muster_work::conditions::notes::{KEPT, LEAVING, PRUNING_DEFERRED};
+use muster_work::inventory::{Inventory, Item};
 use muster_work::ownership::{ObjectId, untracked};
 use muster_work::plan::departure::Standing;
+use muster_work::protection::may_hold_data;
 use muster_work::removal::Cause;
 use tokio::time::Instant;
 
@@ -28,6 +29,9 @@ use crate::pass::removal::{Listing, SIBLING_TIMEOUT, Sweep};
 use crate::pass::state::{Object, Pass, Tally, Tracked};
 use crate::pass::work_status::{ManifestReport, ReadOutcome};
 
+/// The most objects in the condition [`LEAVING`].
+const MAX_LEAVING: usize = 100;
+
 fn is_healthy(report: &ManifestReport) -> bool {
     let derived = report.derived.as_deref().unwrap_or_default();
     report.applied.is_ok()
@@ -39,6 +43,9 @@ fn is_healthy(report: &ManifestReport) -> bool {
 pub(super) fn report(pruning: &Pruning, status: &mut ManifestWorkStatus, generation: i64) {
     let (conditions, now) = (&mut status.conditions, Timestamp::now());
     PRUNING_DEFERRED.set(conditions, &pruning.deferred, generation, now);
+    let leaving: Vec<_> = pruning.leaving.iter().map(|it| &it.1).collect();
+    let leaving = (!leaving.is_empty()).then(|| serde_json::json!(leaving).to_string());
+    LEAVING.set(conditions, &leaving.unwrap_or_default(), generation, now);
     // After a restart, only the status knows what this generation has released.
     let is_current =
         KEPT.find(conditions).map(|it| it.observed_generation) == Some(Some(generation));
@@ -125,18 +132,14 @@ pub(super) async fn clean_up(
             !is_missing && !standing.removes(id, is_rollback)
         };
         for object in leaving.extract_if(.., waits) {
-            deferred.extend(
-                (standing == Standing::Unsettled).then(|| Target::from(&object).to_string()),
-            );
+            deferred.push(object.clone());
             staying.push(object);
         }
         positions.push(at);
         listings.push(listing);
     }
-    if !deferred.is_empty() {
-        pass.wait();
-        let names = shorten(&deferred.join(", "));
-        pass.memory.pruning.deferred = format!("removed once the work is healthy: {names}");
+    if !is_unresolved {
+        Box::pin(defer(pass, deferred, standing)).await;
     }
     if listings.iter().any(|it| !it.leaving.is_empty()) {
         Box::pin(sweep(pass, cause, &mut listings, inventories)).await;
@@ -146,6 +149,35 @@ pub(super) async fn clean_up(
         pass.memory.parts[at].record = Some(KnownRecord::new(&record, &pass.parts[at].work.labels));
     }
     Ok(())
+}
+
+/// Takes note of the objects that have left, and stay for now.
+async fn defer(
+    pass: &mut Pass<'_>,
+    mut objects: Vec<AppliedManifestResourceMeta>,
+    standing: Standing,
+) {
+    if standing == Standing::Unsettled && !objects.is_empty() {
+        pass.wait();
+        let names: Vec<_> = objects
+            .iter()
+            .map(|it| Target::from(it).to_string())
+            .collect();
+        let names = shorten(&names.join(", "));
+        pass.memory.pruning.deferred = format!("removed once the work is healthy: {names}");
+    }
+    objects.sort_by_key(|it| !may_hold_data(it.into()));
+    objects.truncate(MAX_LEAVING);
+    let known = &mut pass.memory.pruning.leaving;
+    known.retain(|(uid, _)| objects.iter().any(|it| it.uid == *uid));
+    for object in objects {
+        // Only the object knows its kind.
+        if !known.iter().any(|(uid, _)| *uid == object.uid)
+            && let Ok(Some(live)) = pass.env.spoke.get(Target::from(&object)).await
+        {
+            known.push((object.uid, Item::of(&live)));
+        }
+    }
 }
 
 /// Drops what is remembered of manifests that have left.

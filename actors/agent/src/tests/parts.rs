@@ -209,6 +209,10 @@ async fn a_surplus_part_that_is_deleted_waits_for_the_application_to_prune() {
     world.delete_work("w-part-1").await;
     world.polls(2).await;
     assert!(world.get(cm("b")).await.is_some());
+    let leaving = r#"[["v1","ConfigMap","ns1","b"]]"#;
+    world
+        .work("w", |it| work_message(it, "Leaving") == leaving)
+        .await;
     world.finish("migrate", "a", true).await;
     world.work_gone("w-part-1").await;
     assert_eq!(world.get(cm("b")).await, None);

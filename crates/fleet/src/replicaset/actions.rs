@@ -248,7 +248,10 @@ impl Writer<'_> {
                     works.push(work);
                 }
                 Some(work) if work.deleting => break,
-                _ if is_assembled(first) => actions.push(self.part(key, part, false)),
+                // An agent that is away gets them too. It may return as another, so they have stubs.
+                _ if first.conditions.assembled.is_some() => {
+                    actions.push(self.part(key, part, !is_assembled(first)))
+                }
                 _ => {
                     let is_next = works.iter().all(|work| is_applied(work));
                     actions.extend(is_next.then(|| self.part(key, part, true)));

@@ -103,6 +103,9 @@ fn an_agent_that_assembles_gets_all_parts_at_once_and_fails_with_a_hook_in_any()
     let mut first = work(NEW, "");
     put(&mut set, 0, first.clone());
     assert_eq!(actions(&mut set), NONE);
+    first.conditions.assembled = Some(first.generation - 1);
+    put(&mut set, 0, first.clone());
+    assert_eq!(actions(&mut set).len(), 2, "the agent may be away");
     first.conditions.assembled = Some(first.generation);
     put(&mut set, 0, first);
     let without_stubs = |it: &WorkAction| {

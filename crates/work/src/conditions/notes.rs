@@ -40,6 +40,12 @@ pub const PRUNING_DEFERRED: Note = Note {
     type_: "PruningDeferred",
     reason: "NotHealthyYet",
 };
+/// Of a work: the objects that have left it and are still to be pruned, as a JSON list of
+/// [items](crate::inventory::Item). A preview reads it, because no spec has them any longer.
+pub const LEAVING: Note = Note {
+    type_: "Leaving",
+    reason: "NotPrunedYet",
+};
 /// Of a work: the [annotations](crate::extensions) that its agent follows.
 pub const EXTENSIONS: Note = Note {
     type_: "Extensions",

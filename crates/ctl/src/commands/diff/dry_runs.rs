@@ -117,7 +117,7 @@ impl<'a> DryRuns<'a> {
     }
 
     fn questions(&self, sides: &Sides) -> Vec<Value> {
-        let Contents { old, new, .. } = sides.contents();
+        let Contents { old, new, gone } = sides.contents();
         let (is_revised, evidence) = (!new.equals(&old), serde_json::json!(new.evidence()));
         let wrap = |spec: &Value| {
             let mut question = DryRun::wrap(spec, &Manifests::of(spec).unchanged(&old));
@@ -128,7 +128,7 @@ impl<'a> DryRuns<'a> {
         };
         let mut questions: Vec<_> = self.specs(sides).iter().map(wrap).collect();
         let owner = owner_label(&self.target.access.namespace, &self.target.name);
-        let removals = new.removals(&old, &owner);
+        let removals = new.removals(&gone, &owner);
         for objects in removals.objects.chunks(REMOVALS_PER_QUESTION) {
             let mut some = removals.clone();
             some.objects = objects.to_vec();

@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use muster_api::work::ManifestWorkStatus;
 use muster_fleet::blueprint::RenderError;
+use muster_work::conditions::notes::LEAVING;
 use muster_work::consent::key_of;
+use muster_work::inventory::Item;
 use muster_work::preview::{Manifests, Preview};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -54,6 +57,17 @@ impl Contents {
 }
 
 impl Sides {
+    /// Returns stubs of the objects that an earlier revision has dropped, and that are still there.
+    fn leaving(&self) -> Vec<Value> {
+        let status: ManifestWorkStatus =
+            parse(self.old.first().and_then(|it| it.status.as_deref()));
+        let items = LEAVING
+            .find(&status.conditions)
+            .map(|it| serde_json::from_str(&it.message));
+        let items: Vec<Item> = items.and_then(Result::ok).unwrap_or_default();
+        items.iter().map(Item::stub).collect()
+    }
+
     pub(super) fn contents(&self) -> Contents {
         let mut old = manifests(self.old.iter().map(|it| &it.spec));
         // An object that moves between works is a stub in the one that it leaves.
@@ -62,7 +76,10 @@ impl Sides {
         old.retain(|it| !is_bare(it) || !whole.contains(&key_of(it)));
         let new = manifests(&self.new);
         let wanted: BTreeSet<_> = new.iter().map(key_of).collect();
-        let gone = old.iter().filter(|it| !wanted.contains(&key_of(it)));
+        let leaving = self.leaving();
+        let gone = old.iter().chain(&leaving);
+        let mut seen = BTreeSet::new();
+        let gone = gone.filter(|it| !wanted.contains(&key_of(it)) && seen.insert(key_of(it)));
         Contents {
             gone: Manifests::new(gone.cloned().collect()),
             old: Manifests::new(old),
