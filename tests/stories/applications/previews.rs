@@ -85,7 +85,10 @@ async fn the_parts_of_a_set_have_one_diff(servers: Arc<Servers>) -> Result<()> {
     let crds = ["baskets", "tills"];
     let kind = "CustomResourceDefinition.apiextensions.k8s.io";
     let crds = crds.map(|it| format!("  {kind} {it}.{name}.example.com: update"));
-    ensure!(changed == crds, "{printed}");
+    // The revision runs the hooks again.
+    let hooks = ["announce: create", "migrate: delete and create"];
+    let hooks = hooks.map(|it| format!("  Job.batch {name}/{it}"));
+    ensure!(changed == [crds, hooks].concat(), "{printed}");
     let printed = bed
         .exits(1, "diff shop -f -", &shop(name, "v2", "web:1", 0))
         .await?;
