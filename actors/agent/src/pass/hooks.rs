@@ -134,7 +134,7 @@ async fn existing(
         };
         match env.spoke.get::<Value>(Target::from(&object)).await {
             Ok(Some(live)) if live["metadata"]["deletionTimestamp"].is_null() => {
-                found.push((object, live))
+                found.push((object, live));
             }
             // The apply reports that.
             Ok(_) | Err(ApiError::Malformed(_)) => {}

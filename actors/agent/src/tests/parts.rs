@@ -169,6 +169,7 @@ async fn delete_hooks_surround_the_removal_of_all_parts_and_a_failed_one_stops_i
             assert_eq!(world.get(gone).await, None);
         }
         world.end().await;
+        tokio::time::resume();
     }
 }
 

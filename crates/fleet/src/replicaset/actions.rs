@@ -250,7 +250,7 @@ impl Writer<'_> {
                 Some(work) if work.deleting => break,
                 // An agent that is away gets them too. It may return as another, so they have stubs.
                 _ if first.conditions.assembled.is_some() => {
-                    actions.push(self.part(key, part, !is_assembled(first)))
+                    actions.push(self.part(key, part, !is_assembled(first)));
                 }
                 _ => {
                     let is_next = works.iter().all(|work| is_applied(work));
