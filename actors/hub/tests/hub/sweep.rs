@@ -119,12 +119,18 @@ async fn settled_hub(clusters: u8, sets: &[&str]) -> Hub {
 /// Returns the whole seconds from the first sweep of two sets to the next two. Lists get `fault`.
 async fn gaps_between_sweeps(fault: Fault) -> [u64; 2] {
     let hub = Box::pin(settled_hub(1, &["a", "b"])).await;
-    let is_list = |path: &str| path.ends_with("/v1/manifestworks");
-    let gate = &hub.world.gate;
-    gate.fail(move |_, path| is_list(path).then(|| fault.clone()));
+    let (record, begun) = tokio::sync::watch::channel(Vec::new());
+    hub.world.gate.fail_by_uri(move |_, uri| {
+        // The hub also lists works to find expired carriers, by their label.
+        let is_for_carriers = uri.query().is_some_and(|it| it.contains("%2Fquery"));
+        let is_sweep = uri.path().ends_with("/v1/manifestworks") && !is_for_carriers;
+        is_sweep.then(|| {
+            record.send_modify(|all| all.push(tokio::time::Instant::now()));
+            fault.clone()
+        })
+    });
     let sweeps = WAIT.eventually("three sweeps have begun", || async {
-        let lists = gate.log().into_iter().filter(|it| is_list(&it.path));
-        let sent: Vec<_> = lists.map(|it| it.sent).collect();
+        let sent = begun.borrow().clone();
         sent.first_chunk::<3>().copied().ok_or(sent.len())
     });
     let [first, second, third] = sweeps.await;
