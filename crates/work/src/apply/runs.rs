@@ -147,7 +147,7 @@ impl Run {
 }
 
 /// Returns how a Job or Pod has finished, if it has.
-fn result(live: &Value) -> Option<Result<(), &str>> {
+pub(crate) fn result(live: &Value) -> Option<Result<(), &str>> {
     fn reason(of: &Value) -> &str {
         of["reason"].as_str().unwrap_or("Failed")
     }

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::annotations::HOOK_VARIANTS_ANNOTATION;
+use crate::apply::runs::result;
 use crate::hook_events::{arm, events, variants, written};
 
 /// Returns whether a manifest is a hook.
@@ -20,6 +21,15 @@ pub fn has_policy(manifest: &Value, policy: &str) -> bool {
     let list = manifest["metadata"]["annotations"]["helm.sh/hook-delete-policy"].as_str();
     let mut policies = list.unwrap_or_default().split(',');
     policies.any(|it| it.trim().eq_ignore_ascii_case(policy))
+}
+
+/// Returns whether a live hook has finished in a way after which its own policy deletes it.
+pub(super) fn has_served(live: &Value) -> bool {
+    match result(live).filter(|_| is_run(live)) {
+        Some(Ok(())) => has_policy(live, "hook-succeeded"),
+        Some(Err(_)) => has_policy(live, "hook-failed"),
+        None => false,
+    }
 }
 
 pub(super) fn weight(manifest: &Value) -> i64 {

@@ -309,6 +309,31 @@ proptest! {
     }
 }
 
+#[test]
+fn a_hook_that_ends_as_its_release_is_replaced_still_goes_by_its_policy() {
+    for (ending, policy, goes) in [
+        ("Complete", "hook-succeeded", true),
+        ("Failed", "hook-failed", true),
+        ("Failed", "hook-succeeded", false),
+        ("Complete", "hook-failed", false),
+        ("Suspended", "hook-succeeded,hook-failed", false),
+    ] {
+        let of_another_event = Case {
+            kind: 2,
+            want: 4,
+            owner: Some(1),
+            granted: None,
+            switches: 0,
+        };
+        let mut job = of_another_event.live().unwrap();
+        job["metadata"]["annotations"] = json!({"helm.sh/hook-delete-policy": policy});
+        job["status"] = json!({"conditions": [{"type": ending, "status": "True"}]});
+        let mut cluster = Some(job);
+        of_another_event.follow(&mut cluster);
+        assert_eq!(cluster.is_none(), goes, "{ending} with {policy}");
+    }
+}
+
 /// Reads lines of `kind name [events [weight [policy]]]`.
 fn chart(lines: &str) -> Vec<ParsedManifest> {
     let parse = |(ordinal, line): (usize, &str)| {

@@ -11,6 +11,7 @@ use serde_json::Value;
 use self::state::{Answers, Phase, is_terminating};
 pub use self::state::{Failure, Next, ObjectPlan, Rejection, Written};
 use super::goal::{Content, Goal, Last, Past, Want};
+use super::hook;
 use super::step::{Step, metadata_patch};
 use crate::adoption;
 use crate::apply::Digest;
@@ -188,7 +189,12 @@ impl ObjectPlan {
             .or_else(|| self.marks(live, true).filter(|_| is_new))
             .or_else(|| self.patch(Step::let_go(live).filter(|_| !is_held)?));
         let has_failed = self.ended.as_ref().is_some_and(|it| it.failure().is_some());
-        let goes = matches!(want, Want::Absence) || has_failed && self.goal.disposal.on_failure;
+        let goes = match want {
+            Want::Absence => true,
+            // The next release can arrive before a pass has seen the end of this run.
+            Want::Heir => hook::has_served(live),
+            _ => has_failed && self.goal.disposal.on_failure,
+        };
         step.map(Next::Step).or(match &self.answers.removal {
             _ if !goes || is_terminating(live) || !self.goal.record().owns(live) => None,
             None => Some(Next::Judge(Cause::HookFinished)),
