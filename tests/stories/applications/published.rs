@@ -21,6 +21,8 @@ use crate::support::{Servers, Story, eventually, kubectl_at, pods};
 
 const VARIABLE: &str = "MUSTER_APPLICATIONS";
 const IDLE: Duration = Duration::from_secs(60);
+/// The agent writes the counts of the repeated Events of an install within this time.
+const EVENT_FLUSH: Duration = Duration::from_secs(11);
 const IMAGE: &str = "/spec/template/spec/containers/0/image";
 const STEPS: [&str; 6] = [
     "install",
@@ -152,6 +154,8 @@ async fn live(
     ));
     let mut all = delivered(&bed).await?;
 
+    let late = idle_writes(&bed, EVENT_FLUSH).await?;
+    ensure!(late.iter().all(|it| it.contains("/events/")), "{late:#?}");
     let writes = idle_writes(&bed, IDLE).await?;
     ensure!(writes.is_empty(), "{writes:#?}");
     cells.push(format!("0 in {IDLE:?}"));
