@@ -78,6 +78,28 @@ impl ApplyError {
         }
     }
 
+    /// Returns whether only a person can end it. A failed hook has a health of its own.
+    fn is_final(&self) -> bool {
+        match self {
+            Self::Api(error) => error.is_final(),
+            // The other set may be next to get the same change.
+            Self::Plan(failure) => !matches!(failure, Failure::Conflict { .. }),
+            Self::NoNamespace(_)
+            | Self::Duplicate(_)
+            | Self::Strategy(_)
+            | Self::ServerSide(_)
+            | Self::Executor(_)
+            | Self::Denied(_)
+            | Self::ClaimAtRisk(_) => true,
+            Self::Record { .. }
+            | Self::Review(_)
+            | Self::Terminating(_)
+            | Self::Frozen(_)
+            | Self::HookRunning(_)
+            | Self::HookFailed(_) => false,
+        }
+    }
+
     /// The failed request, if it was one.
     pub(crate) const fn request(&self) -> Option<&ApiError> {
         match self {
@@ -99,6 +121,7 @@ impl From<ApplyError> for NotApplied {
         Self {
             reason: error.failure(),
             message: error.to_string(),
+            is_final: error.is_final(),
         }
     }
 }

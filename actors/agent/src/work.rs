@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use muster_api::WorkName;
@@ -18,7 +19,9 @@ use muster_api::constants::{
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
 use muster_query::{carrier, kept};
-use muster_work::annotations::{NO_HOOKS_ANNOTATION, UNDO_ANNOTATION};
+use muster_work::annotations::{
+    MIN_SUCCESS_ANNOTATION, NO_HOOKS_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION,
+};
 use muster_work::conditions::notes::EXTENSIONS;
 use muster_work::consent::Consent;
 use muster_work::executor::Rights;
@@ -66,6 +69,10 @@ pub struct Work {
     pub(crate) header: Option<Arc<Header>>,
     /// Set if Helm's hook annotations order its manifests.
     pub(crate) hooks: Option<Arc<Hooks>>,
+    /// The template of its set; see [`TEMPLATE_ANNOTATION`].
+    pub(crate) template: Option<Arc<str>>,
+    /// See [`MIN_SUCCESS_ANNOTATION`].
+    min_success_seconds: u32,
     /// The spec as JSON; `{}` if there is none.
     spec: Arc<str>,
     /// The status as JSON; `{}` if there is none.
@@ -126,6 +133,10 @@ impl From<RawManifestWork> for Work {
             deleting: meta.deletion_timestamp.is_some(),
             is_single_manifest: is_single_manifest(meta.annotations.as_ref()),
             is_rollback: is_set(ROLLBACK_ANNOTATION),
+            template: annotation(TEMPLATE_ANNOTATION).map(Into::into),
+            min_success_seconds: annotation(MIN_SUCCESS_ANNOTATION)
+                .and_then(|it| it.parse().ok())
+                .unwrap_or_default(),
             restored: annotation(EPOCH_ANNOTATION).map(Into::into),
             frozen_until: annotation(FROZEN_UNTIL_ANNOTATION).and_then(|it| it.parse().ok()),
             removal: annotation(REMOVAL_ANNOTATION).map(Into::into),
@@ -187,6 +198,11 @@ impl Work {
     pub(crate) fn set(&self) -> Option<&str> {
         let label = MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
         self.labels.get(label).map(String::as_str)
+    }
+
+    /// Returns how long its new pods must stay up.
+    pub(crate) fn min_success_time(&self) -> Duration {
+        Duration::from_secs(self.min_success_seconds.into())
     }
 
     /// Returns whether its spec has this text anywhere, which is much faster than decoding it.

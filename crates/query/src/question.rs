@@ -58,6 +58,10 @@ pub struct Log {
     pub previous: bool,
     /// Whether each line begins with its time.
     pub timestamps: bool,
+    /// If set, the question names a set by its owner label, and asks for the lines that the agent has
+    /// kept of the failure of this template.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
 }
 
 /// A question that no cluster could answer.
@@ -76,6 +80,19 @@ fn require(holds: bool, field: &'static str, problem: &str) -> Result<(), Invali
 }
 
 impl Question {
+    /// Returns the question for the last log lines of the container that has failed a set's template.
+    pub fn failure_log(set: &str, template: &str) -> Self {
+        Self {
+            resource: "pods".to_owned(),
+            name: set.to_owned(),
+            form: Form::Log(Log {
+                failure: Some(template.to_owned()),
+                ..Log::default()
+            }),
+            ..Self::default()
+        }
+    }
+
     /// Returns the options, if this asks for a log.
     pub const fn log(&self) -> Option<&Log> {
         match &self.form {
@@ -106,13 +123,20 @@ impl Question {
             require(false, "selector", &error.to_string())?;
         }
         if self.pods || self.log().is_some() {
-            let is_named = !self.name.is_empty() && !self.namespace.is_empty();
+            let is_of_set = self.log().is_some_and(|it| it.failure.is_some());
+            let is_named = !self.name.is_empty() && (is_of_set || !self.namespace.is_empty());
             require(is_named, "name", "expected a workload and its namespace")?;
             require(!self.watch, "watch", "only a type can be watched")?;
         }
         let log = self.log().cloned().unwrap_or_default();
         let is_container = log.container.as_deref().is_none_or(is_dns_label);
         require(is_container, "container", "it is not a valid name")?;
+        let is_template = log.failure.as_deref().is_none_or(is_dns_label);
+        require(
+            is_template,
+            "failure",
+            "it is not the identifier of a template",
+        )?;
         let problem = format!("it is more than {MAX_LOG_LINES} lines");
         require(log.tail <= Some(MAX_LOG_LINES), "tail", &problem)
     }
@@ -155,6 +179,7 @@ mod tests {
             json!({"resource": "clusterroles.rbac.authorization.k8s.io", "name": "system:node"}),
             json!({"fields": "a".repeat(4096), "watch": true}),
             log(json!({"tail": 10_000})),
+            json!(Question::failure_log("shop.web", "00ff")),
         ] {
             assert_eq!(check(question), Ok(()));
         }

@@ -1,4 +1,4 @@
-//! Annotations by which commands and the hub tell an agent about hooks and Secrets.
+//! Annotations by which commands and the hub tell an agent about revisions, hooks and Secrets.
 
 /// On a work whose spec `muster rollout undo` has brought back: when that was first rolled out. On a
 /// set: which revision that is.
@@ -11,3 +11,8 @@ pub const KEEP_VALUES_ANNOTATION: &str = "muster.dev/keep-values";
 pub const HOOK_VARIANTS_ANNOTATION: &str = "muster.dev/hook-variants";
 /// On a Job or Pod: the events of a hook that is [deferred](crate::hook_events::defer).
 pub const DEFERRED_HOOK_ANNOTATION: &str = "muster.dev/deferred-hook";
+/// On a work with a health check: the identifier of its template, under which the agent keeps the log
+/// of a container that fails.
+pub const TEMPLATE_ANNOTATION: &str = "muster.dev/template";
+/// On a work with a health check: for how many seconds the agent looks for restarts of new pods.
+pub const MIN_SUCCESS_ANNOTATION: &str = "muster.dev/min-success-seconds";

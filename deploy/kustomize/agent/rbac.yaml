@@ -28,6 +28,10 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [list]
+  # The warnings of such a pod: actors/agent/src/pass/evidence.rs.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list]
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [get]

@@ -517,6 +517,37 @@ impl Site {
         .await
     }
 
+    /// A pod that does not get ready, and whose warning says why.
+    async fn check_warnings(&self) -> Result<()> {
+        let (rest, name) = (self.server.cluster().rest(), "unready");
+        let labels = json!({"app": name});
+        let spec = json!({"containers": [{"name": "a", "image": "a"}]});
+        let pod = json!({"metadata": {"name": name, "labels": labels}, "spec": spec});
+        let pod = rest
+            .post("/api/v1/namespaces/default/pods", &pod)
+            .await?
+            .created()?;
+        let event = json!({"metadata": {"name": name}, "type": "Warning", "reason": "FailedMount",
+            "involvedObject": {"kind": "Pod", "namespace": "default", "name": name, "uid": pod["metadata"]["uid"]}});
+        self.create("/api/v1/namespaces/default/events", &event)
+            .await?;
+        let job = json!({"apiVersion": "batch/v1", "kind": "Job",
+            "metadata": {"namespace": "default", "name": name},
+            "spec": {"manualSelector": true, "selector": {"matchLabels": labels}, "template": {
+                "metadata": {"labels": labels},
+                "spec": {"restartPolicy": "Never", "containers": spec["containers"]}}}});
+        let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
+            "metadata": {"name": name}, "spec": {"workload": {"manifests": [job]},
+                "manifestConfigs": [muster_work::health::request()]}});
+        self.create(WORKS, &work).await?;
+        eventually(LIMIT, "the work to name the warning", || async {
+            let status = rest.get(&format!("{WORKS}/{name}")).await?.ok()?["status"].to_string();
+            ensure!(status.contains("FailedMount"), "{status}\n{}", self.logs());
+            Ok(())
+        })
+        .await
+    }
+
     async fn says_that_it_may_not_list_pods(&self) -> Result<()> {
         let (rest, role) = (
             self.server.cluster().rest(),
@@ -627,6 +658,7 @@ async fn the_rights_are_enough_and_each_is_needed(servers: Arc<Servers>) -> Resu
     site.refer().await?;
     site.execute().await?;
     site.check_health().await?;
+    site.check_warnings().await?;
     site.give_up().await?;
     site.nothing_is_refused()?;
     for (account, roles) in [

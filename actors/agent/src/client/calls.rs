@@ -129,6 +129,14 @@ impl ApiError {
         matches!(self.code(), Some(400 | 422))
     }
 
+    /// Returns whether the server will refuse the same object until a person changes something.
+    pub(crate) fn is_final(&self) -> bool {
+        let is_passing = self
+            .causes()
+            .any(|(reason, _)| reason == "NamespaceTerminating");
+        !is_passing && (self.is_forbidden() || self.is_invalid() || self.is_too_large())
+    }
+
     /// The request or the resulting object is too large. kube-apiserver may pass on the errors of
     /// etcd and its client as a plain 500.
     pub(crate) fn is_too_large(&self) -> bool {
@@ -238,6 +246,15 @@ impl Calls {
         let warnings =
             warnings.filter_map(|it| warning_text(&String::from_utf8_lossy(it.as_bytes())));
         Ok((body, warnings.collect()))
+    }
+
+    /// Sends a request whose answer is text.
+    pub(crate) async fn text(
+        &self,
+        request: Result<Request<Vec<u8>>, kube::core::request::Error>,
+    ) -> Result<String, ApiError> {
+        let (bytes, _) = within_limit(self.answer(request?)).await?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
     /// Sends a delete, whose answer is the object or a status.

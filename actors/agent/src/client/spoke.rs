@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use http::HeaderValue;
 use http_body_util::{BodyExt, Limited};
 use k8s_openapi::api::authorization::v1::SubjectAccessReview;
-use kube::api::{GetParams, ListParams, PostParams};
+use kube::api::{GetParams, ListParams, LogParams, PostParams};
 use kube::client::Body;
 use kube::core::Request;
 use muster_api::ClusterName;
@@ -87,6 +87,17 @@ impl fmt::Display for Target<'_> {
 }
 
 impl<'a> Target<'a> {
+    /// The objects of a core type in a namespace.
+    pub(crate) const fn core(resource: &'a str, namespace: &'a str) -> Self {
+        Self {
+            group: "",
+            version: "v1",
+            resource,
+            namespace,
+            name: "",
+        }
+    }
+
     /// Names the objects of a type in a namespace, or in all.
     pub(crate) fn collection(type_: &'a ListedType, namespace: &'a str) -> Self {
         Self {
@@ -401,6 +412,21 @@ impl Spoke {
         within_limit(read).await
     }
 
+    /// Lists one page of a core type.
+    pub(crate) async fn first_page(
+        &self,
+        type_: Target<'_>,
+        params: &ListParams,
+    ) -> Result<Vec<Value>, ApiError> {
+        #[derive(serde::Deserialize)]
+        struct List {
+            #[serde(default, deserialize_with = "muster_api::null_as_default")]
+            items: Vec<Value>,
+        }
+        let request = type_.requests()?.list(params);
+        Ok(self.noted(self.calls.send::<List>(request).await)?.items)
+    }
+
     /// Lists up to `limit` pods.
     pub(crate) async fn pods(
         &self,
@@ -408,22 +434,22 @@ impl Spoke {
         selector: &str,
         limit: u32,
     ) -> Result<Vec<Value>, ApiError> {
-        #[derive(serde::Deserialize)]
-        struct List {
-            #[serde(default, deserialize_with = "muster_api::null_as_default")]
-            items: Vec<Value>,
-        }
-        let pods = Target {
-            group: "",
-            version: "v1",
-            resource: "pods",
-            namespace,
-            name: "",
-        };
-        let request = pods
+        let params = ListParams::default().labels(selector).limit(limit);
+        self.first_page(Target::core("pods", namespace), &params)
+            .await
+    }
+
+    /// Reads the log of a pod.
+    pub(crate) async fn log(
+        &self,
+        namespace: &str,
+        pod: &str,
+        params: &LogParams,
+    ) -> Result<String, ApiError> {
+        let request = Target::core("pods", namespace)
             .requests()?
-            .list(&ListParams::default().labels(selector).limit(limit));
-        Ok(self.noted(self.calls.send::<List>(request).await)?.items)
+            .logs(pod, params);
+        self.calls.text(request).await
     }
 
     /// Takes note of whether the cluster has answered.

@@ -1,111 +1,202 @@
 //! Derives the conditions of an object, including its health.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::work::ManifestResourceMeta;
 use muster_work::condition_rules::RulePlan;
 use muster_work::executor::{Rights, Verb};
 use muster_work::health::history::{Inherited, own_failure};
-use muster_work::health::pods::{CurrentPods, stuck_pod};
-use muster_work::health::{Health, claims};
+use muster_work::health::pods::{CurrentPods, own_finding, stuck_pod};
+use muster_work::health::{Finding, Health, claims};
 use muster_work::manifest::Gvk;
 use serde_json::Value;
+use tokio::time::Instant;
 use tracing::debug;
 
-use crate::cache::failures::{Past, Verdict};
+use crate::cache::failures::{History, Past, Verdict};
 use crate::client::calls::ApiError;
 use crate::client::spoke::{Spoke, Target};
 use crate::env::Env;
 use crate::pass::evaluation::derive_conditions;
+use crate::pass::evidence::{self, namespace_of, uid_of};
+use crate::work::Work;
 
 /// The most pods that are read for one workload. A bad template shows in nearly all of them.
 const MAX_PODS: u32 = 50;
 /// The most pods that are read to find a single one.
 const MAX_PODS_SEARCHED: u32 = 500;
+/// How long an object may be progressing before the Events and the log of its pod are read.
+const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Returns the conditions of the user's rules and of the health rules, or `None` if there are none.
+/// The conditions of an object.
+#[derive(Debug, Default)]
+pub(crate) struct Derived {
+    /// Those of the user's rules and of the health rules, or `None` if there are none.
+    pub(crate) conditions: Option<Vec<Condition>>,
+    /// Whether they can change without a change of the object.
+    pub(crate) needs_polling: bool,
+}
+
+/// The health of an object.
+pub(super) struct Judged {
+    pub(super) finding: Finding,
+    /// Whether its containers are still watched for restarts.
+    is_observed: bool,
+}
+
+impl From<Health> for Judged {
+    fn from(health: Health) -> Self {
+        Self {
+            finding: health.into(),
+            is_observed: false,
+        }
+    }
+}
+
+/// Evaluates the rules for an object of a work.
 pub(crate) async fn conditions(
     env: &Env,
+    work: &Work,
     rights: &Rights,
     rules: &RulePlan,
     object: Value,
-    generation: i64,
-) -> Option<Vec<Condition>> {
-    if !rules.has_health() {
-        return derive_conditions(rules.clone(), object, generation).await;
+) -> Derived {
+    let (mut health, mut needs_polling) = (None, false);
+    if rules.has_health() {
+        let Judged {
+            finding,
+            is_observed,
+        } = Box::pin(judge(env, work, rights, &object)).await;
+        needs_polling = is_observed || finding.health.needs_polling(Gvk::of(&object));
+        health = Some(finding.health.conditions(work.generation, Timestamp::now()));
     }
-    let pods = Target {
-        group: "",
-        version: "v1",
-        resource: "pods",
-        namespace: namespace_of(&object),
-        name: "",
-    };
-    let own = (!rights.is_agent()).then(|| Health::of(Gvk::of(&object), &object));
-    let health = match own.filter(|it| *it != Health::Succeeded) {
-        Some(own) if !env.may(rights, Verb::List, pods).await.unwrap_or(false) => {
-            own.noting("; the executor may not list pods to find out more")
-        }
-        _ => Box::pin(judge(&env.spoke, &object, generation)).await,
-    };
-    let health = health.conditions(generation, Timestamp::now());
-    let derived = derive_conditions(rules.clone(), object, generation).await;
-    Some(derived.into_iter().flatten().chain(health).collect())
+    let mut conditions = derive_conditions(rules.clone(), object, work.generation).await;
+    if let Some(health) = health {
+        conditions.get_or_insert_default().extend(health);
+    }
+    Derived {
+        conditions,
+        needs_polling,
+    }
 }
 
-async fn judge(spoke: &Spoke, object: &Value, generation: i64) -> Health {
-    let gvk = Gvk::of(object);
-    let uid = object["metadata"]["uid"].as_str().unwrap_or_default();
-    let health = Health::of(gvk, object);
-    if health == Health::Succeeded {
-        spoke.failures.forget(uid);
+/// Judges an object by its own status, its pods and its past.
+pub(super) async fn judge(env: &Env, work: &Work, rights: &Rights, object: &Value) -> Judged {
+    let (spoke, gvk, uid) = (&env.spoke, Gvk::of(object), uid_of(object));
+    let (own, past) = (
+        Health::of(gvk, object),
+        spoke.failures.past(uid, work.generation),
+    );
+    let current = CurrentPods::of(object);
+    let must_stay_up = !work.min_success_time().is_zero()
+        && current
+            .as_ref()
+            .map_or(is_pod(object), CurrentPods::must_stay_up);
+    if own == Health::Succeeded && !(must_stay_up && matches!(past, Past::Known(_))) {
+        spoke.failures.forget(uid, work.template.as_ref());
         return match Health::before_first_status(gvk, object, Timestamp::now()) {
             Some(waiting) if spoke.mapper.find(gvk).await.is_ok_and(|it| it.has_status) => waiting,
-            _ => health,
-        };
+            _ => own,
+        }
+        .into();
+    }
+    let pods = Target::core("pods", namespace_of(object));
+    if !env.may(rights, Verb::List, pods).await.unwrap_or(false) {
+        return own
+            .noting("; the executor may not list pods to find out more")
+            .into();
     }
     if let Some(class) = claims::class_to_check(object) {
-        return judge_claim(spoke, object, class, health).await;
+        return judge_claim(spoke, object, class, own).await.into();
     }
-    let inherited = match spoke.failures.past(uid, generation) {
-        Past::Known(inherited) => inherited,
+    let mut history = match past {
+        Past::Nothing => History::new(Inherited::default()),
+        Past::Known(history) => *history,
         Past::Unhealthy(Verdict { pods, failure }) => {
             let pods = match pods {
                 Some(selector) => spoke.pods(namespace_of(object), &selector, MAX_PODS).await,
                 None => Ok(Vec::new()),
             };
-            Inherited::new(failure, &pods.unwrap_or_default())
+            History::new(Inherited::new(failure, &pods.unwrap_or_default()))
         }
     };
-    let current = CurrentPods::of(object);
     let verdict = Verdict {
         pods: current.as_ref().map(|it| it.selector.clone()),
-        failure: own_failure(object, &health),
+        failure: own_failure(object, &own),
     };
-    (spoke.failures).record(uid, generation, inherited.clone(), verdict);
-    let health = inherited.excuse(object, health);
-    let Some(current) = current else {
-        return health;
-    };
-    let explained = judge_pods(spoke, object, &current, health.clone(), &inherited).await;
-    explained.unwrap_or_else(|error| without(health, "list pods", &error))
+    let own = history.inherited.excuse(object, own);
+    let (mut finding, pods) =
+        match with_pods(spoke, object, current, own.clone(), &history.inherited).await {
+            Ok((finding, pods)) => (finding, Some(pods)),
+            Err(error) => (without(own, "list pods", &error).into(), None),
+        };
+    let (time, now) = (work.min_success_time(), Instant::now().into_std());
+    // A failure in the pods of a workload that is not ready ends with a change of that workload.
+    let mut is_observed = must_stay_up && pods.is_some() && !finding.health.is_failed();
+    if let Some(pods) = pods.filter(|_| must_stay_up) {
+        finding = history.restarts.judge(finding, &pods, time, now);
+        is_observed &= !history.restarts.is_over(time, now);
+    }
+    if finding.health.is_failed() || finding.names_pod() || history.since.elapsed() >= PATIENCE {
+        finding = evidence::gather(env, work, rights, object, finding).await;
+    }
+    if finding.names_pod() {
+        history.suspect.clone_from(&finding.suspect);
+    } else if let Some(suspect) = history
+        .suspect
+        .clone()
+        .filter(|_| finding.health.is_failed())
+    {
+        let cause = suspect.cause.as_deref().unwrap_or_default();
+        finding.health = finding.health.noting(&format!(": {cause}"));
+        finding.suspect = Some(suspect);
+    }
+    if finding.health == Health::Succeeded && history.restarts.is_over(time, now) {
+        spoke.failures.forget(uid, work.template.as_ref());
+    } else {
+        spoke
+            .failures
+            .record(uid, work.generation, history, verdict);
+    }
+    Judged {
+        finding,
+        is_observed,
+    }
 }
 
-async fn judge_pods(
+fn is_pod(object: &Value) -> bool {
+    let gvk = Gvk::of(object);
+    (gvk.group, gvk.kind) == ("", "Pod")
+}
+
+/// Reads the pods of an object, and adds what they say to its own health.
+async fn with_pods(
     spoke: &Spoke,
-    workload: &Value,
-    current: &CurrentPods,
-    health: Health,
+    object: &Value,
+    current: Option<CurrentPods>,
+    own: Health,
     inherited: &Inherited,
-) -> Result<Health, ApiError> {
-    let namespace = namespace_of(workload);
+) -> Result<(Finding, Vec<Value>), ApiError> {
+    let Some(current) = current else {
+        return Ok(if is_pod(object) {
+            (own_finding(object, own), vec![object.clone()])
+        } else {
+            (own.into(), Vec::new())
+        });
+    };
+    let namespace = namespace_of(object);
     let pods = spoke.pods(namespace, &current.selector, MAX_PODS).await?;
-    let health = current.explain(health, &pods, inherited);
-    let (Health::Progressing(_), Some(others)) = (&health, &current.others) else {
-        return Ok(health);
+    if own == Health::Succeeded {
+        return Ok((own.into(), pods));
+    }
+    let finding = current.explain(own, &pods, inherited);
+    let (Health::Progressing(_), Some(others)) = (&finding.health, &current.others) else {
+        return Ok((finding, pods));
     };
     let others = spoke.pods(namespace, others, MAX_PODS_SEARCHED).await?;
-    Ok(stuck_pod(&others).unwrap_or(health))
+    Ok((stuck_pod(&others).map_or(finding, Finding::from), pods))
 }
 
 /// A claim that is bound only for a pod is healthy while no pod mounts it.
@@ -137,10 +228,6 @@ fn without(health: Health, request: &str, error: &ApiError) -> Health {
     }
     debug!(request, %error, "failed to read more about an object, going by its own status");
     health
-}
-
-fn namespace_of(object: &Value) -> &str {
-    object["metadata"]["namespace"].as_str().unwrap_or_default()
 }
 
 /// Returns whether the health in these conditions can change without a change of the object.
@@ -184,13 +271,19 @@ mod tests {
             "metadata": {"namespace": "shop", "name": "db", "uid": "1", "generation": 1},
             "spec": {"replicas": 1, "selector": {"matchLabels": {"app": "db"}}},
             "status": {"observedGeneration": 1, "updateRevision": "db-1"}});
-        judge(&spoke, &workload, 1).await;
+        let (pods, own) = (
+            CurrentPods::of(&workload),
+            Health::Progressing(String::new()),
+        );
+        with_pods(&spoke, &workload, pods, own.clone(), &Inherited::default())
+            .await
+            .unwrap();
         assert_eq!(seen.try_iter().collect::<Vec<_>>(), ["50", "500"]);
 
         let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
             "metadata": {"namespace": "shop", "name": "data", "uid": "2"},
             "spec": {"storageClassName": "local"}, "status": {"phase": "Pending"}});
-        judge(&spoke, &claim, 1).await;
+        judge_claim(&spoke, &claim, "local", own).await;
         assert_eq!(seen.try_iter().collect::<Vec<_>>(), ["500"]);
     }
 }

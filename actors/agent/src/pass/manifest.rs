@@ -64,8 +64,11 @@ struct Unread {
 
 impl Unread {
     fn failed(error: &dyn ToString, seen: ReadOutcome, tracked: Tracked) -> Self {
-        let (reason, message) = (ApplyFailure::Apply, error.to_string());
-        let applied = Err(NotApplied { reason, message });
+        let applied = Err(NotApplied {
+            // Such a manifest can never have been applied.
+            is_final: matches!(tracked, Tracked::Absent),
+            ..NotApplied::new(ApplyFailure::Apply, error.to_string())
+        });
         Self {
             applied,
             seen,
@@ -75,7 +78,7 @@ impl Unread {
 
     fn waiting(reason: ApplyFailure, message: String) -> Self {
         Self {
-            applied: Err(NotApplied { reason, message }),
+            applied: Err(NotApplied::new(reason, message)),
             seen: ReadOutcome::Unidentified,
             tracked: Tracked::Unresolved,
         }

@@ -50,6 +50,8 @@ pub(crate) struct Memory {
     pub(crate) pruning: Pruning,
     /// Whether an object that becomes ready or finishes needs a pass.
     pub(crate) is_waiting: bool,
+    /// Since when a manifest of this generation has been refused for good.
+    pub(crate) refused_since: Option<Instant>,
     /// Since when the CRD of the record has been on its way back.
     pub(crate) unrecorded_since: Option<Instant>,
 }
@@ -106,7 +108,7 @@ impl Repairs {
         pause_after(self.count)?;
         let Self { count, drift, .. } = self;
         Some(format!(
-            "repaired {count} times in a row, now with growing pauses: {drift}"
+            "contested by another writer, and repaired {count} times in a row, now with growing pauses: {drift}"
         ))
     }
 }
@@ -142,7 +144,7 @@ impl Memory {
                 part.refused = Refused::default();
             }
             self.resting = false;
-            self.quiet_since = None;
+            (self.quiet_since, self.refused_since) = (None, None);
             self.repairs.clear();
             self.pruning = Pruning::default();
         }

@@ -6,6 +6,7 @@
 mod contents;
 pub(crate) mod deletion;
 pub(crate) mod evaluation;
+mod evidence;
 mod goal;
 pub(crate) mod health;
 mod hooks;
@@ -24,6 +25,7 @@ mod preview;
 mod prune;
 pub(crate) mod reconcile;
 mod record;
+mod refusals;
 mod removal;
 pub(crate) mod report;
 mod state;

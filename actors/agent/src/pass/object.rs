@@ -22,7 +22,7 @@ use crate::gate::Gate;
 use crate::metrics;
 use crate::object_key::gvk_of;
 use crate::pass::goal::{self, Subject};
-use crate::pass::health::{awaits_pods, conditions};
+use crate::pass::health::conditions;
 use crate::pass::live::{Live, look_up};
 use crate::pass::memory::Repairs;
 use crate::pass::part::completes;
@@ -336,10 +336,10 @@ async fn report(
     let compared = compared.filter(|_| hidden.is_none());
     let effect = compared.and_then(|it| effect(&after, &it, pass.dry_run.is_some()));
     let applied = match &subject.role {
-        Role::Wait(object) => Err(NotApplied {
-            reason: ApplyFailure::WaitingForHook,
-            message: format!("waiting for {object}"),
-        }),
+        Role::Wait(object) => Err(NotApplied::new(
+            ApplyFailure::WaitingForHook,
+            format!("waiting for {object}"),
+        )),
         _ => after.applied.map_err(NotApplied::from),
     };
     // A work of no set says whether its object exists, as OCM's tests require.
@@ -372,8 +372,10 @@ async fn report(
                 metrics::feedback_evaluated(!values.errors.is_empty());
             }
             report.feedback = Some(values);
-            let rights = pass.limits.rights;
-            report.derived = conditions(pass.env, rights, &plans.rules, object, generation).await;
+            let (work, rights) = (subject.part.work, pass.limits.rights);
+            let derived = conditions(pass.env, work, rights, &plans.rules, object).await;
+            pass.tally.requeue.pods |= derived.needs_polling;
+            report.derived = derived.conditions;
         }
         _ => {}
     }
@@ -384,8 +386,6 @@ async fn report(
                 .into(),
         );
     }
-    pass.tally.requeue.pods |=
-        (report.derived.as_ref()).is_some_and(|it| awaits_pods(&report.meta, it));
     if let Some(effect) = effect {
         let drifted = pass.tally.drifted(&effect, generation);
         report.derived.get_or_insert_default().push(drifted);

@@ -38,7 +38,7 @@ use crate::pass::part::{Decoded, Manifests, Part};
 use crate::pass::record::{Record, Records};
 use crate::pass::state::{Pass, Tally};
 use crate::pass::work_status::{self, ManifestReport};
-use crate::pass::{hooks, manifest, preview, prune};
+use crate::pass::{hooks, manifest, preview, prune, refusals};
 use crate::requeue::RequeueReasons;
 use crate::work::Work;
 
@@ -203,7 +203,8 @@ impl Job<'_> {
             places,
             inventories,
         } = manifests;
-        let objects = manifest::apply_all(&mut pass, parsed, &places, is_assembled).await;
+        let mut objects = manifest::apply_all(&mut pass, parsed, &places, is_assembled).await;
+        refusals::fail_refused(&mut pass, &mut objects);
         let unsettled = unsettled(objects.iter().map(|it| &it.report));
         for part in parts {
             env.claims.settle(part.work, unsettled.clone());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use muster_api::conditions::is_true;
-use muster_api::constants::{MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
+use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
 use muster_api::work::ManifestWorkStatus;
 use muster_informers::{ObjectState, Observation, SubscriptionId};
 use muster_watchdog::working_on;
@@ -41,8 +41,7 @@ pub(crate) async fn report(
         .filter(|it| !it.1.is_surplus)
     {
         let (work, before, memory) = (&member.work, member.work.status(), &mut outcome.memory);
-        let (observed, needs_pass) =
-            evaluate(env, &before, work.generation, memory, observations).await;
+        let (observed, needs_pass) = evaluate(env, work, &before, memory, observations).await;
         let now = Timestamp::now();
         let compose = |before: &_| work_status::observe(before, &observed, work.generation, now);
         if let Some(part) = memory.parts.get_mut(at).filter(|_| !observed.is_empty()) {
@@ -63,8 +62,8 @@ pub(crate) async fn report(
 /// Evaluates the observations of the objects in a status. Also returns whether they need a pass.
 async fn evaluate(
     env: &Env,
+    work: &Work,
     before: &ManifestWorkStatus,
-    generation: i64,
     memory: &mut Memory,
     observations: &[(SubscriptionId, Observation)],
 ) -> (Vec<ObservedManifest>, bool) {
@@ -83,8 +82,10 @@ async fn evaluate(
             .filter(|known| key_of(&known.resource_meta) == **key);
         let Some(known) = known else { continue };
         let runs = &memory.ledger.runs;
-        if !runs.is_empty() && runs.contains_key(&Digest::of(&&**key)) {
-            // Only a pass reports a finished Job that is removed as done.
+        let is_refused = is_true(&known.conditions, MANIFEST_DEGRADED)
+            && !is_true(&known.conditions, MANIFEST_APPLIED);
+        if is_refused || !runs.is_empty() && runs.contains_key(&Digest::of(&&**key)) {
+            // Only a pass knows that a refusal has ended, or that a Job which is removed was done.
             needs_pass = true;
             continue;
         }
@@ -101,12 +102,11 @@ async fn evaluate(
                     };
                     let feedback = plans.feedback.evaluate(&object, filter.limits);
                     let rights = &memory.ledger.rights;
-                    let derived = conditions(env, rights, &plans.rules, object, generation).await;
+                    let derived = conditions(env, work, rights, &plans.rules, object).await;
                     // Only a pass starts looking at the pods.
-                    needs_pass |= !awaits_pods(&known.resource_meta, &known.conditions)
-                        && derived
-                            .as_ref()
-                            .is_some_and(|it| awaits_pods(&known.resource_meta, it));
+                    needs_pass |= derived.needs_polling
+                        && !awaits_pods(&known.resource_meta, &known.conditions);
+                    let derived = derived.conditions;
                     let is_settled = |all: &Vec<_>| {
                         !is_true(all, MANIFEST_PROGRESSING) || is_true(all, MANIFEST_DEGRADED)
                     };

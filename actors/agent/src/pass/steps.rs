@@ -21,6 +21,7 @@ use crate::gate::Gate;
 use crate::metrics::{self, Write};
 use crate::pass::evaluation::{blocking, derive_conditions};
 use crate::pass::goal::Subject;
+use crate::pass::health;
 use crate::pass::judge::judge_in_place;
 use crate::pass::memory::Repairs;
 use crate::pass::part::completes;
@@ -144,7 +145,13 @@ impl Course<'_, '_> {
                 let removal = judge_in_place(env, limits, subject.target(), live, owner, cause);
                 plan.judged(Box::pin(removal).await?);
             }
-            Next::Record(ended) if !limits.is_dry_run => {
+            Next::Record(mut ended) if !limits.is_dry_run => {
+                if ended.failure().is_some() && self.rules.has_health() {
+                    let judged =
+                        Box::pin(health::judge(env, subject.part.work, limits.rights, live)).await;
+                    ended.cause = judged.finding.suspect.and_then(|it| it.cause);
+                }
+                plan.recorded(ended.clone());
                 let memory = &mut *self.pass.memory;
                 memory.ledger.runs.insert(Digest::of(&subject.key), ended);
                 self.pass.records.save_ledger(env, memory).await?;

@@ -10,12 +10,13 @@ use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
 use muster_work::availability::{FetchOutcome, manifest_available};
-use muster_work::conditions::notes::{CONTESTED, EDITED, WARNING};
+use muster_work::conditions::notes::{CONTESTED, EDITED, PODS_REPLACED, WARNING};
 use muster_work::conditions::{
     self, ApplyFailure, Status, aggregate, manifest_applied, merge_manifest_conditions,
     prune_rule_conditions, work_applied, work_deleting,
 };
 use muster_work::feedback::{self, Feedback};
+use muster_work::health::{Health, replaces_pods};
 
 use crate::plans::Plans;
 
@@ -48,6 +49,19 @@ impl ReadOutcome {
 pub(crate) struct NotApplied {
     pub(crate) reason: ApplyFailure,
     pub(crate) message: String,
+    /// Whether only a person can end it.
+    pub(crate) is_final: bool,
+}
+
+impl NotApplied {
+    /// Creates a failure or a wait that may end by itself.
+    pub(crate) const fn new(reason: ApplyFailure, message: String) -> Self {
+        Self {
+            reason,
+            message,
+            is_final: false,
+        }
+    }
 }
 
 /// The result of a pass for one manifest.
@@ -257,6 +271,19 @@ fn of_manifests(
             now,
         );
     }
+    let gets_pods = |it: &ManifestCondition| {
+        replaces_pods(&it.resource_meta.group, &it.resource_meta.kind)
+            && Health::from_conditions(&it.conditions).is_some_and(|it| it != Health::Succeeded)
+    };
+    let noted = PODS_REPLACED.find(&status.conditions);
+    let has_replaced = noted.is_some_and(|it| it.observed_generation == Some(generation))
+        || manifests.iter().any(gets_pods);
+    let note = if has_replaced {
+        "A workload has got new pods"
+    } else {
+        ""
+    };
+    PODS_REPLACED.set(&mut status.conditions, note, generation, now);
     status.resource_status.manifests = manifests;
     status
 }

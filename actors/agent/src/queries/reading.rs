@@ -12,6 +12,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::reader::{JSON, Reader, Type, escaped, failed};
+use crate::cache::failures::KeptLog;
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const MAX_OBJECTS: usize = 10_000;
@@ -98,6 +99,24 @@ impl Reader {
             worst.ok_or_else(|| Answer::empty(State::NotFound, format!("{what} has no pods")))?;
         let name = pod["metadata"]["name"].as_str().unwrap_or_default();
         self.log(namespace, name, &pod, log).await
+    }
+
+    /// Returns the lines that the agent has kept of a failure, to those who could have read them then.
+    pub(super) async fn kept_log(&self, log: Option<KeptLog>) -> Result<Read, Answer> {
+        let none = || Answer::empty(State::NotFound, "its agent has kept no log of this failure");
+        let log = log.ok_or_else(none)?;
+        // The refusal would name a namespace to someone who may know nothing of the set.
+        let right = self
+            .may("get log", &pod_type(), &log.namespace, &log.pod)
+            .await;
+        right
+            .map_err(|it| Answer::empty(it.state, "the executor cannot get the log of this pod"))?;
+        let content = Content {
+            source: format!("{}/{}", log.pod, log.container),
+            log: log.text,
+            ..Content::default()
+        };
+        Ok((content, None))
     }
 
     async fn object(&self, type_: &Type, namespace: &str, name: &str) -> Result<Value, Answer> {

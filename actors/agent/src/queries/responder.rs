@@ -149,7 +149,15 @@ impl Responder {
                 .await?;
             *trigger = self.watch(type_, question).await;
         }
-        let (mut content, cut) = reader.read(type_, question).await?;
+        let failure = question.log().and_then(|it| it.failure.as_deref());
+        let (mut content, cut) = match failure {
+            Some(template) => {
+                reader
+                    .kept_log(self.env.spoke.failures.log(&question.name, template))
+                    .await?
+            }
+            None => reader.read(type_, question).await?,
+        };
         content.is_polled = question.watch && trigger.is_none();
         let max_bytes = *max_bytes;
         let packed = tokio::task::spawn_blocking(move || Answer::pack(content, cut, max_bytes));

@@ -27,6 +27,9 @@ pub struct Ended {
     /// The reason of its failure, and the work's generation at that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     failed: Option<(String, i64)>,
+    /// What its pod has said about the failure. The pod may be deleted with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
 }
 
 impl Ended {
@@ -129,6 +132,7 @@ impl Run {
         Some(Ended {
             manifest: self.digest.clone(),
             failed: result(live)?.err().map(reason),
+            cause: None,
         })
     }
 
@@ -139,8 +143,8 @@ impl Run {
             None => json!({"phase": "Succeeded",
                 "succeeded": object["spec"]["completions"].as_i64().unwrap_or(1),
                 "conditions": [{"type": "Complete", "status": "True"}]}),
-            Some(reason) => json!({"phase": "Failed", "reason": reason,
-                "conditions": [{"type": "Failed", "status": "True", "reason": reason}]}),
+            Some(reason) => json!({"phase": "Failed", "reason": reason, "message": ended.cause,
+                "conditions": [{"type": "Failed", "status": "True", "reason": reason, "message": ended.cause}]}),
         };
         object
     }

@@ -51,6 +51,11 @@ pub const EXTENSIONS: Note = Note {
     type_: "Extensions",
     reason: "AnnotationsFollowed",
 };
+/// Of a work: a workload has got new pods with this generation.
+pub const PODS_REPLACED: Note = Note {
+    type_: "PodsReplaced",
+    reason: "WorkloadUpdated",
+};
 /// Of the first work of a large set: its agent applies all parts as one, and needs them at once.
 pub const ASSEMBLED: Note = Note {
     type_: "Assembled",

@@ -10,11 +10,14 @@
 //! object for that entry, so it is harmless there.
 
 pub mod claims;
+mod containers;
 mod custom;
+mod finding;
 pub mod history;
 mod kinds;
 mod object;
 pub mod pods;
+pub mod restarts;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -25,6 +28,7 @@ use muster_api::constants::{HEALTH_ANNOTATION, MANIFEST_DEGRADED, MANIFEST_PROGR
 use muster_api::work::{ConditionRuleType, ManifestConfigOption};
 use serde_json::{Value, json};
 
+pub use self::finding::{Finding, Suspect};
 use self::object::Object;
 pub use self::state::Health;
 use crate::manifest::Gvk;
@@ -88,7 +92,7 @@ impl Health {
         text.starts_with(NO_STATUS)
             || matches!(
                 (gvk.group, gvk.kind),
-                ("apps", _) | ("batch", "Job") | ("", "PersistentVolumeClaim")
+                ("apps", _) | ("batch", "Job") | ("", "Pod" | "PersistentVolumeClaim")
             )
     }
 }
@@ -121,6 +125,14 @@ pub fn is_requested(entries: &[ManifestConfigOption]) -> bool {
                     && rule.type_ == ConditionRuleType::WellKnownConditions
             })
     })
+}
+
+/// Returns whether an object of this type is progressing because it gets new pods that keep running.
+pub fn replaces_pods(group: &str, kind: &str) -> bool {
+    matches!(
+        (group, kind),
+        ("apps", _) | ("", "Pod" | "ReplicationController") | ("argoproj.io", "Rollout")
+    )
 }
 
 /// Returns whether objects of a type can be anything but healthy, and so are worth a watch.

@@ -3,6 +3,8 @@
 use muster_apimachinery::labels::selector_text;
 use serde_json::Value;
 
+use super::containers::{has_crashed, has_crashed_again, last_exit};
+use super::finding::{Finding, Suspect};
 use super::history::Inherited;
 use super::object::Object;
 use super::state::Health;
@@ -14,23 +16,14 @@ pub(super) fn pod(pod: Object<'_>) -> Health {
     match pod.text("/status/phase") {
         "Succeeded" => Health::Succeeded,
         "Failed" => {
-            let exit = pod.containers().find_map(|it| last_exit(it, "state"));
+            let crashed = pod.containers().find(|it| has_crashed(*it));
+            let exit = crashed.and_then(|it| last_exit(pod, it));
             let text = exit.unwrap_or_else(|| pod.text("/status/message").to_owned());
             Health::failed("PodFailed", text)
         }
         "Running" if pod.condition_at("Ready", "True").is_some() => Health::Succeeded,
         _ => blocker(pod).unwrap_or_else(|| Health::progressing("", "it is not ready")),
     }
-}
-
-/// Describes an unsuccessful exit in `state` or `lastState`.
-fn last_exit(container: Object<'_>, state: &str) -> Option<String> {
-    let terminated = Object(&container.0[state]["terminated"]);
-    let code = terminated.integer("/exitCode").filter(|code| *code != 0)?;
-    let (name, reason) = (container.text("/name"), terminated.text("/reason"));
-    Some(format!(
-        "container {name} exited with code {code} ({reason})"
-    ))
 }
 
 /// Returns what keeps a pod from running, if it says so.
@@ -42,21 +35,40 @@ fn blocker(pod: Object<'_>) -> Option<Health> {
     if pod.text("/status/reason") == "NodeLost" {
         return Some(Health::progressing("NodeLost", "its node does not respond"));
     }
-    pod.containers().find_map(|container| {
-        let waiting = Object(&container.0["state"]["waiting"]);
-        match waiting.text("/reason") {
-            "CrashLoopBackOff" => {
-                let exits = || format!("container {} keeps exiting", container.text("/name"));
-                Some(Health::failed(
-                    "CrashLoopBackOff",
-                    last_exit(container, "lastState").unwrap_or_else(exits),
-                ))
-            }
-            "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" => Some(waiting.failed()),
-            "" | "ContainerCreating" | "PodInitializing" => None,
-            _ => Some(waiting.progressing()),
-        }
-    })
+    pod.containers().find_map(|it| container_blocker(pod, it))
+}
+
+fn container_blocker(pod: Object<'_>, container: Object<'_>) -> Option<Health> {
+    let waiting = Object(&container.0["state"]["waiting"]);
+    let exits = || format!("container {} keeps exiting", container.text("/name"));
+    let exit = || last_exit(pod, container).unwrap_or_else(exits);
+    match waiting.text("/reason") {
+        "CrashLoopBackOff" => Some(Health::failed("CrashLoopBackOff", exit())),
+        "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" => Some(waiting.failed()),
+        "" if has_crashed_again(container) => Some(Health::failed("CrashLoopBackOff", exit())),
+        "" if has_crashed(container) => Some(Health::progressing("", exit())),
+        "" | "ContainerCreating" | "PodInitializing" => None,
+        _ => Some(waiting.progressing()),
+    }
+}
+
+/// Returns the container that keeps a pod from being ready.
+fn culprit(pod: Object<'_>) -> Option<Object<'_>> {
+    let blocked = pod
+        .containers()
+        .find(|it| container_blocker(pod, *it).is_some());
+    blocked.or_else(|| pod.containers().find(|it| it.0["ready"] != true))
+}
+
+fn is_open(pod: &Object<'_>) -> bool {
+    pod.text("/status/phase") != "Succeeded" && pod.condition_at("Ready", "True").is_none()
+}
+
+/// Returns the verdict on a pod that is a manifest itself.
+pub fn own_finding(pod: &Value, health: Health) -> Finding {
+    let pod = Object(pod);
+    let suspect = is_open(&pod).then(|| Suspect::new(pod, culprit(pod), blocker(pod).as_ref()));
+    Finding { health, suspect }
 }
 
 /// The pods of a workload's current template.
@@ -116,31 +128,48 @@ impl CurrentPods {
         })
     }
 
+    /// Returns whether its containers are meant to keep running.
+    pub const fn must_stay_up(&self) -> bool {
+        !self.tolerates_crashes
+    }
+
     /// Adds what the pods say to the health of a workload that has not succeeded.
-    pub fn explain(&self, health: Health, pods: &[Value], inherited: &Inherited) -> Health {
-        let causes = live(pods).filter_map(|pod| {
-            let name = pod.text("/metadata/name");
-            let cause = blocker(pod)?.noting(&format!(", in pod {name}"));
-            Some(match &cause {
-                Health::Failed(text) if self.tolerates_crashes && text.starts_with("CrashLoop") => {
-                    cause.tolerated()
-                }
-                Health::Failed(_) if inherited.has_pod(pod) => cause.inherited(),
-                _ => cause,
-            })
-        });
-        let worst = causes.min_by_key(|cause| !matches!(cause, Health::Failed(_)));
-        match (worst, health) {
-            (Some(failed @ Health::Failed(_)), _) => failed,
-            (Some(cause), Health::Progressing(_)) => cause,
+    pub fn explain(&self, health: Health, pods: &[Value], inherited: &Inherited) -> Finding {
+        // A pod that was evicted long ago says nothing about a Deployment.
+        let counts =
+            |it: &Object<'_>| self.tolerates_crashes || it.text("/status/phase") != "Failed";
+        let open = live(pods).filter(is_open).filter(counts);
+        let worst = open.map(|pod| (pod, self.cause(pod, inherited)));
+        let worst =
+            worst.min_by_key(|(_, cause)| cause.as_ref().map_or(2, |it| u8::from(!it.is_failed())));
+        let Some((pod, cause)) = worst else {
+            return health.into();
+        };
+        let suspect = Some(Suspect::new(pod, culprit(pod), cause.as_ref()));
+        let health = match (cause, health) {
+            (Some(cause @ Health::Failed(_)), _) | (Some(cause), Health::Progressing(_)) => cause,
             // The rollout's deadline decides how long to wait for a node, not the Deployment's.
             (Some(Health::Progressing(cause)), Health::Failed(own))
                 if cause.starts_with(UNSCHEDULABLE) && own.starts_with("ProgressDeadline") =>
             {
                 Health::Progressing(cause)
             }
-            (_, health) => health,
-        }
+            (Some(cause), health) => health.noting(&format!(": {}", cause.text())),
+            (None, health) => health,
+        };
+        Finding { health, suspect }
+    }
+
+    fn cause(&self, pod: Object<'_>, inherited: &Inherited) -> Option<Health> {
+        let name = pod.text("/metadata/name");
+        let cause = blocker(pod)?.noting(&format!(", in pod {name}"));
+        Some(match &cause {
+            Health::Failed(text) if self.tolerates_crashes && text.starts_with("CrashLoop") => {
+                cause.tolerated()
+            }
+            Health::Failed(_) if inherited.has_pod(pod) => cause.inherited(),
+            _ => cause,
+        })
     }
 }
 
@@ -162,7 +191,7 @@ pub fn stuck_pod(others: &[Value]) -> Option<Health> {
     })
 }
 
-fn live(pods: &[Value]) -> impl Iterator<Item = Object<'_>> {
+pub(super) fn live(pods: &[Value]) -> impl Iterator<Item = Object<'_>> {
     let pods = pods.iter().map(Object);
     pods.filter(|pod| !pod.has("/metadata/deletionTimestamp"))
 }

@@ -9,6 +9,8 @@ use crate::conditions;
 
 /// The longest text of an object that is passed on, in characters.
 const MAX_TEXT_CHARS: usize = 512;
+/// The same for a text from a container or an Event.
+const MAX_EXCERPT_CHARS: usize = 240;
 
 /// The state of one object. A text starts with a reason, such as `ImagePullBackOff: `.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,8 +28,22 @@ impl Health {
         Self::Progressing(explained(reason, &text.to_string()))
     }
 
-    pub(super) fn failed(reason: &str, text: impl std::fmt::Display) -> Self {
+    /// Creates a failure. An empty reason is left out.
+    pub fn failed(reason: &str, text: impl std::fmt::Display) -> Self {
         Self::Failed(explained(reason, &text.to_string()))
+    }
+
+    /// Returns whether it has failed.
+    pub const fn is_failed(&self) -> bool {
+        matches!(self, Self::Failed(_))
+    }
+
+    /// Returns why the object has not succeeded.
+    pub fn text(&self) -> &str {
+        match self {
+            Self::Progressing(text) | Self::Failed(text) => text,
+            Self::Succeeded => "",
+        }
     }
 
     /// Appends to the text of an object that has not succeeded.
@@ -109,4 +125,16 @@ fn explained(reason: &str, text: &str) -> String {
     };
     let all = reason.chars().chain(separator.chars()).chain(text.chars());
     all.take(MAX_TEXT_CHARS).collect()
+}
+
+/// Returns a text as one line without control characters. Of a long one both ends remain.
+pub(super) fn excerpt(text: &str) -> String {
+    let words = text.split(|it: char| it.is_whitespace() || it.is_control());
+    let words: Vec<_> = words.filter(|it| !it.is_empty()).collect();
+    let mut line: Vec<char> = words.join(" ").chars().collect();
+    if line.len() > MAX_EXCERPT_CHARS {
+        let half = MAX_EXCERPT_CHARS / 2;
+        line.splice(half - 1..line.len() - half, ['…']);
+    }
+    line.into_iter().collect()
 }

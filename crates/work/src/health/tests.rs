@@ -2,6 +2,7 @@
 
 use super::history::{Inherited, own_failure};
 use super::pods::{CurrentPods, stuck_pod};
+use super::restarts::Restarts;
 use super::*;
 
 /// Builds an object from words such as `spec.replicas=3` and `Available:True:Reason`. The status
@@ -225,11 +226,13 @@ fn the_worst_pod_explains_its_workload() {
     ] {
         let workload = object(kind, "spec.selector.matchLabels.a=b observedGeneration=2");
         let pods = CurrentPods::of(&workload).unwrap();
-        let health = pods.explain(
-            judge(&workload),
-            &reasons.map(waiting),
-            &Inherited::default(),
-        );
+        let health = pods
+            .explain(
+                judge(&workload),
+                &reasons.map(waiting),
+                &Inherited::default(),
+            )
+            .health;
         assert!(format!("{health:?}").starts_with(expected), "{health:?}");
     }
 }
@@ -261,7 +264,7 @@ fn a_crash_from_before_the_template_counts_once_it_recurs() {
     let workload = deployment("Progressing:True:ReplicaSetUpdated");
     let inherited = Inherited::new(None, &[crashing(4)]);
     let pods = CurrentPods::of(&workload).unwrap();
-    let with = |pod| pods.explain(judge(&workload), &[pod], &inherited);
+    let with = |pod| pods.explain(judge(&workload), &[pod], &inherited).health;
     let Health::Progressing(text) = with(crashing(4)) else {
         panic!("an old crash has failed the template");
     };
@@ -302,12 +305,150 @@ fn a_pod_waits_for_a_node_beyond_the_deadline_of_its_deployment() {
     let with = |words| {
         let pod = object("Pod", words);
         pods.explain(judge(&workload), &[pod], &Inherited::default())
+            .health
     };
     assert_eq!(
         with("PodScheduled:False:Unschedulable"),
         Health::Progressing("Unschedulable, in pod p".to_owned())
     );
     assert!(matches!(with("phase=Running"), Health::Failed(_)));
+}
+
+/// Returns a pod whose container has these states: `running`, `waiting`, or the minute of a crash.
+fn pod_with(state: &str, last: &str, restarts: u32) -> Value {
+    let state_of = |word: &str| match word {
+        "" => json!({}),
+        "running" => json!({"running": {}}),
+        "waiting" => json!({"waiting": {"reason": "ContainerCreating"}}),
+        minute => {
+            json!({"terminated": {"exitCode": 3, "reason": "Error", "message": "no\n\u{1b}database ",
+            "finishedAt": format!("2026-01-01T00:{minute}:00Z")}})
+        }
+    };
+    let ready = if state == "running" { "True" } else { "False" };
+    let mut pod = object("Pod", &format!("phase=Running Ready:{ready}"));
+    pod["status"]["containerStatuses"] = json!([{"name": "web", "restartCount": restarts,
+        "state": state_of(state), "lastState": state_of(last)}]);
+    pod
+}
+
+fn explained(workload: &Value, pod: Value) -> Finding {
+    let pods = CurrentPods::of(workload).unwrap();
+    pods.explain(judge(workload), &[pod], &Inherited::default())
+}
+
+const EXIT: &str = "container web exited with code 3 (Error): no database, in pod p";
+
+#[test]
+fn a_crash_is_named_with_its_message_and_fails_when_it_recurs() {
+    let workload = deployment("Progressing:True:ReplicaSetUpdated");
+    let with = |pod| explained(&workload, pod).health;
+    assert_eq!(
+        with(pod_with("20", "", 0)),
+        Health::Progressing(EXIT.into())
+    );
+    assert_eq!(
+        with(pod_with("20", "01", 1)),
+        Health::Progressing(EXIT.into())
+    );
+    assert_eq!(
+        with(pod_with("20", "19", 1)),
+        Health::failed("CrashLoopBackOff", EXIT)
+    );
+
+    let job = object(
+        "Job",
+        "spec.selector.matchLabels.a=b Failed:True:BackoffLimitExceeded",
+    );
+    let mut pod = pod_with("20", "", 0);
+    pod["status"]["phase"] = "Failed".into();
+    assert_eq!(
+        explained(&job, pod.clone()).health,
+        Health::failed("BackoffLimitExceeded", EXIT)
+    );
+    assert_eq!(explained(&workload, pod), judge(&workload).into());
+}
+
+#[test]
+fn a_termination_message_is_bounded_and_left_out_if_it_may_be_the_log() {
+    let workload = deployment("Progressing:True:ReplicaSetUpdated");
+    let text = |policy: &str, reason: &str| {
+        let mut pod = pod_with("20", "", 0);
+        pod["spec"]["containers"] = json!([{"name": "web", "terminationMessagePolicy": policy}]);
+        let exit = &mut pod["status"]["containerStatuses"][0]["state"]["terminated"];
+        (exit["message"], exit["reason"]) = (
+            format!("first {} last", "ä".repeat(4000)).into(),
+            reason.into(),
+        );
+        explained(&workload, pod).health.text().to_owned()
+    };
+    for shown in [
+        text("File", "Error"),
+        text("FallbackToLogsOnError", "StartError"),
+    ] {
+        assert!(
+            shown.contains(": first ä") && shown.ends_with("ä last, in pod p"),
+            "{shown}"
+        );
+        assert!(shown.chars().count() < 320, "{shown}");
+    }
+    assert_eq!(
+        text("FallbackToLogsOnError", "Error"),
+        "container web exited with code 3 (Error), in pod p"
+    );
+}
+
+#[test]
+fn the_last_warning_of_a_pod_that_is_not_ready_is_the_cause() {
+    let workload = deployment("Progressing:True:ReplicaSetUpdated");
+    let event = |reason, second| json!({"reason": reason, "message": "so", "lastTimestamp": format!("2026-01-01T00:00:0{second}Z")});
+    let events = [
+        event("Unhealthy", 2),
+        event("FailedMount", 1),
+        event("BackOff", 3),
+    ];
+    let with = |pod| explained(&workload, pod).with_warnings(&events).health;
+    assert_eq!(
+        with(pod_with("waiting", "", 0)).text(),
+        "Unhealthy: so, in pod p"
+    );
+    assert_eq!(
+        with(pod_with("20", "", 0)).text(),
+        format!("{EXIT}, after Unhealthy: so")
+    );
+    assert_eq!(with(pod_with("running", "", 0)), judge(&workload));
+}
+
+#[test]
+fn a_restart_begins_the_time_again_and_a_second_one_fails_until_it_has_passed() {
+    use std::time::{Duration, Instant};
+    let (start, time, mut restarts) =
+        (Instant::now(), Duration::from_secs(30), Restarts::default());
+    let (restarted, failed) = (
+        Health::progressing("Restarted", EXIT),
+        Health::failed("RepeatedRestarts", EXIT),
+    );
+    for (second, count, expected, is_over) in [
+        (0, 5, &Health::Succeeded, false),
+        (22, 6, &restarted, false),
+        (25, 6, &Health::Succeeded, false),
+        (44, 7, &failed, false),
+        (73, 7, &failed, false),
+        (74, 7, &Health::Succeeded, false),
+        (104, 7, &Health::Succeeded, true),
+    ] {
+        let (now, pods) = (
+            start + Duration::from_secs(second),
+            [pod_with("running", "20", count)],
+        );
+        let finding = restarts.judge(Health::Succeeded.into(), &pods, time, now);
+        assert_eq!(
+            (&finding.health, restarts.is_over(time, now)),
+            (expected, is_over),
+            "{second}"
+        );
+        assert!(finding.suspect.is_none_or(|it| it.is_previous));
+    }
 }
 
 #[test]

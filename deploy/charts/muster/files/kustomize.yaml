@@ -290,6 +290,10 @@ agent/rbac.yaml: |
     - apiGroups: [""]
       resources: [pods]
       verbs: [list]
+    # The warnings of such a pod: actors/agent/src/pass/evidence.rs.
+    - apiGroups: [""]
+      resources: [events]
+      verbs: [list]
     - apiGroups: [storage.k8s.io]
       resources: [storageclasses]
       verbs: [get]

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::state::{MAX_CONFLICTS, MAX_PATCHES, ObjectPlan, Phase, Rejection, Written};
+use crate::apply::runs::Ended;
 use crate::plan::goal::{Content, Peers, Want};
 use crate::plan::step::Step;
 use crate::removal::{Cause, Removal};
@@ -15,6 +16,11 @@ impl ObjectPlan {
         if is_complete && self.phase != Phase::Applied {
             self.phase = Phase::Left;
         }
+    }
+
+    /// Takes the result of the run as it was recorded.
+    pub fn recorded(&mut self, ended: Ended) {
+        (self.past.ended, self.ended) = (Some(ended.clone()), Some(ended));
     }
 
     /// Takes the other owners.

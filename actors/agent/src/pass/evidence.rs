@@ -1,0 +1,91 @@
+//! Reads the Events and the log of a failing pod, before a rollback removes it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube::api::{ListParams, LogParams};
+use muster_work::executor::{Rights, Verb};
+use muster_work::health::{Finding, Suspect};
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::cache::failures::KeptLog;
+use crate::client::spoke::Target;
+use crate::env::Env;
+use crate::work::Work;
+
+const MAX_EVENTS: u32 = 50;
+const LOG_LINES: i64 = 20;
+/// The server counts its limit from the first of those lines, so it is generous.
+const MAX_READ_BYTES: i64 = 256 << 10;
+const MAX_KEPT_BYTES: usize = 4096;
+/// A node that does not answer must not hold up the status.
+const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) fn namespace_of(object: &Value) -> &str {
+    object["metadata"]["namespace"].as_str().unwrap_or_default()
+}
+
+pub(super) fn uid_of(object: &Value) -> &str {
+    object["metadata"]["uid"].as_str().unwrap_or_default()
+}
+
+/// Adds the suspect's last warning to a finding, and keeps its log. What cannot be read is left out.
+pub(super) async fn gather(
+    env: &Env,
+    work: &Work,
+    rights: &Rights,
+    object: &Value,
+    finding: Finding,
+) -> Finding {
+    let Some(suspect) = &finding.suspect else {
+        return finding;
+    };
+    if env.settings().answers_logs {
+        let has_failed = finding.health.is_failed();
+        if let Some(log) = read_log(env, work, object, suspect, has_failed).await {
+            env.spoke.failures.keep_log(log);
+        }
+    }
+    let events = Target::core("events", namespace_of(object));
+    if !env.may(rights, Verb::List, events).await.unwrap_or(false) {
+        return finding;
+    }
+    let fields = format!("involvedObject.uid={},type=Warning", suspect.uid);
+    let params = ListParams::default().fields(&fields).limit(MAX_EVENTS);
+    let events = env.spoke.first_page(events, &params).await;
+    finding.with_warnings(&events.unwrap_or_default())
+}
+
+/// The lines leave the agent only as the answer to a query, which checks the reader's rights.
+async fn read_log(
+    env: &Env,
+    work: &Work,
+    object: &Value,
+    suspect: &Suspect,
+    has_failed: bool,
+) -> Option<KeptLog> {
+    let (set, template) = (work.set()?, work.template.as_ref()?);
+    let (namespace, container) = (namespace_of(object), suspect.container.clone()?);
+    let params = LogParams {
+        container: Some(container.clone()),
+        previous: suspect.is_previous,
+        tail_lines: Some(LOG_LINES),
+        limit_bytes: Some(MAX_READ_BYTES),
+        ..LogParams::default()
+    };
+    let text = timeout(LOG_TIMEOUT, env.spoke.log(namespace, &suspect.pod, &params));
+    let text = text.await.ok()?.ok().filter(|it| !it.is_empty())?;
+    let start = (text.len().saturating_sub(MAX_KEPT_BYTES)..text.len())
+        .find(|at| text.is_char_boundary(*at))?;
+    Some(KeptLog {
+        set: set.to_owned(),
+        template: Arc::clone(template),
+        object: uid_of(object).to_owned(),
+        has_failed,
+        namespace: namespace.to_owned(),
+        pod: suspect.pod.clone(),
+        container,
+        text: text[start..].to_owned(),
+    })
+}
