@@ -134,6 +134,8 @@ pub struct HubSettings {
     pub cluster_sets: bool,
     /// Whether sets without `healthCheck` wait for their objects to be healthy.
     pub checks_health: bool,
+    /// The `minSuccessTime` of sets without one, in the clusters where pods were replaced.
+    pub min_success_time: Duration,
     /// Whether sets without `protectData` are protected.
     pub protects_data: bool,
     /// How long removals wait, unless a set says otherwise.
@@ -152,6 +154,7 @@ impl Default for HubSettings {
             departures_interval: Duration::from_secs(10),
             cluster_sets: false,
             checks_health: false,
+            min_success_time: Duration::ZERO,
             protects_data: false,
             removal: RemovalRules::default(),
             teams: Teams::default(),

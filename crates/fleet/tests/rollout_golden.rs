@@ -163,6 +163,7 @@ fn compare(
         let since = status.seconds_ago;
         let since = since.map(|seconds| now - SignedDuration::from_secs(seconds));
         let report = Report {
+            has_replaced_pods: false,
             state,
             since,
             started: None,

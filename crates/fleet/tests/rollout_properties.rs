@@ -290,6 +290,7 @@ impl<'a> Pair<'a> {
             self.reported.insert(cluster.to_owned());
         }
         let report = Report {
+            has_replaced_pods: false,
             state,
             since: (state != ClusterState::ToApply).then_some(since),
             started: None,

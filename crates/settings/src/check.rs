@@ -71,6 +71,7 @@ const KEYS: &[(&str, ValueType)] = &[
     ("hub.mass_removal_delay", ANY_DURATION),
     ("hub.mass_removal_require_approval", ValueType::Boolean),
     ("hub.protect_data", ValueType::Boolean),
+    ("hub.min_success_time", ANY_DURATION),
     (
         "hub.health_check",
         ValueType::OneOf(&["Applied", "WellKnown"]),

@@ -66,6 +66,9 @@ pub struct Hub {
     pub mass_removal_require_approval: bool,
     /// The `protectData` of replica sets that have none.
     pub protect_data: bool,
+    /// The `minSuccessTime` of replica sets that have none, where pods were replaced.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub min_success_time: Duration,
     /// The `healthCheck` of replica sets that have none.
     pub health_check: muster_api::set_options::HealthCheck,
     /// The URL that receives the milestones of rollouts.

@@ -114,6 +114,7 @@ fn defaults_match_the_design() {
                 mass_removal_delay: Duration::from_secs(10 * 60),
                 mass_removal_require_approval: false,
                 protect_data: false,
+                min_success_time: Duration::ZERO,
                 health_check: muster_api::set_options::HealthCheck::Applied,
                 notify_url: None,
                 notify_key_file: None,

@@ -90,6 +90,7 @@ impl Plan {
                     cluster_sets: settings.hub.api == HubApi::Embedded,
                     checks_health: settings.hub.health_check
                         == muster_api::set_options::HealthCheck::WellKnown,
+                    min_success_time: settings.hub.min_success_time,
                     protects_data: settings.hub.protect_data,
                     removal: settings.hub.removal_rules(),
                     teams: Teams {

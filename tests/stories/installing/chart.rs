@@ -304,7 +304,8 @@ async fn init_and_the_chart_offer_every_component_alike(servers: Arc<Servers>) -
         let ended = run_to_end(&line.split(' ').collect::<Vec<_>>()).await?;
         ensure!(ended.code == Some(0), "{ended:?}");
         let implied = if role == "hub" {
-            "hub.settings.hub.require_bindings=true,hub.settings.hub.protect_data=true"
+            "hub.settings.hub.require_bindings=true,hub.settings.hub.protect_data=true,\
+             hub.settings.hub.min_success_time=30s"
         } else {
             "hub.enabled=false,agent.enabled=true,agent.clusterName=edge-1,\
              agent.join.enabled=true,agent.works.apps=true"

@@ -4,12 +4,17 @@
 //! survives a restart, and `muster rollout abort` and `retry` only have to set or remove that.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use muster_fleet::blueprint::{Blueprint, template_id};
 use muster_fleet::replicaset::{Course, Failure, NO_ROLLBACK_TARGET, Outcome};
 
 use crate::set_messages::Compiled;
 use crate::views::{SetView, parse_version};
+
+/// How long a template must have worked again before it is a target of rollbacks again. The kubelet
+/// forgets a crash after the same time.
+pub(super) const RECOVERY: Duration = Duration::from_secs(600);
 
 /// How the annotation relates to what the aggregator knows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -29,6 +34,8 @@ pub(super) struct Guard {
     pub(super) template: Option<[u8; 32]>,
     pub(super) failure: Option<Failure>,
     pub(super) record: Record,
+    /// A failure after the rollout was complete. It starts no rollback, and only marks the revision.
+    pub(super) relapse: Option<Failure>,
     /// Whether its rollout is complete. `None` until the revisions have been listed.
     pub(super) is_complete: Option<bool>,
     /// The number and the content of the revision to go back to.
@@ -70,7 +77,7 @@ impl Guard {
             }
         }
         if self.failure.is_some() {
-            self.is_complete = Some(false);
+            (self.is_complete, self.relapse) = (Some(false), None);
         } else {
             (self.target, self.has_no_target) = (None, false);
         }

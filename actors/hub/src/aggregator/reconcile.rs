@@ -10,7 +10,7 @@ use kube::api::{Patch, PatchParams};
 use muster_api::constants as names;
 use muster_api::replicaset::CascadeDeletionPolicy;
 use muster_api::set_options::OnFailure;
-use muster_fleet::blueprint::{Blueprint, template_id};
+use muster_fleet::blueprint::Blueprint;
 use muster_fleet::replicaset::{
     Course, DEFAULT_HISTORY_LIMIT, DesiredHistory, Failure, Outcome, RemovalCause, RemovalOrder,
     RevisionWrite, WorkAction, WorkKey, history_limit, last_good, owner_label, plan_revisions,
@@ -22,7 +22,7 @@ use serde_json::json;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use super::guard::Record;
+use super::guard::{RECOVERY, Record};
 use super::revisions::{self, Cleanup, RequestState, RevisionOutcome, annotation};
 use super::state::{FinalizerState, ReplicaSetAggregator};
 use super::work_requests::{self, WorkRequest, WriteOutcome};
@@ -175,6 +175,8 @@ impl ReplicaSetAggregator {
             values: self.values.borrow().get(&action.key().cluster).cloned(),
             blueprint: Arc::clone(blueprint),
             goes_back,
+            min_success_time: (compiled.filter(|it| it.config.checks_health))
+                .map(|_| self.set.min_success_time(&key.cluster)),
             undone_to: compiled
                 .filter(|_| !has_failed)
                 .and_then(|it| it.undone_to.clone()),
@@ -406,6 +408,7 @@ impl ReplicaSetAggregator {
             cause,
             paused: self.set.is_paused(),
             outcome: self.guard.outcome(),
+            failure: self.guard.failure.as_ref().or(self.guard.relapse.as_ref()),
             limit: history_limit(limit).unwrap_or(DEFAULT_HISTORY_LIMIT),
         };
         let Some(write) = plan_revisions(known, &wanted).into_iter().next() else {
@@ -537,23 +540,22 @@ impl ReplicaSetAggregator {
                 .known
                 .as_ref()
                 .map(|all| all.iter().max_by_key(|it| it.number));
-            let succeeded = newest.map(|it| {
-                it.is_some_and(|it| {
+            let good = newest.map(|it| {
+                it.filter(|it| {
                     it.template == Some(template) && it.outcome == Some(Outcome::Succeeded)
                 })
             });
-            self.guard.is_complete = succeeded.or(unreadable);
+            self.guard.is_complete = good.map(|it| it.is_some()).or(unreadable);
+            self.guard.relapse = good.flatten().and_then(|it| it.failure.clone());
         }
-        if self.guard.is_complete == Some(false) && self.guard.failure.is_none() {
-            if let Some(reason) = self.set.failure() {
-                warn!(replica_set = %self.id, reason, "rollout failed");
-                let (template, time) = (template_id(&template), Timestamp::now());
+        if self.guard.is_complete == Some(true) {
+            self.reconcile_relapse(&template, ctx);
+        } else if self.guard.is_complete == Some(false) && self.guard.failure.is_none() {
+            if let Some(cause) = self.set.failure() {
+                warn!(replica_set = %self.id, reason = cause.reason, "rollout failed");
                 self.guard.failure = Some(Failure {
-                    template,
-                    reason,
-                    time,
-                    rollback: false,
                     waves: self.set.status().rollout.unwrap_or_default().waves,
+                    ..Failure::new(&template, cause, Timestamp::now())
                 });
                 self.guard.record = Record::Outdated;
                 self.course_changed();
@@ -566,6 +568,23 @@ impl ReplicaSetAggregator {
             self.record_failure(ctx);
         }
         self.fetch_target(&template, ctx);
+    }
+
+    /// Marks a template that fails after its rollout, until it has worked for a while.
+    fn reconcile_relapse(&mut self, template: &[u8; 32], ctx: &mut Context<Self>) {
+        if let Some(cause) = self.set.relapse() {
+            self.recovery_timer.cancel(ctx);
+            if self.guard.relapse.is_none() {
+                warn!(replica_set = %self.id, reason = cause.reason, "a finished rollout is failing");
+                self.guard.relapse = Some(Failure::new(template, cause, Timestamp::now()));
+                self.revisions.dirty = true;
+            }
+        } else if self.guard.relapse.is_some() && !self.recovery_timer.is_set() {
+            self.recovery_timer.set(ctx, RECOVERY, |actor, ctx| {
+                (actor.guard.relapse, actor.revisions.dirty) = (None, true);
+                actor.reconcile(ctx);
+            });
+        }
     }
 
     fn fetch_target(&mut self, template: &[u8; 32], ctx: &mut Context<Self>) {

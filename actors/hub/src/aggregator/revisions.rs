@@ -281,10 +281,12 @@ pub(super) async fn send(
             version,
             number,
             outcome,
+            failure,
         } => {
             let mut patch = json!({"metadata": {"resourceVersion": version}, "revision": number});
             let annotations = &mut patch["metadata"]["annotations"];
             annotations[names::OUTCOME_ANNOTATION] = json!(outcome);
+            annotations[names::FAILED_ANNOTATION] = json!(failure.map(|it| it.to_string()));
             if let Some(cause) = annotation(&view, names::CHANGE_CAUSE_ANNOTATION) {
                 annotations[names::CHANGE_CAUSE_ANNOTATION] = cause.into();
             }

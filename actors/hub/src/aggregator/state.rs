@@ -151,6 +151,8 @@ pub struct ReplicaSetAggregator {
     /// What renders the works: [`Self::blueprint`] with the executor of the namespace.
     pub(super) renderer: Option<Arc<Blueprint>>,
     pub(super) guard: Guard,
+    /// Runs while a template that was seen failing works.
+    pub(super) recovery_timer: Timer,
     pub(super) freezing: Freezing,
     pub(super) no_hooks: NoHooks,
     pub(super) peaks: StoredPeaks,
@@ -231,6 +233,7 @@ impl ReplicaSetAggregator {
             gone_in_flight: HashSet::new(),
             failing: FailedWrites::default(),
             retry_timer: Timer::default(),
+            recovery_timer: Timer::default(),
             retry_at: None,
             finalizer: FinalizerState::Idle,
             revisions: Revisions::default(),
@@ -346,6 +349,8 @@ impl ReplicaSetAggregator {
         let (config, annotations) = (&compiled.config, view.metadata.annotations.as_ref());
         self.set.set_policy(Policy {
             fails: config.on_failure.is_some(),
+            awaits_soak: config.on_failure.is_some() || config.checks_health,
+            default_soak: self.deps.settings.min_success_time,
             retried: retried(annotations),
             gates: config.gates.clone(),
             approved: approved_groups(annotations, &template_id(&config.blueprint.hash())),

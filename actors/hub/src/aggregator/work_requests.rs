@@ -11,7 +11,7 @@ use kube::core::Resource;
 use muster_api::constants as names;
 use muster_api::work::{ManifestWork, RawManifestWork};
 use muster_fleet::replicaset::{ReplicaSet, WorkAction, WorkFacts, WorkKey};
-use muster_work::annotations::UNDO_ANNOTATION;
+use muster_work::annotations::{MIN_SUCCESS_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION};
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -118,6 +118,8 @@ impl WorkPatch {
                         names::RENDERED_ANNOTATION,
                         names::ROLLBACK_ANNOTATION,
                         UNDO_ANNOTATION,
+                        TEMPLATE_ANNOTATION,
+                        MIN_SUCCESS_ANNOTATION,
                         names::CONSENT_ANNOTATION,
                         names::REMOVAL_ANNOTATION,
                     ] {

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use muster_api::constants as names;
 use muster_api::work::ManifestWorkStatus;
-use muster_fleet::blueprint::{Blueprint, ClusterValues, Patcher, RenderError};
+use muster_fleet::blueprint::{Blueprint, ClusterValues, Patcher, RenderError, template_id};
 use muster_fleet::replicaset::Departing;
-use muster_work::annotations::UNDO_ANNOTATION;
+use muster_work::annotations::{MIN_SUCCESS_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION};
 use muster_work::consent::Consent;
 use serde_json::value::RawValue;
 
@@ -23,6 +24,8 @@ pub(super) struct WorkTemplate {
     pub(super) goes_back: bool,
     /// When the blueprint was first rolled out, if `muster rollout undo` has brought it back.
     pub(super) undone_to: Option<String>,
+    /// How long its new pods must stay up, if it has a health check.
+    pub(super) min_success_time: Option<Duration>,
     /// The data that may leave the work.
     pub(super) consent: Option<Consent>,
     /// The position of the work in a large set.
@@ -77,6 +80,12 @@ impl WorkTemplate {
         let mut annotations = BTreeMap::from([(names::ROLLOUT_STARTED_ANNOTATION, started)]);
         annotations.extend(stamp.map(|stamp| (names::RENDERED_ANNOTATION, stamp.to_string())));
         annotations.extend(self.undone_to.clone().map(|it| (UNDO_ANNOTATION, it)));
+        if let Some(time) = self.min_success_time {
+            annotations.insert(TEMPLATE_ANNOTATION, template_id(&blueprint.hash()));
+            let seconds = u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
+            annotations
+                .extend((seconds > 0).then(|| (MIN_SUCCESS_ANNOTATION, seconds.to_string())));
+        }
         if self.goes_back {
             annotations.insert(names::ROLLBACK_ANNOTATION, "true".to_owned());
         } else if let Some(consent) = &self.consent {

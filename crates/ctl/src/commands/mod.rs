@@ -6,6 +6,7 @@ mod confirm;
 pub mod delete;
 pub mod diff;
 pub mod explain;
+mod failure_log;
 pub mod get;
 mod interrupt;
 pub mod kept;

@@ -134,9 +134,9 @@ impl Changes {
                     mandatory_decision_groups: all.mandatory_decision_groups,
                 });
             }
-            _ if adds_canary || self.min_success_time.is_some() => {
+            _ if adds_canary => {
                 return Err(ApplicationError::Flags(
-                    "--canary and --min-success-time need --strategy progressive or per-group",
+                    "--canary needs --strategy progressive or per-group",
                 ));
             }
             _ => new.all = Some(RolloutAll { config: all.config }),

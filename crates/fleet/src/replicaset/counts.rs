@@ -49,7 +49,7 @@ pub(super) struct Counts {
     pub(super) applied: u32,
     pub(super) available: u32,
     pub(super) progressing: u32,
-    /// Degraded by a rule, and not failed.
+    /// Degraded by a rule or contested, and not failed.
     pub(super) degraded: u32,
     /// Failed to apply.
     pub(super) failed: u32,
@@ -88,7 +88,9 @@ impl Counts {
                 })
             };
             let failed = has_apply_failed(work.generation, &work.conditions);
-            let degraded = !failed && count_true(work.conditions.degraded) == 1;
+            // No rollback ends a fight, so that is no failure of the rollout.
+            let is_contested = work.conditions.is_contested && counts.applied == 1;
+            let degraded = !failed && (count_true(work.conditions.degraded) == 1 || is_contested);
             let unavailable = !failed && !degraded && is_false(work.conditions.available);
             let succeeded = state == ClusterState::Succeeded;
             if work.conditions.has_health && !succeeded {

@@ -1,6 +1,7 @@
 //! Whether a rollout goes on, has stopped or goes back.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use muster_api::set_options::RollbackOrder;
@@ -12,6 +13,10 @@ use crate::rollout::Gates;
 pub struct Policy {
     /// Whether too many failed clusters fail the template.
     pub fails: bool,
+    /// Whether the set is only ready once its clusters have been successful for long enough.
+    pub awaits_soak: bool,
+    /// The hub's `minSuccessTime` for clusters in which pods were replaced.
+    pub default_soak: Duration,
     /// Clusters that were already failing at this time do not fail it before their deadline.
     pub retried: Option<Timestamp>,
     /// The gates.

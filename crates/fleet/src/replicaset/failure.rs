@@ -1,16 +1,21 @@
 //! Decides when a rollout has failed or is complete.
 
 use super::course::{Course, Policy};
+use super::marks::Cause;
 use super::problems::{ProblemKind, one_line};
-use super::rollout_summary::describe_stop;
+use super::rollout_summary::{clusters, describe_stop};
 use super::state::{Replan, ReplicaSet};
 use super::work_key::WorkKey;
 use crate::rollout::Tally;
 
+/// After a rollout, the failure of one cluster in so many is held against its template. In a large
+/// fleet, some cluster is always failing.
+const RELAPSE_ONE_IN: usize = 10;
+
 impl ReplicaSet {
     /// Sets the policy.
     pub fn set_policy(&mut self, policy: Policy) {
-        if self.policy.gates != policy.gates {
+        if (&self.policy.gates, self.policy.default_soak) != (&policy.gates, policy.default_soak) {
             self.replan.get_or_insert(Replan::Clusters);
         }
         if self.policy != policy {
@@ -27,8 +32,8 @@ impl ReplicaSet {
         }
     }
 
-    /// Returns in one line why the template has failed, if it has.
-    pub fn failure(&mut self) -> Option<String> {
+    /// Returns why the template has failed, if it has.
+    pub fn failure(&mut self) -> Option<Cause> {
         self.plan();
         if self.course != Course::Forward || self.pause.all {
             return None;
@@ -39,10 +44,14 @@ impl ReplicaSet {
                 .as_ref()
                 .filter(|wait| wait.is_overdue(self.now))
             {
-                return Some(one_line(&format!(
+                let reason = format!(
                     "the deadline passed while waiting for {}",
                     wait.gate.awaited
-                )));
+                );
+                return Some(Cause {
+                    reason: one_line(&reason),
+                    cluster: None,
+                });
             }
             let rollout = placement.rollout().filter(|_| self.policy.fails)?;
             let stopped = rollout.too_many_failures(self.policy.retried)?;
@@ -59,16 +68,45 @@ impl ReplicaSet {
                     .problem
                     .as_ref()
             });
-            let overdue = "it did not succeed within progressDeadline";
-            let cause = match (self.unrendered.get(stopped.first), problem) {
-                (Some(error), _) => one_line(error),
+            let (cluster, overdue) = (stopped.first, "did not succeed within progressDeadline");
+            let cause = match (self.unrendered.get(cluster), problem) {
+                (Some(error), _) => format!("{}, on cluster {cluster}", one_line(error)),
                 (None, Some(it)) if it.kind >= ProblemKind::Waiting => {
-                    format!("{overdue}: {}", it.text)
+                    format!("{}, on cluster {cluster}, which {overdue}", it.text)
                 }
-                (None, Some(it)) => it.text.to_string(),
-                (None, None) => overdue.to_owned(),
+                (None, Some(it)) => format!("{}, on cluster {cluster}", it.text),
+                (None, None) => format!("cluster {cluster} {overdue}"),
             };
-            Some(format!("{}: {cause}", describe_stop(&stopped)))
+            Some(Cause {
+                reason: format!("{cause}; {}", describe_stop(&stopped)),
+                cluster: Some(cluster.to_owned()),
+            })
+        })
+    }
+
+    /// Returns why a template that was rolled out is failing now, if it is in enough clusters.
+    pub fn relapse(&self) -> Option<Cause> {
+        let failing = (self.tally().failed + self.tally().timed_out) as usize;
+        if failing == 0 || self.course != Course::Forward {
+            return None;
+        }
+        let mut rollouts = self.placements.values().filter_map(|it| it.rollout());
+        let is_tolerated =
+            self.policy.fails && rollouts.all(|it| it.too_many_failures(None).is_none());
+        // A cluster that is only late or offline says nothing about the template.
+        let counts = self
+            .placements
+            .values()
+            .map(|it| it.count.degraded as usize);
+        let failing = failing.min(counts.sum());
+        let (cluster, problem) = self.problems.first(ProblemKind::Degraded)?;
+        (!is_tolerated && failing * RELAPSE_ONE_IN >= self.desired).then(|| Cause {
+            reason: format!(
+                "{}, on cluster {cluster}; {} failed after the rollout",
+                problem.text,
+                clusters(failing as u64)
+            ),
+            cluster: Some(cluster.to_owned()),
         })
     }
 

@@ -17,6 +17,15 @@ use crate::blueprint::template_id;
 
 type Annotations<'a> = Option<&'a BTreeMap<String, String>>;
 
+/// Why a template has failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Cause {
+    /// In one line: the object, its reason, the cluster, and the count of clusters.
+    pub reason: String,
+    /// That cluster.
+    pub cluster: Option<String>,
+}
+
 /// The record of a template that has failed or was aborted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
@@ -24,6 +33,9 @@ pub struct Failure {
     pub template: String,
     /// Why, in one line.
     pub reason: String,
+    /// The cluster that the reason names. Its agent may have kept a log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
     /// When.
     pub time: Timestamp,
     /// Whether to roll back, whatever `onFailure` says.
@@ -35,7 +47,19 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Reads the record from a set's annotations, whichever template it is for.
+    /// Creates the record of a failure that begins now.
+    pub fn new(template: &[u8; 32], Cause { reason, cluster }: Cause, time: Timestamp) -> Self {
+        Self {
+            template: template_id(template),
+            reason,
+            cluster,
+            time,
+            rollback: false,
+            waves: Vec::new(),
+        }
+    }
+
+    /// Reads the record from the annotations of a set or a revision, whichever template it is for.
     pub fn read(annotations: Annotations<'_>) -> Option<Self> {
         serde_json::from_str(annotations?.get(FAILED_ANNOTATION)?).ok()
     }

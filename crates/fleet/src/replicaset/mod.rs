@@ -69,7 +69,7 @@ pub use inputs::{
     is_paused,
 };
 pub use marks::{
-    Approval, Failure, approved_groups, approved_removal, retried, undo_mark, undone_to,
+    Approval, Cause, Failure, approved_groups, approved_removal, retried, undo_mark, undone_to,
 };
 pub use milestones::{Milestone, Milestones};
 pub use naming::{MAX_WORK_NAME, owner_label, placement_label, revision_name, work_name};

@@ -178,6 +178,8 @@ fn combine_conditions(works: &[&WorkFacts], is_complete: bool) -> WorkConditions
     let (progressing, degraded): (Pick, Pick) = (|it| it.progressing, |it| it.degraded);
     let mut combined = WorkConditions {
         has_health: works.iter().any(|work| work.conditions.has_health),
+        has_replaced_pods: works.iter().any(|work| work.conditions.has_replaced_pods),
+        is_contested: works.iter().any(|work| work.conditions.is_contested),
         ..WorkConditions::default()
     };
     let has_failed = |work: &&WorkFacts| has_apply_failed(work.generation, &work.conditions);

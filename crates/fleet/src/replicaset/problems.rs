@@ -8,9 +8,9 @@ use muster_api::{ClusterName, WorkName};
 
 use super::work_key::WorkKey;
 
-/// Maximum length of a problem message, in bytes. It fits a cause and an object name, and keeps
-/// 10,000 failing clusters under 3 MB. The work has the full message.
-pub const MAX_PROBLEM_BYTES: usize = 256;
+/// Maximum length of a problem message, in bytes. It fits an object, a container's last message and a
+/// warning, and keeps 10,000 failing clusters under 8 MB. The work has the full message.
+pub const MAX_PROBLEM_BYTES: usize = 768;
 
 /// The kind of a work's problem, ordered worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -167,13 +167,10 @@ pub fn progress_line(set: &ManifestWorkReplicaSet) -> String {
         Progress::Failed => "failed; ",
         Progress::UnderWay | Progress::Unseen => "",
     });
-    let _ = write!(
-        line,
+    let numbers = format!(
         "{} of {desired} clusters updated, {available} available",
         counts.updated
     );
-    // Append the status message without repeating the counts.
-    let prefix = format!("ManifestWorks available in {available}/{desired} clusters");
     // OCM's CRD prunes the message.
     let ready = conditions::find(
         &status.conditions,
@@ -181,13 +178,16 @@ pub fn progress_line(set: &ManifestWorkReplicaSet) -> String {
     );
     let ready = ready.filter(|_| status.message.is_empty());
     let message = ready.map_or(&status.message, |it| &it.message);
-    match message.strip_prefix(&prefix) {
-        Some(rest) => line.push_str(rest),
-        None if message.is_empty() => {}
-        None => {
-            let _ = write!(line, "; {message}");
+    // The numbers take the place of those in the message, after the cause of a failure.
+    let own = format!("ManifestWorks available in {available}/{desired} clusters");
+    let _ = match message.split_once(&own) {
+        Some((cause, rest)) => write!(line, "{cause}{numbers}{rest}"),
+        None if message.is_empty() => write!(line, "{numbers}"),
+        None if status.phase == Some(ReplicaSetPhase::Failed) => {
+            write!(line, "{message}; {numbers}")
         }
-    }
+        None => write!(line, "{numbers}; {message}"),
+    };
     line
 }
 

@@ -17,6 +17,7 @@ use muster_work::secrets::mask;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::marks::Failure;
 use crate::blueprint::Variations;
 
 /// Default number of old revisions to keep, as for Deployments.
@@ -39,6 +40,8 @@ pub struct Revision {
     pub cause: Option<String>,
     /// How its last rollout ended, if it has.
     pub outcome: Option<Outcome>,
+    /// Why it has failed: in its rollout, or after that.
+    pub failure: Option<Failure>,
     /// The names of its parts.
     pub parts: Vec<String>,
     /// The names of the Secrets that the hub keeps for it.
@@ -93,10 +96,16 @@ impl Revision {
             outcome: annotations
                 .and_then(|all| all.get(names::OUTCOME_ANNOTATION))
                 .and_then(|text| serde_json::from_value(text.as_str().into()).ok()),
+            failure: Failure::read(annotations),
             cause: annotations
                 .and_then(|all| all.get(names::CHANGE_CAUSE_ANNOTATION))
                 .cloned(),
         }
+    }
+
+    /// Returns whether it has failed, or was seen failing after its rollout.
+    pub fn has_failed(&self) -> bool {
+        self.outcome == Some(Outcome::Failed) || self.failure.is_some()
     }
 
     fn matches(&self, desired: &DesiredHistory<'_>) -> bool {
@@ -140,7 +149,7 @@ pub fn last_good<'a>(known: &'a [Revision], failed: &[u8; 32]) -> Option<&'a Rev
     let others = known
         .iter()
         .filter(|it| it.template.is_some_and(|hash| hash != *failed));
-    let usable = others.filter(|it| it.outcome != Some(Outcome::Failed));
+    let usable = others.filter(|it| !it.has_failed());
     usable.max_by_key(|it| (it.outcome.is_some(), it.number))
 }
 
@@ -193,6 +202,8 @@ pub struct DesiredHistory<'a> {
     pub limit: usize,
     /// How the rollout of the current template has ended. `None` keeps a success.
     pub outcome: Option<Outcome>,
+    /// Why the current template has failed.
+    pub failure: Option<&'a Failure>,
 }
 
 /// A write to a ControllerRevision.
@@ -205,7 +216,7 @@ pub enum RevisionWrite {
         /// The number.
         number: i64,
     },
-    /// Update a revision's number and outcome, and its change cause if one is set.
+    /// Update a revision's number, outcome and failure, and its change cause if one is set.
     Update {
         /// The name.
         name: String,
@@ -215,6 +226,8 @@ pub enum RevisionWrite {
         number: i64,
         /// The outcome.
         outcome: Option<Outcome>,
+        /// The failure.
+        failure: Option<Failure>,
     },
     /// Replace a revision that shows values of Secrets.
     Conceal {
@@ -272,24 +285,26 @@ pub fn plan_revisions(known: &[Revision], desired: &DesiredHistory<'_>) -> Vec<R
                 .outcome
                 .filter(|it| *it == Outcome::Succeeded && number == current.number);
             let outcome = desired.outcome.or(kept);
-            if number != current.number || cause_changed || outcome != current.outcome {
+            let failure = desired.failure.map(|it| Failure {
+                waves: Vec::new(),
+                ..it.clone()
+            });
+            let has_ended = (outcome, &failure) != (current.outcome, &current.failure);
+            if number != current.number || cause_changed || has_ended {
                 writes.push(RevisionWrite::Update {
                     name: current.name.clone(),
                     version: current.version.clone(),
                     number,
                     outcome,
+                    failure,
                 });
             }
         }
     }
     let excess = old.len().saturating_sub(kept);
     // However many templates fail in a row, the one to go back to stays.
-    let good = last_good(known, &desired.template).filter(|_| {
-        kept > 0
-            && old[excess..]
-                .iter()
-                .all(|it| it.outcome == Some(Outcome::Failed))
-    });
+    let good = last_good(known, &desired.template)
+        .filter(|_| kept > 0 && old[excess..].iter().all(|it| it.has_failed()));
     let deleted = duplicates
         .iter()
         .chain(old[..excess].iter().filter(|it| good != Some(**it)));
@@ -356,6 +371,11 @@ pub enum UndoError {
     /// The only revision is the current one.
     #[error("there is only one revision, {0}, and it is the current one")]
     OnlyOne(i64),
+    /// Every other revision has failed. Holds the newest.
+    #[error(
+        "every other revision has failed; to return to the last one anyway, use --to-revision {0}"
+    )]
+    AllFailed(i64),
     /// No revision has the requested number.
     #[error("revision {desired} not found (available: {})", join(.existing))]
     NotFound {
@@ -372,7 +392,7 @@ fn join(numbers: &[i64]) -> String {
 }
 
 /// Picks the revision to roll back to: `to` if given, otherwise the newest one whose hash differs
-/// from `template`.
+/// from `template` and that has not failed.
 ///
 /// # Errors
 ///
@@ -396,8 +416,12 @@ pub fn undo<'a>(
         };
     }
     let before = readable().filter(|revision| !is_current(revision));
-    if let Some(revision) = before.max_by_key(|revision| revision.number) {
-        return Ok(Undo::To(revision));
+    match before.max_by_key(|revision| (!revision.has_failed(), revision.number)) {
+        Some(revision) if revision.has_failed() => {
+            return Err(UndoError::AllFailed(revision.number));
+        }
+        Some(revision) => return Ok(Undo::To(revision)),
+        None => {}
     }
     Err(readable().next().map_or(UndoError::NoRevisions, |only| {
         UndoError::OnlyOne(only.number)
@@ -425,6 +449,7 @@ mod tests {
             template: Some([template; 32]),
             cause: None,
             outcome: None,
+            failure: None,
             parts: Vec::new(),
             secrets: Vec::new(),
             has_values: false,
@@ -466,6 +491,39 @@ mod tests {
         );
     }
 
+    #[test]
+    fn a_revision_that_was_seen_failing_is_no_target_until_it_has_recovered() {
+        let good = |template| Revision {
+            outcome: Some(Outcome::Succeeded),
+            ..revision(template, template.into())
+        };
+        let cause = crate::replicaset::Cause {
+            reason: "crash".to_owned(),
+            cluster: None,
+        };
+        let failure = Failure::new(&[2; 32], cause, jiff::Timestamp::UNIX_EPOCH);
+        let known = [
+            good(1),
+            Revision {
+                failure: Some(failure),
+                ..good(2)
+            },
+            revision(3, 3),
+        ];
+        assert_eq!(last_good(&known, &[3; 32]), Some(&known[0]));
+        assert_eq!(undo(&known, &[3; 32], None), Ok(Undo::To(&known[0])));
+        assert_eq!(
+            undo(&known[1..], &[3; 32], None),
+            Err(UndoError::AllFailed(2))
+        );
+        assert_eq!(undo(&known, &[3; 32], Some(2)), Ok(Undo::To(&known[1])));
+        let recovered = plan(&known[..2], 2);
+        let good = Some(Outcome::Succeeded);
+        assert!(
+            matches!(recovered[..], [RevisionWrite::Update { failure: None, outcome, .. }] if outcome == good)
+        );
+    }
+
     /// Plans with the default history limit and no change cause.
     fn plan(known: &[Revision], template: u8) -> Vec<RevisionWrite> {
         plan_with(known, template, |_| ())
@@ -478,6 +536,7 @@ mod tests {
     ) -> Vec<RevisionWrite> {
         let name = name(template);
         let mut desired = DesiredHistory {
+            failure: None,
             name: &name,
             template: [template; 32],
             cause: None,
@@ -496,6 +555,7 @@ mod tests {
 
     fn update(before: &Revision, number: i64) -> RevisionWrite {
         RevisionWrite::Update {
+            failure: None,
             name: before.name.clone(),
             version: before.version.clone(),
             number,

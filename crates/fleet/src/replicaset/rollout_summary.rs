@@ -30,6 +30,8 @@ pub(super) struct RolloutSummary<'a> {
     oldest: Option<(Timestamp, &'a str)>,
     /// End time and cluster of the next soak to finish.
     soak_end: Option<(Timestamp, &'a str)>,
+    /// Whether the set is not ready while a cluster soaks.
+    awaits_soak: bool,
     /// Number of started clusters that failed to apply the template.
     stuck: u32,
     /// A soak time or deadline is pending.
@@ -110,6 +112,16 @@ impl RolloutSummary<'_> {
         self.soak_end.filter(|_| waits && self.stopped.is_none())
     }
 
+    /// Describes the clusters whose soak keeps the set from being ready.
+    pub(super) fn soaking(&self) -> Option<String> {
+        let (until, cluster) = self.soak_end.filter(|_| self.awaits_soak)?;
+        Some(format!(
+            "{} must stay healthy for minSuccessTime, first {cluster} until {}",
+            clusters(self.tally.soaking),
+            format_time(until)
+        ))
+    }
+
     fn stop_reason(&self) -> Option<String> {
         self.stopped.as_ref().map(describe_stop)
     }
@@ -164,6 +176,8 @@ impl RolloutSummary<'_> {
                 "paused until {}, when {cluster} has been healthy for minSuccessTime",
                 format_time(until)
             ));
+        } else {
+            all.extend(self.soaking());
         }
         all
     }
@@ -247,6 +261,7 @@ impl ReplicaSet {
                 .find(|it| !self.unrendered.contains_key(*it)),
             oldest: rollouts().filter_map(Rollout::oldest_in_flight).min(),
             soak_end: rollouts().filter_map(Rollout::next_soak_end).min(),
+            awaits_soak: self.policy.awaits_soak,
             stuck: self.stuck(),
             has_timer: self.rollout_wake_at().is_some(),
             gate: self.wait().map(|wait| &wait.gate),

@@ -1,6 +1,7 @@
 //! Drives the rollouts of all placements of a set.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use muster_api::ClusterName;
@@ -98,6 +99,23 @@ impl ReplicaSet {
             .phase_of(cluster)
     }
 
+    /// Returns how long new pods must stay up in a cluster.
+    pub fn min_success_time(&self, cluster: &str) -> Duration {
+        let references = self.template.iter().flat_map(|it| &it.placements);
+        let mut references = references.filter(|_| self.course == Course::Forward);
+        let selects = |name| {
+            self.placements
+                .get(name)
+                .is_some_and(|it| it.selects(cluster))
+        };
+        let strategy = references
+            .find(|it| selects(&it.name))
+            .and_then(|it| it.strategy.as_ref().ok());
+        strategy.map_or(Duration::ZERO, |it| {
+            it.min_success_time().unwrap_or(self.policy.default_soak)
+        })
+    }
+
     /// Returns when a cluster timed out, if it did.
     pub fn timed_out_at(&self, cluster: &str) -> Option<Timestamp> {
         self.primary_placement(cluster)?
@@ -166,7 +184,8 @@ impl ReplicaSet {
                         let (strategy, groups) = rollback(strategy, &groups, order);
                         return Ok(Rollout::new(&strategy, &groups));
                     }
-                    let rollout = Rollout::new(strategy, &groups);
+                    let rollout =
+                        Rollout::new(strategy, &groups).with_default_soak(self.policy.default_soak);
                     placement.gates = self
                         .policy
                         .gates
@@ -227,6 +246,7 @@ pub(super) fn work_progress(work: &WorkFacts, now: Timestamp) -> WorkProgress {
             // A spoke whose clock runs ahead must not delay other clusters.
             since: since.map(|since| since.min(now)),
             started: work.started,
+            has_replaced_pods: work.conditions.has_replaced_pods,
         },
         apply_failed: has_apply_failed(work.generation, &work.conditions),
     }

@@ -23,7 +23,7 @@ use super::removal::Removal;
 use super::sums::FeedbackSums;
 use super::unknown::Unknown;
 use super::work_key::WorkKey;
-use crate::rollout::{PlacedGates, Rollout};
+use crate::rollout::{PlacedGates, Rollout, RolloutPhase};
 
 /// The reason rollouts must be rebuilt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -244,10 +244,14 @@ impl ReplicaSet {
     pub fn presence(&self) -> Presence {
         let further = self.parts.all().map(|(key, _)| (key.cluster, false));
         let mut clusters: BTreeMap<_, _> = further.collect();
+        // A template that has failed, or may still do so there, is nothing to build on.
+        let goes_on = self.course == Course::Forward && !self.is_being_deleted();
+        let soaks = self.tally().soaking > 0;
         for (key, work) in &self.works {
             let counts = work.contribution.unpack();
-            *clusters.entry(key.cluster.clone()).or_default() |=
-                counts.succeeded > counts.succeeded_degraded && !self.is_being_deleted();
+            *clusters.entry(key.cluster.clone()).or_default() |= goes_on
+                && counts.succeeded > counts.succeeded_degraded
+                && !(soaks && self.phase_of(&key.cluster) == Some(RolloutPhase::Soaking));
         }
         Arc::new(clusters)
     }

@@ -93,6 +93,7 @@ impl ReplicaSet {
         fresh.now = self.now;
         fresh.inputs = self.inputs.clone();
         fresh.course = self.course.clone();
+        fresh.policy.awaits_soak = self.policy.awaits_soak;
         if let Some(template) = &self.template {
             fresh.set_template(template.clone());
         }
@@ -335,12 +336,13 @@ impl StatusBuilder<'_> {
         self.summary.desired_total == 0
     }
 
-    const fn rolled_out(&self) -> bool {
+    fn rolled_out(&self) -> bool {
         let desired = self.summary.desired_total;
         !self.is_empty()
             && self.count.updated == desired
             && self.count.succeeded == desired
             && self.count.succeeded == self.selected
+            && self.rollout.soaking().is_none()
     }
 
     fn ready(&self) -> bool {
@@ -382,11 +384,12 @@ impl StatusBuilder<'_> {
         })
     }
 
-    /// Describes the first cluster with each kind of problem.
-    fn first_problems(&self) -> String {
+    /// Describes the first cluster with each kind of problem but one.
+    fn first_problems(&self, but: Option<ProblemKind>) -> String {
         use ProblemKind::{Degraded, Failed, NotAvailable, Unsupported, Waiting};
         [Failed, Degraded, NotAvailable, Waiting, Unsupported]
             .into_iter()
+            .filter(|kind| Some(*kind) != but)
             .filter_map(|kind| Some((kind, self.problems.first(kind)?)))
             .fold(String::new(), |mut text, (kind, (cluster, problem))| {
                 let _ = write!(text, "; first {kind} {cluster}: {}", problem.text);
@@ -415,12 +418,21 @@ impl StatusBuilder<'_> {
             desired_total,
             ..
         } = self.summary;
-        let mut text = format!("ManifestWorks available in {available}/{desired_total} clusters");
+        // The cause of a failure comes first, because lists cut a message off.
+        let mut kinds = [ProblemKind::Failed, ProblemKind::Degraded].into_iter();
+        let kind = kinds.find(|kind| self.problems.first(*kind).is_some());
+        let cause = kind.and_then(|kind| self.problems.first(kind));
+        let cause = cause.map(|(cluster, it)| format!("{}, on cluster {cluster}; ", it.text));
+        let mut text = cause.unwrap_or_default();
+        let _ = write!(
+            text,
+            "ManifestWorks available in {available}/{desired_total} clusters"
+        );
         text.push_str(&self.failure_counts());
         if let Some(offline) = self.offline_message() {
             let _ = write!(text, ", {offline}");
         }
-        text + &self.first_problems()
+        text + &self.first_problems(kind)
     }
 
     fn message(&self) -> String {
@@ -446,7 +458,7 @@ impl StatusBuilder<'_> {
         if let Some(offline) = self.offline_message() {
             let _ = write!(text, "; {offline}");
         }
-        self.with_hub_errors(text + &self.first_problems())
+        self.with_hub_errors(text + &self.first_problems(None))
     }
 
     /// Appends cluster failures, which a missing placement must not hide.
@@ -618,6 +630,13 @@ impl StatusBuilder<'_> {
                 true,
                 names::REASON_NOT_ALL_CLUSTERS_AVAILABLE,
                 self.availability_message(),
+            );
+        }
+        if let Some(soaking) = self.rollout.soaking().filter(|_| succeeded == desired) {
+            return (
+                true,
+                names::REASON_ROLLING_OUT_TO_CLUSTERS,
+                self.with_causes(soaking),
             );
         }
         let number = updated.saturating_sub(failed + degraded);

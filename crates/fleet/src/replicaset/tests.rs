@@ -101,12 +101,11 @@ pub(super) fn work(hash: [u8; 32], conditions: &str) -> WorkFacts {
         deleting: false,
         waits_for: None,
         conditions: WorkConditions {
-            assembled: None,
-            has_health: false,
             applied: either('A', 'a'),
             available: either('V', 'v'),
             progressing: either('P', 'p'),
             degraded: present('D'),
+            ..WorkConditions::default()
         },
         problem: problem.map(|(kind, text)| Arc::new(WorkProblem::new(kind, "R", text))),
         report: Report::default(),

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::{conditions, constants as names};
-use muster_work::conditions::notes::ASSEMBLED;
+use muster_work::conditions::notes::{ASSEMBLED, CONTESTED, PODS_REPLACED};
 
 /// Truth value of a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +63,10 @@ pub struct WorkConditions {
     pub has_health: bool,
     /// The generation at which the agent has said that it applies the parts of a set as one.
     pub assembled: Option<i64>,
+    /// Whether the last generation that the agent has seen has replaced pods.
+    pub has_replaced_pods: bool,
+    /// Whether another writer keeps changing an object.
+    pub is_contested: bool,
 }
 
 impl WorkConditions {
@@ -82,6 +86,8 @@ impl WorkConditions {
             degraded: find(names::WORK_DEGRADED),
             has_health: conditions::find(all, names::WORK_PROGRESSING)
                 .is_some_and(|it| it.reason == names::HEALTH_EVALUATED),
+            has_replaced_pods: PODS_REPLACED.find(all).is_some(),
+            is_contested: CONTESTED.find(all).is_some(),
             assembled: ASSEMBLED.find(all).and_then(|it| it.observed_generation),
         }
     }
@@ -191,12 +197,11 @@ mod tests {
                     })
             };
             let conditions = WorkConditions {
-                assembled: None,
                 applied: find("Applied"),
                 available: find("Available"),
                 progressing: find("Progressing"),
                 degraded: find("Degraded"),
-                has_health: false,
+                ..WorkConditions::default()
             };
             let (state, since) = cluster_state(generation, &conditions);
             if conditions.progressing.is_none() && state != ClusterState::ToApply {

@@ -20,6 +20,8 @@ pub struct Report {
     pub since: Option<Timestamp>,
     /// When the work received the template, if known.
     pub started: Option<Timestamp>,
+    /// Whether the template has replaced pods there.
+    pub has_replaced_pods: bool,
 }
 
 /// The phase of a cluster as the rollout scheduler tracks it.
@@ -143,7 +145,9 @@ impl Member {
 /// Tracks each cluster's progress and picks the next one to start. See the module documentation.
 #[derive(Debug, Clone)]
 pub struct Rollout {
-    soak: Duration,
+    soak: Option<Duration>,
+    /// Without that, the soak time of the clusters in which pods were replaced.
+    default_soak: Duration,
     deadline: Option<Duration>,
     pub(super) stages: Vec<Stage>,
     mandatory: usize,
@@ -189,6 +193,7 @@ impl Rollout {
         } = plan(strategy, groups);
         let mut rollout = Self {
             soak: strategy.soak,
+            default_soak: Duration::ZERO,
             deadline: strategy.deadline,
             stages,
             mandatory,
@@ -227,6 +232,13 @@ impl Rollout {
             rollout.members.insert(cluster, member);
         }
         rollout
+    }
+
+    /// Sets the soak time of the clusters in which pods are replaced, unless the strategy has one.
+    #[must_use]
+    pub const fn with_default_soak(mut self, soak: Duration) -> Self {
+        self.default_soak = soak;
+        self
     }
 
     /// Carries over the started clusters from an earlier rollout of the same template, after the
@@ -343,6 +355,7 @@ impl Rollout {
                 state: ClusterState::Failed,
                 since: None,
                 started: None,
+                has_replaced_pods: false,
             });
             self.set_phase(cluster, RolloutPhase::TimedOut, Some(now), None);
         }
@@ -537,6 +550,18 @@ impl Rollout {
         }
     }
 
+    fn soak_of(&self, cluster: &str) -> Duration {
+        let has_replaced_pods = || {
+            let report = self.members.get(cluster).and_then(|it| it.report);
+            report.is_some_and(|it| it.has_replaced_pods)
+        };
+        match self.soak {
+            Some(soak) => soak,
+            None if !self.default_soak.is_zero() && has_replaced_pods() => self.default_soak,
+            None => Duration::ZERO,
+        }
+    }
+
     /// Derives a cluster's phase from its state and the current time.
     fn update_phase(
         &mut self,
@@ -551,9 +576,10 @@ impl Rollout {
         let timed_out = deadline.is_some_and(|deadline| deadline <= now);
         let (phase, wake) = match state {
             ClusterState::Succeeded => {
+                let soak = self.soak_of(cluster);
                 // Without a soak time there is nothing to wait for, even if a clock was ahead.
-                let soak_start = since.filter(|_| !self.soak.is_zero());
-                let soak_end = soak_start.map(|since| saturating_add(since, self.soak));
+                let soak_start = since.filter(|_| !soak.is_zero());
+                let soak_end = soak_start.map(|since| saturating_add(since, soak));
                 match soak_end.filter(|soak_end| *soak_end > now) {
                     Some(soak_end) => (RolloutPhase::Soaking, Some(soak_end)),
                     None => (RolloutPhase::Succeeded, None),

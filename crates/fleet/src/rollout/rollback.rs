@@ -12,7 +12,7 @@ use super::strategy::{Count, DEFAULT_DEADLINE, Order, Strategy};
 pub fn rollback(forward: &Strategy, groups: &Groups, order: &RollbackOrder) -> (Strategy, Groups) {
     let mut strategy = Strategy {
         order: Order::All,
-        soak: Duration::ZERO,
+        soak: Some(Duration::ZERO),
         deadline: forward.deadline.or(Some(DEFAULT_DEADLINE)),
         max_failures: Count::Percent(100.0),
         mandatory: Vec::new(),

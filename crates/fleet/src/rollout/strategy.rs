@@ -149,8 +149,8 @@ impl Count {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Strategy {
     pub(super) order: Order,
-    /// How long a cluster has to stay successful before the next takes its place.
-    pub(super) soak: Duration,
+    /// How long a cluster has to stay successful before it counts. `None` leaves that to the hub.
+    pub(super) soak: Option<Duration>,
     /// How long a cluster may take to succeed. `None` means no limit.
     pub(super) deadline: Option<Duration>,
     pub(super) max_failures: Count,
@@ -173,7 +173,7 @@ impl Default for Strategy {
     fn default() -> Self {
         Self {
             order: Order::All,
-            soak: Duration::ZERO,
+            soak: None,
             deadline: None,
             max_failures: Count::Percent(100.0),
             mandatory: Vec::new(),
@@ -185,6 +185,11 @@ impl Strategy {
     /// Returns whether the strategy has a progress deadline.
     pub const fn has_deadline(&self) -> bool {
         self.deadline.is_some()
+    }
+
+    /// Returns its `minSuccessTime`, if it has one.
+    pub const fn min_success_time(&self) -> Option<Duration> {
+        self.soak
     }
 
     /// Parses the strategy of a placement reference. A missing body is treated as empty.
@@ -199,6 +204,8 @@ impl Strategy {
                 let config = strategy.all.as_ref().map_or(&empty, |all| &all.config);
                 Self {
                     deadline: deadline("all", config)?,
+                    // Upstream ignores it, so its sets may have any text there.
+                    soak: soak("all", config).unwrap_or_default(),
                     ..Self::default()
                 }
             }
@@ -248,8 +255,8 @@ impl Strategy {
         let mut read = Self::read(strategy)?;
         read.deadline.get_or_insert(DEFAULT_DEADLINE);
         if read.order == Order::All {
-            read.max_failures =
-                max_failures("all", &strategy.all.clone().unwrap_or_default().config)?;
+            let config = strategy.all.clone().unwrap_or_default().config;
+            (read.max_failures, read.soak) = (max_failures("all", &config)?, soak("all", &config)?);
         }
         Ok(read)
     }
@@ -282,14 +289,17 @@ fn max_failures(body: &str, config: &RolloutConfig) -> Result<Count, StrategyErr
     Ok(count)
 }
 
-fn soak(body: &str, config: &RolloutConfig) -> Result<Duration, StrategyError> {
-    if config.min_success_time.is_empty() {
-        return Ok(Duration::ZERO);
+fn soak(body: &str, config: &RolloutConfig) -> Result<Option<Duration>, StrategyError> {
+    // The CRD's default is "0". A user who wants no wait writes a unit.
+    if ["", "0"].contains(&&*config.min_success_time) {
+        return Ok(None);
     }
-    go_duration::parse(&config.min_success_time).map_err(|error| StrategyError::Duration {
-        field: format!("{body}.minSuccessTime"),
-        cause: error.into(),
-    })
+    go_duration::parse(&config.min_success_time)
+        .map(Some)
+        .map_err(|error| StrategyError::Duration {
+            field: format!("{body}.minSuccessTime"),
+            cause: error.into(),
+        })
 }
 
 fn deadline(body: &str, config: &RolloutConfig) -> Result<Option<Duration>, StrategyError> {

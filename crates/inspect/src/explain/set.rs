@@ -10,10 +10,11 @@ use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_fleet::blueprint::template_id;
 use muster_fleet::replicaset::{
-    Decision, Dependencies, Neighbour, Pause, PlacementFacts, PlacementRef, Presence, Progress,
-    ReplicaSet, Report, SetConfig, Template, WorkFacts, WorkKey, is_paused, pending_removal,
-    placement_label, progress_line, revision_hash,
+    Course, Decision, Dependencies, Failure, Neighbour, Pause, PlacementFacts, PlacementRef,
+    Presence, Progress, ReplicaSet, Report, SetConfig, Template, WorkFacts, WorkKey, is_paused,
+    pending_removal, placement_label, progress_line, revision_hash,
 };
 use muster_fleet::rollout::WorkConditions;
 
@@ -87,7 +88,13 @@ impl FetchedSet {
     /// Returns where the set is, and where it is healthy.
     pub fn presence(&self) -> Presence {
         let references = PlacementRef::read_all(&self.set.spec.placement_refs);
-        self.replica_set(&references).presence()
+        let mut set = self.replica_set(&references);
+        let template = template_id(&revision_hash(&self.set).unwrap_or_default());
+        let failure = Failure::read(self.set.metadata.annotations.as_ref());
+        if let Some(failure) = failure.filter(|it| it.template == template) {
+            set.set_course(Course::Stopped(failure.reason));
+        }
+        set.presence()
     }
 
     /// Returns the works' placement labels that the set no longer references.

@@ -10,7 +10,7 @@ use muster_fleet::replicaset::{ProblemKind, WorkProblem};
 use muster_work::apply::raw_spec_hash;
 use muster_work::condition_rules::CONDITION_RULES_REFUSED;
 use muster_work::conditions::is_wait;
-use muster_work::conditions::notes::{KEPT, PRUNING_DEFERRED, is_note};
+use muster_work::conditions::notes::{CONTESTED, KEPT, PRUNING_DEFERRED, is_note};
 
 use super::node::{Node, State, Verdict};
 use super::reasons;
@@ -78,14 +78,17 @@ fn problem_condition(all: &[Condition], generation: i64) -> Option<(ProblemKind,
         let is_current = found.observed_generation == Some(generation);
         (is_current && found.status == status).then_some(found)
     };
+    let degraded = find_current(names::WORK_DEGRADED, TRUE);
     if let Some(applied) = find_current(names::WORK_APPLIED, FALSE) {
-        return Some((ProblemKind::Failed, applied));
+        // The health of a failed hook also has what its pod said.
+        let health = degraded.filter(|it| it.reason == names::HEALTH_EVALUATED);
+        return Some((ProblemKind::Failed, health.unwrap_or(applied)));
     }
     let is_applied = find_current(names::WORK_APPLIED, TRUE).is_some();
     // Health also counts while other manifests wait for a hook.
-    let degraded = find_current(names::WORK_DEGRADED, TRUE);
     let degraded = degraded.filter(|it| is_applied || it.reason == names::HEALTH_EVALUATED);
     degraded
+        .or_else(|| CONTESTED.find(all).filter(|_| is_applied))
         .map(|found| (ProblemKind::Degraded, found))
         .or_else(|| {
             find_current(names::WORK_APPLIED, TRUE)?;
@@ -180,9 +183,12 @@ fn manifest_verdict(all: &[Condition]) -> Verdict {
     let find = |type_: &str| conditions::find(all, type_);
     let find_status =
         |type_: &str, status: &str| find(type_).filter(|found| found.status == status);
-    if let Some(failed) = find_status(names::MANIFEST_APPLIED, FALSE)
-        .or_else(|| find_status(names::MANIFEST_DEGRADED, TRUE))
+    let degraded = find_status(names::MANIFEST_DEGRADED, TRUE);
+    if let Some(failed) = (degraded.filter(|it| it.reason == names::HEALTH_EVALUATED))
+        .or_else(|| find_status(names::MANIFEST_APPLIED, FALSE))
+        .or(degraded)
         .or_else(|| find_status(names::MANIFEST_AVAILABLE, FALSE))
+        .or_else(|| CONTESTED.find(all))
     {
         return Verdict::from_condition(State::Failed, failed);
     }
@@ -230,7 +236,7 @@ fn manifest_node(manifest: &ManifestCondition) -> Node {
         let unsynced =
             condition.type_ == names::STATUS_FEEDBACK_SYNCED && condition.status == FALSE;
         unsynced
-            || is_note(condition)
+            || is_note(condition) && condition.type_ != CONTESTED.type_
             || condition.type_ == CONDITION_RULES_REFUSED
             || [
                 names::CONDITION_RULE_INVALID,

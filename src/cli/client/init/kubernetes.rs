@@ -139,6 +139,7 @@ fn patches(role: &str, answers: &Answers) -> Vec<Value> {
     let implied = [
         ("hub.require_bindings", (role == "hub").then_some("true")),
         ("hub.protect_data", (role == "hub").then_some("true")),
+        ("hub.min_success_time", (role == "hub").then_some("30s")),
         ("hub.names", answers.host.as_deref()),
         (
             "agent.queries",

@@ -78,7 +78,7 @@ fn hub_settings(answers: &Answers) -> String {
     format!(
         "# Start the hub with `muster hub --config` and this file.\n\n[hub]\nlisten = \"0.0.0.0:6443\"\n\
          names = [\"{host}\"]\ndata_dir = \"/var/lib/muster-hub\"\n\
-         require_bindings = true\nprotect_data = true\n{transport}"
+         require_bindings = true\nprotect_data = true\nmin_success_time = \"30s\"\n{transport}"
     )
 }
 

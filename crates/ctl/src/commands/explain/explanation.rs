@@ -3,6 +3,7 @@
 use muster_inspect::explain::Node;
 
 use super::evidence::Evidence;
+use crate::commands::failure_log::FailureLog;
 use crate::commands::pagination::Notes;
 
 /// An explanation, with notes on anything that could not be read.
@@ -12,5 +13,6 @@ pub(super) struct Explanation {
     /// The set that owns the explained work.
     pub(super) owner: Option<Node>,
     pub(super) pod: Option<Evidence>,
+    pub(super) failure_log: Option<FailureLog>,
     pub(super) notes: Notes,
 }

@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 
 use super::explanation::Explanation;
 use crate::access::{Access, is_missing};
+use crate::commands::failure_log::FailureLog;
 use crate::commands::pagination::{Notes, list_each, optional};
 use crate::commands::set::Target;
 use crate::error::CommandError;
@@ -24,8 +25,13 @@ use crate::names::RuleArg;
 
 /// Reads a set with its placements, their decisions, its works and their clusters.
 pub(super) async fn set(target: &Target) -> Result<Explanation, CommandError> {
-    let (fetched, notes) = fetch::set(&target.access.client, target.get().await?).await?;
+    let client = &target.access.client;
+    let (fetched, mut notes) = fetch::set(client, target.get().await?).await?;
+    let log = FailureLog::of_current(client, &fetched.set).await;
     Ok(Explanation {
+        failure_log: log
+            .map_err(|it| notes.push(it.to_string()))
+            .unwrap_or_default(),
         pod: None,
         tree: explain_set(&fetched),
         owner: None,
@@ -54,6 +60,7 @@ pub(super) async fn work(access: &Access, name: &str) -> Result<Explanation, Com
     let status = set.as_ref().and_then(|set| set.status.as_ref());
     let message = status.map_or("", |status| &*status.message);
     Ok(Explanation {
+        failure_log: None,
         pod: None,
         tree: explain_work_on_cluster(&work, managed.as_ref(), message),
         owner: set.map(|set| explain_owner(&set, &work)),
@@ -149,6 +156,7 @@ pub(super) async fn rule(
         },
     };
     Ok(Explanation {
+        failure_log: None,
         pod: None,
         tree: explain_rule(&rule),
         owner: None,

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::evidence::Evidence;
 use super::explanation::Explanation;
 use super::tree;
+use crate::commands::failure_log::FailureLog;
 use crate::commands::wrap::wrap;
 use crate::error::CommandError;
 use crate::output::{Output, document, print_line};
@@ -24,6 +25,8 @@ pub(super) struct Document<'a> {
     owner: Option<&'a Node>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pod: Option<&'a Evidence>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure_log: Option<&'a FailureLog>,
     notes: &'a [String],
     tree: &'a Node,
 }
@@ -76,6 +79,7 @@ pub(super) fn to_document(explanation: &Explanation, now: Timestamp) -> Document
         cause,
         owner: explanation.owner.as_ref(),
         pod: explanation.pod.as_ref(),
+        failure_log: explanation.failure_log.as_ref(),
         notes: &explanation.notes,
         tree: &explanation.tree,
     }

@@ -28,6 +28,12 @@ pub(super) fn text(explanation: &Explanation, wide: bool, now: Timestamp) -> Str
     writer.node(tree, "", "");
     let mut text = writer.text;
     text.extend(explanation.pod.as_ref().map(ToString::to_string));
+    text.extend(
+        explanation
+            .failure_log
+            .as_ref()
+            .map(|it| format!("\n{it}\n")),
+    );
     if !explanation.notes.is_empty() {
         text.push('\n');
     }
@@ -329,6 +335,7 @@ mod tests {
         });
         Explanation {
             pod: None,
+            failure_log: None,
             tree,
             owner: None,
             notes: vec!["ManagedClusters could not be read: forbidden".to_owned()],

@@ -212,6 +212,7 @@ impl LogsArgs {
             resource: resource.to_owned(),
             name: name.to_owned(),
             form: Form::Log(Log {
+                failure: None,
                 container: self.container,
                 tail: self.tail,
                 since_seconds: self.since.map(seconds),

@@ -60,7 +60,7 @@ pub(crate) struct SetFlags {
     /// How long a cluster may take to get healthy. A new set has 10m.
     #[arg(long, value_name = "DURATION", value_parser = whole_duration)]
     progress_deadline: Option<String>,
-    /// How long a cluster must stay healthy before the next starts.
+    /// How long a cluster must stay healthy before it counts. Without it, the hub has a default.
     #[arg(long, value_name = "DURATION", value_parser = whole_duration)]
     min_success_time: Option<String>,
     /// What happens when the rollout fails. A new set has rollback.

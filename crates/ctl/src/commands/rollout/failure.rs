@@ -32,6 +32,7 @@ pub(super) async fn abort(target: &Target) -> Result<String, CommandError> {
         let failure = failure(set, &template).unwrap_or_else(|| Failure {
             template,
             reason: format!("aborted by {user}"),
+            cluster: None,
             time: Timestamp::now(),
             rollback: false,
             waves: set

@@ -10,8 +10,8 @@ use muster_api::constants as names;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_fleet::replicaset::{
-    Outcome, Pause, Revision, Undo, is_concealed, is_controlled_by, is_paused, last_good,
-    masked_spec, owner_label, reveal, stored_template, stored_variations, undo, undo_mark,
+    Pause, Revision, Undo, is_concealed, is_controlled_by, is_paused, last_good, masked_spec,
+    owner_label, reveal, stored_template, stored_variations, undo, undo_mark,
 };
 use muster_work::annotations::UNDO_ANNOTATION;
 use serde_json::{Value, json};
@@ -19,9 +19,11 @@ use serde_json::{Value, json};
 use super::args::HistoryArgs;
 use super::settings;
 use super::update::{Change, Write, update_set};
+use crate::commands::failure_log::FailureLog;
 use crate::commands::set::Target;
 use crate::error::CommandError;
 use crate::output::print_line;
+use crate::print;
 use crate::table::{one_line, table};
 
 /// A revision and the object that stores it.
@@ -68,7 +70,7 @@ pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
     let found = revisions(&target, &set).await?;
     if let Some(number) = args.revision {
         let wanted = found.iter().find(|(known, _)| known.number == number);
-        let Some((_, object)) = wanted else {
+        let Some((revision, object)) = wanted else {
             return Err(CommandError::NotFound(format!(
                 "revision {number} of {target}"
             )));
@@ -83,7 +85,11 @@ pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
             what: format!("revision {number} of {target}"),
             source,
         })?;
-        return print_line(yaml.trim_end());
+        print_line(yaml.trim_end())?;
+        if let Some(failure) = describe_failure(&target, &set, revision, true).await {
+            print::note(failure);
+        }
+        return Ok(());
     }
     let template = running_template(&target, &set, &found)?;
     if found.is_empty() {
@@ -95,7 +101,36 @@ pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
     print_line(table(
         ["REVISION", "CREATED", "CURRENT", "CHANGE-CAUSE"],
         rows,
-    ))
+    ))?;
+    // Standard output stays a table.
+    let last = found.iter().rfind(|it| it.0.failure.is_some());
+    for (revision, _) in &found {
+        let with_log = last.is_some_and(|it| it.0 == *revision);
+        if let Some(failure) = describe_failure(&target, &set, revision, with_log).await {
+            print::note(failure);
+        }
+    }
+    Ok(())
+}
+
+/// Says why a revision has failed, if that is known.
+async fn describe_failure(
+    target: &Target,
+    set: &ManifestWorkReplicaSet,
+    revision: &Revision,
+    with_log: bool,
+) -> Option<String> {
+    let failure = revision.failure.as_ref()?;
+    let time = failure.time.strftime("%Y-%m-%dT%H:%M:%SZ");
+    let text = format!(
+        "revision {} failed at {time}: {}",
+        revision.number,
+        one_line(&failure.reason)
+    );
+    if with_log && let Ok(Some(log)) = FailureLog::of(&target.access.client, set, failure).await {
+        return Some(format!("{text}\n{log}"));
+    }
+    Some(text)
 }
 
 /// Returns the hash of the revision that the clusters get: the spec's, unless that was rolled back.
@@ -134,9 +169,10 @@ fn row(revision: &Revision, created: Option<Timestamp>, template: &[u8; 32]) -> 
         revision.number.to_string(),
         created.unwrap_or_else(|| "<unknown>".to_owned()),
         if current { "*" } else { "" }.to_owned(),
-        match revision.outcome {
-            Some(Outcome::Failed) => format!("(failed) {}", one_line(cause)),
-            Some(Outcome::Succeeded) | None => one_line(cause),
+        if revision.has_failed() {
+            format!("(failed) {}", one_line(cause))
+        } else {
+            one_line(cause)
         },
     ]
 }
@@ -278,6 +314,7 @@ mod tests {
             uid: "u".to_owned(),
             version: "1".to_owned(),
             outcome: None,
+            failure: None,
             parts: Vec::new(),
             secrets: Vec::new(),
             has_values: false,

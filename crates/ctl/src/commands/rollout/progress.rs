@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use super::args::StatusArgs;
 use super::waves;
+use crate::commands::failure_log::FailureLog;
 use crate::commands::set::Target;
 use crate::error::{CommandError, permanent_watch_error, watch_message};
 use crate::output::{self, Output, print_line};
@@ -51,6 +52,12 @@ pub(super) async fn show(
         .set
         .as_ref()
         .map_or(Progress::Unseen, Progress::from_set);
+    // Most agents keep no logs, so their absence is not worth a line. muster explain says why.
+    if let (Progress::Failed, Some(set)) = (progress, &printer.set)
+        && let Ok(Some(log)) = FailureLog::of_current(&target.access.client, set).await
+    {
+        print::note(log);
+    }
     result
         .and(printer.close())
         .map_err(|error| keep_verdict(error, progress, watch))
