@@ -13,6 +13,7 @@ const REPLICAS: &str = "/spec/replicas";
 const UPDATED: &str = "/status/updatedReplicas";
 const ANY: &[&str] = &[];
 
+const GLOO: &[&str] = &["gateway.solo.io", "gloo.solo.io"];
 const GATEWAY_API: &[&str] = &["gateway.networking.k8s.io", "gateway.networking.x-k8s.io"];
 /// The refusals that only a change of the object itself ends. A missing parent, backend or
 /// certificate may still arrive.
@@ -86,6 +87,15 @@ pub(super) const RULES: &[Rule] = &[
             Failed(Is(PHASE, &["Failed", "Error"])),
             Healthy(Is(PHASE, &["Successful"])),
             Progressing(IsNot(PHASE, &["Successful"])),
+        ],
+    },
+    Rule {
+        groups: &["argoproj.io"],
+        kinds: &["Workflow"],
+        steps: &[
+            Failed(Is(PHASE, &["Failed", "Error"])),
+            Healthy(Is(PHASE, &["Succeeded"])),
+            Progressing(IsNot(PHASE, &["Succeeded"])),
         ],
     },
     // Flagger
@@ -336,9 +346,60 @@ pub(super) const RULES: &[Rule] = &[
             Progressing(Below("/status/availableNodes", "/status/expectedNodes")),
         ],
     },
-    // Gloo Edge may write its states as numbers: pending, accepted, rejected and warning.
+    // Strimzi writes a status only at the end of a reconciliation, which takes minutes.
     Rule {
-        groups: &["gateway.solo.io", "gloo.solo.io"],
+        groups: &["kafka.strimzi.io"],
+        kinds: &[
+            "Kafka",
+            "KafkaBridge",
+            "KafkaConnect",
+            "KafkaConnector",
+            "KafkaMirrorMaker2",
+            "KafkaTopic",
+            "KafkaUser",
+        ],
+        steps: &[
+            Healthy(True("ReconciliationPaused", ANY)),
+            Progressing(True("NotReady", ANY)),
+            Progressing(NoStatus),
+        ],
+    },
+    // RabbitMQ and ClickHouse
+    Rule {
+        groups: &[
+            "clickhouse-keeper.altinity.com",
+            "clickhouse.altinity.com",
+            "rabbitmq.com",
+        ],
+        kinds: &[
+            "ClickHouseInstallation",
+            "ClickHouseKeeperInstallation",
+            "RabbitmqCluster",
+        ],
+        steps: &[
+            Failed(Is("/status/status", &["Aborted", "Failed"])),
+            Progressing(NoStatus),
+        ],
+    },
+    // Gloo Edge may write its states as numbers: pending, accepted, rejected and warning. It reports on
+    // every object of these kinds, and not of the others.
+    Rule {
+        groups: GLOO,
+        kinds: &[
+            "Gateway",
+            "Proxy",
+            "RouteTable",
+            "Upstream",
+            "UpstreamGroup",
+            "VirtualService",
+        ],
+        steps: &[
+            Progressing(NoStatus),
+            Progressing(Is(STATE, &["0", "2", "3"])),
+        ],
+    },
+    Rule {
+        groups: GLOO,
         kinds: ANY,
         steps: &[Progressing(Is(STATE, &["0", "2", "3"]))],
     },

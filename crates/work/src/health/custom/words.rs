@@ -10,15 +10,19 @@ const GOALS: &str = "accepted admitted applied approved available complete compl
     provisioned reachable ready reconciled resolved succeeded success successful synced \
     synchronized valid validated verified";
 const STEADY_STATES: &str = "active bound done finished green ok online running";
-const CHANGES: &str = "applying bootstrapping building configuring creating deleting deploying \
-    init initialising initializing installing issuing migrating new pending preparing processing \
-    progressing provisioning queued reconciling recovering resizing restarting restoring \
-    resuming retrying rolling scaling starting stopping submitted syncing terminating unknown \
-    updating upgrading waiting warn warning yellow";
-const FAULTS: &str = "aborted blocked broken canceled cancelled conflict conflicted critical \
-    degraded denied disconnected err error errored errors exceeded expired fail failed failing \
-    failure failures fatal invalid misconfigured offline red rejected stalled timeout \
-    unavailable unhealthy unreachable unready unschedulable unsuccessful";
+const CHANGES: &str = "activating applying bootstrapping building cloning configuring creating \
+    deleting deploying downloading draining finalising finalizing importing incomplete init \
+    initialising initializing inprogress installing issuing joining launching migrating modifying \
+    new pending preparing processing progressing promoting provisioning queued rebalancing \
+    rebooting reconciling recovering reloading replacing resizing restarting restoring resuming \
+    retrying rolling scaling starting stopping submitted syncing terminating unknown updating \
+    upgrading waiting warn warning yellow";
+const FAULTS: &str = "abnormal aborted backoff blocked broken canceled cancelled conflict \
+    conflicted corrupt corrupted crash crashed crashing critical dead degraded denied \
+    disconnected err error errored errors exceeded expired fail failed failing failure failures \
+    fatal faulted forbidden insufficient invalid lost misconfigured mismatch missing notready \
+    offline red refused rejected stalled stuck timedout timeout unauthorized unavailable \
+    unhealthy unreachable unready unrecoverable unschedulable unsuccessful";
 const NEGATIONS: &str = "no non not partially without";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,7 +65,8 @@ impl Meaning {
     fn of_word(word: &str, is_negated: bool) -> Option<Self> {
         if lists(GOALS, word) {
             Some(if is_negated { Self::Fault } else { Self::Goal })
-        } else if lists(FAULTS, word) {
+        } else if lists(FAULTS, word) || word.strip_prefix("un").is_some_and(|it| lists(GOALS, it))
+        {
             Some(if is_negated { Self::Goal } else { Self::Fault })
         } else if is_negated {
             None
@@ -100,6 +105,7 @@ fn phrase(name: &str) -> String {
     phrase
         .replace("up to date", "synced")
         .replace("out of sync", "not synced")
+        .replace("not found", "missing")
         .replace("in progress", "progressing")
         .replace("timed out", "timeout")
 }
