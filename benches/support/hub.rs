@@ -52,6 +52,7 @@ pub fn deps(client: Client) -> HubDeps {
         health: Health::new(),
         agents: None,
         notifications: None,
+        health_rules: [].into(),
         events: None,
         settings: HubSettings::default(),
     }

@@ -28,5 +28,6 @@ impl Plans {
 pub(crate) struct RulesOfKind {
     pub(crate) feedback_rules: usize,
     pub(crate) condition_rules: usize,
+    pub(crate) hub_rule: usize,
     pub(crate) gvk: [String; 3],
 }

@@ -90,6 +90,8 @@ pub struct HubDeps {
     pub notifications: Option<mpsc::Sender<Notification>>,
     /// The presence that agents report. `None` unless works are sent as events.
     pub agents: Option<watch::Receiver<Agents>>,
+    /// The health rules of the settings.
+    pub health_rules: std::sync::Arc<[muster_work::health::hub_rules::HubRule]>,
     /// Intervals and grace periods.
     pub settings: HubSettings,
 }

@@ -24,7 +24,8 @@ use muster_fleet::blueprint::Stamp;
 use muster_fleet::departures::is_unanswered;
 use muster_fleet::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
 use muster_fleet::rollout::WorkConditions;
-use muster_inspect::explain::{work_problem, work_unsupported, work_wait};
+use muster_inspect::explain::{work_problem, work_unjudged, work_unsupported, work_wait};
+use muster_work::annotations::RULES_CHANGED_ANNOTATION;
 use muster_work::apply::raw_spec_hash;
 use muster_work::extensions;
 use muster_work::feedback::is_truncated;
@@ -227,7 +228,8 @@ impl OwnedWork {
         let generation = work.metadata.generation.unwrap_or_default();
         let deleting = work.metadata.deletion_timestamp.is_some();
         let annotations = work.metadata.annotations.unwrap_or_default();
-        let started = annotations.get(names::ROLLOUT_STARTED_ANNOTATION);
+        let time = |key| annotations.get(key)?.parse::<jiff::Timestamp>().ok();
+        let started = time(names::ROLLOUT_STARTED_ANNOTATION).max(time(RULES_CHANGED_ANNOTATION));
         let spec_hash = hash(&key, work.spec.as_deref());
         let (spec_hash, inputs) = Stamp::origin(Some(&annotations), spec_hash);
         let placement = labels
@@ -243,7 +245,7 @@ impl OwnedWork {
             spec_hash,
             inputs,
             labels: Arc::new(labels),
-            started: started.and_then(|text| text.parse().ok()),
+            started,
             unannotated: annotations
                 .is_empty()
                 .then(|| work.metadata.resource_version.unwrap_or_default().into()),
@@ -255,6 +257,7 @@ impl OwnedWork {
             problem: work_problem(&work.status.conditions, generation)
                 .or_else(|| work_wait(&work.status.conditions, generation))
                 .or_else(|| ignored.as_deref().map(work_unsupported))
+                .or_else(|| work_unjudged(&work.status.conditions, generation))
                 .map(Arc::new),
             report: report(work.status),
         };

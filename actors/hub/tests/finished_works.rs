@@ -82,6 +82,7 @@ impl Hub {
             health: self.world.health.clone(),
             agents: None,
             notifications: None,
+            health_rules: [].into(),
             events: None,
             settings: HubSettings::default(),
         }));

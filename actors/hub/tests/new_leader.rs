@@ -71,6 +71,7 @@ impl Hub {
             health: world.health.clone(),
             agents: None,
             notifications: None,
+            health_rules: [].into(),
             events: None,
             settings: HubSettings {
                 // Removals wait by the wall clock, which these tests do not advance. Without the

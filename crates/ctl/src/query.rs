@@ -44,6 +44,25 @@ impl Query {
         limit: Duration,
     ) -> Result<Self, CommandError> {
         question.validate().map_err(CommandError::usage)?;
+        // The client waits out a hub that answers 429, for as long as that asks.
+        let created = Box::pin(Self::create(
+            client,
+            namespaces,
+            (question, clusters),
+            limit,
+        ));
+        let late =
+            || format!("the hub did not take the query within {limit:?}; it may be overloaded");
+        let created = timeout(limit + REQUEST_TIMEOUT, created).await;
+        created.unwrap_or_else(|_| Err(CommandError::Incomplete(late())))
+    }
+
+    async fn create(
+        client: &Client,
+        namespaces: &[&str],
+        (question, clusters): (&Question, Clusters),
+        limit: Duration,
+    ) -> Result<Self, CommandError> {
         let (params, whoami) = (PostParams::default(), Api::all(client.clone()));
         let review = whoami.create(&params, &SelfSubjectReview::default()).await;
         let review = review.map_err(failed_to("ask the hub who this user is"))?;

@@ -169,9 +169,10 @@ pub fn work_event(
             let reason = match problem.kind {
                 ProblemKind::Failed => reasons::NOT_APPLIED,
                 ProblemKind::Degraded => reasons::DEGRADED,
-                ProblemKind::NotAvailable | ProblemKind::Waiting | ProblemKind::Unsupported => {
-                    reasons::NOT_AVAILABLE
-                }
+                ProblemKind::NotAvailable
+                | ProblemKind::Waiting
+                | ProblemKind::Unsupported
+                | ProblemKind::NotJudged => reasons::NOT_AVAILABLE,
             };
             EventDraft::warning(reason, &*problem.text)
         }

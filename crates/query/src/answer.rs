@@ -88,6 +88,9 @@ pub struct Content {
     pub log: String,
     /// Whether a watch has no slot, so that the agent polls.
     pub is_polled: bool,
+    /// The content of each type, in place of all the above, if several were asked for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub types: Vec<Self>,
 }
 
 /// A column of a table.
@@ -109,6 +112,9 @@ pub struct Row {
     pub cells: Vec<Value>,
     /// The object.
     pub object: Value,
+    /// Its health and the cause, if the question is for unhealthy objects.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub trouble: String,
 }
 
 /// The content of an answer is damaged, or beyond the limit.
@@ -118,7 +124,14 @@ pub struct UnpackError(String);
 
 impl Content {
     /// Adds a row without what must not or need not travel. Returns its size.
-    pub fn push(&mut self, Row { cells, mut object }: Row) -> usize {
+    pub fn push(
+        &mut self,
+        Row {
+            cells,
+            mut object,
+            trouble,
+        }: Row,
+    ) -> usize {
         if !cells.is_empty() {
             let kept = ["name", "namespace", "uid", "resourceVersion", "labels"];
             let kept = kept.map(|key| (key, object["metadata"][key].clone()));
@@ -138,7 +151,12 @@ impl Content {
             }
             mask(&mut object);
         }
-        let row = to_raw_value(&Row { cells, object }).unwrap_or_default();
+        let row = to_raw_value(&Row {
+            cells,
+            object,
+            trouble,
+        })
+        .unwrap_or_default();
         let bytes = row.get().len();
         self.rows.push(row);
         bytes
@@ -150,8 +168,13 @@ impl Content {
         rows.filter_map(|row| serde_json::from_str(row.get()).ok())
     }
 
+    fn is_empty(&self) -> bool {
+        self.rows.is_empty() && self.log.is_empty() && self.types.iter().all(Self::is_empty)
+    }
+
     /// Keeps the first rows, or the last lines.
     fn shrink(&mut self, kept: usize, of: usize) {
+        self.types.iter_mut().for_each(|it| it.shrink(kept, of));
         // A tenth less, because a part compresses worse than the whole.
         let share = |len: usize| len * 9 / 10 * kept / of;
         self.rows.truncate(share(self.rows.len()));
@@ -190,7 +213,7 @@ impl Answer {
                 "the answer is larger than {} KiB; ask for less, or ask fewer clusters",
                 limit >> 10
             );
-            if content.rows.is_empty() && content.log.is_empty() {
+            if content.is_empty() {
                 return Self::empty(State::CutOff, why);
             }
             content.shrink(limit, size);
@@ -234,10 +257,43 @@ mod tests {
             "annotations": {"kapp.k14s.io/original": copy}}});
         for cells in [vec![], vec![json!("db")]] {
             let (mut content, object) = (content("Secret"), object.clone());
-            content.push(Row { cells, object });
+            content.push(Row {
+                cells,
+                object,
+                ..Row::default()
+            });
             let text = content.rows[0].get();
             assert!(text.contains("db") && !text.contains("hunter2"), "{text}");
         }
+    }
+
+    #[test]
+    fn each_of_several_types_keeps_a_share_of_an_answer_that_is_cut_off() {
+        let mut pods = content("Pod");
+        for n in 0..2000_u64 {
+            let cells = vec![json!(n.wrapping_mul(0x9e37_79b9_7f4a_7c15))];
+            pods.push(Row {
+                cells,
+                ..Row::default()
+            });
+        }
+        let several = Content {
+            types: vec![pods.clone(), pods],
+            ..Content::default()
+        };
+        let answer = Answer::pack(several, None, 8000);
+        assert_eq!(answer.state, State::CutOff);
+        let kept: Vec<_> = answer
+            .unpack()
+            .unwrap()
+            .types
+            .iter()
+            .map(|it| it.rows.len())
+            .collect();
+        assert!(
+            kept[0] == kept[1] && (1..2000).contains(&kept[0]),
+            "{kept:?}"
+        );
     }
 
     #[test]
@@ -266,7 +322,7 @@ mod tests {
             let mut whole = content("Pod");
             whole.log = lines.iter().flat_map(|line| [line, "\n"]).collect();
             for line in &lines {
-                whole.push(Row { cells: vec![json!(line)], object: Value::Null });
+                whole.push(Row { cells: vec![json!(line)], ..Row::default() });
             }
             let answer = Answer::pack(whole.clone(), None, max_bytes);
             let kept = answer.unpack().unwrap();

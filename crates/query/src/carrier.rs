@@ -7,15 +7,18 @@
 //! The only manifest for a live query is a `ClusterQuery`. An agent that does not know that kind fails
 //! to apply it, and so changes nothing. The answer is in conditions, because no set aggregates those.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::api::{ApiResource, DynamicObject, ObjectMeta};
 use muster_api::work::ManifestWork;
 use muster_work::conditions::{self, Status};
+use muster_work::health::hub_rules::HubRule;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::fleet_query::MAX_AGE;
+use crate::fleet_query::{MAX_AGE, MAX_TIMEOUT};
 use crate::{Answer, InvalidQuestion, Question, State};
 
 /// The label of carriers. Its value identifies the request.
@@ -33,6 +36,8 @@ pub(crate) const MAX_SPEC_BYTES: usize = 64 << 10;
 pub(crate) const API_VERSION: &str = "muster.dev/v1alpha1";
 const KIND: &str = "ClusterQuery";
 const ANSWERED: &str = "Answered";
+/// For a hub that does not say how long it waits.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Who asks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,7 +86,7 @@ pub fn work(purpose: Purpose, id: &str, spec: &Value) -> DynamicObject {
 /// Returns whether nobody waits for the answer of a carrier any longer.
 pub fn is_expired(work: &ObjectMeta, now: Timestamp) -> bool {
     let is_old = |created: Timestamp| {
-        std::time::Duration::try_from(now.duration_since(created)).is_ok_and(|age| age > MAX_AGE)
+        Duration::try_from(now.duration_since(created)).is_ok_and(|age| age > MAX_AGE)
     };
     work.deletion_timestamp.is_some() || work.creation_timestamp.iter().any(|it| is_old(it.0))
 }
@@ -93,14 +98,30 @@ pub struct Request {
     pub question: Question,
     /// The most packed bytes of the answer.
     pub max_bytes: usize,
+    /// How long the hub waits for it.
+    pub timeout: Duration,
 }
 
-/// Returns the spec of the carriers of a query to this many clusters.
-pub fn spec(question: &Question, clusters: usize, executor: Option<&Value>) -> Value {
-    let max_bytes = MAX_ANSWER_BYTES.min(MAX_QUERY_BYTES / clusters.max(1));
+impl Request {
+    /// Returns the request of a query to this many clusters.
+    pub fn new(question: Question, clusters: usize, timeout: Duration) -> Self {
+        Self {
+            question,
+            max_bytes: MAX_ANSWER_BYTES.min(MAX_QUERY_BYTES / clusters.max(1)),
+            timeout,
+        }
+    }
+}
+
+/// Returns the spec of a carrier. Only the agent knows which kinds are meant, so it gets all rules.
+pub fn spec(request: &Request, executor: Option<&Value>, health_rules: &[HubRule]) -> Value {
     let mut spec = json!({"workload": {"manifests": [{
         "apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "query"},
-        "question": question, "maxBytes": max_bytes}]}});
+        "question": request.question, "maxBytes": request.max_bytes,
+        "timeoutSeconds": request.timeout.as_secs()}]}});
+    if request.question.unhealthy && !health_rules.is_empty() {
+        spec["manifestConfigs"] = health_rules.iter().map(HubRule::entry).collect();
+    }
     if let Some(executor) = executor {
         spec["executor"] = executor.clone();
     }
@@ -131,9 +152,11 @@ pub fn request(spec: &str) -> Option<Result<Request, RequestError>> {
         let question = Question::deserialize(&only["question"])?;
         question.validate()?;
         let max_bytes = usize::deserialize(&only["maxBytes"]).unwrap_or(usize::MAX);
+        let timeout = only["timeoutSeconds"].as_u64().map(Duration::from_secs);
         Ok(Request {
             question,
             max_bytes: max_bytes.min(MAX_ANSWER_BYTES),
+            timeout: timeout.unwrap_or(DEFAULT_TIMEOUT).min(MAX_TIMEOUT),
         })
     })
 }
@@ -203,13 +226,15 @@ mod tests {
             ..Question::default()
         };
         for (clusters, max_bytes) in [(1, 384 << 10), (1024, 64 << 10)] {
-            let read = request(&spec(&question, clusters, None).to_string());
+            let sent = Request::new(question.clone(), clusters, MAX_TIMEOUT);
+            let read = request(&spec(&sent, None, &[]).to_string());
             let question = question.clone();
             assert_eq!(
                 read.unwrap().unwrap(),
                 Request {
                     question,
-                    max_bytes
+                    max_bytes,
+                    timeout: MAX_TIMEOUT,
                 }
             );
         }

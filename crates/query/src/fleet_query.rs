@@ -63,6 +63,13 @@ pub struct Spec {
     pub renewals: u64,
 }
 
+impl Spec {
+    /// Returns how long to wait for each cluster.
+    pub fn timeout(&self) -> Duration {
+        MAX_TIMEOUT.min(Duration::from_secs(self.timeout_seconds.into()))
+    }
+}
+
 /// What the hub writes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

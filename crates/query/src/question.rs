@@ -9,7 +9,9 @@ pub const MAX_LOG_LINES: u32 = 10_000;
 const MAX_NAME_BYTES: usize = 512;
 const MAX_SELECTOR_BYTES: usize = 4096;
 
-/// A read of one type. An agent refuses a field that it does not know, since that may narrow it.
+/// A read of one type or several. An agent refuses a field that it does not know, since that may
+/// narrow it. So newer fields are sent only if they are set.
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct Question {
@@ -29,6 +31,12 @@ pub struct Question {
     pub form: Form,
     /// Whether to answer again after each change.
     pub watch: bool,
+    /// Whether `resource` is a list such as `pods,svc`, in which `all` is the category.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub several: bool,
+    /// Whether to leave out the objects that the health rules pass.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unhealthy: bool,
 }
 
 /// What an answer holds.
@@ -88,8 +96,14 @@ impl Question {
     pub fn validate(&self) -> Result<(), InvalidQuestion> {
         let is_word = |it: char| it.is_ascii_alphanumeric() || ".-".contains(it);
         let is_type = (1..=MAX_NAME_BYTES).contains(&self.resource.len());
-        let is_type = is_type && self.resource.chars().all(is_word);
+        let mut types = self.resource.split(|it| self.several && it == ',');
+        let is_type = is_type && types.all(|it| !it.is_empty() && it.chars().all(is_word));
         require(is_type, "type", "expected one, such as pods or deploy")?;
+        require(
+            !(self.several && self.watch),
+            "watch",
+            "it takes a single type",
+        )?;
         let is_namespace = self.namespace.is_empty() || is_dns_label(&self.namespace);
         require(is_namespace, "namespace", "it is not a valid name")?;
         let problem = format!("it is longer than {MAX_NAME_BYTES} bytes");
@@ -109,6 +123,7 @@ impl Question {
             let is_named = !self.name.is_empty() && !self.namespace.is_empty();
             require(is_named, "name", "expected a workload and its namespace")?;
             require(!self.watch, "watch", "only a type can be watched")?;
+            require(!self.several, "type", "expected a single one")?;
         }
         let log = self.log().cloned().unwrap_or_default();
         let is_container = log.container.as_deref().is_none_or(is_dns_label);
@@ -131,10 +146,18 @@ mod tests {
     }
 
     #[test]
+    fn a_plain_question_has_only_the_fields_that_every_agent_knows() {
+        let plain = json!(Question::default());
+        assert_eq!([plain.get("several"), plain.get("unhealthy")], [None; 2]);
+    }
+
+    #[test]
     fn bad_questions_name_their_field() {
         let log = |log: Value| json!({"namespace": "a", "name": "b", "form": {"log": log}});
         for (question, field) in [
             (json!({"resource": "pods,services"}), "type: "),
+            (json!({"resource": "pods,", "several": true}), "type: "),
+            (json!({"several": true, "watch": true}), "watch: "),
             (json!({"resource": "pods/exec"}), "type: "),
             (json!({"namespace": "a/../b"}), "namespace: "),
             (json!({"name": "web/proxy"}), "name: "),
@@ -154,6 +177,7 @@ mod tests {
         for question in [
             json!({"resource": "clusterroles.rbac.authorization.k8s.io", "name": "system:node"}),
             json!({"fields": "a".repeat(4096), "watch": true}),
+            json!({"resource": "all,cm", "several": true, "unhealthy": true}),
             log(json!({"tail": 10_000})),
         ] {
             assert_eq!(check(question), Ok(()));

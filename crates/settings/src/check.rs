@@ -8,7 +8,7 @@ use config::{Map, Value, ValueKind};
 
 use super::layers::Layer;
 use super::list_entry::Entry;
-use super::{Problem, cluster, duration, list, sink};
+use super::{Problem, cluster, duration, health_rule, list, sink};
 use crate::log_level;
 
 /// The type of value that a key accepts.
@@ -263,10 +263,19 @@ const SINK_KEYS: &[(&str, ValueType)] = &[
     ("window", ANY_DURATION),
 ];
 
+/// The keys of one health rule.
+const HEALTH_RULE_KEYS: &[(&str, ValueType)] = &[
+    ("kind", ValueType::Text),
+    ("healthy", ValueType::Text),
+    ("failed", ValueType::Text),
+    ("message", ValueType::Text),
+];
+
+const HEALTH_RULES: &str = "health_rules";
 const CLUSTERS: &str = "clusters";
 const SINKS: &str = "sinks";
 /// Lists of tables, which only a file can have.
-pub(super) const LISTS: [&str; 2] = [CLUSTERS, SINKS];
+pub(super) const LISTS: [&str; 3] = [CLUSTERS, SINKS, HEALTH_RULES];
 
 /// Returns the full names of all keys outside lists.
 pub(super) fn keys() -> impl Iterator<Item = &'static str> {
@@ -282,10 +291,10 @@ pub(super) fn expected(key: &str) -> Option<ValueType> {
 /// Returns the keys of a list entry and their types.
 #[cfg(test)]
 pub(super) fn list_keys(list: &str) -> impl Iterator<Item = (&'static str, ValueType)> {
-    let keys = if list == CLUSTERS {
-        CLUSTER_KEYS
-    } else {
-        SINK_KEYS
+    let keys = match list {
+        CLUSTERS => CLUSTER_KEYS,
+        SINKS => SINK_KEYS,
+        _ => HEALTH_RULE_KEYS,
     };
     keys.iter().copied()
 }
@@ -333,6 +342,8 @@ impl Check {
                 self.list::<cluster::Raw>(CLUSTERS, CLUSTER_KEYS, value);
             } else if key.split('.').next() == Some(SINKS) {
                 self.list::<sink::Raw>(SINKS, SINK_KEYS, value);
+            } else if key.split('.').next() == Some(HEALTH_RULES) {
+                self.list::<health_rule::Raw>(HEALTH_RULES, HEALTH_RULE_KEYS, value);
             } else if sections().any(|section| section == key) {
                 match &value.kind {
                     ValueKind::Table(section) => self.entries(&key, section),

@@ -1,4 +1,4 @@
-//! The common interface of `[[clusters]]` and `[[sinks]]` entries.
+//! The common interface of the entries of lists, such as `[[clusters]]`.
 
 use serde::de::DeserializeOwned;
 
@@ -27,6 +27,8 @@ pub enum EntryError {
     IncompleteLogin,
     #[error("has an invalid window {0:?} (examples: 1s, 500ms)")]
     InvalidWindow(String),
+    #[error("has an invalid key {0}")]
+    InvalidRule(#[from] muster_work::health::hub_rules::InvalidRule),
 }
 
 /// An unvalidated list entry.

@@ -20,7 +20,7 @@ pub struct Effective {
 }
 
 /// Lists every setting with its origin: all known keys in the order of `config/default.toml`, then
-/// clusters and sinks.
+/// the entries of lists.
 ///
 /// # Errors
 ///

@@ -5,6 +5,7 @@ use serde::Deserialize;
 
 use super::cluster::Cluster;
 use super::grpc::Grpc;
+use super::health_rule::{self, HealthRule};
 use super::identities::{self, Auth, Registration};
 use super::lookup::origin_of;
 use super::merged::merge;
@@ -58,6 +59,9 @@ pub struct Settings {
     /// Destinations for rule events. Without any, watch rules are disabled.
     #[serde(default)]
     pub sinks: Vec<Sink>,
+    /// The hub's health rules for kinds.
+    #[serde(default)]
+    pub health_rules: Vec<HealthRule>,
     /// Settings shared by all agents in the process.
     pub agent: Agent,
     /// Simulated clusters.
@@ -170,6 +174,7 @@ impl Settings {
             &settings.rules,
             &origins,
         ));
+        problems.extend(health_rule::excess(&settings.health_rules, &origins));
         if problems.is_empty() {
             Ok(settings)
         } else {

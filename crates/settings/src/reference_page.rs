@@ -18,7 +18,7 @@ This page is generated from the built-in defaults in \
 to date. See [configuration.md](configuration.md) for precedence and reloading.
 
 Set a key in a TOML file, in the environment as `MUSTER__SECTION__KEY`, or with `--set \
-section.key=value`. `[[clusters]]` and `[[sinks]]` can only be set in a file. A running process \
+section.key=value`. Lists such as `[[clusters]]` can only be set in a file. A running process \
 picks up file changes to keys marked *Reloadable*. All other keys require a restart.
 ";
 
@@ -55,7 +55,7 @@ fn sections() -> Vec<Section> {
         }
         let list = check::LISTS
             .iter()
-            .find(|list| block.contains(&format!("[[{list}]]\n")) && block.contains("# name ="));
+            .find(|list| block.contains(&format!("[[{list}]]\n")) && block.contains("]]\n# "));
         if let Some(list) = list {
             let mut section = Section {
                 name: (*list).to_owned(),

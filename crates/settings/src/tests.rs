@@ -57,6 +57,7 @@ fn defaults_match_the_design() {
     assert_eq!(
         settings,
         Settings {
+            health_rules: Vec::new(),
             auth: Auth {
                 certificate_lifetime: Duration::from_secs(8760 * 3600),
                 token_file: None,
@@ -857,4 +858,51 @@ fn the_listing_hides_what_may_be_secret_in_urls() {
     let listing = format!("{:?}", effective(&sources).unwrap());
     assert!(!listing.contains("s3cret"), "{listing}");
     assert!(listing.contains("***@proxy:3128") && listing.contains("https://***@hooks/***"));
+}
+
+#[test]
+fn a_bad_health_rule_names_its_kind_and_field() {
+    let rule = |kind: &str, keys: &str| format!("[[health_rules]]\nkind = '{kind}'\n{keys}\n");
+    let good = rule("Widget.a.org", "healthy = 'object.status.up'");
+    let long = format!("healthy = '\"{}\" != \"\"'", "x".repeat(12_000));
+    for (text, expected) in [
+        (
+            rule("Widget.a.org", ""),
+            "health_rules[0] (Widget.a.org) has no healthy",
+        ),
+        (
+            rule("Widget.a.org", "healthy = 'self.up'"),
+            "(Widget.a.org) has an invalid key healthy: ",
+        ),
+        (
+            format!("{good}failed = '1 +'"),
+            "(Widget.a.org) has an invalid key failed: ",
+        ),
+        (
+            format!("{good}message = '('"),
+            "has an invalid key message: ",
+        ),
+        (
+            rule("a.org/v1/Widget", "healthy = 'true'"),
+            "expected KIND.GROUP",
+        ),
+        (
+            rule("Secret", "healthy = 'true'"),
+            "a Secret can have no rule",
+        ),
+        (good.repeat(2), "has the same name as health_rules[0]"),
+        (
+            ["A", "B", "C"].map(|it| rule(it, &long)).concat(),
+            "health_rules[2] (C) brings the size",
+        ),
+    ] {
+        let (_directory, sources) = file(&text);
+        let error = Settings::load(&sources).unwrap_err().to_string();
+        assert!(error.contains(expected), "{expected}: {error}");
+    }
+    let (_directory, sources) = file(&good);
+    assert_eq!(
+        Settings::load(&sources).unwrap().health_rules[0].0.kind,
+        "Widget.a.org"
+    );
 }

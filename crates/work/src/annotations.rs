@@ -1,4 +1,4 @@
-//! Annotations by which commands and the hub tell an agent about hooks and Secrets.
+//! Annotations by which commands and the hub tell an agent about hooks, Secrets and health.
 
 /// On a work whose spec `muster rollout undo` has brought back: when that was first rolled out. On a
 /// set: which revision that is.
@@ -11,3 +11,6 @@ pub const KEEP_VALUES_ANNOTATION: &str = "muster.dev/keep-values";
 pub const HOOK_VARIANTS_ANNOTATION: &str = "muster.dev/hook-variants";
 /// On a Job or Pod: the events of a hook that is [deferred](crate::hook_events::defer).
 pub const DEFERRED_HOOK_ANNOTATION: &str = "muster.dev/deferred-hook";
+/// On a work: when the hub last wrote it only because a health rule had changed. That restarts the
+/// rollout's deadline, and is no release.
+pub const RULES_CHANGED_ANNOTATION: &str = "muster.dev/health-rules-changed";

@@ -15,12 +15,15 @@ use crate::annotations::{
     DEFERRED_HOOK_ANNOTATION, HOOK_VARIANTS_ANNOTATION, KEEP_VALUES_ANNOTATION,
 };
 use crate::conditions::notes::EXTENSIONS;
+use crate::health::hub_rules;
 use crate::parts::Header;
 use crate::protection::{HELM_POLICY_ANNOTATION, Policy};
 
 const SEPARATOR: &str = ", ";
 /// An agent that treats each work of a large set by itself runs the wrong hooks.
 const PARTS: &str = "the order of hooks across parts";
+/// An agent that does not know them judges by its own.
+const HEALTH_RULES: &str = "the hub's health rules";
 
 /// Returns those that are keys in a spec, which is compact JSON, and the label that protects data.
 fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
@@ -37,7 +40,10 @@ fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
     let protection = Policy::of(labels).is_on().then_some(PROTECT_DATA_LABEL);
     let keys = all.into_iter().chain(hook).filter(is_key);
     let has_parts = hook.is_some_and(|it| is_key(&it)) && Header::find(spec).is_some();
-    (keys.chain(protection).chain(has_parts.then_some(PARTS))).collect()
+    let rules = hub_rules::are_in(spec).then_some(HEALTH_RULES);
+    (keys.chain(protection).chain(has_parts.then_some(PARTS)))
+        .chain(rules)
+        .collect()
 }
 
 /// Returns the message of [`EXTENSIONS`] for a work.

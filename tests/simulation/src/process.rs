@@ -140,6 +140,7 @@ impl Process {
             registry: Registry::new(),
             health: health.clone(),
             notifications: None,
+            health_rules: [].into(),
             agents: source.as_ref().map(SourceSession::agents),
             settings: HubSettings::default(),
         };

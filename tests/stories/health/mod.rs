@@ -1,5 +1,7 @@
 //! Health checks against real controllers: what is a wait, and what is a failure.
 
+mod hub_rules;
+
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
@@ -12,10 +14,12 @@ use crate::support::works::condition;
 use crate::support::{Driver, Servers, Story, unique_name};
 
 pub(crate) fn stories() -> Vec<Story> {
-    once![
+    let mut stories = once![
         a_wait_is_progressing_and_names_its_cause,
         a_template_is_not_blamed_for_an_earlier_failure,
-    ]
+    ];
+    stories.extend(hub_rules::stories());
+    stories
 }
 
 /// A work with a health check, and a namespace for its objects.

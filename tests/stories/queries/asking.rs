@@ -49,12 +49,13 @@ async fn an_incident_is_followed_down_to_the_log(
     };
 
     let line = format!(
-        "get pods -A --clusters name=edge --field-selector status.phase!=Running,metadata.namespace={namespace}"
+        "get pods -A --clusters name=edge --field-selector status.phase=Pending,metadata.namespace={namespace}"
     );
     let stuck = bed.exits(0, &line, "").await?;
     has(&stuck, &["CLUSTER", "NAMESPACE", "RESTARTS", "\nedge "])?;
     has(&stuck, &["stuck-", "ImagePullBackOff"])?;
     ensure!(stuck.lines().count() == 2, "{stuck}");
+    Box::pin(the_trouble_is_found_in_any_type(&site)).await?;
     let image = "get deploy web -o custom-columns=IMAGE:.spec.template.spec.containers[0].image";
     let image = ask(0, image).await?;
     ensure!(image == "CLUSTER   IMAGE\nedge      crash:2\n", "{image}");
@@ -90,6 +91,48 @@ async fn an_incident_is_followed_down_to_the_log(
     let of_queries = writes.iter().find(|it| it.contains("muster-query"));
     ensure!(of_queries.is_none(), "{of_queries:?}");
     Ok(())
+}
+
+async fn the_trouble_is_found_in_any_type(site: &Site) -> Result<()> {
+    run_pod(site, "fine", "web:1").await?;
+    site.on_edge("configmaps", "notes")
+        .create(&map("notes", "a"))
+        .await?;
+    let ask = async |code, line: &str| {
+        let line = format!("get {line} -n {} --cluster edge", site.namespace);
+        site.bed.exits(code, &line, "").await
+    };
+    let all = eventually(LIMIT, "only the trouble", || async {
+        let all = ask(0, "all --unhealthy").await?;
+        ensure!(!all.contains("fine"), "{all}");
+        let line = all.lines().find(|it| it.contains("deployment.apps/web"));
+        has(line.unwrap_or_default(), &["failed: CrashLoopBackOff"]).map(|()| all)
+    });
+    has(
+        &all.await?,
+        &["HEALTH", "pod/web-", "pod/stuck-", "\n\nCLUSTER"],
+    )?;
+    let list: Value = ask(0, "pods -l app=web --unhealthy -o json")
+        .await?
+        .parse()?;
+    let pod = &list["items"][0];
+    ensure!(pod["status"]["phase"] == "Running", "{list}");
+    let cause = pod["metadata"]["annotations"]["muster.dev/unhealthy"].to_string();
+    has(&cause, &["failed: CrashLoopBackOff"])?;
+    has(&ask(0, "deploy fine --unhealthy").await?, &["no unhealthy"])?;
+    let partial = ask(3, "cm,deploy,gadgets").await?;
+    has(
+        &partial,
+        &[
+            "configmap/notes",
+            "deployment.apps/fine",
+            "type \"gadgets\"",
+        ],
+    )?;
+    has(
+        &ask(0, "cm,deploy notes -o name").await?,
+        &["configmap/notes"],
+    )
 }
 
 async fn secrets_stay_on_the_cluster(site: &Site) -> Result<()> {

@@ -6,6 +6,7 @@ use muster_api::work::{ConditionRule, IgnoreField, ServerSideApplyConfig};
 use muster_watchdog::cancellable;
 use muster_work::apply::server_side::{IgnoreFields, IgnoreFieldsError};
 use muster_work::condition_rules::{EVALUATION_DEADLINE, RulePlan};
+use muster_work::health::Health;
 use muster_work::manifest::Gvk;
 use serde_json::Value;
 
@@ -74,4 +75,13 @@ pub(crate) async fn derive_conditions(
         Err(_) => format!("no result within {} s", EVALUATION_DEADLINE.as_secs()),
     };
     Some(rules.unknown(&why, generation, now))
+}
+
+/// Judges an object by its own status: by the hub's rule for its kind, or else by muster's.
+pub(crate) async fn own_health(hub_rule: Option<&RulePlan>, object: &Value) -> Health {
+    let Some(rule) = hub_rule else {
+        return Health::of(Gvk::of(object), object);
+    };
+    let results = derive_conditions(rule.clone(), object.clone(), 0).await;
+    Health::by_hub_rule(object, &results.unwrap_or_default())
 }

@@ -7,7 +7,7 @@ use muster_work::condition_rules::RulePlan;
 use muster_work::executor::{Rights, Verb};
 use muster_work::health::history::{Inherited, own_failure};
 use muster_work::health::pods::{CurrentPods, stuck_pod};
-use muster_work::health::{Health, claims};
+use muster_work::health::{Health, claims, is_unreadable, unjudged};
 use muster_work::manifest::Gvk;
 use serde_json::Value;
 use tracing::debug;
@@ -16,7 +16,7 @@ use crate::cache::failures::{Past, Verdict};
 use crate::client::calls::ApiError;
 use crate::client::spoke::{Spoke, Target};
 use crate::env::Env;
-use crate::pass::evaluation::derive_conditions;
+use crate::pass::evaluation::{derive_conditions, own_health};
 
 /// The most pods that are read for one workload. A bad template shows in nearly all of them.
 const MAX_PODS: u32 = 50;
@@ -41,22 +41,34 @@ pub(crate) async fn conditions(
         namespace: namespace_of(&object),
         name: "",
     };
-    let own = (!rights.is_agent()).then(|| Health::of(Gvk::of(&object), &object));
-    let health = match own.filter(|it| *it != Health::Succeeded) {
-        Some(own) if !env.may(rights, Verb::List, pods).await.unwrap_or(false) => {
-            own.noting("; the executor may not list pods to find out more")
-        }
-        _ => Box::pin(judge(&env.spoke, &object, generation)).await,
+    let own = own_health(rules.hub_rule(), &object).await;
+    let needs_right = !rights.is_agent() && own != Health::Succeeded;
+    let health = if needs_right && !env.may(rights, Verb::List, pods).await.unwrap_or(false) {
+        own.noting("; the executor may not list pods to find out more")
+    } else {
+        Box::pin(judge(&env.spoke, &object, own, generation)).await
     };
-    let health = health.conditions(generation, Timestamp::now());
+    let passes = health == Health::Succeeded && rules.hub_rule().is_none();
+    let health = if passes && Box::pin(is_unjudged(&env.spoke, &object)).await {
+        unjudged::conditions(generation, Timestamp::now())
+    } else {
+        health.conditions(generation, Timestamp::now()).into()
+    };
     let derived = derive_conditions(rules.clone(), object, generation).await;
     Some(derived.into_iter().flatten().chain(health).collect())
 }
 
-async fn judge(spoke: &Spoke, object: &Value, generation: i64) -> Health {
+async fn is_unjudged(spoke: &Spoke, object: &Value) -> bool {
+    let gvk = Gvk::of(object);
+    is_unreadable(gvk, object, true)
+        && (is_unreadable(gvk, object, false)
+            || spoke.mapper.find(gvk).await.is_ok_and(|it| it.has_status))
+}
+
+/// Adds what the cluster and the past say to the `health` in an object's own status.
+async fn judge(spoke: &Spoke, object: &Value, health: Health, generation: i64) -> Health {
     let gvk = Gvk::of(object);
     let uid = object["metadata"]["uid"].as_str().unwrap_or_default();
-    let health = Health::of(gvk, object);
     if health == Health::Succeeded {
         spoke.failures.forget(uid);
         return match Health::before_first_status(gvk, object, Timestamp::now()) {
@@ -184,13 +196,13 @@ mod tests {
             "metadata": {"namespace": "shop", "name": "db", "uid": "1", "generation": 1},
             "spec": {"replicas": 1, "selector": {"matchLabels": {"app": "db"}}},
             "status": {"observedGeneration": 1, "updateRevision": "db-1"}});
-        judge(&spoke, &workload, 1).await;
+        judge(&spoke, &workload, own_health(None, &workload).await, 1).await;
         assert_eq!(seen.try_iter().collect::<Vec<_>>(), ["50", "500"]);
 
         let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
             "metadata": {"namespace": "shop", "name": "data", "uid": "2"},
             "spec": {"storageClassName": "local"}, "status": {"phase": "Pending"}});
-        judge(&spoke, &claim, 1).await;
+        judge(&spoke, &claim, own_health(None, &claim).await, 1).await;
         assert_eq!(seen.try_iter().collect::<Vec<_>>(), ["500"]);
     }
 }

@@ -10,7 +10,7 @@ use muster_work::diff::Diff;
 use muster_work::dry_run::{Effect, reports_drift};
 use muster_work::executor::{Executor, Rights, Verb, read_denied_message, verbs_to_apply};
 use muster_work::feedback::Feedback;
-use muster_work::health::{self, Health};
+use muster_work::health::{self, Health, hub_rules};
 use muster_work::manifest::{DuplicateManifest, ParsedManifest};
 use muster_work::plan::goal::{Content, Want};
 use muster_work::plan::object::{Failure, ObjectPlan, Written};
@@ -75,13 +75,14 @@ pub(super) async fn object<'a>(
 
     let (mut plans, mut scrape) = (Plans::default(), config.scrape);
     if matches!(subject.role, Role::Apply | Role::Hook(_) | Role::Discard) {
+        let hub_rule = hub_rules::find_for(&subject.part.spec.manifest_configs, gvk_of(meta));
         plans = pass
             .observer
-            .plans(pass.memory, subject.at, *config, gvk_of(meta))
+            .plans(pass.memory, subject.at, *config, hub_rule, gvk_of(meta))
             .await;
         let is_run = planned.as_ref().is_ok_and(|it| it.0.goal.run.is_some());
         let is_judged = pass.observer.checks_health || is_run && subject.role != Role::Apply;
-        if is_judged && health::applies_to(gvk_of(meta)) {
+        if is_judged && (health::applies_to(gvk_of(meta)) || !hub_rule.is_empty()) {
             (scrape, plans.rules) = (&FeedbackScrapeType::Watch, plans.rules.with_health());
         }
     }

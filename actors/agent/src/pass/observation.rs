@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::MailboxError;
-use muster_api::work::ManifestResourceMeta;
+use muster_api::work::{ConditionRule, ManifestResourceMeta};
 use muster_cloudevents::work::MAX_CONTENT_BYTES;
 use muster_informers::SubscriptionClient;
 use muster_work::apply::server_side::{IgnoreFields, Intent};
@@ -109,9 +109,13 @@ impl<'a> Observer<'a> {
         memory: &mut Memory,
         at: usize,
         config: EffectiveConfig<'a>,
+        hub_rule: &[ConditionRule],
         gvk: Gvk<'_>,
     ) -> Plans {
-        if config.feedback_rules.is_empty() && config.condition_rules.is_empty() {
+        if config.feedback_rules.is_empty()
+            && config.condition_rules.is_empty()
+            && hub_rule.is_empty()
+        {
             return Plans::default();
         }
         if let Some(known) = memory.plans.get(&at) {
@@ -120,13 +124,16 @@ impl<'a> Observer<'a> {
         let rules = RulesOfKind {
             feedback_rules: config.feedback_rules.as_ptr().addr(),
             condition_rules: config.condition_rules.as_ptr().addr(),
+            hub_rule: hub_rule.as_ptr().addr(),
             gvk: [gvk.group, gvk.version, gvk.kind].map(ToOwned::to_owned),
         };
         let plans = match self.compiled.get(&rules) {
             Some(compiled) => compiled.clone(),
             None => Plans {
                 feedback: FeedbackPlan::shared(config.feedback_rules),
-                rules: compile_rules(config.condition_rules, gvk).await,
+                rules: compile_rules(config.condition_rules, gvk)
+                    .await
+                    .with_hub_rule(compile_rules(hub_rule, gvk).await),
             },
         };
         self.compiled.insert(rules, plans.clone());

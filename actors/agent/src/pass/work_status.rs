@@ -10,7 +10,7 @@ use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
 use muster_work::availability::{FetchOutcome, manifest_available};
-use muster_work::conditions::notes::{CONTESTED, EDITED, WARNING};
+use muster_work::conditions::notes::{CONTESTED, EDITED, NOT_JUDGED, WARNING};
 use muster_work::conditions::{
     self, ApplyFailure, Status, aggregate, manifest_applied, merge_manifest_conditions,
     prune_rule_conditions, work_applied, work_deleting,
@@ -219,6 +219,10 @@ fn record_object(
         }
         (None, _) => Vec::new(),
     };
+    let is_known = matches!(report.seen, ReadOutcome::Found | ReadOutcome::NotFound);
+    if is_known && NOT_JUDGED.find(&derived).is_none() {
+        NOT_JUDGED.set(&mut manifest.conditions, "", generation, now);
+    }
     for condition in derived {
         conditions::set(&mut manifest.conditions, condition);
     }
@@ -249,7 +253,7 @@ fn of_manifests(
     if !manifests.iter().any(has_drift) {
         status.conditions.retain(|it| it.type_ != MANIFEST_DRIFTED);
     }
-    for note in [WARNING, CONTESTED, EDITED] {
+    for note in [WARNING, CONTESTED, EDITED, NOT_JUDGED] {
         note.set(
             &mut status.conditions,
             &note.summary(&manifests),

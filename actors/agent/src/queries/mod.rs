@@ -2,10 +2,12 @@
 //!
 //! A query takes no worker of the works and no token of their rate limits, so it delays none.
 
+mod judge;
 mod kept;
 mod reader;
 mod reading;
 mod responder;
+mod several;
 
 use std::collections::HashMap;
 use std::sync::Arc;

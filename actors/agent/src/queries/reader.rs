@@ -10,6 +10,7 @@ use kube::api::{ApiResource, GroupVersionKind, PostParams};
 use kube::client::Body;
 use kube::core::Status;
 use kube::{Api, Client};
+use muster_api::work::ManifestConfigOption;
 use muster_query::kinds::TypeName;
 use muster_query::{Answer, MAX_CONTENT_BYTES, State};
 use muster_work::executor::Executor;
@@ -74,11 +75,21 @@ pub(super) fn failed(why: impl std::fmt::Display) -> Answer {
 pub(super) struct Reader {
     client: Client,
     executor: Option<Executor>,
+    /// The options of the carrier, which hold the hub's health rules.
+    pub(super) options: Vec<ManifestConfigOption>,
 }
 
 impl Reader {
-    pub(super) const fn new(client: Client, executor: Option<Executor>) -> Self {
-        Self { client, executor }
+    pub(super) const fn new(
+        client: Client,
+        executor: Option<Executor>,
+        options: Vec<ManifestConfigOption>,
+    ) -> Self {
+        Self {
+            client,
+            executor,
+            options,
+        }
     }
 
     /// Passes each piece of a response to `take`, until that returns false.
@@ -173,6 +184,34 @@ impl Reader {
             }
         }
         Err(answer)
+    }
+
+    /// Returns the types of a category, or in their place why a group is unknown.
+    pub(super) async fn category(&self, name: &str) -> Result<Vec<Result<Type, Answer>>, Answer> {
+        let groups: APIGroupList = self.get("/apis", JSON).await?;
+        let preferred = groups
+            .groups
+            .into_iter()
+            .filter_map(|it| it.preferred_version);
+        let paths = preferred.map(|it| format!("/apis/{}", it.group_version));
+        let paths: Vec<_> = std::iter::once("/api/v1".to_owned()).chain(paths).collect();
+        let look = |path: String| async move {
+            let all = self.get::<APIResourceList>(&path, JSON).await;
+            all.map_err(|it| failed(format_args!("{path}: {}", it.message)))
+        };
+        let mut documents = stream::iter(paths).map(look).buffered(CONCURRENT_DOCUMENTS);
+        let mut found = Vec::new();
+        while let Some(document) = documents.next().await {
+            match document {
+                Ok(all) => found.extend(all.resources.iter().filter_map(|it| {
+                    let is_meant = it.categories.iter().flatten().any(|it| it == name);
+                    let type_ = || Type::new(&all.group_version, &it.kind, &it.name, it.namespaced);
+                    (is_meant && !it.name.contains('/')).then(|| Ok(type_()))
+                })),
+                Err(failure) => found.push(Err(failure)),
+            }
+        }
+        Ok(found)
     }
 
     /// Fails unless the executor has a right. `verb` can name a subresource, as in `get log`.

@@ -11,10 +11,13 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::judge::Judge;
 use super::reader::{JSON, Reader, Type, escaped, failed};
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const MAX_OBJECTS: usize = 10_000;
+/// The most objects that are read to find the unhealthy ones.
+const MAX_JUDGED: usize = 100_000;
 /// A page that is too large is requested again with the next of these limits.
 const PAGE_SIZES: [u32; 3] = [500, 50, 2];
 /// Of a longer log, the end is kept.
@@ -23,7 +26,7 @@ const MAX_LOG_BYTES: usize = 2 << 20;
 const MAX_LOG_READ_BYTES: usize = 64 << 20;
 
 /// Content, and why it is only a part.
-type Read = (Content, Option<String>);
+pub(super) type Read = (Content, Option<String>);
 
 /// A list or a table.
 #[derive(Deserialize)]
@@ -36,14 +39,34 @@ struct Page {
     items: Option<Vec<Box<RawValue>>>,
 }
 
-impl Page {
-    fn add_to(self, content: &mut Content, bytes: &mut usize) -> Result<(), Answer> {
-        let is_table = self.column_definitions.is_some();
-        if content.columns.is_empty() {
-            content.columns = self.column_definitions.unwrap_or_default();
+/// The rows of one type, as they are read.
+struct Rows<'a> {
+    content: Content,
+    /// Set if only unhealthy objects are kept.
+    judge: Option<Judge<'a>>,
+    bytes: usize,
+    seen: usize,
+}
+
+impl Rows<'_> {
+    async fn add(&mut self, mut row: Row) {
+        self.seen += 1;
+        if let Some(judge) = &mut self.judge {
+            let Some(trouble) = Box::pin(judge.trouble(&mut row.object)).await else {
+                return;
+            };
+            row.trouble = trouble;
         }
-        for item in self.items.unwrap_or_default() {
-            let row = if is_table || !content.columns.is_empty() {
+        self.bytes += self.content.push(row);
+    }
+
+    async fn add_page(&mut self, page: Page) -> Result<(), Answer> {
+        let is_table = page.column_definitions.is_some();
+        if self.content.columns.is_empty() {
+            self.content.columns = page.column_definitions.unwrap_or_default();
+        }
+        for item in page.items.unwrap_or_default() {
+            let row = if is_table || !self.content.columns.is_empty() {
                 serde_json::from_str(item.get())
             } else {
                 serde_json::from_str(item.get()).map(|object| Row {
@@ -51,9 +74,19 @@ impl Page {
                     ..Row::default()
                 })
             };
-            *bytes += content.push(row.map_err(|_| failed("an object cannot be read"))?);
+            self.add(row.map_err(|_| failed("an object cannot be read"))?)
+                .await;
         }
         Ok(())
+    }
+
+    /// Returns the limit that they have reached.
+    fn limit(&self) -> Option<String> {
+        let mib = MAX_CONTENT_BYTES >> 20;
+        if self.bytes >= MAX_CONTENT_BYTES || self.content.rows.len() >= MAX_OBJECTS {
+            return Some(format!("{MAX_OBJECTS} objects or {mib} MiB"));
+        }
+        (self.seen >= MAX_JUDGED).then(|| format!("{MAX_JUDGED} objects to judge"))
     }
 }
 
@@ -118,52 +151,65 @@ impl Reader {
         } else {
             JSON
         };
-        let mut content = Content {
-            api_version: type_.resource.api_version.clone(),
-            kind: type_.resource.kind.clone(),
-            ..Content::default()
+        let mut rows = Rows {
+            content: Content {
+                api_version: type_.resource.api_version.clone(),
+                kind: type_.resource.kind.clone(),
+                ..Content::default()
+            },
+            judge: None,
+            bytes: 0,
+            seen: 0,
         };
-        let (path, mut bytes) = (type_.path(namespace, name), 0);
+        let mut path = type_.path(namespace, name) + "?";
+        if question.unhealthy {
+            rows.judge = Some(Judge::new(self, type_).await);
+            // A row otherwise has only the metadata.
+            path.push_str("includeObject=Object&");
+        }
         if !name.is_empty() && question.form == Form::Table {
             self.may("get", type_, namespace, name).await?;
-            self.get::<Page>(&path, accept)
-                .await?
-                .add_to(&mut content, &mut bytes)?;
-            return Ok((content, None));
+            let page = self.get(path.trim_end_matches(['?', '&']), accept).await?;
+            rows.add_page(page).await?;
+            return Ok((rows.content, None));
         } else if !name.is_empty() {
             let object = self.object(type_, namespace, name).await?;
-            content.push(Row {
+            rows.add(Row {
                 object,
                 ..Row::default()
-            });
-            return Ok((content, None));
+            })
+            .await;
+            return Ok((rows.content, None));
         }
         self.may("list", type_, namespace, "").await?;
         let (labels, fields) = (escaped(labels), escaped(fields));
         let (mut sizes, mut token) = (&PAGE_SIZES[..], String::new());
         while let [limit, smaller @ ..] = sizes
-            && bytes < MAX_CONTENT_BYTES
-            && content.rows.len() < MAX_OBJECTS
+            && rows.limit().is_none()
         {
             let query = format!("labelSelector={labels}&fieldSelector={fields}&limit={limit}");
             match self
-                .get::<Page>(&format!("{path}?{query}&continue={token}"), accept)
+                .get::<Page>(&format!("{path}{query}&continue={token}"), accept)
                 .await
             {
                 Ok(page) => {
                     token = escaped(page.metadata["continue"].as_str().unwrap_or_default());
-                    page.add_to(&mut content, &mut bytes)?;
+                    rows.add_page(page).await?;
                     if token.is_empty() {
-                        return Ok((content, None));
+                        return Ok((rows.content, None));
                     }
                 }
                 Err(refusal) if refusal.state == State::CutOff => sizes = smaller,
                 Err(refusal) => return Err(refusal),
             }
         }
-        let mib = MAX_CONTENT_BYTES >> 20;
-        let why = format!("there are more than {MAX_OBJECTS} objects or {mib} MiB; ask for less");
-        Ok((content, Some(why)))
+        let limit = rows
+            .limit()
+            .unwrap_or_else(|| format!("{} MiB", MAX_CONTENT_BYTES >> 20));
+        Ok((
+            rows.content,
+            Some(format!("there are more than {limit}; ask for less")),
+        ))
     }
 
     async fn log(

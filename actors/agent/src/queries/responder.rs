@@ -12,7 +12,7 @@ use kube::runtime::watcher::Config;
 use kube::{Api, Client};
 use muster_api::work::RawManifestWork;
 use muster_informers::{Borrow, Loan, WatchSupervisor};
-use muster_kubeclient::{Events, watcher};
+use muster_kubeclient::{Events, patient, watcher};
 use muster_query::carrier::{self, Request};
 use muster_query::fleet_query::MAX_AGE;
 use muster_query::kept::Entry;
@@ -25,13 +25,15 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::debug;
 
-use super::kept;
 use super::reader::{Reader, Type};
+use super::{kept, several};
 use crate::env::Env;
 use crate::work::{Asked, Work};
 
-/// The limit for reading one answer, and for writing it.
+/// The limit for writing an answer, and for reading it unless the hub waits longer.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// What an answer needs to reach the hub, so that a refusal arrives before the hub gives up.
+const MARGIN: Duration = Duration::from_secs(1);
 /// The least time between two answers of a watch.
 const PACE: Duration = Duration::from_secs(1);
 /// The time between two answers of a watch that has no slot.
@@ -54,7 +56,7 @@ struct Trigger {
 }
 
 impl Responder {
-    pub(super) async fn run(self, asked: Asked) {
+    pub(super) async fn run(mut self, asked: Asked) {
         if self.work.deleting {
             // The hub removes a finalizer that is left.
             let _ = self.env.hub.remove_finalizer(&self.work).await;
@@ -71,6 +73,9 @@ impl Responder {
                 return self.write(&answer).await;
             }
         };
+        if let Ok(request) = &request {
+            self.hub = patient(self.hub, request.timeout.min(TIMEOUT));
+        }
         let answered = async {
             let request = request.map_err(|why| Answer::empty(State::Failed, why))?;
             let busy = |_| Answer::empty(State::Refused, "the agent has too many queries");
@@ -85,14 +90,18 @@ impl Responder {
 
     async fn serve(&self, request: &Request) -> Result<(), Answer> {
         let failed = |error: &dyn std::error::Error| Answer::empty(State::Failed, error);
-        let executor = self.work.spec().map_err(|it| failed(&it))?.executor;
-        let executor = executor.as_ref().map(Executor::from_spec).transpose();
-        let reader = Reader::new(self.spoke.clone(), executor.map_err(|it| failed(&it))?);
+        let spec = self.work.spec().map_err(|it| failed(&it))?;
+        let executor = spec.executor.as_ref().map(Executor::from_spec).transpose();
+        let reader = Reader::new(
+            patient(self.spoke.clone(), request.timeout.saturating_sub(MARGIN)),
+            executor.map_err(|it| failed(&it))?,
+            spec.manifest_configs,
+        );
         let (question, mut type_, mut trigger) = (&request.question, None, None);
         let mut written: Option<(Instant, Answer)> = None;
         loop {
             let read = timeout(
-                TIMEOUT,
+                TIMEOUT.max(request.timeout),
                 Box::pin(self.read(&reader, request, &mut type_, &mut trigger)),
             );
             let late = || Answer::empty(State::Failed, "its API server did not answer in time");
@@ -125,6 +134,7 @@ impl Responder {
         Request {
             question,
             max_bytes,
+            ..
         }: &Request,
         type_: &mut Option<Type>,
         trigger: &mut Option<Trigger>,
@@ -139,17 +149,21 @@ impl Responder {
             return Err(Answer::empty(State::Refused, why));
         }
         let _turn = self.reads.acquire().await;
-        let type_ = match type_ {
-            Some(known) => known,
-            None => type_.insert(reader.find(&question.resource).await?),
+        let (mut content, cut) = if question.several {
+            several::read(reader, question).await?
+        } else {
+            let type_ = match type_ {
+                Some(known) => known,
+                None => type_.insert(reader.find(&question.resource).await?),
+            };
+            if question.watch && trigger.is_none() {
+                reader
+                    .may("watch", type_, &question.namespace, &question.name)
+                    .await?;
+                *trigger = self.watch(type_, question).await;
+            }
+            reader.read(type_, question).await?
         };
-        if question.watch && trigger.is_none() {
-            reader
-                .may("watch", type_, &question.namespace, &question.name)
-                .await?;
-            *trigger = self.watch(type_, question).await;
-        }
-        let (mut content, cut) = reader.read(type_, question).await?;
         content.is_polled = question.watch && trigger.is_none();
         let max_bytes = *max_bytes;
         let packed = tokio::task::spawn_blocking(move || Answer::pack(content, cut, max_bytes));

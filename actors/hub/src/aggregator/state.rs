@@ -342,6 +342,8 @@ impl ReplicaSetAggregator {
             return;
         };
         let blueprint = self.with_executor(blueprint);
+        let judging = blueprint.with_health_rules(&self.deps.health_rules);
+        let blueprint = judging.map_or(blueprint, Arc::new);
         self.renderer = Some(Arc::clone(&blueprint));
         let (config, annotations) = (&compiled.config, view.metadata.annotations.as_ref());
         self.set.set_policy(Policy {

@@ -10,8 +10,9 @@ use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Request};
 use kube::core::Resource;
 use muster_api::constants as names;
 use muster_api::work::{ManifestWork, RawManifestWork};
+use muster_fleet::blueprint::differ_in_rules_only;
 use muster_fleet::replicaset::{ReplicaSet, WorkAction, WorkFacts, WorkKey};
-use muster_work::annotations::UNDO_ANNOTATION;
+use muster_work::annotations::{RULES_CHANGED_ANNOTATION, UNDO_ANNOTATION};
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -71,7 +72,11 @@ impl WorkRequest {
         if with_template && facts.labels.contains_key(names::HANDOVER_LABEL) {
             stale_labels.push(names::HANDOVER_LABEL.to_owned());
         }
+        let blueprint = &template.blueprint;
+        let only_rules = facts.spec_hash == blueprint.hash()
+            && differ_in_rules_only(facts.inputs, blueprint.inputs(template.values.as_deref()));
         Self::Patch(WorkPatch {
+            only_rules,
             stale_labels,
             labels,
             template: with_template.then_some(template),
@@ -90,6 +95,8 @@ pub(super) struct WorkPatch {
     template: Option<WorkTemplate>,
     /// Whether the work holds on to the objects that leave it.
     hands_over: bool,
+    /// Whether the new spec differs in nothing but health rules.
+    only_rules: bool,
     /// The work's resource version, if it has no annotations.
     unannotated_version: Option<String>,
 }
@@ -111,6 +118,17 @@ impl WorkPatch {
         }
         if let Some(Rendered { annotations, .. }) = rendered {
             match &self.unannotated_version {
+                // An agent takes a new start for a new release, and would run its hooks.
+                None if self.only_rules => {
+                    for (from, to) in [
+                        (names::RENDERED_ANNOTATION, names::RENDERED_ANNOTATION),
+                        (names::ROLLOUT_STARTED_ANNOTATION, RULES_CHANGED_ANNOTATION),
+                    ] {
+                        let (path, value) =
+                            (metadata_path("annotations", to), annotations.get(from));
+                        operations.push(json!({"op": "add", "path": path, "value": value}));
+                    }
+                }
                 None => {
                     // These must not outlive the spec that they describe. Only what exists can be
                     // removed.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -11,9 +12,10 @@ use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
 use muster_apimachinery::validation::is_dns_subdomain;
 use muster_query::fleet_query::{
-    Batch, Clusters, FOREIGN_USER, IDLE_LIMIT, MAX_AGE, MAX_CLUSTERS, MAX_TIMEOUT, Spec, resource,
+    Batch, Clusters, FOREIGN_USER, IDLE_LIMIT, MAX_AGE, MAX_CLUSTERS, Spec, resource,
 };
 use muster_query::{Answer, Fanout, State, carrier};
+use muster_work::health::hub_rules::HubRule;
 use muster_workclient::api_text::text;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -75,6 +77,7 @@ pub(super) struct Session {
     client: Client,
     api: Api<DynamicObject>,
     teams: Teams,
+    health_rules: Arc<[HubRule]>,
     query: Query,
     id: String,
     acknowledged: watch::Receiver<u64>,
@@ -93,6 +96,7 @@ impl Session {
             client: deps.client.clone(),
             api: Api::namespaced_with(deps.client.clone(), &query.namespace, &resource()),
             teams: deps.settings.teams,
+            health_rules: Arc::clone(&deps.health_rules),
             query,
             id,
             acknowledged,
@@ -176,6 +180,8 @@ impl Session {
                 return Err(Error::TooManyClusters);
             }
         }
+        self.client = muster_kubeclient::patient(self.client.clone(), spec.timeout());
+        self.api = Api::namespaced_with(self.client.clone(), &self.query.namespace, &resource());
         self.check_admission().await?;
         let asker = Asker {
             client: &self.client,
@@ -215,11 +221,13 @@ impl Session {
             .iter()
             .filter(|it| it.1.is_ok())
             .map(|it| it.0.clone());
-        let (count, limit) = (
+        let request = carrier::Request::new(
+            spec.question.clone(),
             reached.clone().count(),
-            Duration::from_secs(spec.timeout_seconds.into()),
+            spec.timeout(),
         );
-        let mut fanout = Fanout::new(reached, limit.min(MAX_TIMEOUT), spec.question.watch);
+        let rules = Arc::clone(&self.health_rules);
+        let mut fanout = Fanout::new(reached, spec.timeout(), spec.question.watch);
         for (cluster, answer) in audience
             .iter()
             .filter_map(|it| Some((it.0, it.1.clone().err()?)))
@@ -234,7 +242,7 @@ impl Session {
             let (client, id, spec) = (
                 client.clone(),
                 &id,
-                carrier::spec(&spec.question, count, executor),
+                carrier::spec(&request, executor, &rules),
             );
             async move { (carriers::create(client, id, &cluster, &spec).await, cluster) }
         };

@@ -72,6 +72,7 @@ impl Hub {
             health: world.health.clone(),
             agents: None,
             notifications: None,
+            health_rules: [].into(),
             events: None,
             settings,
         };

@@ -23,7 +23,10 @@ use std::sync::{Arc, OnceLock};
 use muster_api::set_options::{Override, SecretRef};
 use muster_api::work::UpdateStrategy;
 use muster_work::apply::{raw_spec_hash, value_hash};
-use muster_work::health;
+use muster_work::health::{
+    self,
+    hub_rules::{self, HubRule},
+};
 use muster_work::parts::Header;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -35,7 +38,7 @@ pub use self::error::{
 use self::patch::Patch;
 pub use self::patch::Patcher;
 pub(crate) use self::secrets::{is_name, is_target};
-pub use self::stamp::{Stamp, template_id};
+pub use self::stamp::{Stamp, differ_in_rules_only, template_id};
 pub use self::values::ClusterValues;
 use self::variables::Source;
 pub use self::variables::VariableError;
@@ -114,6 +117,10 @@ pub struct Blueprint {
     secret_data: Vec<Value>,
     /// Replaces the template's executor.
     executor: Option<Value>,
+    /// For each work, the entries of the hub's health rules. Empty if none has any.
+    health_rules: Vec<Vec<Value>>,
+    /// Their share of the [inputs](Self::inputs).
+    rules_hash: u32,
 }
 
 impl Blueprint {
@@ -130,6 +137,8 @@ impl Blueprint {
             secret_targets: Vec::new(),
             secret_data: Vec::new(),
             executor: None,
+            health_rules: Vec::new(),
+            rules_hash: 0,
         }
     }
 
@@ -145,6 +154,7 @@ impl Blueprint {
             secret_targets: self.secret_targets.clone(),
             secret_data: self.secret_data.clone(),
             executor: self.executor.clone(),
+            health_rules: self.health_rules.clone(),
             ..*self
         }
     }
@@ -165,6 +175,20 @@ impl Blueprint {
             executor: Some(executor),
             ..self.copy()
         }
+    }
+
+    /// Returns the blueprint with the hub's health rules for its kinds, or `None` if it needs none.
+    pub fn with_health_rules(&self, rules: &[HubRule]) -> Option<Self> {
+        let works = [&self.template].into_iter().chain(&self.parts);
+        let health_rules: Vec<_> = works
+            .filter(|_| self.checks_health)
+            .map(|it| hub_rules::entries_for(rules, it.spec.get()))
+            .collect();
+        health_rules.iter().any(|it| !it.is_empty()).then(|| Self {
+            rules_hash: stamp::rules_share(&value_hash(&health_rules)),
+            health_rules,
+            ..self.copy()
+        })
     }
 
     /// Checks all that can be checked without a cluster, and without the content of the parts.
@@ -304,7 +328,7 @@ impl Blueprint {
         });
         let hash = value_hash(&(self.checks_health, used));
         let with_executor = self.executor.as_ref().map(|it| value_hash(&(hash, it)));
-        stamp::short(&with_executor.unwrap_or(hash)).max(1)
+        (stamp::short(&with_executor.unwrap_or(hash)) ^ u64::from(self.rules_hash)).max(1)
     }
 
     /// Returns the spec for a cluster, and the stamp for its work unless that spec is the template.
@@ -415,7 +439,13 @@ impl Blueprint {
             ),
         };
         let header = (header.count > 0).then(|| header.entry());
-        for entry in request.into_iter().chain(default).chain(header) {
+        let rules = self.health_rules.get(part).into_iter().flatten().cloned();
+        for entry in request
+            .into_iter()
+            .chain(rules)
+            .chain(default)
+            .chain(header)
+        {
             match &mut spec["manifestConfigs"] {
                 Value::Array(configs) => configs.push(entry),
                 absent => *absent = json!([entry]),

@@ -63,6 +63,17 @@ pub(super) fn short(hash: &[u8; 32]) -> u64 {
         .map_or(0, |start| u64::from_be_bytes(*start))
 }
 
+/// Returns what health rules add to [inputs](super::Blueprint::inputs). They change only the lower half.
+pub(super) fn rules_share(hash: &[u8; 32]) -> u32 {
+    let start = hash.first_chunk();
+    start.map_or(0, |start| u32::from_be_bytes(*start)).max(1)
+}
+
+/// Returns whether a change of health rules is all that is between two [inputs](super::Blueprint::inputs).
+pub const fn differ_in_rules_only(one: u64, other: u64) -> bool {
+    one != other && one >> u32::BITS == other >> u32::BITS
+}
+
 /// Returns the name of a revision's hash in approvals and in the record of a failure.
 pub fn template_id(hash: &[u8; 32]) -> String {
     format!("{:016x}", short(hash))

@@ -273,3 +273,41 @@ fn errors_do_not_quote_a_secret() {
         );
     }
 }
+
+#[test]
+fn a_health_rule_reaches_only_the_works_with_its_kind_and_is_no_revision() {
+    let manifests = |kind| json!({"manifests": [{"apiVersion": "example.org/v1", "kind": kind}]});
+    let large = |checks_health| {
+        let template = serde_json::value::to_raw_value(&json!({"workload": manifests("Note")}));
+        let variations = Variations {
+            parts: vec!["a".to_owned()],
+            ..Variations::default()
+        };
+        let first = Blueprint::new(template.unwrap().into(), variations, checks_health).unwrap();
+        first.with_parts(vec![manifests("Widget")]).unwrap()
+    };
+    let rule = |kind: &str, healthy: &str| {
+        [HubRule {
+            kind: format!("{kind}.example.org"),
+            healthy: healthy.to_owned(),
+            failed: None,
+            message: None,
+        }]
+    };
+    let plain = large(true);
+    assert!(plain.with_health_rules(&rule("Gadget", "true")).is_none());
+    assert!(
+        large(false)
+            .with_health_rules(&rule("Widget", "true"))
+            .is_none()
+    );
+    let [one, other] =
+        ["true", "false"].map(|it| plain.with_health_rules(&rule("Widget", it)).unwrap());
+    let has_rule =
+        |part| hub_rules::are_in(one.render_part(part, "c1", None, PATCHER).unwrap().0.get());
+    assert_eq!([0, 1].map(has_rule), [false, true]);
+    assert_eq!(one.hash(), plain.hash());
+    let is_rule_change = |to: &Blueprint| differ_in_rules_only(one.inputs(None), to.inputs(None));
+    assert!(is_rule_change(&plain) && is_rule_change(&other));
+    assert!(!is_rule_change(&one) && !is_rule_change(&other.with_executor(json!({}))));
+}

@@ -25,9 +25,11 @@ pub enum ProblemKind {
     Waiting,
     /// The work needs more than its agent can do.
     Unsupported,
+    /// The work has succeeded with an object whose status the health check cannot read.
+    NotJudged,
 }
 
-/// Formats as `failed`, `degraded`, `not available`, `waiting` or `unsupported`.
+/// Formats as `failed`, `degraded`, `not available`, `waiting`, `unsupported` or `not judged`.
 impl fmt::Display for ProblemKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -36,6 +38,7 @@ impl fmt::Display for ProblemKind {
             Self::NotAvailable => "not available",
             Self::Waiting => "waiting",
             Self::Unsupported => "unsupported",
+            Self::NotJudged => "not judged",
         })
     }
 }

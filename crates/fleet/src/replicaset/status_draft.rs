@@ -420,7 +420,13 @@ impl StatusBuilder<'_> {
         if let Some(offline) = self.offline_message() {
             let _ = write!(text, ", {offline}");
         }
-        text + &self.first_problems()
+        text.push_str(&self.first_problems());
+        // It explains no wait, so it is said once, at the end.
+        let unjudged = self.problems.first(ProblemKind::NotJudged);
+        if let Some((_, problem)) = unjudged.filter(|_| available == desired_total) {
+            let _ = write!(text, "; {}: {}", problem.kind, problem.text);
+        }
+        text
     }
 
     fn message(&self) -> String {

@@ -21,7 +21,9 @@ pub use cluster::{agent_verdict, explain_work_on_cluster};
 pub use node::{Node, State, Verdict};
 pub use rule::{FetchedRule, explain_rule};
 pub use set::{FetchedSet, Lookup, explain_owner, explain_set};
-pub use work::{FetchedWork, work_problem, work_unsupported, work_verdict, work_wait};
+pub use work::{
+    FetchedWork, work_problem, work_unjudged, work_unsupported, work_verdict, work_wait,
+};
 
 #[cfg(test)]
 mod tests;

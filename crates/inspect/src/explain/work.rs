@@ -10,7 +10,7 @@ use muster_fleet::replicaset::{ProblemKind, WorkProblem};
 use muster_work::apply::raw_spec_hash;
 use muster_work::condition_rules::CONDITION_RULES_REFUSED;
 use muster_work::conditions::is_wait;
-use muster_work::conditions::notes::{KEPT, PRUNING_DEFERRED, is_note};
+use muster_work::conditions::notes::{KEPT, NOT_JUDGED, PRUNING_DEFERRED, is_note};
 
 use super::node::{Node, State, Verdict};
 use super::reasons;
@@ -105,6 +105,18 @@ pub fn work_problem(all: &[Condition], generation: i64) -> Option<WorkProblem> {
 pub fn work_unsupported(annotations: &str) -> WorkProblem {
     let message = format!("its agent ignores {annotations}, so upgrade the agent");
     WorkProblem::new(ProblemKind::Unsupported, "AgentTooOld", &message)
+}
+
+/// Returns the first object that passes the health check at this generation without being judged.
+pub fn work_unjudged(all: &[Condition], generation: i64) -> Option<WorkProblem> {
+    let note = NOT_JUDGED
+        .find(all)
+        .filter(|it| it.observed_generation == Some(generation))?;
+    Some(WorkProblem::new(
+        ProblemKind::NotJudged,
+        &note.reason,
+        &note.message,
+    ))
 }
 
 /// Returns the object or hook that a work waits for at this generation, if its agent has named one.

@@ -91,6 +91,8 @@ pub struct RulePlan {
     refused: Arc<str>,
     /// Whether the health rules set `Progressing` and `Degraded`.
     has_health: bool,
+    /// The [hub's rule](crate::health::hub_rules), which replaces those for the kind.
+    hub_rule: Option<Arc<Self>>,
     /// Whether messages must not show the object's data.
     is_secret: bool,
 }
@@ -117,6 +119,19 @@ impl RulePlan {
     pub fn is_same(&self, other: &Self) -> bool {
         (Arc::ptr_eq(&self.rules, &other.rules) || !self.has_rules() && !other.has_rules())
             && self.has_health == other.has_health
+            && self.hub_rule.as_ref().map(Arc::as_ptr) == other.hub_rule.as_ref().map(Arc::as_ptr)
+    }
+
+    /// Adds the hub's health rule for the kind, unless that is empty.
+    #[must_use]
+    pub fn with_hub_rule(mut self, rule: Self) -> Self {
+        self.hub_rule = rule.has_rules().then(|| Arc::new(rule));
+        self
+    }
+
+    /// Returns the plan whose conditions are for [`Health::by_hub_rule`].
+    pub fn hub_rule(&self) -> Option<&Self> {
+        self.hub_rule.as_deref()
     }
 
     /// Adds the health rules, unless a rule already sets one of their conditions.
@@ -200,6 +215,7 @@ impl RulePlan {
             rules,
             refused: refused.join("; ").into(),
             has_health: false,
+            hub_rule: None,
             is_secret: secrets::is_secret(gvk),
         }
     }
@@ -292,6 +308,11 @@ impl RulePlan {
         (!self.refused.is_empty())
             .then(|| refused.condition(CONDITION_RULES_REFUSED, generation, now))
     }
+}
+
+/// Compiles an expression over `object`, to see whether it can be.
+pub fn check_expression(source: &str) -> Result<(), Failure> {
+    Program::compile(source, &RULE_ENVIRONMENT).map(drop)
 }
 
 fn expression_bytes(rule: &ConditionRule) -> usize {

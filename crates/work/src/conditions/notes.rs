@@ -30,6 +30,11 @@ pub const EDITED: Note = Note {
     type_: "Edited",
     reason: "FieldsAddedByHand",
 };
+/// Of a manifest and its work: the object passes the health check, which cannot read its status.
+pub const NOT_JUDGED: Note = Note {
+    type_: "NotJudged",
+    reason: "StatusNotReadable",
+};
 /// Of a work: objects have left this generation, and stay on the cluster.
 pub const KEPT: Note = Note {
     type_: "Kept",
@@ -59,7 +64,14 @@ pub const ASSEMBLED: Note = Note {
 
 /// Returns whether a condition is one of these, and worth a warning.
 pub fn is_note(condition: &Condition) -> bool {
-    let all = [WARNING, CONTESTED, EDITED, KEPT, PRUNING_DEFERRED];
+    let all = [
+        WARNING,
+        CONTESTED,
+        EDITED,
+        NOT_JUDGED,
+        KEPT,
+        PRUNING_DEFERRED,
+    ];
     all.iter().any(|note| note.is(condition))
 }
 

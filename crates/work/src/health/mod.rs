@@ -12,15 +12,18 @@
 pub mod claims;
 mod custom;
 pub mod history;
+pub mod hub_rules;
 mod kinds;
 mod object;
 pub mod pods;
 mod state;
 #[cfg(test)]
 mod tests;
+pub mod unjudged;
 mod workloads;
 
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::constants::{HEALTH_ANNOTATION, MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
 use muster_api::work::{ConditionRuleType, ManifestConfigOption};
 use serde_json::{Value, json};
@@ -69,6 +72,14 @@ impl Health {
         })
     }
 
+    /// Judges a live object by the conditions that [the hub's rule](hub_rules) for its kind has yielded.
+    pub fn by_hub_rule(object: &Value, results: &[Condition]) -> Self {
+        if is_ignored(object) {
+            return Self::Succeeded;
+        }
+        outdated(Object(object)).unwrap_or_else(|| hub_rules::verdict(results))
+    }
+
     /// Returns the health of a new custom resource that has no status yet. It applies only if its
     /// type has a status subresource.
     pub fn before_first_status(gvk: Gvk<'_>, object: &Value, now: Timestamp) -> Option<Self> {
@@ -91,6 +102,15 @@ impl Health {
                 ("apps", _) | ("batch", "Job") | ("", "PersistentVolumeClaim")
             )
     }
+}
+
+/// Returns whether [`Health::of`] finds nothing to go by in a custom resource. An empty status counts
+/// only if the type has a status subresource, because otherwise none is to be expected.
+pub fn is_unreadable(gvk: Gvk<'_>, object: &Value, has_status: bool) -> bool {
+    !is_built_in(gvk)
+        && !is_ignored(object)
+        && (has_status || !Object(&object["status"]).is_empty())
+        && !custom::is_readable(gvk, Object(object))
 }
 
 fn is_ignored(object: &Value) -> bool {
@@ -148,8 +168,8 @@ fn rule_for(gvk: Gvk<'_>) -> Option<fn(Object<'_>) -> Health> {
     })
 }
 
-/// The rules for every kind.
-fn generic(object: Object<'_>) -> Option<Health> {
+/// Returns why the status says nothing about the object as it is wanted.
+fn outdated(object: Object<'_>) -> Option<Health> {
     if object.has("/metadata/deletionTimestamp") {
         return Some(Health::progressing("Terminating", "it is being deleted"));
     }
@@ -160,6 +180,14 @@ fn generic(object: Object<'_>) -> Option<Health> {
     {
         let text = format!("its controller has seen generation {observed}, not {generation}");
         return Some(Health::progressing("LatestGenerationNotObserved", text));
+    }
+    None
+}
+
+/// The rules for every kind.
+fn generic(object: Object<'_>) -> Option<Health> {
+    if let Some(outdated) = outdated(object) {
+        return Some(outdated);
     }
     let mut true_ones = object.conditions().filter(|it| it.is_true());
     true_ones.find_map(|it| match it.text("/type") {

@@ -16,6 +16,8 @@ use crate::table::one_line;
 
 /// Names the cluster of each object in a document.
 const CLUSTER_ANNOTATION: &str = "muster.dev/cluster";
+/// Has the health of an object in a document, and the cause.
+const TROUBLE_ANNOTATION: &str = "muster.dev/unhealthy";
 /// Rows wait this long for others, so that a quick answer is one aligned table.
 const GATHERING: Duration = Duration::from_secs(1);
 
@@ -29,6 +31,9 @@ pub(super) struct Layout {
     pub(super) show_labels: bool,
     /// Whether one object of one cluster is asked for, so that a document is no list.
     pub(super) is_single: bool,
+    /// Whether several types are asked for, so that names have their kind.
+    pub(super) is_several: bool,
+    pub(super) only_unhealthy: bool,
 }
 
 /// The headers and cells of one row.
@@ -40,6 +45,8 @@ pub(super) struct Listing {
     /// When the first row arrived.
     began: Option<Instant>,
     lines: Vec<Line>,
+    /// With several types: the lines of each, which wait for all clusters.
+    tables: Vec<(String, Vec<Line>)>,
     /// The headers that were printed last, with the widths of their columns.
     columns: Vec<(String, usize)>,
     items: Vec<Value>,
@@ -47,12 +54,23 @@ pub(super) struct Listing {
     known: HashMap<String, BTreeMap<String, (Value, Line)>>,
 }
 
+/// Returns the type as kubectl puts it before a name.
+fn type_of(content: &Content) -> String {
+    let group = content.api_version.split_once('/');
+    let group = group.map_or_else(String::new, |it| format!(".{}", it.0));
+    format!("{}{group}", content.kind.to_lowercase())
+}
+
 impl Layout {
     fn line(
         &self,
         cluster: &str,
         content: &Content,
-        Row { cells, object }: &Row,
+        Row {
+            cells,
+            object,
+            trouble,
+        }: &Row,
     ) -> Result<Line, FormatError> {
         let (meta, mut line) = (&object["metadata"], Line::new());
         let mut add = |header: &str, cell: &str| {
@@ -73,25 +91,22 @@ impl Layout {
                     if is_wide || *priority == 0 {
                         let cell = if cell.is_null() {
                             String::new()
+                        } else if self.is_several && name == "Name" {
+                            format!("{}/{}", type_of(content), text(cell))
                         } else {
                             text(cell)
                         };
                         add(&print::escaped(name.to_uppercase()), &cell);
                     }
                 }
+                if self.only_unhealthy {
+                    add("HEALTH", trouble);
+                }
             }
-            Format::Name => {
-                let group = content.api_version.split_once('/');
-                let group = group.map_or_else(String::new, |it| format!(".{}", it.0));
-                add(
-                    "NAME",
-                    &format!(
-                        "{}{group}/{}",
-                        content.kind.to_lowercase(),
-                        name.unwrap_or_default()
-                    ),
-                );
-            }
+            Format::Name => add(
+                "NAME",
+                &format!("{}/{}", type_of(content), name.unwrap_or_default()),
+            ),
             Format::Events => {
                 EVENT_HEADERS
                     .iter()
@@ -147,6 +162,7 @@ impl Listing {
             layout,
             began: None,
             lines: Vec::new(),
+            tables: Vec::new(),
             columns: Vec::new(),
             items: Vec::new(),
             known: HashMap::new(),
@@ -240,6 +256,26 @@ impl Listing {
         Ok(())
     }
 
+    /// Prints the types one after the other. As in kubectl, each has a table of its own.
+    fn print_tables(&mut self) -> Result<(), CommandError> {
+        let are_apart = matches!(self.layout.format, Format::Table | Format::Wide);
+        let tables = std::mem::take(&mut self.tables).into_iter().map(|it| it.1);
+        let tables: Vec<Vec<_>> = if are_apart {
+            tables.filter(|it| !it.is_empty()).collect()
+        } else {
+            vec![tables.flatten().collect()]
+        };
+        for (position, lines) in tables.into_iter().enumerate() {
+            if position > 0 && !self.layout.no_headers {
+                print_line("")?;
+            }
+            self.lines = lines;
+            self.columns.clear();
+            self.print_sorted()?;
+        }
+        Ok(())
+    }
+
     /// Sorts the rows that came together by cluster. Those of one cluster keep their order.
     fn print_sorted(&mut self) -> Result<(), CommandError> {
         let at = usize::from(self.layout.is_watch);
@@ -253,8 +289,17 @@ impl Sink for Listing {
         &mut self,
         cluster: &str,
         is_whole: bool,
-        content: Content,
+        mut content: Content,
     ) -> Result<(), CommandError> {
+        for of_type in std::mem::take(&mut content.types) {
+            let name = type_of(&of_type);
+            self.take(cluster, is_whole, of_type)?;
+            let lines = std::mem::take(&mut self.lines);
+            match self.tables.iter_mut().find(|it| it.0 == name) {
+                Some(table) => table.1.extend(lines),
+                None => self.tables.push((name, lines)),
+            }
+        }
         let mut rows: Vec<_> = content
             .decoded()
             .filter(|it| it.object["metadata"].is_object())
@@ -270,6 +315,9 @@ impl Sink for Listing {
                 *notes = json!({});
             }
             notes[CLUSTER_ANNOTATION] = cluster.into();
+            if !row.trouble.is_empty() {
+                notes[TROUBLE_ANNOTATION] = row.trouble.clone().into();
+            }
             let line = self
                 .layout
                 .line(cluster, &content, &row)
@@ -295,9 +343,14 @@ impl Sink for Listing {
 
     fn finish(&mut self, missing: &BTreeMap<&str, String>) -> Result<(), CommandError> {
         self.print_sorted()?;
+        self.print_tables()?;
         if self.layout.is_table() || self.layout.is_watch {
-            if self.began.is_none() && missing.is_empty() && !self.layout.is_single {
-                print::note("no objects found");
+            if self.began.is_none() && missing.is_empty() {
+                if self.layout.only_unhealthy {
+                    print::note("no unhealthy objects found");
+                } else if !self.layout.is_single {
+                    print::note("no objects found");
+                }
             }
             return Ok(());
         } else if self.layout.is_single {

@@ -58,7 +58,9 @@ impl ListArgs {
             is_watch: self.watch,
             no_headers: self.no_headers,
             show_labels,
-            is_single: !question.name.is_empty() && audience.is_one_cluster(),
+            is_single: !question.name.is_empty() && !question.several && audience.is_one_cluster(),
+            is_several: question.several,
+            only_unhealthy: question.unhealthy,
         });
         let asked = audience.ask(question, self.all_namespaces, &mut listing);
         finish(process::block_on(Box::pin(asked)))
@@ -67,7 +69,8 @@ impl ListArgs {
 
 #[derive(Debug, Args)]
 pub struct ObjectsArgs {
-    /// Type of the clusters' objects, such as pods or deploy, or TYPE/NAME.
+    /// Type of the clusters' objects, such as pods or deploy, or TYPE/NAME. Also a list such as
+    /// pods,svc, or all.
     #[arg(value_name = "TYPE", required = true)]
     resource: Option<String>,
     /// Show only the objects with this name.
@@ -78,6 +81,9 @@ pub struct ObjectsArgs {
     /// Show only the objects that match this field selector.
     #[arg(long, value_name = "SELECTOR")]
     field_selector: Option<String>,
+    /// Show only the objects that are failed or progressing by the health rules, and why.
+    #[arg(long)]
+    unhealthy: bool,
     /// Add a column with the labels.
     #[arg(long)]
     show_labels: bool,
@@ -99,6 +105,8 @@ impl ObjectsArgs {
             return finish(Err(CommandError::usage(why)));
         }
         let question = Question {
+            several: resource == "all" || resource.contains(','),
+            unhealthy: self.unhealthy,
             resource,
             name,
             labels: self.selector.unwrap_or_default(),

@@ -20,6 +20,9 @@ const ESSENTIALS: &str = "Accepted Available Healthy Programmed Reconciled Resol
 const STATE_FIELDS: [&str; 5] = ["phase", "state", "health", "status", "compliant"];
 /// The states and conditions that an object does not leave by itself.
 const FINAL_STATES: &str = "Aborted Failed";
+/// The flags that must not be false, and those that must not be true.
+const GOOD_FLAGS: &str = "ready readyToUse healthy";
+const BAD_FLAGS: &str = "degraded failed";
 /// How many levels of objects below the status are read.
 const MAX_DEPTH: usize = 2;
 
@@ -50,6 +53,26 @@ pub(super) fn judge(object: Object<'_>) -> Health {
             (!is_settled).then(details)?
         })
         .unwrap_or(Health::Succeeded)
+}
+
+/// Returns whether the status has anything that [`judge`] knows, good or bad.
+pub(super) fn is_readable(object: Object<'_>) -> bool {
+    let mut all = conditions::own(object)
+        .into_iter()
+        .chain(conditions::nested(object).flatten());
+    all.any(|it| Meaning::of(it.type_).is_some() && !is_aside(it.type_))
+        || has_known_field(&object.0["status"], MAX_DEPTH)
+        || counters(object).next().is_some()
+}
+
+fn has_known_field(parent: &Value, depth: usize) -> bool {
+    let entries = parent.as_object().into_iter().flatten();
+    let mut entries = entries.filter(|(name, _)| !is_history(name));
+    entries.any(|(name, value)| match value {
+        Value::Bool(_) => lists(GOOD_FLAGS, name) || lists(BAD_FLAGS, name),
+        Value::String(text) => is_state_field(name) && Meaning::of(text).is_some(),
+        _ => depth > 0 && has_known_field(value, depth - 1),
+    })
 }
 
 fn summary<'a>(all: &[Condition<'a>]) -> Option<Condition<'a>> {
@@ -102,7 +125,7 @@ fn unmet(all: &[Condition<'_>], is_settled: bool) -> Option<Health> {
 }
 
 fn holds_back(condition: &Condition<'_>, is_settled: bool) -> bool {
-    if is_history(condition.type_) || condition.type_.contains("Warning") {
+    if is_aside(condition.type_) {
         return false;
     }
     let reason = Meaning::of(condition.reason);
@@ -119,6 +142,10 @@ fn holds_back(condition: &Condition<'_>, is_settled: bool) -> bool {
             .any(|it| condition.reason.contains(it) && reason == Some(Meaning::Fault)),
         _ => false,
     }
+}
+
+fn is_aside(condition: &str) -> bool {
+    is_history(condition) || condition.contains("Warning")
 }
 
 /// A backup that failed last night says nothing about a new template.
@@ -139,24 +166,70 @@ fn detail(parent: Object<'_>, depth: usize) -> Option<Health> {
     })
 }
 
+fn is_state_field(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    STATE_FIELDS.iter().any(|it| name.ends_with(it))
+}
+
 fn is_bad_field(name: &str, value: &Value) -> bool {
     let is_error = lists("error errorMessage failureMessage failureReason", name);
     match value {
-        Value::Bool(flag) => !flag && lists("ready readyToUse healthy", name),
+        Value::Bool(flag) => lists(if *flag { BAD_FLAGS } else { GOOD_FLAGS }, name),
         Value::String(text) if is_error => !text.is_empty(),
-        Value::String(text) => {
-            let name = name.to_ascii_lowercase();
-            STATE_FIELDS.iter().any(|it| name.ends_with(it)) && is_bad(Meaning::of(text))
-        }
+        Value::String(text) => is_state_field(name) && is_bad(Meaning::of(text)),
         Value::Object(_) => is_error && !Object(value).text("/message").is_empty(),
+        Value::Array(items) => lists("errors validationErrors", name) && !items.is_empty(),
         _ => false,
     }
 }
 
+/// How many replicas are in a state.
+struct Counter {
+    state: &'static str,
+    have: i64,
+    wanted: i64,
+}
+
+/// Returns the counters that a status has in common with a Deployment or a DaemonSet.
+fn counters(object: Object<'_>) -> impl Iterator<Item = Counter> {
+    let first = move |names: &[&str]| names.iter().find_map(|it| object.integer(it));
+    let wanted = first(&[
+        "/spec/replicas",
+        "/status/replicas",
+        "/status/desiredNumberScheduled",
+    ]);
+    let ready = first(&[
+        "/status/readyReplicas",
+        "/status/availableReplicas",
+        "/status/numberReady",
+    ]);
+    // A partition, a pause or `OnDelete` may keep old pods for good.
+    let strategy = object.0["spec"]["updateStrategy"].to_string();
+    let keeps_old = ["\"partition\"", "\"paused\":true", "OnDelete"]
+        .iter()
+        .any(|it| strategy.contains(it));
+    let updated = first(&["/status/updatedReplicas", "/status/updatedNumberScheduled"]);
+    let all = [
+        ("ready", ready),
+        ("updated", updated.filter(|_| !keeps_old)),
+    ];
+    all.into_iter().filter_map(move |(state, have)| {
+        Some(Counter {
+            state,
+            have: have?,
+            wanted: wanted?,
+        })
+    })
+}
+
 fn lacking_replicas(object: Object<'_>) -> Option<Health> {
-    let either = |first, second| object.integer(first).or_else(|| object.integer(second));
-    let ready = either("/status/readyReplicas", "/status/availableReplicas")?;
-    let wanted = either("/spec/replicas", "/status/replicas")?;
-    (ready < wanted)
-        .then(|| Health::progressing("", format_args!("{ready} of {wanted} replicas are ready")))
+    let Counter {
+        state,
+        have,
+        wanted,
+    } = counters(object).find(|it| it.have < it.wanted)?;
+    Some(Health::progressing(
+        "",
+        format_args!("{have} of {wanted} replicas are {state}"),
+    ))
 }

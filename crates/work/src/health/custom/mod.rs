@@ -22,3 +22,8 @@ pub(super) fn judge(gvk: Gvk<'_>, object: Object<'_>) -> Health {
         None => conventions::judge(object),
     }
 }
+
+/// Returns whether the verdict rests on anything.
+pub(super) fn is_readable(gvk: Gvk<'_>, object: Object<'_>) -> bool {
+    conventions::is_readable(object) || operators::RULES.iter().any(|rule| rule.covers(gvk))
+}

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::operators::RULES;
 use super::words::Meaning;
 use crate::health::tests::{judge, object};
-use crate::health::{Health, applies_to};
+use crate::health::{Health, applies_to, is_unreadable};
 use crate::manifest::Gvk;
 
 /// A state, and the start of its verdict. A line without `|` names the type of those that follow.
@@ -55,6 +55,15 @@ readyToUse=false | Progressing("readyToUse is false
 error.message=full | Progressing("error is set
 error="" ready=true | Succeeded
 readyReplicas=1 spec.replicas=2 | Progressing("1 of 2 replicas are ready
+readyReplicas=2 updatedReplicas=1 spec.replicas=2 | Progressing("1 of 2 replicas are updated
+readyReplicas=2 updatedReplicas=1 spec.replicas=2 spec.updateStrategy.partition=1 | Succeeded
+desiredNumberScheduled=3 numberReady=2 | Progressing("2 of 3 replicas are ready
+errors=["bad"] | Progressing("errors is set
+errors=[] failed=false | Succeeded
+result.failed=true | Progressing
+phase=CrashLoopBackOff | Progressing
+state=Unsynced | Progressing
+SecretNotFound:True | Progressing
 listeners=[{"name":"plain"}] | Succeeded
 Ready:True listeners=[{"name":"web","conditions":[{"type":"Conflicted","status":"True"}]}] | Progressing("at web: Conflicted is true
 ancestors=[{"conditions":[{"type":"Accepted","status":"True","observedGeneration":1}]}] | Progressing("LatestGenerationNotObserved
@@ -101,6 +110,10 @@ phase=Running | Progressing
 phase=Inconclusive | Progressing
 phase=Error | Failed
 phase=Successful | Succeeded
+argoproj.io Workflow
+phase=Running | Progressing
+phase=Error | Failed
+phase=Succeeded | Succeeded
 flagger.app Canary
 phase=WaitingPromotion | Progressing
 phase=Failed | Failed
@@ -178,7 +191,21 @@ phase=Ready health=green availableNodes=3 spec.nodeSets=[{"count":1},{"count":2}
 kibana.k8s.elastic.co Kibana
 | Progressing
 health=green | Succeeded
+kafka.strimzi.io Kafka
+| Progressing
+NotReady:True:Creating | Progressing("Creating
+Ready:True Warning:True | Succeeded
+ReconciliationPaused:True | Succeeded
+rabbitmq.com RabbitmqCluster
+| Progressing
+AllReplicasReady:True NoWarnings:False | Succeeded
+clickhouse.altinity.com ClickHouseInstallation
+status=InProgress | Progressing
+status=Aborted | Failed
+gloo.solo.io Settings
+| Succeeded
 gloo.solo.io Upstream
+| Progressing
 state=1 | Succeeded
 state=2 | Progressing"#;
 
@@ -219,6 +246,45 @@ fn an_unknown_kind_is_judged_by_the_conventions() {
 #[test]
 fn a_widely_used_kind_is_judged_by_its_rule() {
     check(OPERATORS);
+}
+
+#[test]
+fn a_status_without_a_known_name_is_unreadable() {
+    for (group, words, has_status, expected) in [
+        (
+            "example.org",
+            "phase=Shipped Polished:True observedGeneration=2",
+            false,
+            true,
+        ),
+        (
+            "example.org",
+            "Warning:False lastBackup.state=Completed",
+            false,
+            true,
+        ),
+        ("example.org", "", true, true),
+        ("example.org", "", false, false),
+        ("example.org", "phase=Shipped Degraded:False", true, false),
+        ("example.org", "sync.status=Synced", true, false),
+        ("example.org", "ready=true", true, false),
+        ("example.org", "ALL", true, false),
+        (
+            "example.org",
+            r#"metadata.annotations={"muster.dev/health":"ignore"}"#,
+            true,
+            false,
+        ),
+        ("aws.upbound.io", "users=1", true, false),
+        ("apps", "phase=Shipped", true, false),
+    ] {
+        let it = resource(group, "Widget", words);
+        assert_eq!(
+            is_unreadable(Gvk::of(&it), &it, has_status),
+            expected,
+            "{group} {words}"
+        );
+    }
 }
 
 #[test]

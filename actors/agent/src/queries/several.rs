@@ -1,0 +1,60 @@
+//! Reads a list of types, such as `pods,svc` or `all`.
+
+use muster_query::{Answer, Content, MAX_CONTENT_BYTES, Question, State};
+
+use super::reader::Reader;
+use super::reading::Read;
+
+/// The category that kubectl's users know.
+const ALL: &str = "all";
+const MAX_TYPES: usize = 100;
+
+/// A type that cannot be read makes the answer partial, and fails it only if none can.
+pub(super) async fn read(reader: &Reader, question: &Question) -> Result<Read, Answer> {
+    let mut types = Vec::new();
+    for word in question.resource.split(',') {
+        if word == ALL {
+            types.extend(reader.category(ALL).await?);
+        } else {
+            types.push(reader.find(word).await);
+        }
+    }
+    let (mut all, mut bytes) = (Content::default(), 0);
+    let (mut gaps, mut absent) = (Vec::new(), None);
+    for (position, type_) in types.into_iter().enumerate() {
+        if position >= MAX_TYPES || bytes >= MAX_CONTENT_BYTES {
+            let mib = MAX_CONTENT_BYTES >> 20;
+            let why = format!("there are more than {MAX_TYPES} types or {mib} MiB; ask for less");
+            gaps.push(Answer::empty(State::CutOff, why));
+            break;
+        }
+        let read = match type_ {
+            Ok(type_) => Box::pin(reader.read(&type_, question)).await,
+            Err(unknown) => {
+                gaps.push(unknown);
+                continue;
+            }
+        };
+        match read {
+            Ok((mut content, cut)) => {
+                if content.rows.is_empty() {
+                    content.columns.clear();
+                }
+                bytes += content.rows.iter().map(|it| it.get().len()).sum::<usize>();
+                gaps.extend(cut.map(|why| Answer::empty(State::CutOff, why)));
+                all.types.push(content);
+            }
+            // Not every type has an object of the name.
+            Err(answer) if answer.state == State::NotFound => absent = Some(answer),
+            Err(answer) => gaps.push(answer),
+        }
+    }
+    if all.types.is_empty() {
+        // "Not found" is a complete answer, so any other goes first.
+        let failures = gaps.into_iter().chain(absent);
+        let worst = failures.min_by_key(|it| it.state.is_complete());
+        return worst.map_or(Ok((all, None)), Err);
+    }
+    let gaps: Vec<_> = gaps.into_iter().map(|it| it.message).collect();
+    Ok((all, (!gaps.is_empty()).then(|| gaps.join("; "))))
+}

@@ -1,0 +1,19 @@
+//! Names the custom resources that pass only because muster cannot read their status.
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use muster_api::constants::MANIFEST_PROGRESSING;
+
+use super::state::Health;
+use crate::conditions::notes::NOT_JUDGED;
+
+/// Returns the conditions of such an object.
+pub fn conditions(generation: i64, now: Timestamp) -> Vec<Condition> {
+    let mut all = Vec::from(Health::Succeeded.conditions(generation, now));
+    let why = "muster cannot read its status, so its kind needs a health rule";
+    for progressing in all.iter_mut().filter(|it| it.type_ == MANIFEST_PROGRESSING) {
+        progressing.message = format!("Manifest is not judged: {why}");
+    }
+    NOT_JUDGED.set(&mut all, why, generation, now);
+    all
+}
