@@ -44,7 +44,9 @@ async fn a_kind_is_not_judged_until_the_hub_has_a_rule(
                 {"type": "object", "x-kubernetes-preserve-unknown-fields": true}}}]}});
     let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     bed.live(definitions, &name).create(&definition).await?;
-    let hook = json!({"apiVersion": "v1", "kind": "ConfigMap",
+    let hook = json!({"apiVersion": "batch/v1", "kind": "Job",
+        "spec": {"template": {"spec": {"restartPolicy": "Never",
+            "containers": [{"name": "main", "image": "migrate:1"}]}}},
         "metadata": {"name": "hook", "annotations": {"helm.sh/hook": "pre-install,pre-upgrade"}}});
     let widget =
         json!({"apiVersion": format!("{group}/v1"), "kind": "Widget", "metadata": {"name": "a"}});
@@ -62,7 +64,7 @@ async fn a_kind_is_not_judged_until_the_hub_has_a_rule(
     ensure!(printed.matches(&named).count() == 1, "{printed}");
     says(&bed, "explain mwrs web", "muster cannot read its status").await?;
     let hook = bed.live(
-        &format!("/api/v1/namespaces/{namespace}/configmaps"),
+        &format!("/apis/batch/v1/namespaces/{namespace}/jobs"),
         "hook",
     );
     let first_run = hook.get().await?["metadata"]["uid"].take();
