@@ -12,9 +12,9 @@ mod list_watch;
 mod listing;
 mod login;
 mod login_error;
-mod patience;
 mod plugin;
 mod pool;
+mod throttling;
 
 pub use client::{client, unchecked_client};
 pub use collection::Collection;
@@ -22,5 +22,5 @@ pub use event_reader::EventReader;
 pub use kubeconfig::{config, infer_config, read_config};
 pub use list_watch::{Events, answer_of, list_watch, watcher};
 pub use listing::{PAGE_SIZE, list_each};
-pub use patience::patient;
 pub use pool::route;
+pub use throttling::patient;

@@ -203,7 +203,7 @@ fn counters(object: Object<'_>) -> impl Iterator<Item = Counter> {
         "/status/availableReplicas",
         "/status/numberReady",
     ]);
-    // A partition, a pause or `OnDelete` may keep old pods for good.
+    // A partition, a pause or `OnDelete` may keep old pods permanently.
     let strategy = object.0["spec"]["updateStrategy"].to_string();
     let keeps_old = ["\"partition\"", "\"paused\":true", "OnDelete"]
         .iter()
