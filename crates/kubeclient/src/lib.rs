@@ -14,6 +14,7 @@ mod login;
 mod login_error;
 mod plugin;
 mod pool;
+mod throttling;
 
 pub use client::{client, unchecked_client};
 pub use collection::Collection;
@@ -22,3 +23,4 @@ pub use kubeconfig::{config, infer_config, read_config};
 pub use list_watch::{Events, answer_of, list_watch, watcher};
 pub use listing::{PAGE_SIZE, list_each};
 pub use pool::route;
+pub use throttling::patient;

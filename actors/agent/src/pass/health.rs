@@ -9,7 +9,7 @@ use muster_work::condition_rules::RulePlan;
 use muster_work::executor::{Rights, Verb};
 use muster_work::health::history::{Inherited, own_failure};
 use muster_work::health::pods::{CurrentPods, own_finding, stuck_pod};
-use muster_work::health::{Finding, Health, claims};
+use muster_work::health::{Finding, Health, claims, is_unreadable, unjudged};
 use muster_work::manifest::Gvk;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -19,7 +19,7 @@ use crate::cache::failures::{History, Past, Verdict};
 use crate::client::calls::ApiError;
 use crate::client::spoke::{Spoke, Target};
 use crate::env::Env;
-use crate::pass::evaluation::derive_conditions;
+use crate::pass::evaluation::{derive_conditions, own_health};
 use crate::pass::evidence::{self, namespace_of, uid_of};
 use crate::work::Work;
 
@@ -68,9 +68,19 @@ pub(crate) async fn conditions(
         let Judged {
             finding,
             is_observed,
-        } = Box::pin(judge(env, work, rights, &object)).await;
+        } = Box::pin(judge(env, work, rights, rules, &object)).await;
         needs_polling = is_observed || finding.health.needs_polling(Gvk::of(&object));
-        health = Some(finding.health.conditions(work.generation, Timestamp::now()));
+        let passes = finding.health == Health::Succeeded && rules.hub_rule().is_none();
+        health = Some(
+            if passes && Box::pin(is_unjudged(&env.spoke, &object)).await {
+                unjudged::conditions(work.generation, Timestamp::now())
+            } else {
+                finding
+                    .health
+                    .conditions(work.generation, Timestamp::now())
+                    .into()
+            },
+        );
     }
     let mut conditions = derive_conditions(rules.clone(), object, work.generation).await;
     if let Some(health) = health {
@@ -82,13 +92,24 @@ pub(crate) async fn conditions(
     }
 }
 
+async fn is_unjudged(spoke: &Spoke, object: &Value) -> bool {
+    let gvk = Gvk::of(object);
+    is_unreadable(gvk, object, true)
+        && (is_unreadable(gvk, object, false)
+            || spoke.mapper.find(gvk).await.is_ok_and(|it| it.has_status))
+}
+
 /// Judges an object by its own status, its pods and its past.
-pub(super) async fn judge(env: &Env, work: &Work, rights: &Rights, object: &Value) -> Judged {
+pub(super) async fn judge(
+    env: &Env,
+    work: &Work,
+    rights: &Rights,
+    rules: &RulePlan,
+    object: &Value,
+) -> Judged {
     let (spoke, gvk, uid) = (&env.spoke, Gvk::of(object), uid_of(object));
-    let (own, past) = (
-        Health::of(gvk, object),
-        spoke.failures.past(uid, work.generation),
-    );
+    let own = own_health(rules.hub_rule(), object).await;
+    let past = spoke.failures.past(uid, work.generation);
     let current = CurrentPods::of(object);
     let must_stay_up = !work.min_success_time().is_zero()
         && current

@@ -147,8 +147,14 @@ impl Course<'_, '_> {
             }
             Next::Record(mut ended) if !limits.is_dry_run => {
                 if ended.failure().is_some() && self.rules.has_health() {
-                    let judged =
-                        Box::pin(health::judge(env, subject.part.work, limits.rights, live)).await;
+                    let judged = Box::pin(health::judge(
+                        env,
+                        subject.part.work,
+                        limits.rights,
+                        self.rules,
+                        live,
+                    ))
+                    .await;
                     ended.cause = judged.finding.suspect.and_then(|it| it.cause);
                 }
                 plan.recorded(ended.clone());
