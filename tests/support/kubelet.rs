@@ -112,19 +112,19 @@ fn pod_status(spec: &PodSpec) -> Value {
             "finishedAt": now}})
     };
     let running = json!({"running": {"startedAt": now}});
-    let restarts = spec.restart_policy.as_deref() == Some("Always");
+    let policy = spec.restart_policy.as_deref().unwrap_or_default();
     let (phase, ready, state) = if image.contains("missing") {
         let message = format!("Back-off pulling image {image:?}");
         let state = json!({"waiting": {"reason": "ImagePullBackOff", "message": message}});
         ("Pending", false, state)
-    } else if image.contains("crash") && restarts {
+    } else if image.contains("crash") && policy != "Never" {
         let state = json!({"waiting": {"reason": "CrashLoopBackOff"}});
         ("Running", false, state)
     } else if image.contains("crash") {
         ("Failed", false, exited(1, "Error"))
     } else if image.contains("unready") {
         ("Running", false, running)
-    } else if restarts {
+    } else if policy == "Always" {
         ("Running", true, running)
     } else {
         ("Succeeded", false, exited(0, "Completed"))

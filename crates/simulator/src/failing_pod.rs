@@ -84,7 +84,7 @@ impl FailingPod {
                 "ownerReferences": [{"apiVersion": api_version, "kind": kind,
                     "name": metadata["name"], "uid": metadata["uid"]}]},
             "spec": {"containers": [container]},
-            "status": status(failure, container),
+            "status": status(failure, container, template["spec"]["restartPolicy"] != "Never"),
         }));
         let params = PatchParams::apply("muster-simulator").force();
         self.api.patch(&self.name, &params, &pod).await?;
@@ -94,7 +94,9 @@ impl FailingPod {
     }
 }
 
-fn status(failure: Failure, mut container: Value) -> Value {
+/// Returns what a kubelet reports. `restarts` is whether it restarts a container that has failed.
+fn status(failure: Failure, mut container: Value, restarts: bool) -> Value {
+    let exit = json!({"terminated": {"reason": "Error", "exitCode": 1}});
     let mut status =
         json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "False"}]});
     container["state"] = json!({"running": {}});
@@ -105,9 +107,13 @@ fn status(failure: Failure, mut container: Value) -> Value {
                 json!({"waiting": {"reason": "ImagePullBackOff", "message": message}});
             status["phase"] = json!("Pending");
         }
+        Failure::CrashAfter(_) if !restarts => {
+            container["state"] = exit;
+            status["phase"] = json!("Failed");
+        }
         Failure::CrashAfter(_) => {
             container["state"] = json!({"waiting": {"reason": "CrashLoopBackOff"}});
-            container["lastState"] = json!({"terminated": {"reason": "Error", "exitCode": 1}});
+            container["lastState"] = exit;
             container["restartCount"] = json!(3);
         }
         Failure::NodeLost => status["reason"] = json!("NodeLost"),
@@ -115,4 +121,21 @@ fn status(failure: Failure, mut container: Value) -> Value {
     }
     status["containerStatuses"] = json!([container]);
     status
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_container_that_is_restarted_crashes_in_a_loop() {
+        for (restarts, phase, exit) in [(true, "Running", "lastState"), (false, "Failed", "state")]
+        {
+            let status = status(Failure::CrashAfter(0), json!({}), restarts);
+            let container = &status["containerStatuses"][0];
+            assert_eq!(status["phase"], phase);
+            assert_eq!(container[exit]["terminated"]["exitCode"], 1);
+            assert_eq!(container["state"]["waiting"].is_object(), restarts);
+        }
+    }
 }
