@@ -97,13 +97,9 @@ impl RealApiServer {
         std::fs::write(&signing_key, key.serialize_pem())?;
         let public_key = dir.join("service-account.pub");
         std::fs::write(&public_key, key.public_key_pem())?;
-        let tokens = dir.join("tokens.csv");
-        std::fs::write(
-            &tokens,
-            format!("{TOKEN},system:admin,,\"system:masters\"\n"),
-        )?;
+        let tokens = write_tokens(dir)?;
         let cert_dir = dir.join("certs");
-        write_serving_certificate(&cert_dir)?;
+        write_serving_certificate(&cert_dir, &[])?;
         let log = dir.join("kube-apiserver.log");
         let kubeconfig = dir.join("kubeconfig");
         let audit = dir.join("audit.log");
@@ -136,13 +132,9 @@ impl RealApiServer {
             async move {
                 write_kubeconfig(kubeconfig, port, &cert_dir.join("apiserver.crt"))?;
                 let ready = || is_ready(kubeconfig);
-                let (process, mut config) =
+                let (process, config) =
                     Process::start("kube-apiserver", program, &args, log, ready).await?;
-                let client = Client::try_from(config.clone())?;
-                // Return every response as it is, even a 504.
-                config.default_retry = false;
-                let plain = Client::try_from(config)?;
-                let cluster = Cluster::new(client, Rest::new(plain), kubeconfig.clone(), parts);
+                let cluster = connect(config, kubeconfig, parts)?;
                 Ok(Self {
                     process,
                     program: program.to_owned(),
@@ -261,9 +253,18 @@ fn sum(metrics: &str, name: &str, labels: &[(&str, &str)]) -> Result<u64> {
     Ok(sum)
 }
 
-/// Provides an ECDSA certificate. Without one, each server spends CPU generating two RSA keys.
-fn write_serving_certificate(dir: &Path) -> Result<()> {
-    let names = ["127.0.0.1", "localhost"].map(String::from);
+/// Writes the file with the administrator's token into `dir`, and returns its path.
+pub(super) fn write_tokens(dir: &Path) -> Result<PathBuf> {
+    let file = dir.join("tokens.csv");
+    std::fs::write(&file, format!("{TOKEN},system:admin,,system:masters\n"))?;
+    Ok(file)
+}
+
+/// Provides an ECDSA certificate for loopback and `more` addresses. Without one, each server spends
+/// CPU generating two RSA keys.
+pub(super) fn write_serving_certificate(dir: &Path, more: &[&str]) -> Result<()> {
+    let names = ["127.0.0.1", "localhost"].iter().chain(more);
+    let names: Vec<_> = names.map(ToString::to_string).collect();
     let issued = rcgen::generate_simple_self_signed(names)?;
     let key = issued.signing_key.serialize_pem();
     std::fs::create_dir_all(dir)?;
@@ -272,7 +273,7 @@ fn write_serving_certificate(dir: &Path) -> Result<()> {
 }
 
 /// Writes a kubeconfig (JSON is YAML) for the administrator of the server on `port`.
-fn write_kubeconfig(path: &Path, port: u16, ca: &Path) -> Result<()> {
+pub(super) fn write_kubeconfig(path: &Path, port: u16, ca: &Path) -> Result<()> {
     let kubeconfig = json!({
         "apiVersion": "v1",
         "kind": "Config",
@@ -294,7 +295,7 @@ fn write_kubeconfig(path: &Path, port: u16, ca: &Path) -> Result<()> {
 }
 
 /// Returns the client configuration once the server is ready and has its default namespace.
-async fn is_ready(kubeconfig: &Path) -> Result<Config> {
+pub(super) async fn is_ready(kubeconfig: &Path) -> Result<Config> {
     let kubeconfig = Kubeconfig::read_from(kubeconfig)?;
     let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
     let client = Client::try_from(config.clone())?;
@@ -308,4 +309,13 @@ async fn is_ready(kubeconfig: &Path) -> Result<Config> {
         .await?
         .ok_or_else(|| anyhow!("no namespace \"default\" yet"))?;
     Ok(config)
+}
+
+/// Returns the cluster that `config` and the file `kubeconfig` lead to.
+pub(super) fn connect(mut config: Config, kubeconfig: &Path, parts: &Parts) -> Result<Cluster> {
+    let client = Client::try_from(config.clone())?;
+    // Return every response as it is, even a 504.
+    config.default_retry = false;
+    let rest = Rest::new(Client::try_from(config)?);
+    Ok(Cluster::new(client, rest, kubeconfig.to_owned(), parts))
 }

@@ -44,6 +44,8 @@ pub(crate) struct Setup<'a> {
     pub(crate) hub: HubKind,
     /// Whether the cluster is this story's alone. Needed to delete CRDs that others use.
     pub(crate) own_cluster: bool,
+    /// Whether pods run as real containers. Such a cluster is always shared, and has no audit log.
+    pub(crate) containers: bool,
     /// Whether the story writes the decisions of placements, as OCM's scheduler would.
     pub(crate) own_decisions: bool,
     /// More settings as dotted keys, such as `agent.eviction_grace = '5s'`.
@@ -81,7 +83,9 @@ pub(crate) struct Bed {
     hub: Option<Muster>,
     hub_file: PathBuf,
     hub_api: HubApi,
-    plane: Arc<ControlPlane>,
+    cluster: Cluster,
+    /// None with real containers.
+    plane: Option<Arc<ControlPlane>>,
     /// The agent's service account in `kube-system`.
     account: String,
     driver: Driver,
@@ -96,6 +100,10 @@ impl Bed {
     /// Starts the hub and the agent of [`EDGE`]. Pass a [`Driver`] or a [`Setup`].
     pub(crate) async fn start<'a>(servers: &Servers, setup: impl Into<Setup<'a>>) -> Result<Self> {
         let setup = setup.into();
+        if setup.containers {
+            let cluster = servers.node().await?.cluster().clone();
+            return Box::pin(Self::start_with(servers, setup, cluster, None)).await;
+        }
         let plane = if setup.own_cluster {
             servers.own_control_plane().await?
         } else {
@@ -110,13 +118,15 @@ impl Bed {
         setup: Setup<'_>,
         plane: Arc<ControlPlane>,
     ) -> Result<Self> {
-        Box::pin(Self::start_with(servers, setup, plane)).await
+        let cluster = plane.cluster().clone();
+        Box::pin(Self::start_with(servers, setup, cluster, Some(plane))).await
     }
 
     async fn start_with(
         servers: &Servers,
         setup: Setup<'_>,
-        plane: Arc<ControlPlane>,
+        cluster: Cluster,
+        plane: Option<Arc<ControlPlane>>,
     ) -> Result<Self> {
         let hub_api = match setup.hub {
             HubKind::Embedded => HubApi::Embedded,
@@ -127,7 +137,7 @@ impl Bed {
         };
         let account = unique_name("bed");
         let dir = servers.new_dir(&account)?;
-        write_agent_kubeconfig(plane.cluster(), &account, &dir.join("edge.kubeconfig")).await?;
+        write_agent_kubeconfig(&cluster, &account, &dir.join("edge.kubeconfig")).await?;
 
         let [api_port, port] = free_ports();
         let (address, pki) = (format!("127.0.0.1:{port}"), GrpcPki::new(&dir)?);
@@ -170,6 +180,7 @@ impl Bed {
             hub: None,
             hub_file,
             hub_api,
+            cluster,
             plane,
             account,
             driver: setup.driver,
@@ -287,7 +298,7 @@ impl Bed {
 
     /// The cluster [`EDGE`]. Unless it is the story's own, use unique names in it.
     pub(crate) fn cluster(&self) -> &Cluster {
-        self.plane.cluster()
+        &self.cluster
     }
 
     /// An object of that cluster, such as `("/api/v1/namespaces", "shop")`.
@@ -301,10 +312,14 @@ impl Bed {
         &self.dir
     }
 
+    fn audit_log(&self) -> Result<Vec<Value>> {
+        self.plane.as_ref().context("no audit log")?.writes()
+    }
+
     /// Returns the entries of the audit log for what the agent has written to the cluster so far.
     pub(crate) fn audited_writes(&self) -> Result<Vec<Value>> {
         let user = format!("system:serviceaccount:kube-system:{}", self.account);
-        let mut all = self.plane.writes()?;
+        let mut all = self.audit_log()?;
         all.retain(|it| {
             let uri = it["requestURI"].as_str().unwrap_or_default();
             // Access reviews and dry runs change nothing.
@@ -327,21 +342,41 @@ impl Bed {
             let asked = it["requestURI"].as_str().unwrap_or_default();
             it["responseStatus"]["code"] == 201 && asked.starts_with(uri)
         };
-        Ok(self.plane.writes()?.iter().filter(is_creation).count())
+        Ok(self.audit_log()?.iter().filter(is_creation).count())
     }
 
     /// Runs `muster` with the words of `line` against the hub, with `input` as standard input.
     pub(crate) async fn run(&self, line: &str, input: &str) -> Result<Ended> {
-        let file = self.hub_file.to_string_lossy();
-        let words = line.split_whitespace().chain(["--kubeconfig", &file]);
-        run_with(&words.collect::<Vec<_>>(), input).await
+        run_at(&self.hub_file, line, input).await
     }
 
     /// Like [`Self::run`], but checks the exit code, and returns all that it printed.
     pub(crate) async fn exits(&self, code: i32, line: &str, input: &str) -> Result<String> {
-        let ended = self.run(line, input).await?;
-        ensure!(ended.code == Some(code), "muster {line}: {ended:#?}");
-        Ok(ended.stdout + &ended.stderr)
+        exits_at(&self.hub_file, code, line, input).await
+    }
+
+    /// Like [`Self::exits`], with the rights of a user.
+    pub(crate) async fn exits_as(
+        &self,
+        user: &str,
+        code: i32,
+        line: &str,
+        input: &str,
+    ) -> Result<String> {
+        exits_at(&self.hub_file_as(user)?, code, line, input).await
+    }
+
+    /// Writes a kubeconfig for the hub that impersonates a user.
+    pub(crate) fn hub_file_as(&self, user: &str) -> Result<PathBuf> {
+        let text = std::fs::read_to_string(&self.hub_file)?;
+        let mut config: Value = serde_saphyr::from_str(&text)?;
+        config["users"][0]["user"]["as"] = user.into();
+        let file = self.dir.join(format!("{user}.kubeconfig"));
+        // Another command of this user may be reading it.
+        let new = file.with_extension("new");
+        std::fs::write(&new, config.to_string())?;
+        std::fs::rename(new, &file)?;
+        Ok(file)
     }
 
     /// Runs kubectl with the words of `line` against the hub, and returns its output.
@@ -353,6 +388,18 @@ impl Bed {
             .await?
             .ok()
     }
+}
+
+async fn run_at(kubeconfig: &Path, line: &str, input: &str) -> Result<Ended> {
+    let file = kubeconfig.to_string_lossy();
+    let words = line.split_whitespace().chain(["--kubeconfig", &file]);
+    run_with(&words.collect::<Vec<_>>(), input).await
+}
+
+async fn exits_at(kubeconfig: &Path, code: i32, line: &str, input: &str) -> Result<String> {
+    let ended = run_at(kubeconfig, line, input).await?;
+    ensure!(ended.code == Some(code), "muster {line}: {ended:#?}");
+    Ok(ended.stdout + &ended.stderr)
 }
 
 /// Turns the lines of a section `[grpc]` into dotted keys, so that a story can add more.

@@ -92,9 +92,10 @@ impl Story {
             .collect()
     }
 
-    /// A story about a part itself.
-    pub(crate) fn once<Fut>(name: &str, body: fn(Arc<Servers>) -> Fut) -> Vec<Self>
+    /// A story about a part itself, or one row of a table.
+    pub(crate) fn once<Body, Fut>(name: &str, body: Body) -> Vec<Self>
     where
+        Body: FnOnce(Arc<Servers>) -> Fut + Send + 'static,
         Fut: Future<Output = Result<()>> + Send + 'static,
     {
         vec![Self {

@@ -32,6 +32,7 @@ pub(crate) mod middleboxes;
 mod mosquitto;
 pub(crate) mod muster;
 pub(crate) mod namespaces;
+pub(crate) mod node;
 mod objects;
 pub(crate) mod own_process;
 pub(crate) mod parts;

@@ -17,7 +17,8 @@ pub(crate) async fn can_be_made() -> Result<()> {
         return Err(Unsupported("this needs root").into());
     }
     let tried = Command::new("unshare")
-        .args(["--mount", "--mount-proc", "--pid", "--fork", "true"])
+        .args(["--mount", "--mount-proc", "--net", "--pid"])
+        .args(["--fork", "true"])
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())

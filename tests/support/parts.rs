@@ -33,6 +33,8 @@ pub(crate) enum Part {
     MosquittoPub,
     MosquittoSub,
     Nginx,
+    /// A folder: the kubelet, kube-proxy, a container runtime and an image.
+    Node,
     OldKubectl,
     /// A folder: the Prometheus operator's definitions, one a file.
     OperatorCrds,
@@ -69,6 +71,7 @@ impl Part {
             Self::MosquittoPub => "MUSTER_MOSQUITTO_PUB",
             Self::MosquittoSub => "MUSTER_MOSQUITTO_SUB",
             Self::Nginx => "MUSTER_NGINX",
+            Self::Node => "MUSTER_NODE",
             Self::OldKubectl => "MUSTER_OLD_KUBECTL",
             Self::OperatorCrds => "MUSTER_OPERATOR_CRDS",
             Self::Pgbouncer => "MUSTER_PGBOUNCER",

@@ -16,6 +16,8 @@ use super::control_plane::ControlPlane;
 use super::embedded::EmbeddedApiServer;
 use super::etcd::Etcd;
 use super::mosquitto::{Mosquitto, MosquittoConf, mqtt5};
+use super::node::Node;
+use super::own_process::Unsupported;
 use super::parts::{MissingPart, Part, Parts};
 use super::postgres::Postgres;
 use super::prometheus::{Prometheus, Promtool};
@@ -141,6 +143,7 @@ pub(crate) struct Servers {
     hub: SharedCluster,
     spoke: SharedCluster,
     control_plane: Shared<Arc<ControlPlane>>,
+    node: Shared<Node>,
 }
 
 impl Servers {
@@ -157,6 +160,7 @@ impl Servers {
             hub: SharedCluster::new("hub", "registry"),
             spoke: SharedCluster::new("spoke", "spoke"),
             control_plane: Shared::new(),
+            node: Shared::new(),
         })
     }
 
@@ -171,6 +175,13 @@ impl Servers {
         let dir = self.dir.path().join(unique_name("control-plane"));
         let plane = Box::pin(ControlPlane::start(&self.parts, &dir)).await?;
         Ok(Arc::new(plane))
+    }
+
+    /// The cluster with real containers that stories share.
+    pub(crate) async fn node(&self) -> Result<&Node> {
+        let dir = self.dir.path().join("node");
+        let start = Box::pin(Node::start(&self.parts, &dir));
+        self.node.get(start).await
     }
 
     /// A real API server dedicated to one story, which may count its watches or kill it.
@@ -298,6 +309,9 @@ impl Servers {
         if let Some(plane) = self.control_plane.into_inner().and_then(Arc::into_inner) {
             Box::pin(plane.stop()).await?;
         }
+        if let Some(node) = self.node.into_inner() {
+            Box::pin(node.stop()).await?;
+        }
         if let Some(etcd) = self.etcd.into_inner() {
             etcd.stop().await?;
         }
@@ -344,7 +358,7 @@ impl<T> Shared<T> {
     async fn get(&self, start: impl Future<Output = Result<T>>) -> Result<&T> {
         let started = self.0.get_or_try_init(|| async {
             match start.await {
-                Err(missing) if missing.is::<MissingPart>() => Err(missing),
+                Err(skip) if skip.is::<MissingPart>() || skip.is::<Unsupported>() => Err(skip),
                 started => Ok(started.map_err(|err| format!("{err:#}"))),
             }
         });
