@@ -19,6 +19,7 @@ mod stories {
     pub(crate) mod charts;
     pub(crate) mod clients;
     pub(crate) mod conformance;
+    pub(crate) mod containers;
     pub(crate) mod embedded_hub;
     pub(crate) mod events;
     pub(crate) mod full_disk;
@@ -68,6 +69,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::queries::stories(),
         stories::upgrading::stories(),
         stories::living::stories(),
+        stories::containers::stories(),
         stories::health::stories(),
         stories::rollouts::selection::stories(),
         stories::store_identity::stories(),

@@ -1,0 +1,49 @@
+//! A web server behind a Service, in a good and a bad revision.
+
+use serde_json::{Value, json};
+
+use super::cases::{Case, probe};
+use crate::support::manifests::{config_map, deployment, service};
+use crate::support::node::BUSYBOX;
+
+/// What the good revision answers.
+pub(super) const GOOD: &str = "good";
+
+pub(super) fn good() -> Vec<Value> {
+    revision(GOOD, &json!({}))
+}
+
+pub(super) fn bad(case: &Case) -> Vec<Value> {
+    let mut objects = revision("bad", &case.container);
+    overwrite(&mut objects[0]["spec"]["template"]["spec"], &case.pod);
+    objects.extend(case.hook.clone());
+    objects
+}
+
+/// Returns whether a Deployment has the template of the good revision.
+pub(super) fn is_good(deployment: &Value) -> bool {
+    let container = &deployment["spec"]["template"]["spec"]["containers"][0];
+    container["env"] == env(GOOD)
+}
+
+fn env(answer: &str) -> Value {
+    json!([{"name": "ANSWER", "value": answer}])
+}
+
+fn revision(answer: &str, changes: &Value) -> Vec<Value> {
+    let serve = "echo $ANSWER >/tmp/index.html; exec httpd -f -h /tmp";
+    let mut container = json!({"name": "main", "image": BUSYBOX, "command": ["sh", "-c", serve],
+        "env": env(answer), "readinessProbe": probe("/", 60)});
+    overwrite(&mut container, changes);
+    let mut web = deployment("web", BUSYBOX);
+    // As the first process, httpd ignores SIGTERM.
+    web["spec"]["template"]["spec"] =
+        json!({"containers": [container], "terminationGracePeriodSeconds": 1});
+    vec![web, service("web"), config_map("settings", "")]
+}
+
+fn overwrite(object: &mut Value, fields: &Value) {
+    for (name, value) in fields.as_object().into_iter().flatten() {
+        object[name] = value.clone();
+    }
+}

@@ -1,0 +1,60 @@
+//! A pod that keeps calling the Service `web`.
+
+use anyhow::{Context, Result, ensure};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{Api, LogParams, PostParams};
+use serde_json::json;
+
+use super::app::GOOD;
+use crate::support::bed::Bed;
+use crate::support::eventually;
+use crate::support::live::LIMIT;
+use crate::support::node::BUSYBOX;
+
+const NAME: &str = "client";
+
+/// Logs the answer or the error of each call. It starts once kube-proxy knows the Service.
+const SCRIPT: &str = r#"
+call() { printf 'GET / HTTP/1.0\r\n\r\n' | nc -w "$1" "$ADDRESS" 80 2>&1 | tail -n 1; }
+until [ "$(call 1)" = good ]; do sleep 0.25; done
+while :; do echo "$(call 30)"; sleep 0.25; done
+"#;
+
+pub(super) struct Client(Api<Pod>);
+
+impl Client {
+    /// Starts it, and waits for its first answer.
+    pub(super) async fn start(bed: &Bed, namespace: &str) -> Result<Self> {
+        let services = format!("/api/v1/namespaces/{namespace}/services");
+        let service = bed.live(&services, "web").get().await?;
+        let pod = json!({"metadata": {"name": NAME}, "spec": {
+            "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
+            "containers": [{"name": "main", "image": BUSYBOX, "command": ["sh", "-c", SCRIPT],
+                "env": [{"name": "ADDRESS", "value": service["spec"]["clusterIP"]}]}]}});
+        let client = Self(Api::namespaced(bed.cluster().client(), namespace));
+        let pod = serde_json::from_value(pod)?;
+        client.0.create(&PostParams::default(), &pod).await?;
+        client.good_answer_after(0).await?;
+        Ok(client)
+    }
+
+    /// Waits until the good revision answers a further call, and returns all answers.
+    pub(super) async fn answers_until_good(&self) -> Result<String> {
+        let calls = self.answers().await?.lines().count();
+        self.good_answer_after(calls).await
+    }
+
+    async fn good_answer_after(&self, calls: usize) -> Result<String> {
+        eventually(LIMIT, "the good revision to answer", || async {
+            let answers = self.answers().await?;
+            let last = answers.lines().skip(calls).last().context("no call")?;
+            ensure!(last == GOOD, "{last:?}");
+            Ok(answers)
+        })
+        .await
+    }
+
+    async fn answers(&self) -> Result<String> {
+        Ok(self.0.logs(NAME, &LogParams::default()).await?)
+    }
+}
