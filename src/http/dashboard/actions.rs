@@ -19,6 +19,7 @@ use muster_ctl::commands::set::Target;
 use muster_ctl::error::failed_to;
 use muster_ctl::{names, query, value_parsers};
 use muster_fleet::blueprint::template_id;
+use muster_fleet::replicaset::owner_label;
 use muster_query::{Form, Log, Question};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -223,6 +224,29 @@ pub(super) async fn look(AsUser(client): AsUser, Json(asked): Json<Looking>) -> 
         let pods: Vec<_> = content.decoded().map(|it| it.cells).filter(|it| !it.is_empty()).collect();
         Ok(json!({"state": answer.state.to_string(), "message": answer.message, "columns": content.columns,
             "pods": pods, "events": events, "source": content.source, "log": content.log}))
+    })
+    .await
+}
+
+/// Names a failure, as its record does.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Failed {
+    set: String,
+    template: String,
+    cluster: String,
+}
+
+pub(super) async fn failure_log(AsUser(client): AsUser, Json(asked): Json<Failed>) -> Answer {
+    offload(&QUERIES, async move || {
+        let (team, name) = set_name(&asked.set)?;
+        let question = Question::failure_log(&owner_label(team, name), &asked.template);
+        let (answer, content) =
+            query::ask(&client, &[team], (&question, &asked.cluster), QUERY_TIMEOUT).await?;
+        Ok(
+            json!({"state": answer.state.to_string(), "message": answer.message,
+            "source": content.source, "log": content.log}),
+        )
     })
     .await
 }

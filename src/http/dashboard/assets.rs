@@ -15,6 +15,7 @@ const FILES: &[(&str, &str)] = &[
     ("/dashboard/actions.js", include_str!("page/actions.js")),
     ("/dashboard/api.js", include_str!("page/api.js")),
     ("/dashboard/clusters.js", include_str!("page/clusters.js")),
+    ("/dashboard/failure.js", include_str!("page/failure.js")),
     ("/dashboard/libraries.js", include_str!("page/libraries.js")),
     ("/dashboard/model.js", include_str!("page/model.js")),
     ("/dashboard/parts.js", include_str!("page/parts.js")),

@@ -11,6 +11,7 @@
 //! | `/dashboard/clusters?name=&labels=&cluster=&offset=` | a page of clusters |
 //! | `/dashboard/user` | who is logged in |
 //! | `POST /dashboard/steer`, `POST /dashboard/look` | an action; a live query |
+//! | `POST /dashboard/failure-log` | the log lines that an agent has kept of a failure |
 //!
 //! One who has logged in over HTTPS sees only what RBAC lets them list.
 
@@ -59,6 +60,7 @@ pub(crate) fn router(
         .route("/dashboard/user", get(actions::user))
         .route("/dashboard/steer", post(actions::steer))
         .route("/dashboard/look", post(actions::look))
+        .route("/dashboard/failure-log", post(actions::failure_log))
         .merge(feed.routes())
         .merge(assets::routes())
         .layer(Extension(hub))

@@ -10,7 +10,7 @@ use muster_ctl::commands::rollout::history::{
 use muster_ctl::commands::set::Target;
 use muster_ctl::error::failed_to;
 use muster_fleet::blueprint::template_id;
-use muster_fleet::replicaset::masked_spec;
+use muster_fleet::replicaset::{last_good, masked_spec};
 use muster_inspect::images::images;
 use muster_work::diff::Diff;
 use muster_work::preview::{Manifests, Preview};
@@ -40,11 +40,13 @@ pub(super) async fn get(uri: Uri, mut viewer: Viewer) -> Answer {
         let (wanted, running) = (target.revision(&set)?, running_template(&target, &set, &found)?);
         let rows = found.iter().rev().map(|(revision, object)| {
             json!({"number": revision.number, "created": created(object), "cause": revision.cause,
-                "outcome": revision.outcome, "images": images(&masked_spec(object)),
+                "outcome": revision.outcome, "failure": revision.failure, "images": images(&masked_spec(object)),
                 "isWanted": revision.template == Some(wanted), "isRunning": revision.template == Some(running)})
         });
+        let known: Vec<_> = found.iter().map(|it| it.0.clone()).collect();
         let options = set.spec.options.clone().with_annotations(set.metadata.annotations.as_ref());
         Ok(json!({"template": template_id(&wanted), "revisions": rows.collect::<Value>(),
+            "lastGood": last_good(&known, &wanted).map(|it| it.number),
             "gates": options.map(|it| json!(it.gates)).unwrap_or_default(),
             "isDeleted": set.metadata.deletion_timestamp.is_some()}))
     })

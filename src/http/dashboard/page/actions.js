@@ -55,7 +55,7 @@ export function Actions({ set, choices, template, user }) {
   return html`<div class="actions">
     ${choices.map((choice) => html`<button key=${choice.action} data-action=${choice.action}
       class=${choice.action.startsWith("approve") ? "primary" : undefined}
-      onClick=${() => setOpen({ ...choice, template })}>${ACTIONS[choice.action][0]}</button>`)}
+      onClick=${() => setOpen({ ...choice, template })}>${ACTIONS[choice.action][0]}${choice.revision && ` to ${choice.revision}`}</button>`)}
     <span role="status" class="faint">${done}</span>
     ${open && html`<${Confirmation} set=${set} choice=${open} user=${user} onDone=${setDone} onClose=${() => setOpen(undefined)} />`}
   </div>`;

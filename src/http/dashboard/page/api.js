@@ -30,6 +30,26 @@ export async function call(path, body) {
 export const textOf = (error) => (error instanceof Error ? error.message : String(error));
 
 /**
+ * Asks a cluster once, with the rights of the user.
+ * @template T
+ * @param {string} route
+ * @param {object} question
+ * @param {unknown} [key] A new one asks again.
+ * @returns {{data?: T, error?: string}}
+ */
+export function useLive(route, question, key) {
+  const [read, setRead] = useState(/** @type {{data?: T, error?: string}} */ ({}));
+  useEffect(() => {
+    let isCurrent = true;
+    call(route, question).then((data) => ({ data }), (error) => ({ error: textOf(error) })).then((next) => isCurrent && setRead(next));
+    return () => {
+      isCurrent = false;
+    };
+  }, [key]);
+  return read;
+}
+
+/**
  * Reads a route, and keeps reading it while the page is visible.
  * @template T
  * @param {string} route

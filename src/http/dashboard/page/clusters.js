@@ -3,7 +3,7 @@
 import { Actions } from "./actions.js";
 import { useRoute } from "./api.js";
 import { html, useState } from "./libraries.js";
-import { STATES, setsOf, standing } from "./model.js";
+import { STATES, isRolledBack, setsOf, standing } from "./model.js";
 import { card, chip, clusterLink, count, number, pending, setLink, submitted, table } from "./parts.js";
 import { Tree } from "./tree.js";
 
@@ -49,13 +49,17 @@ function Paged({ title, extra, show }) {
   </section>`;
 }
 
-export function Clusters() {
+/** @param {{overview: Overview}} props */
+export function Clusters({ overview }) {
+  const rolledBack = setsOf(overview).filter(isRolledBack);
   const row = (/** @type {Cluster} */ cluster) => {
     const cells = Object.entries({ ...cluster.sets, ...cluster.works });
     const worst = Object.keys(STATES).flatMap((state) => cells.filter(([, it]) => it.state === state))[0];
-    const state = agent(cluster) || (worst ? chip(STATES[worst[1].state], worst[1].state) : chip("waiting", "no works"));
-    const text = worst?.[1].message ? `${worst[0]}: ${worst[1].message}` : cluster.agent?.message || labels(cluster);
-    return [clusterLink(cluster.name), state, Object.keys(cluster.sets).length, html`<div class="line" title=${text}>${text}</div>`];
+    const undone = worst?.[1].state === "ok" && rolledBack.find((set) => set.failure?.cluster === cluster.name);
+    const state = agent(cluster) || (undone ? chip("earlier", "rolled back") : worst ? chip(STATES[worst[1].state], worst[1].state) : chip("waiting", "no works"));
+    const problem = worst?.[1].message ? `${worst[0]}: ${worst[1].message}` : cluster.agent?.message || (undone && `${undone.actor}: ${undone.failure?.reason}`);
+    const text = problem ? html`<div class="detail">${problem}</div>` : html`<div class="line" title=${labels(cluster)}>${labels(cluster)}</div>`;
+    return [clusterLink(cluster.name), state, Object.keys(cluster.sets).length, text];
   };
   return html`<${Paged} title="Clusters" show=${(/** @type {Cluster[]} */ all) => table("fleet", ["Cluster", "State", "#Sets", "Problem, or labels"], all.map(row))} />`;
 }
@@ -84,9 +88,10 @@ export function ClusterPage({ overview, name, user }) {
   const [open, setOpen] = useState("");
   const cluster = read.data?.clusters[0];
   if (!cluster) return read.data ? html`<p class="error">There is no cluster ${name}, or you may not see it.</p>` : pending(read);
-  const rows = setsOf(overview).filter((set) => cluster.sets[set.actor]).map(({ actor, frozen }) => {
+  const rows = setsOf(overview).filter((set) => cluster.sets[set.actor]).map(({ actor, frozen, failure }) => {
     const [cell, choices] = [cluster.sets[actor], frozen["*"] ? [] : [{ action: frozen[name] ? "unfreeze" : "freeze", cluster: name }]];
-    return [setLink(actor), revision(cell), html`${cell.images.join(", ")}<div class="faint">${cell.message}</div>`,
+    return [setLink(actor), revision(cell), html`${cell.images.join(", ")}<div class="faint">${cell.message}</div>
+      ${failure?.cluster === name && !cell.message && html`<div class="cause message">The newest revision failed here: ${failure.reason}</div>`}`,
       html`<div class="row"><button aria-expanded=${open === actor} onClick=${() => setOpen(open === actor ? "" : actor)}>Objects</button>
         <${Actions} set=${actor} choices=${choices} user=${user} /></div>`];
   });

@@ -8,6 +8,7 @@
  * @typedef {{resource: string, namespace?: string, name: string, values: Value[]}} Feedback
  * @typedef {{phase?: string, message?: string, conditions?: Condition[], rollout?: Rollout, feedback?: Feedback[]}} Status
  * @typedef {{time: string, clusters: number[], sums: Record<string, number>}} Sample
+ * @typedef {{template: string, reason: string, time: string, cluster?: string | null, waves?: Wave[]}} Failure
  *
  * @typedef {object} ReplicaSet The snapshot of a set's aggregator.
  * @property {string} actor NAMESPACE/NAME
@@ -16,7 +17,7 @@
  * @property {{name: string, stand: string, since?: string, values: Record<string, string>}[]} clusters
  * @property {Record<string, string>} failing The works that cannot be written.
  * @property {{samples: Sample[], events: {milestone: string, time: string, message: string}[]}} history
- * @property {{reason: string, time: string, waves?: Wave[]} | null} failure
+ * @property {Failure | null} failure
  * @property {Record<string, string>} frozen
  * @property {boolean} paused
  *
@@ -30,8 +31,8 @@
  * @property {Record<string, {name: string, state: object | null}[]>} actors
  *
  * @typedef {{type: string, before?: string, after?: string, placement?: string, expression?: string, duration?: string}} Gate
- * @typedef {{number: number, created?: string, cause?: string, outcome?: string, images: string[], isWanted: boolean, isRunning: boolean}} Revision
- * @typedef {{template: string, gates: Gate[] | null, revisions: Revision[]}} Details
+ * @typedef {{number: number, created?: string, cause?: string, outcome?: string, failure?: Failure | null, images: string[], isWanted: boolean, isRunning: boolean}} Revision
+ * @typedef {{template: string, gates: Gate[] | null, revisions: Revision[], lastGood: number | null}} Details
  */
 
 /**
@@ -48,7 +49,7 @@ export const PHASES = {
   soaking: "soaking",
   held: "paused",
   waiting: "waiting",
-  earlier: "restored",
+  earlier: "on an earlier revision",
   succeeded: "succeeded",
 };
 
@@ -79,6 +80,9 @@ export const condition = (set, type) => set.status.conditions?.find((it) => it.t
  */
 export const isRolledBack = (set) => ["RollingBack", "RolledBack"].includes(condition(set, "Stalled")?.reason ?? "");
 
+/** @param {ReplicaSet} set */
+export const hasFailingClusters = (set) => ["timed-out", "failed", "not-applied"].some((it) => set.stands[it]);
+
 /**
  * Returns a phase as it is shown. After a rollback, no cluster has succeeded with the template.
  * @param {ReplicaSet} set
@@ -99,10 +103,10 @@ export const phasesOf = (set) => Object.fromEntries(Object.entries(set.stands).m
  */
 export function standing(set) {
   const { phase, rollout } = set.status;
-  if (condition(set, "RemovalPending")) return ["failed", "removal pending"];
   if (isRolledBack(set)) return ["failed", condition(set, "Stalled")?.reason === "RolledBack" ? "rolled back" : "rolling back"];
+  if (condition(set, "RemovalPending") && !set.failure && !hasFailingClusters(set)) return ["held", "removal pending"];
   if (phase === "Failed" || set.failure) return ["failed", "failed"];
-  if (["timed-out", "failed", "not-applied"].some((it) => set.stands[it])) return ["failed", "failing"];
+  if (hasFailingClusters(set)) return ["failed", "failing"];
   if (Object.keys(set.frozen).length) return ["held", "frozen"];
   if (set.paused) return ["held", "paused"];
   if (rollout?.gate) return ["held", "at a gate"];

@@ -18,9 +18,9 @@ const RECONNECT_MS = 3000;
 function page(overview, tab, name, user) {
   if (tab === "process") return html`<${Process} overview=${overview} />`;
   const [lease] = actors(overview, "LeaseHolder");
-  if (lease && lease.standing !== "Leading") return html`<p class="error">This hub is on standby, and knows no sets. The leader is ${lease.holder ?? "unknown"}.</p>`;
+  if (lease && lease.standing !== "Leading") return html`<p class="message">This hub is on standby, and knows no sets. The leader is ${lease.holder ?? "unknown"}.</p>`;
   if (tab === "matrix") return html`<${Matrix} overview=${overview} />`;
-  if (tab === "clusters") return name ? html`<${ClusterPage} key=${name} overview=${overview} name=${name} user=${user} />` : html`<${Clusters} />`;
+  if (tab === "clusters") return name ? html`<${ClusterPage} key=${name} overview=${overview} name=${name} user=${user} />` : html`<${Clusters} overview=${overview} />`;
   if (!name) return html`<${Sets} overview=${overview} />`;
   const set = setsOf(overview).find((it) => it.actor === name);
   return set ? html`<${SetPage} key=${name} set=${set} user=${user} />` : html`<p class="error">There is no set ${name}, or you may not see it.</p>`;

@@ -74,9 +74,9 @@ export const bar = (phases) => html`<div class="bar" role="img" aria-label=${des
 
 /** @param {Record<string, number>} phases */
 export const legend = (phases) => html`<ul class="legend">${present(phases).map((phase) =>
-  html`<li><i class=${phase}></i>${PHASES[phase]} ${number(phases[phase])}</li>`)}</ul>`;
+  html`<li><i class=${phase}></i>${number(phases[phase])} ${PHASES[phase]}</li>`)}</ul>`;
 
-/** @type {(label: string, value: string, small: string, kind?: string) => View} */
+/** @type {(label: string, value: string, small: View, kind?: string) => View} */
 export const tile = (label, value, small, kind = "") => html`<div class="tile is-${kind}">${label}<b>${value}</b><small>${small}</small></div>`;
 
 /** @type {(title: string, content: View) => View} */
@@ -84,6 +84,9 @@ export const card = (title, content) => html`<section class="card" data-key=${ti
 
 /** @type {(read: {error?: string}) => View} */
 export const pending = ({ error }) => (error ? html`<p class="error" role="alert">${error}</p>` : html`<p class="faint">Loading …</p>`);
+
+/** @type {(title: string, log: string) => View} */
+export const logLines = (title, log) => html`<p class="faint message">${title}</p><div class="log" tabindex="0"><pre>${log}</pre></div>`;
 
 /**
  * Renders a command for a shell.

@@ -1,10 +1,12 @@
 // A set's clusters and feedback values over time.
 
 import { Plotter, html, useEffect, useRef, useState } from "./libraries.js";
-import { PHASES, isRolledBack, standing } from "./model.js";
+import { PHASES, isRolledBack } from "./model.js";
 import { Age, card, table } from "./parts.js";
 
 const HEIGHT = 150;
+/** The label of a line that its plot's title explains. */
+const SUM = "sum";
 /** The phases that a sample counts, in its order. */
 const SAMPLED = ["succeeded", "soaking", "progressing", "failed", "waiting"];
 const DARK = matchMedia("(prefers-color-scheme: dark)");
@@ -32,7 +34,7 @@ function Plot({ title, times, lines }) {
       series: [{}, ...series],
       scales: { y: { range } },
       axes: [{ ...axis, size: 28, space: 80, values: clock, incrs: [1, 2, 5, 10, 30, 60, 300, 900, 3600, 21600, 86400] }, { ...axis, incrs: whole }],
-      legend: { show: lines.length > 1, live: false },
+      legend: { show: lines[0].label !== SUM, live: false },
       cursor: { show: false },
     }, data, parent);
     const sizes = new ResizeObserver(() => made.setSize({ width: parent.clientWidth, height: HEIGHT }));
@@ -66,13 +68,12 @@ export function Plots({ set }) {
     return clusters[[done, ...SAMPLED.slice(1)].indexOf(phase)] ?? 0;
   });
   const phases = [...SAMPLED, "earlier"].map((kind) => ({ label: PHASES[kind], kind, values: amounts(kind) }));
-  const shown = phases.filter((line) => line.kind === "succeeded" || line.values.some(Boolean));
-  const kind = standing(set)[0] === "failed" ? "failed" : "progressing";
+  const shown = phases.filter((line) => line.values.some(Boolean));
   const steps = events.map((event) => [event.milestone, html`<${Age} time=${event.time} />`, event.message]);
   return card("Over time", html`<div class="charts">
-      <${Plot} title="Clusters" times=${times} lines=${shown} />
+      <${Plot} title="Clusters" times=${times} lines=${shown.length ? shown : phases.slice(0, 1)} />
       ${Object.keys(samples[samples.length - 1].sums).map((name) => html`<${Plot} key=${name} title="${name}, summed" times=${times}
-        lines=${[{ label: "sum", kind, values: samples.map(({ sums }) => sums[name] ?? null) }]} />`)}
+        lines=${[{ label: SUM, kind: "progressing", values: samples.map(({ sums }) => sums[name] ?? null) }]} />`)}
     </div>
     ${steps.length > 0 && html`<details><summary>Steps</summary>${table("steps", ["Step", "Age", "Message"], steps)}</details>`}`);
 }

@@ -16,6 +16,9 @@ import { Age, card, chip, count, number, sum, table, tile } from "./parts.js";
  */
 const FINDINGS = { failed: "failed", warning: "away", ok: "succeeded" };
 
+/** @param {string} text */
+const alarm = (text) => html`<strong class="error">${text}</strong>`;
+
 /** @param {Overview} overview */
 function tiles(overview) {
   const [[router], agents, watches, sinks] = ["ReplicaSets", "ClusterAgent", "WatchSupervisor", "EventQueue"].map((role) => actors(overview, role));
@@ -25,9 +28,9 @@ function tiles(overview) {
   const dead = overview.streams.filter((stream) => stream.state !== "alive").length;
   return html`<div class="tiles">
     ${router && tile("Works on the hub", number(router.works), `${number(router.unowned_works ?? 0)} not owned by a set`)}
-    ${agents.length > 0 && tile("Works on agents", number(sum(agents.map((it) => it.works))), failing ? `${number(failing)} failing` : `on ${count(agents.length, "agent")}`, failing ? "failed" : "")}
+    ${agents.length > 0 && tile("Works on agents", number(sum(agents.map((it) => it.works))), failing ? alarm(`${number(failing)} failing`) : `on ${count(agents.length, "agent")}`)}
     ${watches.length > 0 && tile("Watches", `${number(open)}/${number(limit)}`, waiting ? `${number(waiting)} waiting for a slot` : "open / limit", waiting ? "away" : "")}
-    ${sinks.length > 0 && tile("Queued events", number(sum(sinks.map((it) => it.waiting))), broken ? `${count(broken, "sink")} failing` : `for ${count(sinks.length, "sink")}`, broken ? "failed" : "")}
+    ${sinks.length > 0 && tile("Queued events", number(sum(sinks.map((it) => it.waiting))), broken ? alarm(`${count(broken, "sink")} failing`) : `for ${count(sinks.length, "sink")}`)}
     ${actors(overview, "WorkSource").map((it) => tile("Works to send", number(it.waiting), `waiting; ${it.link}`, it.waiting ? "away" : ""))}
     ${tile("Failing streams", number(dead), `of ${number(overview.streams.length)}`, dead ? "failed" : "")}
     ${overview.panics > 0 && tile("Panics", number(overview.panics), "please report them", "failed")}

@@ -2,6 +2,7 @@
 
 import { Actions, possible } from "./actions.js";
 import { useRoute } from "./api.js";
+import { Cause } from "./failure.js";
 import { html } from "./libraries.js";
 import { PHASES, isRolledBack, phasesOf, shownPhase, standing } from "./model.js";
 import { Age, bar, card, chip, clusterLink, count, legend, number, sum, table } from "./parts.js";
@@ -47,24 +48,23 @@ export function SetPage({ set, user }) {
   const details = useRoute("revisions", { set: set.actor }, { key: words });
   const { revisions, template, gates } = details.data ?? {};
   const [wanted, running] = [revisions?.find((it) => it.isWanted), revisions?.find((it) => it.isRunning)];
+  const restored = isRolledBack(set) && !running?.isWanted && running;
   const refused = Object.entries(set.failing);
   return html`<section class="card set">
-      <div class="title"><h2>${set.actor}</h2>${chip(kind, words)}${running && html`<span class="faint">revision ${running.number}</span>`}
+      <div class="title"><h2>${set.actor}</h2>${chip(kind, words)}${running && html`<span class="faint">${restored ? "to " : ""}revision ${running.number}</span>`}
         <${Actions} set=${set.actor} choices=${possible(set, details.data)} template=${template} user=${user} /></div>
-      ${set.failure
-        ? html`<p class="error">Revision ${wanted?.number} failed <${Age} time=${set.failure.time} /> ago: ${set.failure.reason}.
-            ${isRolledBack(set) && running && ` The clusters ${words === "rolled back" ? "are" : "are going"} back on revision ${running.number}.`}</p>`
-        : html`<p class="message">${set.status.message}</p>`}
+      ${kind === "failed" ? html`<${Cause} set=${set} wanted=${wanted} running=${running} user=${user} />` : html`<p class="message">${set.status.message}</p>`}
       ${Object.entries(set.frozen).filter(([, end]) => Date.parse(end) > 0).map(([cluster, end]) =>
         html`<p class="message">Frozen in ${cluster === "*" ? "all clusters" : cluster} until ${new Date(end).toLocaleString()}.</p>`)}
       ${bar(phasesOf(set))}${legend(phasesOf(set))}
     </section>
     ${refused.length > 0 && card("Works that the hub's API refuses", table("refused", ["Work", "Reason"], refused))}
-    <div class="columns">
+    <div class=${revisions?.some((it) => it.failure) ? undefined : "columns"}>
       <${Waves} set=${set} gates=${gates ?? []} />
       <${Revisions} set=${set.actor} details=${details} user=${user} />
     </div>
     <${Plots} set=${set} />
-    ${card("Objects", html`<${Tree} set=${set.actor} user=${user} state=${words} />`)}
+    ${card("Objects", html`${restored && words === "rolled back" && html`<p class="faint">These belong to revision ${restored.number}, and not to the one that failed.</p>`}
+      <${Tree} set=${set.actor} user=${user} state=${words} />`)}
     ${clusters(set)}${feedback(set)}`;
 }

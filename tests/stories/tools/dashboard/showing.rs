@@ -49,7 +49,7 @@ async fn a_rollout_shows_as_it_goes(servers: Arc<Servers>) -> Result<()> {
     fine["metadata"]["name"] = "fine".into();
     fleet.create(&fine).await?;
     click(&browser, "a[href='#/sets/default/web']").await?;
-    is(&browser, ".set", &["default/web", "ready", "succeeded 2"]).await?;
+    is(&browser, ".set", &["default/web", "ready", "2 succeeded"]).await?;
     let values = ["configmaps/default/app", &format!("{MARKUP} ×2")];
     is(&browser, ".feedback", &values).await?;
 
@@ -140,10 +140,13 @@ async fn waves_and_failures_are_found_among_many_clusters(servers: Arc<Servers>)
         }
         let page = fleet.muster.url("/#/sets/default/web");
         browser.open(&page).await?;
-        let phases = ["failed 1", &format!("waiting {rest}")];
+        let phases = ["1 failed", &format!("{rest} waiting")];
         is(&browser, ".set .legend", &phases).await?;
         is(&browser, ".waves", &["all/canary", rest]).await?;
-        let plot = "figure[data-kind=failed]";
+        let cause = ["Deployment default/web on west", "exited with code 1"];
+        is(&browser, ".set .failing", &cause).await?;
+        // The replicas that are ready are no failure.
+        let plot = "figure + figure[data-kind=progressing]";
         is(&browser, plot, &["deployments/web"]).await?;
         let (last, rack) = (clusters - 1, (clusters - 1) / 2);
         let (last, rack) = (format!("c{last}"), format!("rack=r{rack}"));

@@ -20,6 +20,9 @@ pub(super) fn stories() -> Vec<Story> {
 }
 
 const STATE: &str = ".set .title .chip";
+const CAUSE: [&str; 2] = ["exited with code 1", "on cluster edge"];
+/// A part of every log, which would be markup if it were not escaped.
+const LOG_LINE: &str = "<b id='evil'>";
 
 struct Desk {
     bed: Bed,
@@ -28,7 +31,7 @@ struct Desk {
 }
 
 impl Desk {
-    async fn ship(&self, image: &str) -> Result<()> {
+    async fn ship(&self, image: &str, on_failure: Option<&str>) -> Result<()> {
         let mut workload = deployment(2);
         workload["metadata"]["namespace"] = json!(self.namespace);
         workload["spec"]["template"]["spec"]["containers"][0]["image"] = image.into();
@@ -42,6 +45,9 @@ impl Desk {
         spec["healthCheck"] = "WellKnown".into();
         spec["placementRefs"][0]["rolloutStrategy"] = json!({"type": "ProgressivePerGroup"});
         spec["gates"] = json!([{"type": "Manual", "after": "canary"}]);
+        if let Some(action) = on_failure {
+            spec["onFailure"] = action.into();
+        }
         self.bed.kubectl("apply -f -", &web.to_string()).await?;
         Ok(())
     }
@@ -62,11 +68,11 @@ impl Desk {
         is(&self.browser, "#user", &["Log out"]).await.map(drop)
     }
 
-    /// Asks to pause the set with these headers, and returns the response.
-    async fn pause_with(&self, headers: &str) -> Result<String> {
-        let body = json!({"set": "default/web", "action": "pause"}).to_string();
+    /// Sends a request with these headers, and returns the response.
+    async fn post(&self, route: &str, headers: &str, body: &Value) -> Result<String> {
+        let body = body.to_string();
         let request = format!(
-            "POST /dashboard/steer HTTP/1.0\r\n{headers}content-type: application/json\r\n\
+            "POST /dashboard/{route} HTTP/1.0\r\n{headers}content-type: application/json\r\n\
              content-length: {}\r\n\r\n{body}",
             body.len()
         );
@@ -102,7 +108,7 @@ async fn an_incident_is_handled_in_the_browser(servers: Arc<Servers>) -> Result<
         {"groupName": "canary", "groupClusterSelector": {
             "labelSelector": {"matchLabels": {"name": "edge"}}}}]}}});
     bed.kubectl("apply -f -", &all.to_string()).await?;
-    desk.ship("web:1").await?;
+    desk.ship("web:1", None).await?;
     browser.open(&bed.hub()?.url("/#/sets/default/web")).await?;
     is(browser, ".waves", &["all/canary", "Manual gate", "closed"]).await?;
     look_at(browser, "gate").await?;
@@ -118,6 +124,8 @@ async fn an_incident_is_handled_in_the_browser(servers: Arc<Servers>) -> Result<
     ] {
         desk.act(action, state).await?;
     }
+    a_rollback_keeps_its_cause(&desk).await?;
+    only_a_user_with_the_right_reads_the_kept_log(&desk).await?;
     a_failing_revision_is_read_and_undone(&desk).await?;
 
     click(browser, "a[href='#/clusters/edge']").await?;
@@ -175,18 +183,67 @@ async fn only_a_user_with_the_right_acts(desk: &Desk) -> Result<String> {
         (bearer(&oncall) + own + foreign, "cross-site"),
         (bearer(&guest) + own, "forbidden"),
     ] {
-        let response = desk.pause_with(&headers).await?;
+        let pause = json!({"set": "default/web", "action": "pause"});
+        let response = desk.post("steer", &headers, &pause).await?;
         ensure!(response.contains(refusal), "{response}");
     }
     Ok(oncall)
 }
 
+async fn a_rollback_keeps_its_cause(desk: &Desk) -> Result<()> {
+    let browser = &desk.browser;
+    desk.ship("crash:2", Some("Rollback")).await?;
+    is(browser, STATE, &["rolled back"]).await?;
+    is(browser, ".set .cause", &["Revision 2 failed"]).await?;
+    let cause = is(browser, ".set .cause .message", &CAUSE).await?;
+    ensure!(cause.starts_with("Deployment "), "{cause}");
+    is(browser, ".set .kept .log", &[LOG_LINE]).await?;
+    is(browser, ".consequence", &["run revision 1 (web:1)"]).await?;
+    look_at(browser, "cause").await?;
+
+    click(browser, "a[href='#/clusters']").await?;
+    is(browser, ".fleet", &["rolled back", &cause]).await?;
+    click(browser, "a[href='#/sets']").await?;
+    is(browser, ".sets .detail", &[&cause]).await?;
+    let is_cut = "const it = document.querySelector('.sets .detail'); \
+        return String(it.scrollWidth > it.clientWidth || it.scrollHeight > it.clientHeight)";
+    ensure!(browser.run(is_cut).await? == "false", "the cause is cut");
+    click(browser, ".sets a").await
+}
+
+async fn only_a_user_with_the_right_reads_the_kept_log(desk: &Desk) -> Result<()> {
+    let bed = &desk.bed;
+    let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
+        "metadata": {"name": "no-logs"}, "rules": [
+            {"apiGroups": ["muster.dev"], "resources": ["fleetqueries"], "verbs": ["*"]},
+            {"apiGroups": ["cluster.open-cluster-management.io"],
+                "resources": ["managedclusters/objects"], "verbs": ["get"]}]});
+    bed.kubectl("apply -f -", &role.to_string()).await?;
+    let bind =
+        "create clusterrolebinding guest --clusterrole=no-logs --serviceaccount=default:guest";
+    bed.kubectl(bind, "").await?;
+    let record = r"get mwrs web -o jsonpath={.metadata.annotations.muster\.dev/failed}";
+    let failure: Value = bed.kubectl(record, "").await?.parse()?;
+    let asked = json!({"set": "default/web", "template": failure["template"], "cluster": "edge"});
+    for (user, may) in [("oncall", true), ("guest", false)] {
+        let token = bed.kubectl(&format!("create token {user}"), "").await?;
+        let token = token.trim();
+        let headers = format!("x-muster-dashboard: 1\r\nauthorization: Bearer {token}\r\n");
+        let response = desk.post("failure-log", &headers, &asked).await?;
+        ensure!(response.contains(LOG_LINE) == may, "{user}: {response}");
+        ensure!(response.contains("refused") != may, "{user}: {response}");
+    }
+    Ok(())
+}
+
 async fn a_failing_revision_is_read_and_undone(desk: &Desk) -> Result<()> {
     let browser = &desk.browser;
-    desk.ship("crash:2").await?;
-    is(browser, ".revisions", &["crash:2"]).await?;
+    desk.ship("crash:3", None).await?;
+    is(browser, ".revisions", &["crash:3"]).await?;
+    // Revision 2 lies between them.
     submit(browser, "form.compare", &[]).await?;
-    is(browser, ".diff .added", &["crash:2"]).await?;
+    is(browser, ".diff .removed", &["web:1"]).await?;
+    is(browser, ".diff .added", &["crash:3"]).await?;
     submit(browser, ".explain form", &[("labels", "name=edge")]).await?;
     is(browser, ".explain", &["Matching: 1 cluster"]).await?;
     let pods = format!("get pods -n {} --cluster edge", desk.namespace);
@@ -195,16 +252,19 @@ async fn a_failing_revision_is_read_and_undone(desk: &Desk) -> Result<()> {
         pods.find("CrashLoopBackOff").context(pods)
     })
     .await?;
-    click(browser, "[data-view=pods] ~ [data-view=events]").await?;
-    is(browser, ".look", &["ScalingReplicaSet"]).await?;
-    click(browser, "[data-view=pods]").await?;
-    is(browser, ".look", &["CrashLoopBackOff"]).await?;
-    click(browser, ".pod [data-view=previous]").await?;
-    is(browser, ".log", &["<b id='evil'>", "previous run, line 3"]).await?;
+    is(browser, ".set .failing .pod", &["Ready 0/1, Restarts"]).await?;
+    click(browser, ".explain [data-view=pods] ~ [data-view=events]").await?;
+    is(browser, ".explain .look", &["ScalingReplicaSet"]).await?;
+    click(browser, ".explain [data-view=pods]").await?;
+    is(browser, ".explain .pod .failed", &["CrashLoopBackOff"]).await?;
+    is(browser, ".explain .pod .succeeded", &["Running"]).await?;
+    click(browser, ".explain .pod [data-view=previous]").await?;
+    let lines = [LOG_LINE, "previous run, line 3"];
+    is(browser, ".explain .log", &lines).await?;
     look_at(browser, "log").await?;
 
     desk.act("abort", "rolled back").await?;
-    is(browser, ".set", &["Revision 2 failed", "aborted by"]).await?;
+    is(browser, ".set", &["Revision 3 failed", "aborted by"]).await?;
     let waves = is(browser, ".waves", &["all/canary"]).await?;
     let legend = is(browser, ".set .legend", &[]).await?;
     ensure!(!(waves + &legend).contains("succeeded"), "{legend}");
@@ -213,6 +273,10 @@ async fn a_failing_revision_is_read_and_undone(desk: &Desk) -> Result<()> {
     is(browser, ".set .actions", &["Abort"]).await?;
     desk.act("undo", "").await?;
     is(browser, ".revisions tbody tr", &["web:1"]).await?;
+    let second = ".revisions tbody tr:last-child";
+    is(browser, second, &["crash:2", CAUSE[0], CAUSE[1]]).await?;
+    click(browser, &format!("{second} [data-view=kept]")).await?;
+    is(browser, &format!("{second} .log"), &[LOG_LINE]).await?;
     eventually(LIMIT, "the set to be ready", || async {
         // The gate holds an undo too, unless no cluster is behind it.
         desk.bed.run("rollout approve web", "").await?;
