@@ -40,7 +40,8 @@ pub(super) async fn get(uri: Uri, mut viewer: Viewer) -> Answer {
         let (wanted, running) = (target.revision(&set)?, running_template(&target, &set, &found)?);
         let rows = found.iter().rev().map(|(revision, object)| {
             json!({"number": revision.number, "created": created(object), "cause": revision.cause,
-                "outcome": revision.outcome, "failure": revision.failure, "images": images(&masked_spec(object)),
+                "outcome": revision.outcome, "hasFailed": revision.has_failed(), "failure": revision.failure,
+                "images": images(&masked_spec(object)),
                 "isWanted": revision.template == Some(wanted), "isRunning": revision.template == Some(running)})
         });
         let known: Vec<_> = found.iter().map(|it| it.0.clone()).collect();

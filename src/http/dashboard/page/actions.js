@@ -34,7 +34,7 @@ const ACTIONS = {
  */
 export function possible(set, details) {
   const { phase, rollout } = set.status;
-  const previous = details?.revisions.find((it) => !it.isWanted && it.outcome !== "Failed");
+  const previous = details?.revisions.find((it) => !it.isWanted && !it.hasFailed);
   return [
     rollout?.gate?.type === "Manual" && { action: "approve", group: rollout.gate.group },
     condition(set, "RemovalPending") && { action: "approve-removal" },

@@ -32,12 +32,13 @@ function KeptLines({ set, failure: { template, cluster }, stage }) {
   return html`<p class="faint message">No log lines from ${cluster}: ${why}</p>`;
 }
 
-/** @param {{set: string, failure: Failure, stage?: string, user?: string}} props */
-export function FailureLog({ set, failure, stage, user }) {
+/** @param {{set: string, failure: Failure, revision?: number, stage?: string, user?: string}} props */
+export function FailureLog({ set, failure, revision, stage, user }) {
   if (!failure.cluster) return null;
   const [namespace, name] = set.split("/");
+  const words = ["rollout", "history", name, "-n", namespace, ...(revision ? ["--revision", String(revision)] : [])];
   return html`<div class="kept">${user ? html`<${KeptLines} key=${failure.time} set=${set} failure=${failure} stage=${stage} />`
-    : html`<p class="faint">Log in to see the last log lines here, or run:</p>${command(["rollout", "history", name, "-n", namespace])}`}</div>`;
+    : html`<p class="faint">Log in to see the last log lines here, or run:</p>${command(words)}`}</div>`;
 }
 
 /**

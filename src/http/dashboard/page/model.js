@@ -31,7 +31,7 @@
  * @property {Record<string, {name: string, state: object | null}[]>} actors
  *
  * @typedef {{type: string, before?: string, after?: string, placement?: string, expression?: string, duration?: string}} Gate
- * @typedef {{number: number, created?: string, cause?: string, outcome?: string, failure?: Failure | null, images: string[], isWanted: boolean, isRunning: boolean}} Revision
+ * @typedef {{number: number, created?: string, cause?: string, outcome?: string, hasFailed: boolean, failure?: Failure | null, images: string[], isWanted: boolean, isRunning: boolean}} Revision
  * @typedef {{template: string, gates: Gate[] | null, revisions: Revision[], lastGood: number | null}} Details
  */
 

@@ -20,12 +20,12 @@ function Changes({ set, from, to }) {
   return changes.map(([object, text]) => html`<h4>${object}</h4>${diff(text)}`);
 }
 
-/** @param {{set: string, failure: import("./model.js").Failure, user?: string}} props */
-function PastFailure({ set, failure, user }) {
+/** @param {{set: string, revision: number, failure: import("./model.js").Failure, user?: string}} props */
+function PastFailure({ set, revision, failure, user }) {
   const [isOpen, setOpen] = useState(false);
   return html`<div class="cause message">${failure.reason}
     ${failure.cluster && html` <button class="small" data-view="kept" aria-expanded=${isOpen} onClick=${() => setOpen(!isOpen)}>Last log lines</button>`}
-    ${isOpen && html`<${FailureLog} set=${set} failure=${failure} user=${user} />`}</div>`;
+    ${isOpen && html`<${FailureLog} set=${set} revision=${revision} failure=${failure} user=${user} />`}</div>`;
 }
 
 /** @param {{set: string, details: {data?: import("./model.js").Details, error?: string}, user?: string}} props */
@@ -34,10 +34,10 @@ export function Revisions({ set, details, user }) {
   if (!details.data) return card("Revisions", pending(details));
   const { revisions, template, lastGood } = details.data;
   const rows = revisions.map((it) => [
-    html`${it.number} ${it.outcome === "Failed" && chip("failed")} ${it.isRunning && chip("progressing", "current")}`,
+    html`${it.number} ${it.hasFailed && chip("failed")} ${it.isRunning && chip("progressing", "current")}`,
     html`<${Age} time=${it.created} />`,
     html`${it.images.join(", ")}<div class="faint">${it.cause}</div>
-      ${it.failure && html`<${PastFailure} key=${it.number} set=${set} failure=${it.failure} user=${user} />`}`,
+      ${it.failure && html`<${PastFailure} key=${it.number} set=${set} revision=${it.number} failure=${it.failure} user=${user} />`}`,
     !it.isWanted && html`<${Actions} set=${set} choices=${[{ action: "undo", revision: it.number }]} template=${template} user=${user} />`,
   ]);
   const to = (revisions.find((it) => it.isWanted) ?? revisions[0])?.number;
@@ -45,7 +45,7 @@ export function Revisions({ set, details, user }) {
   /** @type {(name: string, chosen?: number) => unknown} */
   const choice = (name, chosen) => html`<label>${name} <select name=${name} key="${from} ${to}">${revisions.map((it) =>
     html`<option key=${it.number} value=${it.number} defaultSelected=${it.number === chosen}>
-      ${it.number}${it.outcome === "Failed" ? " (failed)" : it.number === lastGood && it.outcome ? " (good)" : ""}</option>`)}</select></label>`;
+      ${it.number}${it.hasFailed ? " (failed)" : it.number === lastGood && it.outcome ? " (good)" : ""}</option>`)}</select></label>`;
   return card("Revisions", html`${table("revisions", ["Revision", "Age", "Images and notes", ""], rows)}
     ${revisions.length > 1 && html`<form class="row compare" onSubmit=${submitted(setCompared)}>${choice("from", from)}${choice("to", to)}<button>Compare</button></form>`}
     ${compared && html`<${Changes} set=${set} ...${compared} />`}`);
