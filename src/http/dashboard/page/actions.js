@@ -34,7 +34,7 @@ const ACTIONS = {
  */
 export function possible(set, details) {
   const { phase, rollout } = set.status;
-  const previous = details?.revisions.find((it) => !it.isWanted && it.outcome !== "Failed");
+  const previous = details?.revisions.find((it) => !it.isWanted && !it.hasFailed);
   return [
     rollout?.gate?.type === "Manual" && { action: "approve", group: rollout.gate.group },
     condition(set, "RemovalPending") && { action: "approve-removal" },
@@ -55,7 +55,7 @@ export function Actions({ set, choices, template, user }) {
   return html`<div class="actions">
     ${choices.map((choice) => html`<button key=${choice.action} data-action=${choice.action}
       class=${choice.action.startsWith("approve") ? "primary" : undefined}
-      onClick=${() => setOpen({ ...choice, template })}>${ACTIONS[choice.action][0]}</button>`)}
+      onClick=${() => setOpen({ ...choice, template })}>${ACTIONS[choice.action][0]}${choice.revision && ` to ${choice.revision}`}</button>`)}
     <span role="status" class="faint">${done}</span>
     ${open && html`<${Confirmation} set=${set} choice=${open} user=${user} onDone=${setDone} onClose=${() => setOpen(undefined)} />`}
   </div>`;
