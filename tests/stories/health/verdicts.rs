@@ -1,0 +1,168 @@
+//! When a set is rolled out, when it has failed, and what follows from that.
+
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use crate::support::bed::{Bed, Setup};
+use crate::support::live::{LIMIT, Live};
+use crate::support::manifests::{config_map, deployment, documents, service};
+use crate::support::{Driver, Servers, Story, eventually};
+
+const SETS: &str =
+    "/apis/work.open-cluster-management.io/v1alpha1/namespaces/default/manifestworkreplicasets";
+const WAIT: &str = "--wait --timeout 2m";
+
+pub(super) fn stories() -> Vec<Story> {
+    once![
+        the_hubs_time_holds_a_set_and_its_dependents_only_where_pods_were_replaced,
+        a_refused_object_fails_the_release_and_holds_its_dependents,
+        a_revision_that_was_seen_failing_is_no_target_of_a_rollback,
+        a_contested_object_reaches_the_set_and_the_status_of_the_fleet,
+    ]
+}
+
+/// Sets that share a namespace on the cluster.
+struct Site {
+    bed: Bed,
+    namespace: String,
+}
+
+impl Site {
+    async fn new(servers: &Servers, hub_settings: &str) -> Result<Self> {
+        let setup = Setup {
+            hub_settings,
+            ..Driver::Kube.into()
+        };
+        let bed = Bed::start(servers, setup).await?;
+        let namespace = bed.cluster().namespace().await?;
+        Ok(Self { bed, namespace })
+    }
+
+    /// `line` starts with the name of the set.
+    async fn apply(&self, code: i32, line: &str, objects: &[Value]) -> Result<()> {
+        let namespace = &self.namespace;
+        let line = format!("apply {line} -f - --all-clusters --target-namespace {namespace}");
+        let input = documents(objects);
+        self.bed.exits(code, &line, &input).await.map(drop)
+    }
+
+    async fn says(&self, set: &str, text: &str) -> Result<Value> {
+        let set = Live::new(self.bed.hub_rest().await?, SETS, set);
+        let says = |it: &Value| it["status"]["message"].to_string().contains(text);
+        set.is(text, says).await
+    }
+
+    /// Waits until a command has this exit code, and this text in its output.
+    async fn prints(&self, code: i32, line: &str, text: &str) -> Result<()> {
+        eventually(LIMIT, text, || async {
+            let ended = self.bed.run(line, "").await?;
+            let has_text = ended.stdout.contains(text) || ended.stderr.contains(text);
+            ensure!(ended.code == Some(code) && has_text, "{ended:?}");
+            Ok(())
+        })
+        .await
+    }
+
+    fn collection(&self, resource: &str) -> String {
+        format!("/api/v1/namespaces/{}/{resource}", self.namespace)
+    }
+
+    fn config_map(&self, name: &str) -> Live {
+        self.bed.live(&self.collection("configmaps"), name)
+    }
+}
+
+async fn the_hubs_time_holds_a_set_and_its_dependents_only_where_pods_were_replaced(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let site = Site::new(&servers, "hub.min_success_time = '1h'").await?;
+    let release = |image, text| [deployment("web", image), config_map("base", text)];
+    site.apply(0, "base", &release("web:1", "1")).await?;
+    let set = site.says("base", "1 cluster must stay healthy").await?;
+    ensure!(set["status"]["phase"] == "Progressing", "{set}");
+    let app = [config_map("app", "1")];
+    site.apply(0, "app --depends-on base", &app).await?;
+    site.says("app", "waiting for set base to be").await?;
+
+    let line = format!("base {WAIT}");
+    site.apply(0, &line, &release("web:1", "2")).await?;
+    site.config_map("app").appears().await?;
+    let line = format!("base --min-success-time 0s {WAIT}");
+    site.apply(0, &line, &release("web:2", "2")).await
+}
+
+async fn a_refused_object_fails_the_release_and_holds_its_dependents(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let site = Site::new(&servers, "").await?;
+    let (base, app) = (
+        format!("base --progress-deadline 1h {WAIT}"),
+        "app --depends-on base",
+    );
+    site.apply(0, &base, &[service("web")]).await?;
+    let line = format!("{app} {WAIT}");
+    site.apply(0, &line, &[config_map("app", "1")]).await?;
+
+    let mut refused = service("web");
+    refused["spec"]["ports"][0]["port"] = 70_000.into();
+    site.apply(3, &base, &[refused]).await?;
+    let cause = format!("Service {}/web: Refused: ", site.namespace);
+    let set = (site.says("base", &format!("rolled back to revision 1: {cause}"))).await?;
+    let message = set["status"]["message"].to_string();
+    ensure!(message.contains("on cluster edge; 1 cluster"), "{message}");
+
+    site.apply(0, app, &[config_map("app", "2")]).await?;
+    site.says("app", "waiting for set base to be").await?;
+    site.prints(0, "explain mwrs app -o json", "WaitsForDependency").await?;
+    ensure!(site.config_map("app").get().await?["data"]["text"] == "1");
+
+    site.apply(0, &base, &[service("api")]).await?;
+    site.config_map("app").has_data(json!({"text": "2"})).await?;
+    site.prints(0, "rollout history base", &cause).await?;
+    site.prints(0, "rollout undo base", "to revision 1").await
+}
+
+async fn a_revision_that_was_seen_failing_is_no_target_of_a_rollback(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let (site, line) = (Site::new(&servers, "").await?, format!("web {WAIT}"));
+    site.apply(0, &line, &[deployment("web", "web:1")]).await?;
+    site.apply(0, &line, &[deployment("web", "web:2")]).await?;
+    let collection = site.collection("pods");
+    let pods = site.bed.cluster().rest().get(&collection).await?.ok()?;
+    let mut pods = pods["items"].as_array().into_iter().flatten();
+    let pod = pods.find(|it| it["spec"]["containers"][0]["image"] == "web:2");
+    let name = pod.and_then(|it| it["metadata"]["name"].as_str());
+    let status = json!({"conditions": [{"type": "Ready", "status": "False"}],
+        "containerStatuses": [{"name": "main", "image": "web:2", "imageID": "", "ready": false,
+            "restartCount": 2, "state": {"running": null, "waiting": {"reason": "CrashLoopBackOff"}}}]});
+    let pod = site.bed.live(&collection, name.unwrap_or_default());
+    pod.set_status(status).await?;
+    let history = "rollout history web";
+    site.prints(0, history, "failed after the rollout").await?;
+    let set = site.says("web", "CrashLoopBackOff").await?;
+    ensure!(!set["status"].to_string().contains("RolledBack"), "{set}");
+
+    site.apply(3, &line, &[deployment("web", "crash:3")]).await?;
+    site.says("web", "rolled back to revision 1: ").await.map(drop)
+}
+
+async fn a_contested_object_reaches_the_set_and_the_status_of_the_fleet(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let site = Site::new(&servers, "").await?;
+    let line = format!("web {WAIT}");
+    site.apply(0, &line, &[config_map("web", "ours")]).await?;
+    let map = site.config_map("web");
+    for _ in 0..5 {
+        map.merge(json!({"data": {"text": "theirs"}})).await?;
+        map.has_data(json!({"text": "ours"})).await?;
+    }
+    let text = "/web: contested by another writer";
+    let set = site.says("web", text).await?;
+    ensure!(set["status"]["phase"] == "Failed", "{set}");
+    site.prints(3, "status", text).await?;
+    site.apply(0, &line, &[config_map("web", "theirs")]).await
+}
