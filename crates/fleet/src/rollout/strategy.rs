@@ -194,6 +194,8 @@ impl Strategy {
 
     /// Parses the strategy of a placement reference. A missing body is treated as empty.
     ///
+    /// Differs from upstream, which ignores the `minSuccessTime` of `All`.
+    ///
     /// # Errors
     ///
     /// Fails on the first invalid field.
