@@ -45,6 +45,9 @@ jobs:
           go-version: stable
           cache: false
       - run: apt-get update && apt-get install -y --no-install-recommends npm python3-pip shellcheck
+      - uses: mamba-org/setup-micromamba@v2 # for the kubelet and kube-proxy
+        with:
+          init-shell: none
       - run: rustup toolchain install --no-self-update
       - uses: Swatinem/rust-cache@v2
         with:

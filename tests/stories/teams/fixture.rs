@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use crate::support::bed::{Bed, HubKind, Setup};
 use crate::support::live::{LIMIT, Live};
-use crate::support::muster::run_with;
 use crate::support::{Rest, Servers, eventually};
 
 pub(crate) const CLUSTERS: &str = "/apis/cluster.open-cluster-management.io/v1/managedclusters";
@@ -99,15 +98,7 @@ impl Site {
 
     /// Writes a kubeconfig that impersonates a user.
     pub(crate) fn kubeconfig(&self, user: &str) -> Result<PathBuf> {
-        let text = std::fs::read_to_string(self.bed.hub_file())?;
-        let mut config: Value = serde_saphyr::from_str(&text)?;
-        config["users"][0]["user"]["as"] = user.into();
-        let file = self.bed.dir().join(format!("{user}.kubeconfig"));
-        // Another command of this user may be reading it.
-        let new = file.with_extension("new");
-        std::fs::write(&new, config.to_string())?;
-        std::fs::rename(new, &file)?;
-        Ok(file)
+        self.bed.hub_file_as(user)
     }
 
     /// Runs a command as a user, checks its exit code, and returns all that it printed.
@@ -118,14 +109,7 @@ impl Site {
         line: &str,
         input: &str,
     ) -> Result<String> {
-        let file = self.kubeconfig(user)?.display().to_string();
-        let words: Vec<_> = line
-            .split_whitespace()
-            .chain(["--kubeconfig", &file])
-            .collect();
-        let ended = run_with(&words, input).await?;
-        ensure!(ended.code == Some(code), "muster {line}: {ended:#?}");
-        Ok(ended.stdout + &ended.stderr)
+        self.bed.exits_as(user, code, line, input).await
     }
 
     /// Waits until a user's dry run is forbidden with this text, or succeeds if that is empty. A path

@@ -20,7 +20,9 @@ const LOG_LINES: i64 = 20;
 const MAX_READ_BYTES: i64 = 256 << 10;
 const MAX_KEPT_BYTES: usize = 4096;
 /// A node that does not answer must not hold up the status.
-const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+const LOG_TIMEOUT: Duration = Duration::from_secs(10);
+/// What the kubelet sends, as a success, in place of the log of a run that it has removed.
+const NO_LOG: &str = "unable to retrieve container logs for ";
 
 pub(super) fn namespace_of(object: &Value) -> &str {
     object["metadata"]["namespace"].as_str().unwrap_or_default()
@@ -67,15 +69,25 @@ async fn read_log(
 ) -> Option<KeptLog> {
     let (set, template) = (work.set()?, work.template.as_ref()?);
     let (namespace, container) = (namespace_of(object), suspect.container.clone()?);
-    let params = LogParams {
-        container: Some(container.clone()),
-        previous: suspect.is_previous,
-        tail_lines: Some(LOG_LINES),
-        limit_bytes: Some(MAX_READ_BYTES),
-        ..LogParams::default()
+    let read = async |previous| {
+        let params = LogParams {
+            container: Some(container.clone()),
+            previous,
+            tail_lines: Some(LOG_LINES),
+            limit_bytes: Some(MAX_READ_BYTES),
+            ..LogParams::default()
+        };
+        let text = env.spoke.log(namespace, &suspect.pod, &params).await.ok();
+        text.filter(|it| !it.is_empty() && !it.starts_with(NO_LOG))
     };
-    let text = timeout(LOG_TIMEOUT, env.spoke.log(namespace, &suspect.pod, &params));
-    let text = text.await.ok()?.ok().filter(|it| !it.is_empty())?;
+    // The container may have started or ended since its pod was read.
+    let either = async {
+        match read(suspect.is_previous).await {
+            None => read(!suspect.is_previous).await,
+            text => text,
+        }
+    };
+    let text = timeout(LOG_TIMEOUT, Box::pin(either)).await.ok()??;
     let start = (text.len().saturating_sub(MAX_KEPT_BYTES)..text.len())
         .find(|at| text.is_char_boundary(*at))?;
     Some(KeptLog {

@@ -78,7 +78,7 @@ impl ReplicaSet {
                 (None, None) => format!("cluster {cluster} {overdue}"),
             };
             Some(Cause {
-                reason: format!("{cause}; {}", describe_stop(&stopped)),
+                reason: format!("{cause}; {}", describe_stop(&stopped, "")),
                 cluster: Some(cluster.to_owned()),
             })
         })

@@ -123,7 +123,11 @@ impl RolloutSummary<'_> {
     }
 
     fn stop_reason(&self) -> Option<String> {
-        self.stopped.as_ref().map(describe_stop)
+        let stopped = self.stopped.as_ref()?;
+        Some(describe_stop(
+            stopped,
+            &format!(", first {}", stopped.first),
+        ))
     }
 
     /// Completes "waiting for" if a gate is closed, or clusters wait for another set.
@@ -183,16 +187,15 @@ impl RolloutSummary<'_> {
     }
 }
 
-pub(super) fn describe_stop(stopped: &Stopped<'_>) -> String {
+pub(super) fn describe_stop(stopped: &Stopped<'_>, example: &str) -> String {
     let group = match stopped.group {
         Some(group) if group.name.is_empty() => format!(" in group {}", group.index),
         Some(group) => format!(" in group {}", group.name),
         None => String::new(),
     };
     format!(
-        "{} failed{group}, first {}, and maxFailures allows {}",
+        "{} failed{group}{example}, and maxFailures allows {}",
         clusters(stopped.failures),
-        stopped.first,
         stopped.allowed
     )
 }

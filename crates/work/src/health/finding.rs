@@ -73,7 +73,11 @@ impl Finding {
     #[must_use]
     pub fn with_warnings(mut self, events: &[Value]) -> Self {
         let events = events.iter().map(Object);
-        let telling = events.filter(|it| !REPEATED.contains(&it.text("/reason")));
+        // A container that has ended also fails its readiness probe. Only the text names the probe.
+        let has_cause = self.names_pod();
+        let is_effect =
+            |it: &Object<'_>| has_cause && it.text("/message").starts_with("Readiness probe");
+        let telling = events.filter(|it| !REPEATED.contains(&it.text("/reason")) && !is_effect(it));
         let times = ["/series/lastObservedTime", "/lastTimestamp", "/eventTime"];
         let last = telling.max_by_key(|event| times.map(|it| event.text(it)).into_iter().max());
         let (Some(event), Some(suspect)) = (last, &mut self.suspect) else {

@@ -417,6 +417,15 @@ fn the_last_warning_of_a_pod_that_is_not_ready_is_the_cause() {
         format!("{EXIT}, after Unhealthy: so")
     );
     assert_eq!(with(pod_with("running", "", 0)), judge(&workload));
+
+    let events = [json!({"reason": "Unhealthy", "message": "Readiness probe failed"})];
+    let with = |pod| explained(&workload, pod).with_warnings(&events).health;
+    assert_eq!(with(pod_with("20", "", 0)).text(), EXIT);
+    assert!(
+        with(pod_with("waiting", "", 0))
+            .text()
+            .contains("Readiness probe")
+    );
 }
 
 #[test]
