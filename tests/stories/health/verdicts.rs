@@ -115,11 +115,14 @@ async fn a_refused_object_fails_the_release_and_holds_its_dependents(
 
     site.apply(0, app, &[config_map("app", "2")]).await?;
     site.says("app", "waiting for set base to be").await?;
-    site.prints(0, "explain mwrs app -o json", "WaitsForDependency").await?;
+    site.prints(0, "explain mwrs app -o json", "WaitsForDependency")
+        .await?;
     ensure!(site.config_map("app").get().await?["data"]["text"] == "1");
 
     site.apply(0, &base, &[service("api")]).await?;
-    site.config_map("app").has_data(json!({"text": "2"})).await?;
+    site.config_map("app")
+        .has_data(json!({"text": "2"}))
+        .await?;
     site.prints(0, "rollout history base", &cause).await?;
     site.prints(0, "rollout undo base", "to revision 1").await
 }
@@ -141,12 +144,15 @@ async fn a_revision_that_was_seen_failing_is_no_target_of_a_rollback(
     let pod = site.bed.live(&collection, name.unwrap_or_default());
     pod.set_status(status).await?;
     let history = "rollout history web";
-    site.prints(0, history, "failed after the rollout").await?;
+    site.prints(0, history, "seen failing in 1 cluster").await?;
     let set = site.says("web", "CrashLoopBackOff").await?;
     ensure!(!set["status"].to_string().contains("RolledBack"), "{set}");
 
-    site.apply(3, &line, &[deployment("web", "crash:3")]).await?;
-    site.says("web", "rolled back to revision 1: ").await.map(drop)
+    site.apply(3, &line, &[deployment("web", "crash:3")])
+        .await?;
+    site.says("web", "rolled back to revision 1: ")
+        .await
+        .map(drop)
 }
 
 async fn a_contested_object_reaches_the_set_and_the_status_of_the_fleet(

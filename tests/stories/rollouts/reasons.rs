@@ -64,8 +64,7 @@ async fn what_fails_on_every_cluster_is_reported_in_one_line_and_in_events(
     let widget = json!({"apiVersion": "example.io/v1", "kind": "Widget",
         "metadata": {"namespace": "default", "name": "w"}});
     fleet.create(&set(&json!([widget]))).await?;
-    let failed = "ManifestWorks available in 0/2 clusters, 2 failed; first failed simulated: Failed \
-                  to apply manifest work: 1 of 1 failed, first: ";
+    let failed = "Failed to apply manifest work: 1 of 1 failed, first: ";
     let line = format!("web AsExpected True NotAsExpected False Failed {failed}");
     let line = fleet.line(&line).await?;
     ensure!(line.contains("Widget"), "{line}");
@@ -128,12 +127,11 @@ async fn a_namespace_that_is_missing_on_every_cluster_is_named(world: World) -> 
     lost["metadata"]["namespace"] = json!("nowhere");
     fleet.create(&set(&json!([lost]))).await?;
     let line = fleet
-        .line(
-            "web AsExpected True NotAsExpected False Failed ManifestWorks available in 0/2 \
-             clusters, 2 failed; first failed simulated: Failed to apply manifest work: ",
-        )
+        .line("web AsExpected True NotAsExpected False Failed Failed to apply manifest work: ")
         .await?;
-    ensure!(line.contains("namespaces \"nowhere\" not found"), "{line}");
+    let end = "namespaces \"nowhere\" not found, on cluster simulated; ManifestWorks available in \
+               0/2 clusters, 2 failed";
+    ensure!(line.contains(end), "{line}");
     Ok(())
 }
 

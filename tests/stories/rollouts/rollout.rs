@@ -408,9 +408,12 @@ async fn a_cluster_that_is_away_says_so_and_others_go_on(world: World) -> Result
             .kubectl(&["get", "mwrs", "web", "-o", "jsonpath={.status.message}"])
             .await?;
         // The message names the cause and the cluster.
-        let start = "ManifestWorks available in 1/2 clusters, 1 failed; first failed away: Failed to \
-                     apply manifest work: 1 of 1 failed";
-        ensure!(message.starts_with(start), "{message}");
+        let start = "Failed to apply manifest work: 1 of 1 failed";
+        let end = ", on cluster away; ManifestWorks available in 1/2 clusters, 1 failed";
+        ensure!(
+            message.starts_with(start) && message.contains(end),
+            "{message}"
+        );
         Ok(())
     })
     .await?;

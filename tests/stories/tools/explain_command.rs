@@ -101,8 +101,7 @@ async fn a_manifest_that_is_refused_is_the_cause(world: World) -> Result<()> {
     // The hub sums up a moment later.
     eventually(LIMIT, "the set to say the same", || async {
         let said = fleet.explains(&["mwrs", "web"]).await?;
-        let start = "ManifestWorkReplicaSet default/web: 1 of 1 clusters updated, 0 available, 1 \
-                     failed; first failed simulated: Failed to apply manifest work: 1 of 2 failed, \
+        let start = "ManifestWorkReplicaSet default/web: Failed to apply manifest work: 1 of 2 failed, \
                      first: Widget default/w: ";
         let line = said.lines().nth(1).unwrap_or_default();
         ensure!(line.starts_with(start), "{said}");

@@ -85,7 +85,10 @@ async fn a_fight_is_reported_backs_off_and_ends() {
         .count();
     assert!((8..=13).contains(&repairs), "{repairs} repairs");
     let fight = work_message(&world.settled("w").await, "Contested");
-    assert!(fight.starts_with("ConfigMap ns1/a: contested by another writer, and repaired "), "{fight}");
+    assert!(
+        fight.starts_with("ConfigMap ns1/a: contested by another writer, and repaired "),
+        "{fight}"
+    );
     assert!(fight.ends_with("data.b, changed by operator"), "{fight}");
 
     tokio::time::sleep(Duration::from_secs(900)).await;

@@ -34,7 +34,7 @@ pub(super) struct Guard {
     pub(super) template: Option<[u8; 32]>,
     pub(super) failure: Option<Failure>,
     pub(super) record: Record,
-    /// A failure after the rollout was complete. It starts no rollback, and only marks the revision.
+    /// A failure after the rollout, or without `onFailure`. It starts no rollback, and only marks the revision.
     pub(super) relapse: Option<Failure>,
     /// Whether its rollout is complete. `None` until the revisions have been listed.
     pub(super) is_complete: Option<bool>,

@@ -540,17 +540,16 @@ impl ReplicaSetAggregator {
                 .known
                 .as_ref()
                 .map(|all| all.iter().max_by_key(|it| it.number));
-            let good = newest.map(|it| {
-                it.filter(|it| {
-                    it.template == Some(template) && it.outcome == Some(Outcome::Succeeded)
-                })
-            });
-            self.guard.is_complete = good.map(|it| it.is_some()).or(unreadable);
-            self.guard.relapse = good.flatten().and_then(|it| it.failure.clone());
+            let own = newest.map(|it| it.filter(|it| it.template == Some(template)));
+            let succeeded =
+                own.map(|it| it.is_some_and(|it| it.outcome == Some(Outcome::Succeeded)));
+            self.guard.is_complete = succeeded.or(unreadable);
+            let marked = own
+                .flatten()
+                .filter(|it| it.outcome != Some(Outcome::Failed));
+            self.guard.relapse = marked.and_then(|it| it.failure.clone());
         }
-        if self.guard.is_complete == Some(true) {
-            self.reconcile_relapse(&template, ctx);
-        } else if self.guard.is_complete == Some(false) && self.guard.failure.is_none() {
+        if self.guard.is_complete == Some(false) && self.guard.failure.is_none() {
             if let Some(cause) = self.set.failure() {
                 warn!(replica_set = %self.id, reason = cause.reason, "rollout failed");
                 self.guard.failure = Some(Failure {
@@ -564,18 +563,21 @@ impl ReplicaSetAggregator {
                 self.revisions.dirty = true;
             }
         }
+        if self.guard.is_complete.is_some() && self.guard.failure.is_none() {
+            self.reconcile_relapse(&template, ctx);
+        }
         if self.guard.record == Record::Outdated {
             self.record_failure(ctx);
         }
         self.fetch_target(&template, ctx);
     }
 
-    /// Marks a template that fails after its rollout, until it has worked for a while.
+    /// Marks a template that is failing without a failed rollout, until it has worked for a while.
     fn reconcile_relapse(&mut self, template: &[u8; 32], ctx: &mut Context<Self>) {
         if let Some(cause) = self.set.relapse() {
             self.recovery_timer.cancel(ctx);
             if self.guard.relapse.is_none() {
-                warn!(replica_set = %self.id, reason = cause.reason, "a finished rollout is failing");
+                warn!(replica_set = %self.id, reason = cause.reason, "template is failing, so no rollback will return to it");
                 self.guard.relapse = Some(Failure::new(template, cause, Timestamp::now()));
                 self.revisions.dirty = true;
             }

@@ -444,7 +444,7 @@ async fn status_follows_what_works_report() {
     assert_eq!(status.phase, Some(ReplicaSetPhase::Failed));
     assert_eq!(
         status.message,
-        "ManifestWorks available in 0/1 clusters, 1 degraded; first degraded c1: Degraded is True"
+        "Degraded is True, on cluster c1; ManifestWorks available in 0/1 clusters, 1 degraded"
     );
 
     // The set's message includes the apply error.
@@ -462,7 +462,7 @@ async fn status_follows_what_works_report() {
     assert_eq!(condition(&status, "Progressing"), "False ClustersFailed");
     assert_eq!(
         status.message,
-        format!("ManifestWorks available in 0/1 clusters, 1 failed; first failed c1: {text}")
+        format!("{text}, on cluster c1; ManifestWorks available in 0/1 clusters, 1 failed")
     );
     hub.stop().await;
 }

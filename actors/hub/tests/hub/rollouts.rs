@@ -140,7 +140,7 @@ async fn exceeding_max_failures_stops_the_rollout() {
     let status = hub.wait_for_condition("Progressing", "True Paused").await;
     assert_eq!(
         status.message,
-        "ManifestWorks available in 0/3 clusters, 2 degraded; first degraded c1: Degraded is True; \
+        "Degraded is True, on cluster c1; ManifestWorks available in 0/3 clusters, 2 degraded; \
          stopped: 2 clusters failed, first \
          c1, and maxFailures allows 1"
     );

@@ -373,7 +373,7 @@ fn a_new_set_is_safe_and_a_later_apply_keeps_what_it_does_not_mention() {
 fn flags_that_would_have_no_effect_are_refused() {
     type Change<'a> = &'a dyn Fn(&mut Changes);
     let gate = from_value(json!([{"type": "Manual", "after": "*"}])).unwrap();
-    let edits: [(&str, Change<'_>); 6] = [
+    let edits: [(&str, Change<'_>); 5] = [
         ("a new set needs", &|it| it.clusters = None),
         ("--canary needs", &|it| it.canary = Edit::Set(selector("a"))),
         ("a gate after", &|it| {
@@ -381,9 +381,6 @@ fn flags_that_would_have_no_effect_are_refused() {
         }),
         ("on itself", &|it| {
             it.depends_on = Edit::Set(vec!["web".to_owned()]);
-        }),
-        ("--min-success-time", &|it| {
-            it.min_success_time = Some("1m".to_owned());
         }),
         ("--max-concurrency", &|it| {
             it.strategy = Some(RolloutType::All);

@@ -58,7 +58,7 @@ fn apply_failures_appear_in_the_set_status() {
         set.set_work(key(cluster), work(NEW, "a"));
     }
     let (conditions, phase, message) = checked_status(&set);
-    let text = "ManifestWorks available in 0/3 clusters, 3 failed; first failed c1: no such type";
+    let text = "no such type, on cluster c1; ManifestWorks available in 0/3 clusters, 3 failed";
     assert_eq!((phase, &*message), (Some(ReplicaSetPhase::Failed), text));
     assert_eq!(
         conditions[2..],
@@ -75,7 +75,7 @@ fn apply_failures_appear_in_the_set_status() {
     set.set_work(key("c1"), work(NEW, "AV"));
     set.set_work(key("c3"), work(NEW, ""));
     let (conditions, _, message) = checked_status(&set);
-    let text = "ManifestWorks available in 1/3 clusters, 1 failed; first failed c2: no such type";
+    let text = "no such type, on cluster c2; ManifestWorks available in 1/3 clusters, 1 failed";
     assert_eq!(message, text);
     assert_eq!(
         conditions[3],
@@ -110,7 +110,7 @@ fn clusters_that_are_all_degraded_are_not_ready_and_the_first_is_named() {
         set.set_work(key(cluster), degraded(NEW, "AVp"));
     }
     let (conditions, phase, message) = checked_status(&set);
-    let text = "ManifestWorks available in 3/3 clusters, 3 degraded; first degraded c1: too slow";
+    let text = "too slow, on cluster c1; ManifestWorks available in 3/3 clusters, 3 degraded";
     assert_eq!((phase, &*message), (Some(ReplicaSetPhase::Failed), text));
     assert_eq!(
         conditions[3..],
@@ -179,7 +179,7 @@ fn a_cluster_of_two_placements_counts_once() {
     let status = set.status();
     assert_eq!(
         status.message,
-        "ManifestWorks available in 0/1 clusters, 1 failed; first failed c1: no such type"
+        "no such type, on cluster c1; ManifestWorks available in 0/1 clusters, 1 failed"
     );
     let SummaryDraft {
         total,
@@ -425,8 +425,8 @@ fn assert_consistent(status: &StatusDraft) {
             "ManifestWorks available in {}/{} clusters",
             summary.available, summary.desired_total
         );
-        assert!(status.message.starts_with(&counts), "{status:?}");
-        let parts = ["first failed", "first degraded"];
+        assert!(status.message.contains(&counts), "{status:?}");
+        let parts = ["first failed", "first degraded", ", on cluster "];
         let names = |text: &str| parts.iter().any(|part| text.contains(part));
         let all = [&status.message, &ready.message, &progressing.message];
         for text in all {

@@ -8,7 +8,7 @@ use super::state::{Replan, ReplicaSet};
 use super::work_key::WorkKey;
 use crate::rollout::Tally;
 
-/// After a rollout, the failure of one cluster in so many is held against its template. In a large
+/// The failure of one cluster in so many is held against a template. In a large
 /// fleet, some cluster is always failing.
 const RELAPSE_ONE_IN: usize = 10;
 
@@ -84,15 +84,18 @@ impl ReplicaSet {
         })
     }
 
-    /// Returns why a template that was rolled out is failing now, if it is in enough clusters.
+    /// Returns why the template is failing now, if it is in enough clusters to be no target of a rollback.
     pub fn relapse(&self) -> Option<Cause> {
         let failing = (self.tally().failed + self.tally().timed_out) as usize;
         if failing == 0 || self.course != Course::Forward {
             return None;
         }
         let mut rollouts = self.placements.values().filter_map(|it| it.rollout());
-        let is_tolerated =
-            self.policy.fails && rollouts.all(|it| it.too_many_failures(None).is_none());
+        let allowed = if self.policy.fails {
+            rollouts.find_map(|it| it.too_many_failures(None))?.allowed
+        } else {
+            0
+        };
         // A cluster that is only late or offline says nothing about the template.
         let counts = self
             .placements
@@ -100,9 +103,9 @@ impl ReplicaSet {
             .map(|it| it.count.degraded as usize);
         let failing = failing.min(counts.sum());
         let (cluster, problem) = self.problems.first(ProblemKind::Degraded)?;
-        (!is_tolerated && failing * RELAPSE_ONE_IN >= self.desired).then(|| Cause {
+        (failing > allowed as usize && failing * RELAPSE_ONE_IN >= self.desired).then(|| Cause {
             reason: format!(
-                "{}, on cluster {cluster}; {} failed after the rollout",
+                "{}, on cluster {cluster}; seen failing in {}",
                 problem.text,
                 clusters(failing as u64)
             ),

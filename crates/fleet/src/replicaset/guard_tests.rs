@@ -218,7 +218,7 @@ fn a_gate_has_a_deadline_that_survives_a_restart() {
     assert_eq!(second.set.failure(), None);
     second.wait(1);
     assert_eq!(
-        second.set.failure().unwrap(),
+        second.set.failure().unwrap().reason,
         "the deadline passed while waiting for approval before group canary"
     );
 }
@@ -244,12 +244,9 @@ fn a_failed_template_goes_back_in_reverse_or_at_once() {
         let mut hub = Hub::per_group(&json!([]));
         assert_eq!([hub.succeed(), hub.write()], ["a1", "b1 b2"]);
         hub.report("b2", "APD");
-        assert!(
-            hub.set
-                .failure()
-                .unwrap()
-                .starts_with("1 cluster failed in group eu, first b2")
-        );
+        let cause = hub.set.failure().unwrap();
+        assert_eq!(cause.cluster.as_deref(), Some("b2"));
+        assert!(cause.reason.contains("; 1 cluster failed in group eu, and"));
         hub.go_back(order);
         let first = hub.write();
         hub.shows("Stalled", "RollingBack", "rolling back to revision 1: bad");
@@ -261,12 +258,55 @@ fn a_failed_template_goes_back_in_reverse_or_at_once() {
 }
 
 #[test]
+fn a_set_is_ready_and_healthy_for_others_only_when_no_rollback_can_start() {
+    let strategy = json!({"type": "All", "all": {"minSuccessTime": "30s"}});
+    let mut hub = Hub::new(strategy, &json!([]));
+    hub.policy.awaits_soak = true;
+    hub.set.set_policy(hub.policy.clone());
+    hub.succeed();
+    hub.wait(22);
+    hub.report("b1", "AP");
+    hub.report("b1", "AVp");
+    hub.wait(29);
+    let healthy = |hub: &Hub| hub.set.presence().values().filter(|it| **it).count();
+    hub.shows("Progressing", "RollingOutToClusters", "must stay healthy");
+    hub.shows("Ready", "NotAllClustersAvailable", "6/6");
+    assert_eq!((hub.set.is_complete(), healthy(&hub)), (false, 5));
+    hub.wait(1);
+    hub.shows("Ready", "AllClustersAvailable", "");
+    assert_eq!((hub.set.is_complete(), healthy(&hub)), (true, 6));
+    hub.set.set_course(Course::Stopped("aborted".to_owned()));
+    assert_eq!(healthy(&hub), 0);
+}
+
+#[test]
+fn only_enough_failed_clusters_are_held_against_a_finished_template() {
+    let names: Vec<_> = (0..20).map(|it| format!("c{it:02}")).collect();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    for (max_failures, needed) in [(0, 2), (4, 5)] {
+        let strategy = json!({"type": "All", "all": {"maxFailures": max_failures}});
+        let mut hub = Hub::new(strategy, &json!([]));
+        hub.set
+            .set_placement("p", Some(in_groups(&[("", "0", &names)])));
+        hub.succeed();
+        hub.report("c18 c19", "AP");
+        hub.wait(3600);
+        for name in &names[..needed] {
+            assert_eq!(hub.set.relapse(), None, "{max_failures} {name}");
+            hub.set
+                .set_work(key(name), super::tests::degraded(NEW, "AP"));
+        }
+        assert_eq!(hub.set.relapse().unwrap().cluster.unwrap(), "c00");
+    }
+}
+
+#[test]
 fn a_stopped_rollout_stays_stopped_when_its_cluster_recovers() {
     let mut hub = Hub::new(json!({"type": "All"}), &json!([]));
     let first = hub.set.take_actions(1)[0].key().cluster.to_string();
     hub.written.insert(first.clone(), (NEW, hub.now));
     hub.report(&first, "APD");
-    let reason = hub.set.failure().unwrap();
+    let reason = hub.set.failure().unwrap().reason;
     hub.set.set_course(Course::Stopped(reason));
     hub.report(&first, "AVp");
     assert_eq!(
@@ -274,7 +314,7 @@ fn a_stopped_rollout_stays_stopped_when_its_cluster_recovers() {
         "",
         "the others had started, but were not written yet"
     );
-    hub.shows("Stalled", "RolloutFailed", "first a1");
+    hub.shows("Stalled", "RolloutFailed", "cluster a1");
     hub.set.set_course(Course::Forward);
     assert_eq!(hub.write(), "b1 b2 c1 c2 c3");
 }
@@ -387,7 +427,7 @@ proptest! {
         for step in &steps {
             let written = hub.take(step);
             prop_assert!(!is_stopped || written.is_empty(), "{written}");
-            if let Some(reason) = hub.set.failure() {
+            if let Some(reason) = hub.set.failure().map(|it| it.reason) {
                 hub.set.set_course(Course::Stopped(reason));
                 is_stopped = true;
             }

@@ -61,7 +61,7 @@ fn each_part_follows_the_one_before_and_the_cluster_succeeds_with_the_last() {
     assert!(
         set.status()
             .message
-            .ends_with("first failed c1: no such type")
+            .starts_with("no such type, on cluster c1; ")
     );
     put(&mut set, 1, work(NEW, "AVp"));
     assert_eq!(actions(&mut set), ["write c1/2"]);
@@ -254,8 +254,8 @@ fn a_cluster_that_cannot_be_rendered_fails_at_once_and_frees_its_slot() {
     assert_eq!(set.failure(), None);
     set.set_unrendered(&"c2".into(), "no such label".to_owned());
     assert_eq!(
-        set.failure().unwrap(),
-        "2 clusters failed, first c1, and maxFailures allows 1: no such label"
+        set.failure().unwrap().reason,
+        "no such label, on cluster c1; 2 clusters failed, and maxFailures allows 1"
     );
     set.set_cluster_inputs(&"c1".into(), 7);
     assert_eq!(actions(&mut set), ["create c1"]);
@@ -270,12 +270,12 @@ fn the_message_of_a_failed_template_gives_its_cause_once() {
         ..Policy::default()
     });
     set.set_work(key("c1"), degraded(NEW, "AVP"));
-    let reason = set.failure().unwrap();
+    let reason = set.failure().unwrap().reason;
     set.set_course(Course::Stopped(reason));
     actions(&mut set);
     assert_eq!(
         set.status().message,
-        "rollout failed: 1 cluster failed, first c1, and maxFailures allows 0: too slow; \
+        "rollout failed: too slow, on cluster c1; 1 cluster failed, and maxFailures allows 0; \
          ManifestWorks available in 1/2 clusters, 1 degraded"
     );
 }

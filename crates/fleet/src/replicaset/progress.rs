@@ -477,7 +477,7 @@ mod tests {
         hub.report("c1", "a");
         hub.assert_progress(
             Progress::UnderWay,
-            "1 of 1 clusters updated, 0 available, 1 failed; first failed c1: no such type",
+            "no such type, on cluster c1; 1 of 1 clusters updated, 0 available, 1 failed",
         );
         hub.report("c1", "AVp");
         hub.assert_progress(

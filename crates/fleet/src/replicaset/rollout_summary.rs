@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use muster_api::replicaset::RolloutStatus;
 
 use super::ReplicaSet;
+use super::course::Course;
 use super::gate_wait::{Wait, whole_seconds};
 use super::problems::one_line;
 use crate::blueprint::template_id;
@@ -30,6 +31,8 @@ pub(super) struct RolloutSummary<'a> {
     oldest: Option<(Timestamp, &'a str)>,
     /// End time and cluster of the next soak to finish.
     soak_end: Option<(Timestamp, &'a str)>,
+    /// Whether the template is marked as failed, with a reason that has the count of failures.
+    has_failed: bool,
     /// Whether the set is not ready while a cluster soaks.
     awaits_soak: bool,
     /// Number of started clusters that failed to apply the template.
@@ -160,7 +163,7 @@ impl RolloutSummary<'_> {
             ));
         }
         if let Some(stopped) = self.stop_reason() {
-            all.push(format!("stopped: {stopped}"));
+            all.extend((!self.has_failed).then(|| format!("stopped: {stopped}")));
         } else {
             all.extend(self.given_up());
         }
@@ -264,6 +267,7 @@ impl ReplicaSet {
                 .find(|it| !self.unrendered.contains_key(*it)),
             oldest: rollouts().filter_map(Rollout::oldest_in_flight).min(),
             soak_end: rollouts().filter_map(Rollout::next_soak_end).min(),
+            has_failed: matches!(self.course, Course::Stopped(_)),
             awaits_soak: self.policy.awaits_soak,
             stuck: self.stuck(),
             has_timer: self.rollout_wake_at().is_some(),

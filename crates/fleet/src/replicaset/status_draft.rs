@@ -279,11 +279,8 @@ impl ReplicaSet {
             }
         };
         status.phase = Some(ReplicaSetPhase::Failed);
-        // The parts of the message have the form `subject: cause`. The cause of the failure stands once.
-        let is_new = |part: &&str| {
-            part.split_once(": ")
-                .is_none_or(|(_, cause)| !text.contains(cause))
-        };
+        // The cause stands once. Most parts of the message have the form `subject: cause`.
+        let is_new = |part: &&str| !text.contains(part.split_once(": ").map_or(*part, |it| it.1));
         let others = status.message.split("; ").filter(is_new);
         status.message = others.fold(text.clone(), |all, part| all + "; " + part);
         let draft = |kind, status| ConditionDraft {

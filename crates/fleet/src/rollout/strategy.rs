@@ -466,7 +466,7 @@ mod tests {
     fn a_missing_body_uses_defaults() {
         for kind in ["All", "Progressive", "ProgressivePerGroup"] {
             let strategy = read(json!({"type": kind})).unwrap();
-            assert_eq!((strategy.soak, strategy.deadline), (Duration::ZERO, None));
+            assert_eq!((strategy.soak, strategy.deadline), (None, None));
         }
         assert!(read(json!({})).is_ok(), "the default is All");
     }
