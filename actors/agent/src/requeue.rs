@@ -50,6 +50,8 @@ pub(crate) struct RequeueReasons {
     pub(crate) denied: bool,
     /// A workload is not ready, or the work waits for something else on the cluster.
     pub(crate) pods: bool,
+    /// The time after which the status changes by itself.
+    pub(crate) due: Option<Duration>,
     /// The minimum delay that a server asked for.
     pub(crate) after: Option<Duration>,
 }
@@ -97,6 +99,7 @@ impl RequeueBackoff {
             next(reasons.pending, &mut self.pending),
             next(reasons.pods, &mut self.pods),
             reasons.denied.then_some(DENIED),
+            reasons.due,
         ];
         delays.into_iter().flatten().min().max(reasons.after)
     }

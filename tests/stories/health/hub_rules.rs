@@ -94,7 +94,7 @@ async fn a_kind_is_not_judged_until_the_hub_has_a_rule(
         hook.get().await?["metadata"]["uid"] == first_run,
         "the hook has run again"
     );
-    let history = bed.exits(0, "rollout history web", "").await?;
+    let history = bed.run("rollout history web", "").await?.stdout;
     ensure!(history.lines().count() == 2, "{history}");
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use crate::support::bed::{Bed, Setup};
+use crate::support::bed::{Bed, EDGE, Setup};
 use crate::support::live::{LIMIT, Live};
 use crate::support::manifests::{config_map, deployment, documents, service};
 use crate::support::{Driver, Servers, Story, eventually};
@@ -17,6 +17,7 @@ const WAIT: &str = "--wait --timeout 2m";
 pub(super) fn stories() -> Vec<Story> {
     once![
         the_hubs_time_holds_a_set_and_its_dependents_only_where_pods_were_replaced,
+        a_soak_does_not_end_while_its_agent_is_dead,
         a_refused_object_fails_the_release_and_holds_its_dependents,
         a_revision_that_was_seen_failing_is_no_target_of_a_rollback,
         a_contested_object_reaches_the_set_and_the_status_of_the_fleet,
@@ -91,6 +92,22 @@ async fn the_hubs_time_holds_a_set_and_its_dependents_only_where_pods_were_repla
     site.config_map("app").appears().await?;
     let line = format!("base --min-success-time 0s {WAIT}");
     site.apply(0, &line, &release("web:2", "2")).await
+}
+
+async fn a_soak_does_not_end_while_its_agent_is_dead(servers: Arc<Servers>) -> Result<()> {
+    let mut site = Site::new(&servers, "").await?;
+    let web = [deployment("web", "web:1")];
+    site.apply(0, "web --min-success-time 20s", &web).await?;
+    site.says("web", "must stay healthy").await?;
+    site.bed.stop_agent(EDGE).await?;
+    let status = "rollout status web --timeout";
+    site.bed.exits(3, &format!("{status} 25s"), "").await?;
+    site.says("web", "must stay healthy").await?;
+    site.bed.start_agent(EDGE).await?;
+    site.bed
+        .exits(0, &format!("{status} 2m"), "")
+        .await
+        .map(drop)
 }
 
 async fn a_refused_object_fails_the_release_and_holds_its_dependents(

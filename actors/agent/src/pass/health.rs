@@ -55,20 +55,21 @@ impl From<Health> for Judged {
     }
 }
 
-/// Evaluates the rules for an object of a work.
+/// Evaluates the rules for an object of a work. Pods that `are_new` are observed even if they are ready.
 pub(crate) async fn conditions(
     env: &Env,
     work: &Work,
     rights: &Rights,
     rules: &RulePlan,
     object: Value,
+    are_new: bool,
 ) -> Derived {
     let (mut health, mut needs_polling) = (None, false);
     if rules.has_health() {
         let Judged {
             finding,
             is_observed,
-        } = Box::pin(judge(env, work, rights, rules, &object)).await;
+        } = Box::pin(judge(env, work, rights, rules, &object, are_new)).await;
         needs_polling = is_observed || finding.health.needs_polling(Gvk::of(&object));
         let passes = finding.health == Health::Succeeded && rules.hub_rule().is_none();
         health = Some(
@@ -106,6 +107,7 @@ pub(super) async fn judge(
     rights: &Rights,
     rules: &RulePlan,
     object: &Value,
+    are_new: bool,
 ) -> Judged {
     let (spoke, gvk, uid) = (&env.spoke, Gvk::of(object), uid_of(object));
     let own = own_health(rules.hub_rule(), object).await;
@@ -115,7 +117,7 @@ pub(super) async fn judge(
         && current
             .as_ref()
             .map_or(is_pod(object), CurrentPods::must_stay_up);
-    if own == Health::Succeeded && !(must_stay_up && matches!(past, Past::Known(_))) {
+    if own == Health::Succeeded && !(must_stay_up && (are_new || matches!(past, Past::Known(_)))) {
         spoke.failures.forget(uid, work.template.as_ref());
         return match Health::before_first_status(gvk, object, Timestamp::now()) {
             Some(waiting) if spoke.mapper.find(gvk).await.is_ok_and(|it| it.has_status) => waiting,

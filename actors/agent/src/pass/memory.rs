@@ -50,6 +50,10 @@ pub(crate) struct Memory {
     pub(crate) pruning: Pruning,
     /// Whether an object that becomes ready or finishes needs a pass.
     pub(crate) is_waiting: bool,
+    /// Whether a write of this generation has given a workload new pods.
+    pub(crate) has_new_pods: bool,
+    /// The time of its first pass, by the wall clock.
+    pub(crate) known_since: Option<jiff::Timestamp>,
     /// Since when a manifest of this generation has been refused for good.
     pub(crate) refused_since: Option<Instant>,
     /// Since when the CRD of the record has been on its way back.
@@ -143,7 +147,7 @@ impl Memory {
             for part in &mut self.parts {
                 part.refused = Refused::default();
             }
-            self.resting = false;
+            (self.resting, self.has_new_pods) = (false, false);
             (self.quiet_since, self.refused_since) = (None, None);
             self.repairs.clear();
             self.pruning = Pruning::default();

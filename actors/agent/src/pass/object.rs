@@ -5,6 +5,7 @@ use muster_api::work::{FeedbackScrapeType, UpdateStrategyType as Strategy};
 use muster_informers::Concern;
 use muster_work::apply::runs::Ended;
 use muster_work::apply::{Desired, Digest};
+use muster_work::conditions::notes::OBSERVING;
 use muster_work::conditions::{ApplyFailure, describe};
 use muster_work::diff::Diff;
 use muster_work::dry_run::{Effect, reports_drift};
@@ -324,6 +325,27 @@ fn effect(after: &After, manifest: &Desired, is_dry_run: bool) -> Option<Effect>
     })
 }
 
+/// Takes note of a write that gives a workload new pods, which may be ready before it is read. Returns
+/// whether this pass is the first to see such pods.
+fn note_new_pods(pass: &mut Pass<'_>, subject: &Subject<'_>, after: &After) -> bool {
+    let (Live::Found(live), meta) = (&after.live, &subject.meta) else {
+        return false;
+    };
+    if !health::replaces_pods(&meta.group, &meta.kind) || subject.role != Role::Apply {
+        return false;
+    }
+    let is_changed = |before: &Value| {
+        before["spec"] != live["spec"] || before["metadata"]["uid"] != live["metadata"]["uid"]
+    };
+    let is_written = after
+        .written
+        .as_ref()
+        .is_some_and(|it| it.before.as_ref().is_none_or(is_changed));
+    pass.memory.has_new_pods |= is_written && pass.observer.checks_health;
+    let has_restarted = pass.memory.known_since.is_none();
+    is_written || has_restarted && OBSERVING.find(&subject.part.before.conditions).is_some()
+}
+
 /// Evaluates the rules, and builds the report.
 async fn report(
     pass: &mut Pass<'_>,
@@ -334,6 +356,7 @@ async fn report(
     plans: Plans,
 ) -> ManifestReport {
     let (key, generation) = (&*subject.key, subject.part.work.generation);
+    let are_pods_new = note_new_pods(pass, subject, &after);
     let compared = compared.filter(|_| hidden.is_none());
     let effect = compared.and_then(|it| effect(&after, &it, pass.dry_run.is_some()));
     let applied = match &subject.role {
@@ -374,7 +397,8 @@ async fn report(
             }
             report.feedback = Some(values);
             let (work, rights) = (subject.part.work, pass.limits.rights);
-            let derived = conditions(pass.env, work, rights, &plans.rules, object).await;
+            let derived =
+                conditions(pass.env, work, rights, &plans.rules, object, are_pods_new).await;
             pass.tally.requeue.pods |= derived.needs_polling;
             report.derived = derived.conditions;
         }

@@ -18,9 +18,10 @@ use muster_api::conditions as read;
 use muster_api::constants::{WORK_APPLIED, WORK_AVAILABLE, WORK_PROGRESSING};
 use muster_api::work::{AppliedManifestWork, ManifestResourceMeta, ManifestWorkStatus};
 use muster_informers::{ObjectRead, SubscriptionClient};
-use muster_work::conditions::notes::ASSEMBLED;
+use muster_work::conditions::notes::{ASSEMBLED, OBSERVING};
 use muster_work::dry_run::DryRun;
 use muster_work::executor::Rights;
+use muster_work::health::observation::Observation;
 use muster_work::plan::gate::Limits;
 use tokio::time::Instant;
 
@@ -44,6 +45,8 @@ use crate::work::Work;
 
 /// How long the CRD of records may take to go and come back before works report a failure.
 const DEFINITION_TIMEOUT: Duration = Duration::from_secs(60);
+/// The least time between two passes that try to end an observation.
+const MIN_DELAY: Duration = Duration::from_millis(500);
 
 /// Why a pass runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -265,17 +268,37 @@ impl Job<'_> {
             _ if !self.application.is_assembled() => String::new(),
             count => format!("Works of this application: {count}"),
         };
+        let since = *outcome
+            .memory
+            .known_since
+            .get_or_insert_with(Timestamp::now);
+        let observation = |part: &Part<'_>| Observation {
+            time: part.work.min_success_time(),
+            since,
+        };
         for (at, part) in self.parts.iter().enumerate() {
             if self.application.members[at].is_surplus
                 || is_routine && read::is_true(&part.before.conditions, WORK_APPLIED)
             {
                 continue;
             }
-            let Memory { parts, pruning, .. } = &mut outcome.memory;
+            let Memory {
+                parts,
+                pruning,
+                has_new_pods,
+                ..
+            } = &mut outcome.memory;
             let (now, generation) = (Timestamp::now(), part.work.generation);
-            let compose = |before: &_| {
+            let compose = |before: &ManifestWorkStatus| {
                 let mut status = work_status::compose(before, &reports[at], generation, now);
+                observation(part).note(&before.conditions, &mut status.conditions, generation, now);
                 if at == 0 {
+                    work_status::note_new_pods(
+                        &mut status.conditions,
+                        *has_new_pods,
+                        generation,
+                        now,
+                    );
                     prune::report(pruning, &mut status, generation);
                     ASSEMBLED.set(&mut status.conditions, &note, generation, now);
                 }
@@ -288,6 +311,25 @@ impl Job<'_> {
                 .await;
             outcome.written(self.env, at, written);
         }
+        let observed = self.parts.iter().enumerate();
+        for (at, part) in observed.filter(|it| !it.1.work.min_success_time().is_zero()) {
+            let written = self.written(at, outcome).map(|it| it.status().conditions);
+            if let Some(conditions) = written.filter(|it| OBSERVING.find(it).is_some()) {
+                let due = observation(part).remaining(&conditions, Timestamp::now());
+                let due = due.map(|it| it.max(MIN_DELAY));
+                outcome.requeue.due = outcome.requeue.due.into_iter().chain(due).min();
+                outcome.memory.is_waiting = true;
+            }
+        }
+    }
+
+    /// Returns a work with the status that this pass has written, unless it is surplus.
+    fn written(self, at: usize, outcome: &Outcome) -> Option<Work> {
+        let work = match at {
+            0 => outcome.work.clone(),
+            _ => self.env.claims.work(&self.parts[at].work.name),
+        };
+        work.filter(|_| !self.application.members[at].is_surplus)
     }
 
     /// Decides whether a work goes on watching and polling. `reads` is set if all objects were read.
@@ -315,11 +357,7 @@ impl Job<'_> {
     fn release_watches_when_ready(self, outcome: &mut Outcome, quiet: Duration) {
         let (mut ready, mut is_unchanged) = (true, true);
         for (at, part) in self.parts.iter().enumerate() {
-            let written = match at {
-                0 => outcome.work.clone(),
-                _ => self.env.claims.work(&part.work.name),
-            };
-            if let Some(work) = written.filter(|_| !self.application.members[at].is_surplus) {
+            if let Some(work) = self.written(at, outcome) {
                 let status = work.status();
                 ready &= read::is_true_for(&status.conditions, WORK_AVAILABLE, work.generation)
                     && !read::is_true(&status.conditions, WORK_PROGRESSING);

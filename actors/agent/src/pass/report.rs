@@ -102,7 +102,7 @@ async fn evaluate(
                     };
                     let feedback = plans.feedback.evaluate(&object, filter.limits);
                     let rights = &memory.ledger.rights;
-                    let derived = conditions(env, work, rights, &plans.rules, object).await;
+                    let derived = conditions(env, work, rights, &plans.rules, object, false).await;
                     // Only a pass starts looking at the pods.
                     needs_pass |= derived.needs_polling
                         && !awaits_pods(&known.resource_meta, &known.conditions);

@@ -153,6 +153,7 @@ impl Course<'_, '_> {
                         limits.rights,
                         self.rules,
                         live,
+                        false,
                     ))
                     .await;
                     ended.cause = judged.finding.suspect.and_then(|it| it.cause);

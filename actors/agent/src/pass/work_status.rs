@@ -279,17 +279,28 @@ fn of_manifests(
         replaces_pods(&it.resource_meta.group, &it.resource_meta.kind)
             && Health::from_conditions(&it.conditions).is_some_and(|it| it != Health::Succeeded)
     };
-    let noted = PODS_REPLACED.find(&status.conditions);
-    let has_replaced = noted.is_some_and(|it| it.observed_generation == Some(generation))
-        || manifests.iter().any(gets_pods);
-    let note = if has_replaced {
+    let has_new_pods = manifests.iter().any(gets_pods);
+    note_new_pods(&mut status.conditions, has_new_pods, generation, now);
+    status.resource_status.manifests = manifests;
+    status
+}
+
+/// Keeps the note of replaced pods for the rest of the generation.
+pub(crate) fn note_new_pods(
+    all: &mut Vec<Condition>,
+    has_new_pods: bool,
+    generation: i64,
+    now: Timestamp,
+) {
+    let is_noted = PODS_REPLACED
+        .find(all)
+        .is_some_and(|it| it.observed_generation == Some(generation));
+    let note = if is_noted || has_new_pods {
         "A workload has got new pods"
     } else {
         ""
     };
-    PODS_REPLACED.set(&mut status.conditions, note, generation, now);
-    status.resource_status.manifests = manifests;
-    status
+    PODS_REPLACED.set(all, note, generation, now);
 }
 
 /// Records feedback. Values of a deleted object are cleared unless it was complete.

@@ -353,6 +353,8 @@ impl ReplicaSetAggregator {
             fails: config.on_failure.is_some(),
             awaits_soak: config.on_failure.is_some() || config.checks_health,
             default_soak: self.deps.settings.min_success_time,
+            // The time of an abort is by the user's clock.
+            failed_at: (self.guard.failure.as_ref()).map(|it| it.time.min(jiff::Timestamp::now())),
             retried: retried(annotations),
             gates: config.gates.clone(),
             approved: approved_groups(annotations, &template_id(&config.blueprint.hash())),

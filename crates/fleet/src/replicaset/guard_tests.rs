@@ -112,6 +112,7 @@ impl Hub {
                 ..work(*hash, letters)
             };
             let conditions = &mut facts.conditions;
+            conditions.is_observed = letters.contains('O');
             for condition in [&mut conditions.progressing, &mut conditions.degraded]
                 .into_iter()
                 .flatten()
@@ -277,6 +278,70 @@ fn a_set_is_ready_and_healthy_for_others_only_when_no_rollback_can_start() {
     assert_eq!((hub.set.is_complete(), healthy(&hub)), (true, 6));
     hub.set.set_course(Course::Stopped("aborted".to_owned()));
     assert_eq!(healthy(&hub), 0);
+}
+
+fn with_canary() -> Hub {
+    let body = json!({"minSuccessTime": "30s", "progressDeadline": "60s",
+        "mandatoryDecisionGroups": [{"groupName": "canary"}]});
+    let strategy = json!({"type": "ProgressivePerGroup", "progressivePerGroup": body});
+    Hub::new(strategy, &json!([]))
+}
+
+#[test]
+fn a_soak_ends_only_with_the_word_of_the_agent() {
+    for answers in [true, false] {
+        let mut hub = with_canary();
+        let canary = hub.write();
+        hub.report(&canary, "AVpO");
+        let healthy_since = hub.now;
+        hub.wait(89);
+        assert_eq!((hub.write(), hub.set.failure()), (String::new(), None));
+        if answers {
+            let now = std::mem::replace(&mut hub.now, healthy_since);
+            hub.report(&canary, "AVp");
+            hub.now = now;
+        }
+        hub.wait(1);
+        assert_eq!(hub.set.failure().is_none(), answers);
+        assert_eq!(hub.write(), if answers { "b1 b2" } else { "" });
+    }
+}
+
+#[test]
+fn a_cluster_that_keeps_losing_its_health_times_out() {
+    let mut hub = with_canary();
+    let canary = hub.write();
+    for flap in 0..7 {
+        hub.report(&canary, "AVpO");
+        hub.wait(8);
+        hub.report(&canary, "APO");
+        assert_eq!(hub.set.failure().is_some(), flap == 6, "{flap}");
+        hub.wait(2);
+    }
+}
+
+#[test]
+fn a_paused_canary_holds_back_the_rest() {
+    let mut hub = with_canary();
+    hub.set.set_cluster_pause("a1".into(), true);
+    assert_eq!(hub.write(), "");
+    hub.set.set_cluster_pause("a1".into(), false);
+    assert_eq!(hub.write(), "a1");
+}
+
+#[test]
+fn a_rollback_does_not_wait_for_a_cluster_that_never_had_the_template() {
+    let mut hub = with_canary();
+    hub.written.insert("b1".to_owned(), (OLD, hub.now));
+    hub.report("b1", "AP");
+    let canary = hub.write();
+    hub.wait(5);
+    hub.report(&canary, "APD");
+    hub.policy.failed_at = Some(hub.now);
+    hub.set.set_policy(hub.policy.clone());
+    hub.go_back(RollbackOrder::Reverse);
+    assert_eq!(hub.succeed(), canary);
+    hub.shows("Ready", "RolledBack", "rolled back to revision 1");
 }
 
 #[test]

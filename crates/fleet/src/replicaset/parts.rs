@@ -179,6 +179,7 @@ fn combine_conditions(works: &[&WorkFacts], is_complete: bool) -> WorkConditions
     let mut combined = WorkConditions {
         has_health: works.iter().any(|work| work.conditions.has_health),
         has_replaced_pods: works.iter().any(|work| work.conditions.has_replaced_pods),
+        is_observed: works.iter().any(|work| work.conditions.is_observed),
         is_contested: works.iter().any(|work| work.conditions.is_contested),
         ..WorkConditions::default()
     };

@@ -115,6 +115,11 @@ impl RolloutSummary<'_> {
         self.soak_end.filter(|_| waits && self.stopped.is_none())
     }
 
+    /// Returns whether a cluster is soaking, or has timed out without a word from its agent.
+    pub(super) const fn is_unproven(&self) -> bool {
+        self.awaits_soak && self.tally.soaking + self.tally.timed_out > 0
+    }
+
     /// Describes the clusters whose soak keeps the set from being ready.
     pub(super) fn soaking(&self) -> Option<String> {
         let (until, cluster) = self.soak_end.filter(|_| self.awaits_soak)?;

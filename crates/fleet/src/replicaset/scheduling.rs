@@ -182,7 +182,7 @@ impl ReplicaSet {
                     groups.retain(|_, clusters| !clusters.is_empty());
                     if let Course::Back { order, .. } = &self.course {
                         let (strategy, groups) = rollback(strategy, &groups, order);
-                        return Ok(Rollout::new(&strategy, &groups));
+                        return Ok(Rollout::new(&strategy, &groups).sparing(self.policy.failed_at));
                     }
                     let rollout =
                         Rollout::new(strategy, &groups).with_default_soak(self.policy.default_soak);
@@ -246,6 +246,7 @@ pub(super) fn work_progress(work: &WorkFacts, now: Timestamp) -> WorkProgress {
             // A spoke whose clock runs ahead must not delay other clusters.
             since: since.map(|since| since.min(now)),
             started: work.started,
+            is_observed: work.conditions.is_observed,
             has_replaced_pods: work.conditions.has_replaced_pods,
         },
         apply_failed: has_apply_failed(work.generation, &work.conditions),

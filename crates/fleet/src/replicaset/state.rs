@@ -246,12 +246,16 @@ impl ReplicaSet {
         let mut clusters: BTreeMap<_, _> = further.collect();
         // A template that has failed, or may still do so there, is nothing to build on.
         let goes_on = self.course == Course::Forward && !self.is_being_deleted();
-        let soaks = self.tally().soaking > 0;
+        let soaks = self.tally().soaking + self.tally().timed_out > 0;
         for (key, work) in &self.works {
             let counts = work.contribution.unpack();
             *clusters.entry(key.cluster.clone()).or_default() |= goes_on
                 && counts.succeeded > counts.succeeded_degraded
-                && !(soaks && self.phase_of(&key.cluster) == Some(RolloutPhase::Soaking));
+                && !(soaks
+                    && matches!(
+                        self.phase_of(&key.cluster),
+                        Some(RolloutPhase::Soaking | RolloutPhase::TimedOut)
+                    ));
         }
         Arc::new(clusters)
     }

@@ -333,13 +333,13 @@ impl StatusBuilder<'_> {
         self.summary.desired_total == 0
     }
 
-    fn rolled_out(&self) -> bool {
+    const fn rolled_out(&self) -> bool {
         let desired = self.summary.desired_total;
         !self.is_empty()
             && self.count.updated == desired
             && self.count.succeeded == desired
             && self.count.succeeded == self.selected
-            && self.rollout.soaking().is_none()
+            && !self.rollout.is_unproven()
     }
 
     fn ready(&self) -> bool {

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::{conditions, constants as names};
-use muster_work::conditions::notes::{ASSEMBLED, CONTESTED, PODS_REPLACED};
+use muster_work::conditions::notes::{ASSEMBLED, CONTESTED, OBSERVING, PODS_REPLACED};
 
 /// Truth value of a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +65,8 @@ pub struct WorkConditions {
     pub assembled: Option<i64>,
     /// Whether the last generation that the agent has seen has replaced pods.
     pub has_replaced_pods: bool,
+    /// Whether the agent has yet to see it healthy for `minSuccessTime`.
+    pub is_observed: bool,
     /// Whether another writer keeps changing an object.
     pub is_contested: bool,
 }
@@ -87,6 +89,7 @@ impl WorkConditions {
             has_health: conditions::find(all, names::WORK_PROGRESSING)
                 .is_some_and(|it| it.reason == names::HEALTH_EVALUATED),
             has_replaced_pods: PODS_REPLACED.find(all).is_some(),
+            is_observed: OBSERVING.find(all).is_some(),
             is_contested: CONTESTED.find(all).is_some(),
             assembled: ASSEMBLED.find(all).and_then(|it| it.observed_generation),
         }

@@ -22,6 +22,8 @@ pub struct Report {
     pub started: Option<Timestamp>,
     /// Whether the template has replaced pods there.
     pub has_replaced_pods: bool,
+    /// Whether its agent has yet to confirm the soak time.
+    pub is_observed: bool,
 }
 
 /// The phase of a cluster as the rollout scheduler tracks it.
@@ -132,6 +134,8 @@ struct Member {
     started: Option<Timestamp>,
     /// Start of the current phase. Soak time and deadline count from here.
     since: Option<Timestamp>,
+    /// When its soak was first interrupted. Further interruptions do not move its deadline.
+    interrupted: Option<Timestamp>,
     /// When the soak time or deadline expires.
     wake: Option<Timestamp>,
 }
@@ -149,6 +153,9 @@ pub struct Rollout {
     /// Without that, the soak time of the clusters in which pods were replaced.
     default_soak: Duration,
     deadline: Option<Duration>,
+    needs_canary: bool,
+    /// Clusters that have had the template since before this time count as succeeded.
+    spared_before: Option<Timestamp>,
     pub(super) stages: Vec<Stage>,
     mandatory: usize,
     members: HashMap<ClusterName, Member>,
@@ -195,6 +202,8 @@ impl Rollout {
             soak: strategy.soak,
             default_soak: Duration::ZERO,
             deadline: strategy.deadline,
+            needs_canary: strategy.needs_canary,
+            spared_before: None,
             stages,
             mandatory,
             members: HashMap::with_capacity(members.len()),
@@ -227,6 +236,7 @@ impl Rollout {
                 apply_failed: false,
                 started: None,
                 since: None,
+                interrupted: None,
                 wake: None,
             };
             rollout.members.insert(cluster, member);
@@ -238,6 +248,14 @@ impl Rollout {
     #[must_use]
     pub const fn with_default_soak(mut self, soak: Duration) -> Self {
         self.default_soak = soak;
+        self
+    }
+
+    /// Makes a rollback pass over the clusters that never got the template which failed at this time,
+    /// however healthy they are.
+    #[must_use]
+    pub const fn sparing(mut self, failed_at: Option<Timestamp>) -> Self {
+        self.spared_before = failed_at;
         self
     }
 
@@ -253,7 +271,14 @@ impl Rollout {
 
     /// Records a cluster's progress. `None` means its work does not have the template. Ignores
     /// clusters of other placements.
-    pub fn report(&mut self, cluster: &str, report: Option<Report>, now: Timestamp) {
+    pub fn report(&mut self, cluster: &str, mut report: Option<Report>, now: Timestamp) {
+        if let Some(report) = &mut report
+            && report
+                .started
+                .is_some_and(|at| Some(at) < self.spared_before)
+        {
+            report.state = ClusterState::Succeeded;
+        }
         let Some(member) = self.members.get(cluster) else {
             return;
         };
@@ -298,6 +323,14 @@ impl Rollout {
             )
         };
         if let Some(member) = self.members.get_mut(cluster) {
+            if member.started != started {
+                member.interrupted = None;
+            } else if before == RolloutPhase::Soaking
+                && reported.is_observed
+                && reported.state != ClusterState::Succeeded
+            {
+                member.interrupted.get_or_insert(now);
+            }
             member.report = report;
             member.started = started;
         }
@@ -356,6 +389,7 @@ impl Rollout {
                 since: None,
                 started: None,
                 has_replaced_pods: false,
+                is_observed: false,
             });
             self.set_phase(cluster, RolloutPhase::TimedOut, Some(now), None);
         }
@@ -371,6 +405,7 @@ impl Rollout {
     /// Returns the stage of the cluster that [`Rollout::next`] would start.
     pub fn next_stage(&self) -> Option<usize> {
         let scan = match self.open_stage(0..self.mandatory, self.active[0]) {
+            Scan::Complete if self.lacks_canary() => Scan::Blocked,
             Scan::Complete => self.open_stage(self.mandatory..self.stages.len(), self.active[1]),
             mandatory => mandatory,
         };
@@ -378,6 +413,12 @@ impl Rollout {
             Scan::Open(stage) => Some(stage),
             Scan::Blocked | Scan::Complete => None,
         }
+    }
+
+    /// Returns whether a mandatory stage is over without a result, because its clusters are paused.
+    fn lacks_canary(&self) -> bool {
+        let is_skipped = |it: &Stage| it.clusters > 0 && it.succeeded == 0 && it.failing.is_empty();
+        self.needs_canary && self.stages[..self.mandatory].iter().any(is_skipped)
     }
 
     fn start(&mut self, cluster: &str, now: Timestamp) {
@@ -431,7 +472,9 @@ impl Rollout {
         let mut timers = self.timers.iter();
         let next =
             timers.find(|(_, cluster)| self.phase_of(cluster) == Some(RolloutPhase::Soaking));
-        next.map(|(at, cluster)| (*at, &**cluster))
+        let cluster = &next?.1;
+        let since = self.members.get(cluster)?.since?;
+        Some((saturating_add(since, self.soak_of(cluster)), cluster))
     }
 
     /// Returns a copy with its counts recomputed from scratch, for consistency checks.
@@ -570,19 +613,29 @@ impl Rollout {
         since: Option<Timestamp>,
         now: Timestamp,
     ) {
+        let member = self.members.get(cluster);
+        let is_observed = member
+            .and_then(|it| it.report)
+            .is_some_and(|it| it.is_observed);
+        let after = |time: Timestamp| self.deadline.map(|deadline| saturating_add(time, deadline));
+        let interrupted = member.and_then(|it| it.interrupted);
         let deadline = since
-            .zip(self.deadline)
-            .map(|(since, deadline)| saturating_add(since, deadline));
+            .map(|it| it.min(interrupted.unwrap_or(it)))
+            .and_then(after);
         let timed_out = deadline.is_some_and(|deadline| deadline <= now);
         let (phase, wake) = match state {
             ClusterState::Succeeded => {
                 let soak = self.soak_of(cluster);
                 // Without a soak time there is nothing to wait for, even if a clock was ahead.
                 let soak_start = since.filter(|_| !soak.is_zero());
-                let soak_end = soak_start.map(|since| saturating_add(since, soak));
-                match soak_end.filter(|soak_end| *soak_end > now) {
-                    Some(soak_end) => (RolloutPhase::Soaking, Some(soak_end)),
-                    None => (RolloutPhase::Succeeded, None),
+                match soak_start.map(|since| saturating_add(since, soak)) {
+                    Some(end) if end > now => (RolloutPhase::Soaking, Some(end)),
+                    // Silence is no success.
+                    Some(end) if is_observed => match after(end).unwrap_or(Timestamp::MAX) {
+                        limit if limit > now => (RolloutPhase::Soaking, Some(limit)),
+                        _ => (RolloutPhase::TimedOut, None),
+                    },
+                    _ => (RolloutPhase::Succeeded, None),
                 }
             }
             _ if timed_out => (RolloutPhase::TimedOut, None),
@@ -621,6 +674,9 @@ impl Rollout {
             self.in_flight.remove(&(since, cluster.clone()));
         }
         (member.since, member.wake) = (since, wake);
+        member
+            .interrupted
+            .take_if(|_| phase == RolloutPhase::Succeeded);
         if let Some(at) = wake {
             self.timers.insert((at, cluster.clone()));
         }

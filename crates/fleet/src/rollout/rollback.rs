@@ -16,6 +16,7 @@ pub fn rollback(forward: &Strategy, groups: &Groups, order: &RollbackOrder) -> (
         deadline: forward.deadline.or(Some(DEFAULT_DEADLINE)),
         max_failures: Count::Percent(100.0),
         mandatory: Vec::new(),
+        needs_canary: false,
     };
     if *order == RollbackOrder::AtOnce {
         return (strategy, groups.clone());

@@ -155,6 +155,8 @@ pub struct Strategy {
     pub(super) deadline: Option<Duration>,
     pub(super) max_failures: Count,
     pub(super) mandatory: Vec<MandatoryDecisionGroup>,
+    /// Whether a mandatory group holds back the rest while all its clusters are paused.
+    pub(super) needs_canary: bool,
 }
 
 /// The order in which clusters start.
@@ -177,6 +179,7 @@ impl Default for Strategy {
             deadline: None,
             max_failures: Count::Percent(100.0),
             mandatory: Vec::new(),
+            needs_canary: false,
         }
     }
 }
@@ -223,6 +226,7 @@ impl Strategy {
                     soak: soak("progressive", &body.config)?,
                     max_failures: max_failures("progressive", &body.config)?,
                     mandatory: body.mandatory_decision_groups,
+                    needs_canary: false,
                 };
                 // Differs from upstream, which treats these as all clusters at once.
                 if concurrency.is_some_and(Count::is_zero_or_less) {
@@ -241,6 +245,7 @@ impl Strategy {
                     soak: soak("progressivePerGroup", &body.config)?,
                     max_failures: max_failures("progressivePerGroup", &body.config)?,
                     mandatory: body.mandatory_decision_groups,
+                    needs_canary: false,
                 }
             }
             RolloutType::Unrecognized(other) => return Err(StrategyError::Type(other.clone())),
@@ -248,7 +253,7 @@ impl Strategy {
     }
 
     /// Parses the strategy of a set with `onFailure`, which must be able to fail: `All` obeys its
-    /// `maxFailures`, and there is always a deadline.
+    /// `maxFailures`, there is always a deadline, and a pause does not skip the canary.
     ///
     /// # Errors
     ///
@@ -256,6 +261,7 @@ impl Strategy {
     pub fn read_guarded(strategy: &RolloutStrategy) -> Result<Self, StrategyError> {
         let mut read = Self::read(strategy)?;
         read.deadline.get_or_insert(DEFAULT_DEADLINE);
+        read.needs_canary = true;
         if read.order == Order::All {
             let config = strategy.all.clone().unwrap_or_default().config;
             (read.max_failures, read.soak) = (max_failures("all", &config)?, soak("all", &config)?);

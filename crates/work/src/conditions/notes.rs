@@ -61,6 +61,11 @@ pub const PODS_REPLACED: Note = Note {
     type_: "PodsReplaced",
     reason: "WorkloadUpdated",
 };
+/// Of a work: its agent has not [seen it healthy](crate::health::observation) for long enough yet.
+pub const OBSERVING: Note = Note {
+    type_: "Observing",
+    reason: "MinSuccessTimePending",
+};
 /// Of the first work of a large set: its agent applies all parts as one, and needs them at once.
 pub const ASSEMBLED: Note = Note {
     type_: "Assembled",

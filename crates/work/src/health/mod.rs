@@ -17,6 +17,7 @@ pub mod history;
 pub mod hub_rules;
 mod kinds;
 mod object;
+pub mod observation;
 pub mod pods;
 pub mod restarts;
 mod state;
