@@ -25,7 +25,7 @@ use muster_fleet::departures::is_unanswered;
 use muster_fleet::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
 use muster_fleet::rollout::WorkConditions;
 use muster_inspect::explain::{work_problem, work_unjudged, work_unsupported, work_wait};
-use muster_work::annotations::RULES_CHANGED_ANNOTATION;
+use muster_work::annotations::{MIN_SUCCESS_ANNOTATION, RULES_CHANGED_ANNOTATION};
 use muster_work::apply::raw_spec_hash;
 use muster_work::extensions;
 use muster_work::feedback::is_truncated;
@@ -253,7 +253,13 @@ impl OwnedWork {
             waits_for: deleting
                 .then(|| deletion_blocker(&work.status.conditions))
                 .flatten(),
-            conditions: WorkConditions::read(&work.status.conditions),
+            conditions: WorkConditions {
+                observed_seconds: annotations
+                    .get(MIN_SUCCESS_ANNOTATION)
+                    .and_then(|it| it.parse().ok())
+                    .unwrap_or_default(),
+                ..WorkConditions::read(&work.status.conditions)
+            },
             problem: work_problem(&work.status.conditions, generation)
                 .or_else(|| work_wait(&work.status.conditions, generation))
                 .or_else(|| ignored.as_deref().map(work_unsupported))

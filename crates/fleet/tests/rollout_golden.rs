@@ -164,7 +164,7 @@ fn compare(
         let since = since.map(|seconds| now - SignedDuration::from_secs(seconds));
         let report = Report {
             has_replaced_pods: false,
-            is_observed: false,
+            observed_seconds: None,
             state,
             since,
             started: None,

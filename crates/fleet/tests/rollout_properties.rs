@@ -291,7 +291,7 @@ impl<'a> Pair<'a> {
         }
         let report = Report {
             has_replaced_pods: false,
-            is_observed: false,
+            observed_seconds: None,
             state,
             since: (state != ClusterState::ToApply).then_some(since),
             started: None,

@@ -118,6 +118,7 @@ impl Site {
         let maps = json!({"rules": [
             {"apiGroups": [""], "resources": ["configmaps"],
                 "verbs": ["get", "list", "watch", "create", "update", "patch", "delete"]},
+            {"apiGroups": ["batch"], "resources": ["jobs"], "verbs": ["*"]},
             {"apiGroups": [""], "resources": ["persistentvolumeclaims"],
                 "verbs": ["get", "watch", "create", "update", "patch", "delete"]},
             {"apiGroups": ["rbac.authorization.k8s.io"], "resources": ["roles"],

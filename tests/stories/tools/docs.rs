@@ -80,6 +80,11 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
         "Stopping and going back",
         By("guarded::failures"),
     ),
+    (
+        "docs/health.md",
+        "Ready once is not healthy",
+        By("containers"),
+    ),
     ("docs/safe-rollouts.md", "Gates", By("guarded::gates")),
     (
         "docs/safe-rollouts.md",

@@ -134,7 +134,7 @@ async fn a_manifest_that_is_refused_is_the_cause(world: World) -> Result<()> {
             .await?;
         ensure!(
             said.starts_with(cause)
-                && said.contains("\nowned by ManifestWorkReplicaSet default/web: 1 of 1 clusters"),
+                && said.contains("\nowned by ManifestWorkReplicaSet default/web: Failed to apply"),
             "{said}"
         );
     }

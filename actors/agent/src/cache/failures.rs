@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use muster_work::health::Suspect;
 use muster_work::health::history::Inherited;
+use muster_work::health::pods::CurrentPods;
 use muster_work::health::restarts::Restarts;
 use tokio::time::Instant;
 
@@ -30,6 +31,8 @@ pub(crate) struct History {
     /// What was failing before.
     pub(crate) inherited: Inherited,
     pub(crate) restarts: Restarts,
+    /// Its pods while it was last healthy. A workload names none until its controller has seen a change.
+    pub(crate) pods: Option<CurrentPods>,
     /// When the object was first seen unhealthy.
     pub(crate) since: Instant,
     /// The last pod with a cause. A Job may delete its pods as it fails.
@@ -41,6 +44,7 @@ impl History {
         Self {
             inherited,
             restarts: Restarts::default(),
+            pods: None,
             since: Instant::now(),
             suspect: None,
         }
@@ -64,8 +68,10 @@ pub(crate) struct KeptLog {
     /// The owner label of the set.
     pub(crate) set: String,
     pub(crate) template: Arc<str>,
-    /// The UID of the workload, and whether it has failed or only waits.
+    /// The kind and name of the workload. A hook that is tried again has another UID.
     pub(crate) object: String,
+    pub(crate) uid: String,
+    /// Whether it has failed, or only waits.
     pub(crate) has_failed: bool,
     pub(crate) namespace: String,
     pub(crate) pod: String,
@@ -124,7 +130,7 @@ impl Failures {
         let mut known = self.lock();
         if known.objects.remove(uid).is_some() {
             (known.logs)
-                .retain(|it| it.has_failed || it.object != uid || Some(&it.template) != template);
+                .retain(|it| it.has_failed || it.uid != uid || Some(&it.template) != template);
         }
     }
 
@@ -166,6 +172,7 @@ mod tests {
                 set: "a.web".to_owned(),
                 template: template.to_string().into(),
                 object: object.to_owned(),
+                uid: String::new(),
                 has_failed,
                 namespace: String::new(),
                 pod: String::new(),

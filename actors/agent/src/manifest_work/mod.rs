@@ -601,6 +601,7 @@ mod tests {
     }
 
     const REQUESTS: RequeueReasons = RequeueReasons {
+        due: None,
         requests: true,
         types: false,
         pending: false,

@@ -93,7 +93,8 @@ async fn read_log(
     Some(KeptLog {
         set: set.to_owned(),
         template: Arc::clone(template),
-        object: uid_of(object).to_owned(),
+        object: format!("{} {}", object["kind"], object["metadata"]["name"]),
+        uid: uid_of(object).to_owned(),
         has_failed,
         namespace: namespace.to_owned(),
         pod: suspect.pod.clone(),

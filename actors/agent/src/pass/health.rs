@@ -112,7 +112,10 @@ pub(super) async fn judge(
     let (spoke, gvk, uid) = (&env.spoke, Gvk::of(object), uid_of(object));
     let own = own_health(rules.hub_rule(), object).await;
     let past = spoke.failures.past(uid, work.generation);
-    let current = CurrentPods::of(object);
+    let current = CurrentPods::of(object).or_else(|| match &past {
+        Past::Known(history) => history.pods.clone(),
+        Past::Nothing | Past::Unhealthy(_) => None,
+    });
     let must_stay_up = !work.min_success_time().is_zero()
         && current
             .as_ref()
@@ -150,16 +153,24 @@ pub(super) async fn judge(
         failure: own_failure(object, &own),
     };
     let own = history.inherited.excuse(object, own);
-    let (mut finding, pods) =
-        match with_pods(spoke, object, current, own.clone(), &history.inherited).await {
-            Ok((finding, pods)) => (finding, Some(pods)),
-            Err(error) => (without(own, "list pods", &error).into(), None),
-        };
+    let (mut finding, pods) = match with_pods(
+        spoke,
+        object,
+        current.as_ref(),
+        own.clone(),
+        &history.inherited,
+    )
+    .await
+    {
+        Ok((finding, pods)) => (finding, Some(pods)),
+        Err(error) => (without(own, "list pods", &error).into(), None),
+    };
     let (time, now) = (work.min_success_time(), Instant::now().into_std());
     // A failure in the pods of a workload that is not ready ends with a change of that workload.
     let mut is_observed = must_stay_up && pods.is_some() && !finding.health.is_failed();
     if let Some(pods) = pods.filter(|_| must_stay_up) {
         finding = history.restarts.judge(finding, &pods, time, now);
+        history.pods = current.filter(|_| finding.health == Health::Succeeded);
         is_observed &= !history.restarts.is_over(time, now);
     }
     if finding.health.is_failed() || finding.names_pod() || history.since.elapsed() >= PATIENCE {
@@ -198,7 +209,7 @@ fn is_pod(object: &Value) -> bool {
 async fn with_pods(
     spoke: &Spoke,
     object: &Value,
-    current: Option<CurrentPods>,
+    current: Option<&CurrentPods>,
     own: Health,
     inherited: &Inherited,
 ) -> Result<(Finding, Vec<Value>), ApiError> {
@@ -298,9 +309,15 @@ mod tests {
             CurrentPods::of(&workload),
             Health::Progressing(String::new()),
         );
-        with_pods(&spoke, &workload, pods, own.clone(), &Inherited::default())
-            .await
-            .unwrap();
+        with_pods(
+            &spoke,
+            &workload,
+            pods.as_ref(),
+            own.clone(),
+            &Inherited::default(),
+        )
+        .await
+        .unwrap();
         assert_eq!(seen.try_iter().collect::<Vec<_>>(), ["50", "500"]);
 
         let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",

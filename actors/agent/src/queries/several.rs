@@ -58,3 +58,57 @@ pub(super) async fn read(reader: &Reader, question: &Question) -> Result<Read, A
     let gaps: Vec<_> = gaps.into_iter().map(|it| it.message).collect();
     Ok((all, (!gaps.is_empty()).then(|| gaps.join("; "))))
 }
+
+#[cfg(test)]
+mod tests {
+    use http::{Request, Response};
+    use kube::client::Body;
+    use muster_query::Form;
+    use serde_json::json;
+
+    use super::*;
+
+    /// Asks a cluster whose lists of ConfigMaps have `items` on each page, and returns what is missing.
+    async fn gap(question: Question, items: usize, has_end: bool) -> String {
+        let types = json!({"groupVersion": "v1", "resources": [{"name": "configmaps",
+            "singularName": "configmap", "kind": "ConfigMap", "namespaced": true, "verbs": []}]});
+        let page = json!({"metadata": {"continue": if has_end { "" } else { "more" }},
+            "items": vec![json!({}); items]});
+        let (types, page) = (types.to_string(), page.to_string());
+        let service = tower::service_fn(move |request: Request<Body>| {
+            let text = if request.uri().path() == "/api/v1" {
+                &types
+            } else {
+                &page
+            };
+            let body = Body::from(text.clone().into_bytes());
+            async { Ok::<_, tower::BoxError>(Response::new(body)) }
+        });
+        let reader = Reader::new(kube::Client::new(service, "default"), None, Vec::new());
+        let question = Question {
+            form: Form::Objects,
+            ..question
+        };
+        read(&reader, &question)
+            .await
+            .unwrap()
+            .1
+            .unwrap_or_default()
+    }
+
+    #[tokio::test]
+    async fn the_types_of_a_query_and_the_objects_that_it_judges_are_limited() {
+        let of = |types| Question {
+            resource: vec!["configmaps"; types].join(","),
+            unhealthy: true,
+            ..Question::default()
+        };
+        assert_eq!(gap(of(MAX_TYPES), 1, true).await, "");
+        assert!(gap(of(MAX_TYPES + 1), 1, true).await.contains("100 types"));
+        assert!(
+            gap(of(1), 500, false)
+                .await
+                .contains("100000 objects to judge")
+        );
+    }
+}

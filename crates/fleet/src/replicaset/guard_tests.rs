@@ -113,6 +113,7 @@ impl Hub {
             };
             let conditions = &mut facts.conditions;
             conditions.is_observed = letters.contains('O');
+            conditions.observed_seconds = 30;
             for condition in [&mut conditions.progressing, &mut conditions.degraded]
                 .into_iter()
                 .flatten()
@@ -305,6 +306,17 @@ fn a_soak_ends_only_with_the_word_of_the_agent() {
         assert_eq!(hub.set.failure().is_none(), answers);
         assert_eq!(hub.write(), if answers { "b1 b2" } else { "" });
     }
+}
+
+#[test]
+fn a_lowered_time_does_not_wait_for_the_longer_one_of_the_agent() {
+    let mut hub = with_canary();
+    let canary = hub.write();
+    hub.report(&canary, "AVpO");
+    hub.strategy["progressivePerGroup"]["minSuccessTime"] = "10s".into();
+    hub.roll_out(NEW);
+    hub.wait(10);
+    assert_eq!(hub.write(), "b1 b2");
 }
 
 #[test]

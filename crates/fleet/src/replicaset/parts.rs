@@ -180,6 +180,9 @@ fn combine_conditions(works: &[&WorkFacts], is_complete: bool) -> WorkConditions
         has_health: works.iter().any(|work| work.conditions.has_health),
         has_replaced_pods: works.iter().any(|work| work.conditions.has_replaced_pods),
         is_observed: works.iter().any(|work| work.conditions.is_observed),
+        observed_seconds: works
+            .first()
+            .map_or(0, |work| work.conditions.observed_seconds),
         is_contested: works.iter().any(|work| work.conditions.is_contested),
         ..WorkConditions::default()
     };

@@ -81,6 +81,12 @@ impl ReplicaSet {
         rollout.into_iter().chain(self.removal.wake_at()).min()
     }
 
+    /// Returns when the next soak is due to end.
+    pub fn next_soak_end(&self) -> Option<Timestamp> {
+        let rollouts = self.placements.values().filter_map(|p| p.rollout());
+        rollouts.filter_map(|it| Some(it.next_soak_end()?.0)).min()
+    }
+
     /// Returns when the next soak, deadline or gate is due.
     pub(super) fn rollout_wake_at(&self) -> Option<Timestamp> {
         let rollouts = self.placements.values().filter_map(|p| p.rollout());
@@ -246,7 +252,10 @@ pub(super) fn work_progress(work: &WorkFacts, now: Timestamp) -> WorkProgress {
             // A spoke whose clock runs ahead must not delay other clusters.
             since: since.map(|since| since.min(now)),
             started: work.started,
-            is_observed: work.conditions.is_observed,
+            observed_seconds: work
+                .conditions
+                .is_observed
+                .then_some(work.conditions.observed_seconds),
             has_replaced_pods: work.conditions.has_replaced_pods,
         },
         apply_failed: has_apply_failed(work.generation, &work.conditions),

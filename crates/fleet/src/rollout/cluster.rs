@@ -67,6 +67,8 @@ pub struct WorkConditions {
     pub has_replaced_pods: bool,
     /// Whether the agent has yet to see it healthy for `minSuccessTime`.
     pub is_observed: bool,
+    /// The seconds that the agent was told for that, with the template. It is no condition.
+    pub observed_seconds: u32,
     /// Whether another writer keeps changing an object.
     pub is_contested: bool,
 }
@@ -90,6 +92,7 @@ impl WorkConditions {
                 .is_some_and(|it| it.reason == names::HEALTH_EVALUATED),
             has_replaced_pods: PODS_REPLACED.find(all).is_some(),
             is_observed: OBSERVING.find(all).is_some(),
+            observed_seconds: 0,
             is_contested: CONTESTED.find(all).is_some(),
             assembled: ASSEMBLED.find(all).and_then(|it| it.observed_generation),
         }

@@ -22,8 +22,8 @@ pub struct Report {
     pub started: Option<Timestamp>,
     /// Whether the template has replaced pods there.
     pub has_replaced_pods: bool,
-    /// Whether its agent has yet to confirm the soak time.
-    pub is_observed: bool,
+    /// The soak time that its agent has yet to confirm.
+    pub observed_seconds: Option<u32>,
 }
 
 /// The phase of a cluster as the rollout scheduler tracks it.
@@ -326,7 +326,7 @@ impl Rollout {
             if member.started != started {
                 member.interrupted = None;
             } else if before == RolloutPhase::Soaking
-                && reported.is_observed
+                && reported.observed_seconds.is_some()
                 && reported.state != ClusterState::Succeeded
             {
                 member.interrupted.get_or_insert(now);
@@ -389,7 +389,7 @@ impl Rollout {
                 since: None,
                 started: None,
                 has_replaced_pods: false,
-                is_observed: false,
+                observed_seconds: None,
             });
             self.set_phase(cluster, RolloutPhase::TimedOut, Some(now), None);
         }
@@ -614,9 +614,7 @@ impl Rollout {
         now: Timestamp,
     ) {
         let member = self.members.get(cluster);
-        let is_observed = member
-            .and_then(|it| it.report)
-            .is_some_and(|it| it.is_observed);
+        let observed = member.and_then(|it| it.report?.observed_seconds);
         let after = |time: Timestamp| self.deadline.map(|deadline| saturating_add(time, deadline));
         let interrupted = member.and_then(|it| it.interrupted);
         let deadline = since
@@ -626,6 +624,8 @@ impl Rollout {
         let (phase, wake) = match state {
             ClusterState::Succeeded => {
                 let soak = self.soak_of(cluster);
+                // The time may have been lowered since the agent was told.
+                let is_observed = observed.is_some_and(|it| u64::from(it) <= soak.as_secs());
                 // Without a soak time there is nothing to wait for, even if a clock was ahead.
                 let soak_start = since.filter(|_| !soak.is_zero());
                 match soak_start.map(|since| saturating_add(since, soak)) {

@@ -259,7 +259,7 @@ impl PlacementContext<'_> {
             let detail = format!("it is waiting until {} done", list_with_are(&first));
             return (waiting(reasons::WAITS_FOR_TURN, detail), owned(&first));
         }
-        let until = self.set.wake_at().map_or_else(String::new, |until| {
+        let until = self.set.next_soak_end().map_or_else(String::new, |until| {
             format!(", until {}", until.strftime("%Y-%m-%dT%H:%M:%SZ"))
         });
         let detail = format!(

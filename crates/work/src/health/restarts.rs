@@ -44,11 +44,12 @@ impl Restarts {
         now: Instant,
     ) -> Finding {
         self.last.take_if(|(_, until)| *until <= now);
-        let mut known = std::mem::take(&mut self.pods);
+        let (mut known, mut are_ready) = (std::mem::take(&mut self.pods), true);
         for pod in live(pods).filter(|it| it.text("/status/phase") != "Succeeded") {
             let uid = pod.text("/metadata/uid");
             let last_seen: Vec<_> = pod.containers().map(exits).collect();
             let total = last_seen.iter().copied().fold(0, i64::saturating_add);
+            let is_ready = pod.condition_at("Ready", "True").is_some();
             let when_ready = match known.remove(uid) {
                 Some(before) => {
                     let mut counts = pod
@@ -60,9 +61,10 @@ impl Restarts {
                     }
                     before.when_ready
                 }
-                None if pod.condition_at("Ready", "True").is_some() => total,
+                None if is_ready => total,
                 None => continue,
             };
+            are_ready &= is_ready;
             self.pods.insert(
                 uid.to_owned(),
                 Counts {
@@ -71,8 +73,12 @@ impl Restarts {
                 },
             );
         }
+        // An autoscaler adds and removes pods at any time, which says nothing about the template.
+        let only_scales = self.healthy_since.is_some() && are_ready && !self.pods.is_empty();
         let finding = match &self.last {
-            Some((restart, _)) if !finding.health.is_failed() => restart.clone(),
+            _ if finding.health.is_failed() => finding,
+            Some((restart, _)) => restart.clone(),
+            None if only_scales => Health::Succeeded.into(),
             _ => finding,
         };
         self.healthy_since =

@@ -461,6 +461,24 @@ fn a_restart_begins_the_time_again_and_a_second_one_fails_until_it_has_passed() 
 }
 
 #[test]
+fn only_a_pod_that_was_ready_interrupts_the_time() {
+    let (now, time) = (
+        std::time::Instant::now(),
+        std::time::Duration::from_secs(30),
+    );
+    let (ready, mut added) = (pod_with("running", "", 0), pod_with("waiting", "", 0));
+    added["metadata"]["uid"] = "added".into();
+    let (mut restarts, waits) = (Restarts::default(), Health::progressing("", "1 of 2"));
+    let mut is_healthy = |own: &Health, pods: &[Value]| {
+        restarts.judge(own.clone().into(), pods, time, now).health == Health::Succeeded
+    };
+    assert!(!is_healthy(&waits, &[ready.clone(), added.clone()]));
+    assert!(is_healthy(&Health::Succeeded, std::slice::from_ref(&ready)));
+    assert!(is_healthy(&waits, &[ready, added.clone()]));
+    assert!(!is_healthy(&waits, &[pod_with("waiting", "", 0), added]));
+}
+
+#[test]
 fn the_stuck_pod_of_a_stateful_set_is_named() {
     let words = "spec.selector.matchLabels.a=b observedGeneration=2 updateRevision=db-1";
     let pods = CurrentPods::of(&object("StatefulSet", words)).unwrap();
