@@ -142,7 +142,7 @@ impl Failures {
             Some(kept)
                 if (log.has_failed, kept.object == log.object) > (kept.has_failed, false) =>
             {
-                *kept = log
+                *kept = log;
             }
             Some(_) => {}
             None => {

@@ -12,7 +12,6 @@ use muster_work::health::pods::{CurrentPods, own_finding, stuck_pod};
 use muster_work::health::{Finding, Health, claims, is_unreadable, unjudged};
 use muster_work::manifest::Gvk;
 use serde_json::Value;
-use tokio::time::Instant;
 use tracing::debug;
 
 use crate::cache::failures::{History, Past, Verdict};
@@ -165,7 +164,7 @@ pub(super) async fn judge(
         Ok((finding, pods)) => (finding, Some(pods)),
         Err(error) => (without(own, "list pods", &error).into(), None),
     };
-    let (time, now) = (work.min_success_time(), Instant::now().into_std());
+    let (time, now) = (work.min_success_time(), history.since.elapsed());
     // A failure in the pods of a workload that is not ready ends with a change of that workload.
     let mut is_observed = must_stay_up && pods.is_some() && !finding.health.is_failed();
     if let Some(pods) = pods.filter(|_| must_stay_up) {
@@ -173,7 +172,7 @@ pub(super) async fn judge(
         history.pods = current.filter(|_| finding.health == Health::Succeeded);
         is_observed &= !history.restarts.is_over(time, now);
     }
-    if finding.health.is_failed() || finding.names_pod() || history.since.elapsed() >= PATIENCE {
+    if finding.health.is_failed() || finding.names_pod() || now >= PATIENCE {
         finding = evidence::gather(env, work, rights, object, finding).await;
     }
     if finding.names_pod() {

@@ -29,7 +29,7 @@ pub(super) async fn read(reader: &Reader, question: &Question) -> Result<Read, A
             break;
         }
         let read = match type_ {
-            Ok(type_) => Box::pin(reader.read(&type_, question)).await,
+            Ok(found) => Box::pin(reader.read(&found, question)).await,
             Err(unknown) => {
                 gaps.push(unknown);
                 continue;

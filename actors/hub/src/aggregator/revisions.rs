@@ -69,7 +69,7 @@ impl Default for Revisions {
 #[derive(Debug)]
 pub(super) enum RevisionOutcome {
     Listed(Vec<Revision>),
-    Written(Revision),
+    Written(Box<Revision>),
     /// The number and content of a revision.
     Fetched(i64, Arc<Blueprint>),
     /// The named revision was deleted.
@@ -86,7 +86,7 @@ impl Revisions {
             RevisionOutcome::Listed(revisions) => *known = revisions,
             RevisionOutcome::Written(revision) => {
                 known.retain(|other| other.name != revision.name);
-                known.push(revision);
+                known.push(*revision);
             }
             RevisionOutcome::Fetched(..) => {}
             RevisionOutcome::Deleted(name) => known.retain(|other| other.name != name),
@@ -256,7 +256,7 @@ pub(super) async fn send(
         RevisionWrite::Create { name, number } => {
             let object = new_revision(&view, &blueprint, &id, name, number)?;
             let object = Box::pin(create(client, &id, &view.metadata, object)).await?;
-            Ok(RevisionOutcome::Written(Revision::read(&object)))
+            Ok(RevisionOutcome::Written(Revision::read(&object).into()))
         }
         // The data of a revision is immutable. The copy comes first, so that a crash loses nothing.
         RevisionWrite::Conceal { name } => {
@@ -294,7 +294,7 @@ pub(super) async fn send(
             let object = revisions
                 .patch(&name, &PatchParams::default(), &patch)
                 .await?;
-            Ok(RevisionOutcome::Written(Revision::read(&object)))
+            Ok(RevisionOutcome::Written(Revision::read(&object).into()))
         }
         RevisionWrite::Delete { name, uid } => {
             delete(&revisions, &name, uid).await?;

@@ -12,6 +12,7 @@ use crate::rollout::{Closed, MAX_WAVES, Rollout, Stopped, Tally};
 
 /// Rollout progress across all placements of a set.
 #[derive(Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct RolloutSummary<'a> {
     tally: Tally,
     /// The whole set is paused.

@@ -50,6 +50,7 @@ impl ConditionFacts {
 
 /// The work conditions that drive a rollout. Absent conditions are `None`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct WorkConditions {
     /// All manifests are applied.
     pub applied: Option<ConditionFacts>,

@@ -60,14 +60,14 @@ fn culprit(pod: Object<'_>) -> Option<Object<'_>> {
     blocked.or_else(|| pod.containers().find(|it| it.0["ready"] != true))
 }
 
-fn is_open(pod: &Object<'_>) -> bool {
+fn is_open(pod: Object<'_>) -> bool {
     pod.text("/status/phase") != "Succeeded" && pod.condition_at("Ready", "True").is_none()
 }
 
 /// Returns the verdict on a pod that is a manifest itself.
 pub fn own_finding(pod: &Value, health: Health) -> Finding {
     let pod = Object(pod);
-    let suspect = is_open(&pod).then(|| Suspect::new(pod, culprit(pod), blocker(pod).as_ref()));
+    let suspect = is_open(pod).then(|| Suspect::new(pod, culprit(pod), blocker(pod).as_ref()));
     Finding { health, suspect }
 }
 
@@ -138,7 +138,7 @@ impl CurrentPods {
         // A pod that was evicted long ago says nothing about a Deployment.
         let counts =
             |it: &Object<'_>| self.tolerates_crashes || it.text("/status/phase") != "Failed";
-        let open = live(pods).filter(is_open).filter(counts);
+        let open = live(pods).filter(|it| is_open(*it)).filter(counts);
         let worst = open.map(|pod| (pod, self.cause(pod, inherited)));
         let worst =
             worst.min_by_key(|(_, cause)| cause.as_ref().map_or(2, |it| u8::from(!it.is_failed())));

@@ -2,7 +2,7 @@
 //! moment at most.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -24,14 +24,14 @@ struct Counts {
     last_seen: Vec<i64>,
 }
 
-/// The restarts of one workload under one template.
+/// The restarts of one workload under one template. Times count from any fixed moment.
 #[derive(Debug, Clone, Default)]
 pub struct Restarts {
     /// The pods that have been ready, by UID.
     pods: BTreeMap<String, Counts>,
     /// The last restart, and until when it counts.
-    last: Option<(Finding, Instant)>,
-    healthy_since: Option<Instant>,
+    last: Option<(Finding, Duration)>,
+    healthy_since: Option<Duration>,
 }
 
 impl Restarts {
@@ -41,7 +41,7 @@ impl Restarts {
         finding: Finding,
         pods: &[Value],
         min_success_time: Duration,
-        now: Instant,
+        now: Duration,
     ) -> Finding {
         self.last.take_if(|(_, until)| *until <= now);
         let (mut known, mut are_ready) = (std::mem::take(&mut self.pods), true);
@@ -92,7 +92,7 @@ impl Restarts {
         container: Object<'_>,
         times: i64,
         min_success_time: Duration,
-        now: Instant,
+        now: Duration,
     ) {
         let exit = last_exit(pod, container)
             .unwrap_or_else(|| format!("container {} was restarted", container.text("/name")));
@@ -115,8 +115,8 @@ impl Restarts {
     }
 
     /// Returns whether the workload has been healthy for long enough.
-    pub fn is_over(&self, min_success_time: Duration, now: Instant) -> bool {
+    pub fn is_over(&self, min_success_time: Duration, now: Duration) -> bool {
         self.healthy_since
-            .is_some_and(|since| now.duration_since(since) >= min_success_time)
+            .is_some_and(|since| now.saturating_sub(since) >= min_success_time)
     }
 }

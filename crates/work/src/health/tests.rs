@@ -430,9 +430,8 @@ fn the_last_warning_of_a_pod_that_is_not_ready_is_the_cause() {
 
 #[test]
 fn a_restart_begins_the_time_again_and_a_second_one_fails_until_it_has_passed() {
-    use std::time::{Duration, Instant};
-    let (start, time, mut restarts) =
-        (Instant::now(), Duration::from_secs(30), Restarts::default());
+    use std::time::Duration;
+    let (time, mut restarts) = (Duration::from_secs(30), Restarts::default());
     let (restarted, failed) = (
         Health::progressing("Restarted", EXIT),
         Health::failed("RepeatedRestarts", EXIT),
@@ -447,7 +446,7 @@ fn a_restart_begins_the_time_again_and_a_second_one_fails_until_it_has_passed() 
         (104, 7, &Health::Succeeded, true),
     ] {
         let (now, pods) = (
-            start + Duration::from_secs(second),
+            Duration::from_secs(second),
             [pod_with("running", "20", count)],
         );
         let finding = restarts.judge(Health::Succeeded.into(), &pods, time, now);
@@ -463,7 +462,7 @@ fn a_restart_begins_the_time_again_and_a_second_one_fails_until_it_has_passed() 
 #[test]
 fn only_a_pod_that_was_ready_interrupts_the_time() {
     let (now, time) = (
-        std::time::Instant::now(),
+        std::time::Duration::ZERO,
         std::time::Duration::from_secs(30),
     );
     let (ready, mut added) = (pod_with("running", "", 0), pod_with("waiting", "", 0));
