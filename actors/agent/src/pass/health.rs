@@ -27,7 +27,7 @@ const MAX_PODS: u32 = 50;
 /// The most pods that are read to find a single one.
 const MAX_PODS_SEARCHED: u32 = 500;
 /// How long an object may be progressing before the Events and the log of its pod are read.
-const PATIENCE: Duration = Duration::from_secs(3);
+const EVIDENCE_DELAY: Duration = Duration::from_secs(3);
 
 /// The conditions of an object.
 #[derive(Debug, Default)]
@@ -172,7 +172,7 @@ pub(super) async fn judge(
         history.pods = current.filter(|_| finding.health == Health::Succeeded);
         is_observed &= !history.restarts.is_over(time, now);
     }
-    if finding.health.is_failed() || finding.names_pod() || now >= PATIENCE {
+    if finding.health.is_failed() || finding.names_pod() || now >= EVIDENCE_DELAY {
         finding = evidence::gather(env, work, rights, object, finding).await;
     }
     if finding.names_pod() {

@@ -54,7 +54,7 @@ pub(crate) struct Memory {
     pub(crate) has_new_pods: bool,
     /// The time of its first pass, by the wall clock.
     pub(crate) known_since: Option<jiff::Timestamp>,
-    /// Since when a manifest of this generation has been refused for good.
+    /// Since when a manifest of this generation has been refused permanently.
     pub(crate) refused_since: Option<Instant>,
     /// Since when the CRD of the record has been on its way back.
     pub(crate) unrecorded_since: Option<Instant>,

@@ -1,4 +1,4 @@
-//! Turns a manifest that is refused for good into a failure of its health.
+//! Turns a manifest that is refused permanently into a failure of its health.
 
 use std::time::Duration;
 

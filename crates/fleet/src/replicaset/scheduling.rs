@@ -1,5 +1,6 @@
 //! Drives the rollouts of all placements of a set.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use jiff::Timestamp;
 use muster_api::ClusterName;
 
 use super::course::Course;
-use super::dependencies::Dependencies;
+use super::dependencies::{Dependencies, Presence};
 use super::inputs::{Pause, PlacementFacts, PlanError, WorkFacts};
 use super::state::{Placement, Replan, ReplicaSet};
 use super::work_key::WorkKey;
@@ -136,6 +137,26 @@ impl ReplicaSet {
             tally.add(&rollout.tally());
         }
         tally
+    }
+
+    /// Returns where the set is, for the sets on both sides of `dependsOn`. Costs O(works).
+    pub fn presence(&self) -> Presence {
+        let further = self.parts.all().map(|(key, _)| (key.cluster, false));
+        let mut clusters: BTreeMap<_, _> = further.collect();
+        // A template that has failed, or may still do so there, is nothing to build on.
+        let goes_on = self.course == Course::Forward && !self.is_being_deleted();
+        let soaks = self.tally().soaking + self.tally().timed_out > 0;
+        for (key, work) in &self.works {
+            let counts = work.contribution.unpack();
+            *clusters.entry(key.cluster.clone()).or_default() |= goes_on
+                && counts.succeeded > counts.succeeded_degraded
+                && !(soaks
+                    && matches!(
+                        self.phase_of(&key.cluster),
+                        Some(RolloutPhase::Soaking | RolloutPhase::TimedOut)
+                    ));
+        }
+        Arc::new(clusters)
     }
 
     /// Returns the number of started clusters that failed to apply the template.

@@ -10,7 +10,7 @@ use muster_apimachinery::interner::Interner;
 
 use super::counts::{Counts, PackedCounts};
 use super::course::{Course, Policy};
-use super::dependencies::{Dependencies, Presence};
+use super::dependencies::Dependencies;
 use super::feedback_report::Shape;
 use super::gate_wait::Wait;
 use super::hub_state::HubState;
@@ -23,7 +23,7 @@ use super::removal::Removal;
 use super::sums::FeedbackSums;
 use super::unknown::Unknown;
 use super::work_key::WorkKey;
-use crate::rollout::{PlacedGates, Rollout, RolloutPhase};
+use crate::rollout::{PlacedGates, Rollout};
 
 /// The reason rollouts must be rebuilt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -238,26 +238,6 @@ impl ReplicaSet {
     /// Returns what the set knows of the sets on both sides of `dependsOn`.
     pub const fn dependencies(&self) -> &Dependencies {
         &self.dependencies
-    }
-
-    /// Returns where the set is, for the sets on both sides of `dependsOn`. Costs O(works).
-    pub fn presence(&self) -> Presence {
-        let further = self.parts.all().map(|(key, _)| (key.cluster, false));
-        let mut clusters: BTreeMap<_, _> = further.collect();
-        // A template that has failed, or may still do so there, is nothing to build on.
-        let goes_on = self.course == Course::Forward && !self.is_being_deleted();
-        let soaks = self.tally().soaking + self.tally().timed_out > 0;
-        for (key, work) in &self.works {
-            let counts = work.contribution.unpack();
-            *clusters.entry(key.cluster.clone()).or_default() |= goes_on
-                && counts.succeeded > counts.succeeded_degraded
-                && !(soaks
-                    && matches!(
-                        self.phase_of(&key.cluster),
-                        Some(RolloutPhase::Soaking | RolloutPhase::TimedOut)
-                    ));
-        }
-        Arc::new(clusters)
     }
 
     /// Returns whether the set is being removed from all clusters.

@@ -68,7 +68,7 @@ pub struct WorkConditions {
     pub has_replaced_pods: bool,
     /// Whether the agent has yet to see it healthy for `minSuccessTime`.
     pub is_observed: bool,
-    /// The seconds that the agent was told for that, with the template. It is no condition.
+    /// That time in seconds, as the hub has sent it with the template. It is no condition.
     pub observed_seconds: u32,
     /// Whether another writer keeps changing an object.
     pub is_contested: bool,

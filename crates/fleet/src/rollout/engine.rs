@@ -624,7 +624,7 @@ impl Rollout {
         let (phase, wake) = match state {
             ClusterState::Succeeded => {
                 let soak = self.soak_of(cluster);
-                // The time may have been lowered since the agent was told.
+                // The time may have been lowered since it was sent to the agent.
                 let is_observed = observed.is_some_and(|it| u64::from(it) <= soak.as_secs());
                 // Without a soak time there is nothing to wait for, even if a clock was ahead.
                 let soak_start = since.filter(|_| !soak.is_zero());

@@ -69,7 +69,7 @@ impl From<Health> for Finding {
 }
 
 impl Finding {
-    /// Adds the last of the suspect's warning Events. Only they tell of probes and volumes.
+    /// Adds the last of the suspect's warning Events. Only they describe probes and volumes.
     #[must_use]
     pub fn with_warnings(mut self, events: &[Value]) -> Self {
         let events = events.iter().map(Object);

@@ -19,7 +19,7 @@ const MAX_OBJECTS = 5;
 
 /**
  * The last log lines that a cluster's agent has kept. The query has the rights of the user.
- * A change of `stage` asks again, since the hub may hear of a failure before the agent has its lines.
+ * A change of `stage` asks again, since the hub may learn of a failure before the agent has its lines.
  * @param {{set: string, failure: Failure, stage?: string}} props
  */
 function KeptLines({ set, failure: { template, cluster }, stage }) {
