@@ -34,7 +34,7 @@ pub const AGENT_VERSION: &str = "muster.dev/agent-version";
 /// Annotation on a Lease: the agent's [`RELEASE`]. The first two releases write none.
 pub const AGENT_RELEASE: &str = "muster.dev/agent-release";
 /// Counts muster's releases. The first three all report the version 0.1.0.
-pub const RELEASE: u32 = 5;
+pub const RELEASE: u32 = 6;
 /// Annotation on a Lease: the key ID of the CA that signed the agent's certificate.
 pub const CERTIFICATE_ISSUER: &str = "muster.dev/certificate-issuer";
 /// Annotation on a Lease: when the agent's certificate expires (RFC 3339).

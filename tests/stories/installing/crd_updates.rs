@@ -85,6 +85,7 @@ async fn the_crds_of_each_release_are_updated(servers: Arc<Servers>) -> Result<(
         of_release("replace", "aabc36f6"),
         of_release("replace", "b2d8d8b7"),
         of_release("replace", "4b085c67"),
+        of_release("replace", "bd8d7bb3"),
     ] {
         shell.run(&[&line]).await?;
         let mut hub = start(&servers, cluster, "hub").await?;

@@ -16,6 +16,7 @@ pub(super) fn stories() -> Vec<Story> {
     once![
         the_file_of_each_release_opens_whole,
         a_backup_restores_whole,
+        a_backup_with_the_ca_restores_that_too,
         a_database_opens_whole,
         stored_parts_and_secret_snapshots_become_works,
         an_agent_goes_on_with_its_store_its_sink_and_its_records,
@@ -23,7 +24,7 @@ pub(super) fn stories() -> Vec<Story> {
 }
 
 /// The stores that an archive has as a file, as a backup and as a dump of PostgreSQL.
-const STORES: [Store; 5] = [
+const STORES: [Store; 7] = [
     Store::plain("aabc36f6"),
     Store::plain("b2d8d8b7"),
     Store {
@@ -33,6 +34,11 @@ const STORES: [Store; 5] = [
     Store::plain("4b085c67"),
     Store {
         release: "4b085c67",
+        is_encrypted: true,
+    },
+    Store::plain("bd8d7bb3"),
+    Store {
+        release: "bd8d7bb3",
         is_encrypted: true,
     },
 ];
@@ -169,6 +175,20 @@ async fn a_backup_restores_whole(servers: Arc<Servers>) -> Result<()> {
     Ok(())
 }
 
+async fn a_backup_with_the_ca_restores_that_too(servers: Arc<Servers>) -> Result<()> {
+    let dir = unpack(&servers, "bd8d7bb3").await?;
+    let [backup, keys] = ["backup-with-ca", KEYS].map(|it| dir.join(it).display().to_string());
+    let setting = format!("hub.data_dir={}/restored", dir.display());
+    let ended = run_to_end(&["restore", &backup, "--key-file", &keys, "--set", &setting]).await?;
+    ensure!(ended.code == Some(0), "{ended:?}");
+    let (_hub, rest) = start(&dir, "restored", "").await?;
+    is_whole(&rest, &dir.join("hub.json")).await?;
+    let kubeconfig = std::fs::read_to_string(hub_kubeconfig(&dir.join("restored")))?;
+    let authority = std::fs::read_to_string(dir.join("authority"))?;
+    ensure!(authority.len() > 100 && kubeconfig.contains(&authority));
+    Ok(())
+}
+
 async fn a_database_opens_whole(servers: Arc<Servers>) -> Result<()> {
     let database = servers.postgres().await?;
     for store in STORES {
@@ -203,7 +223,7 @@ async fn manifests(hub: &Rest, cluster: &str) -> Result<Map<String, Value>> {
 }
 
 async fn stored_parts_and_secret_snapshots_become_works(servers: Arc<Servers>) -> Result<()> {
-    for release in ["b2d8d8b7", "4b085c67"] {
+    for release in ["b2d8d8b7", "4b085c67", "bd8d7bb3"] {
         let written = Box::pin(parts_and_snapshots_become_works(&servers, release)).await;
         written.context(release)?;
     }
@@ -250,7 +270,12 @@ async fn an_agent_goes_on_with_its_store_its_sink_and_its_records(
     servers: Arc<Servers>,
 ) -> Result<()> {
     // One after the other, because they need the same address.
-    for (release, works) in [("aabc36f6", 3.0), ("b2d8d8b7", 6.0), ("4b085c67", 6.0)] {
+    for (release, works) in [
+        ("aabc36f6", 3.0),
+        ("b2d8d8b7", 6.0),
+        ("4b085c67", 6.0),
+        ("bd8d7bb3", 6.0),
+    ] {
         let continued = Box::pin(an_agent_goes_on(&servers, release, works)).await;
         continued.context(release)?;
     }

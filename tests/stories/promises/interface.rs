@@ -1,4 +1,5 @@
-//! Everything in `tests/releases/interface.txt` is still offered.
+//! Everything in `tests/releases/interface.txt` is still offered, unless the changelog explains its
+//! removal.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +13,10 @@ use crate::support::muster::{Muster, run_to_end};
 use crate::support::{Servers, Story, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
-    once![nothing_that_a_release_offered_is_gone]
+    once![
+        nothing_that_a_release_offered_is_gone_without_a_word,
+        only_a_step_for_users_explains_a_removal
+    ]
 }
 
 fn read(file: &str) -> Result<String> {
@@ -41,14 +45,50 @@ async fn crd_fields() -> Result<BTreeSet<String>> {
     Ok(fields)
 }
 
-async fn nothing_that_a_release_offered_is_gone(servers: Arc<Servers>) -> Result<()> {
+/// Returns whether the steps of the unreleased changes name what a line of the interface offers.
+fn is_explained(changelog: &str, line: &str) -> bool {
+    let mut releases = changelog.split("\n## ");
+    let unreleased = releases.find(|it| it.starts_with("[Unreleased]"));
+    let steps = unreleased.and_then(|it| it.split_once("### What you must do"));
+    let name = match line.split_once(' ') {
+        Some(("command", words)) => format!("muster {}", words.trim_end_matches(" --help")),
+        _ => line.rsplit(' ').next().unwrap_or_default().to_owned(),
+    };
+    // The flags of a command go with it.
+    let command = name.split(" --").next().unwrap_or_default();
+    let is_named = |steps: &str| {
+        steps.contains(&format!("`{name}`")) || steps.contains(&format!("`{command}` is gone"))
+    };
+    steps.is_some_and(|it| is_named(it.1))
+}
+
+async fn only_a_step_for_users_explains_a_removal(_: Arc<Servers>) -> Result<()> {
+    let changelog = "# Changelog\n## [Unreleased]\n`hub.new`\n### What you must do\n\
+        Drop `hub.old` and `muster apply --old`. `muster old` is gone.\n## [0.1.0]\n`hub.earlier`";
+    for (line, expected) in [
+        ("setting hub.old", true),
+        ("command apply --old", true),
+        ("command old --config", true),
+        ("command apply --config", false),
+        ("setting hub.new", false),
+        ("setting hub.earlier", false),
+    ] {
+        ensure!(is_explained(changelog, line) == expected, "{line}");
+    }
+    Ok(())
+}
+
+async fn nothing_that_a_release_offered_is_gone_without_a_word(
+    servers: Arc<Servers>,
+) -> Result<()> {
     let dir = servers.new_dir(&unique_name("interface"))?;
     let hub = Muster::start(&dir, "hub", "hub.listen = 'HUB'").await?;
     let fields = crd_fields().await?;
     // These pages are generated from the program, and other tests keep them up to date.
     let (settings, metrics) = (read("docs/settings.md")?, read("docs/metrics.md")?);
     let (offered, mut help, mut gone) = (read("tests/releases/interface.txt")?, None, Vec::new());
-    for line in offered.lines() {
+    let changelog = read("CHANGELOG.md")?;
+    for line in offered.lines().filter(|it| !is_explained(&changelog, it)) {
         let remains = match line.split(' ').collect::<Vec<_>>()[..] {
             ["command", ref path @ .., flag] => {
                 let path = [path, &["--help"]].concat();

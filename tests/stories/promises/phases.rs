@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use futures::future::try_join_all;
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 
@@ -54,7 +55,13 @@ fn differences(stored: &Map<String, Value>, found: &Map<String, Value>) -> Vec<S
 }
 
 async fn an_upgrade_moves_no_cluster(servers: Arc<Servers>) -> Result<()> {
-    let dir = unpack(&servers, "4b085c67").await?;
+    let all = ["4b085c67", "bd8d7bb3"]
+        .map(async |release| moves_no_cluster(&servers, release).await.context(release));
+    try_join_all(all).await.map(drop)
+}
+
+async fn moves_no_cluster(servers: &Servers, release: &str) -> Result<()> {
+    let dir = unpack(servers, release).await?;
     let stored: Map<_, _> = serde_json::from_slice(&std::fs::read(dir.join("phases.json"))?)?;
     let sets = PHASES.map(|[set, _]| set).into_iter().chain(OTHER_SETS);
     ensure!(stored.len() == 4 * sets.clone().count(), "{}", stored.len());

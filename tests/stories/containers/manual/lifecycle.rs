@@ -18,7 +18,7 @@ use crate::support::manifests::documents;
 use crate::support::{Servers, Story, eventually};
 
 /// The release that `MUSTER_EARLIER` is built from.
-const EARLIER: &str = "4b085c67";
+const EARLIER: &str = "bd8d7bb3";
 const STORY_LIMIT: Duration = Duration::from_secs(1800);
 
 pub(super) fn stories() -> Vec<Story> {
