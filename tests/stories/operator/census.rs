@@ -4,11 +4,14 @@ use anyhow::Result;
 use serde_json::Value;
 
 use super::cloud::{self, INSTANCE, TENANT, TENANT_LABEL};
-use super::release::{FOREIGN, Names, STAMP};
+use super::release::{FOREIGN, Names, RELEASE, STAMP};
+use super::versions::Releases;
 use crate::support::Rest;
 
 pub(super) const CLAIM: &str = "PersistentVolumeClaim";
 pub(super) const DEFINITION: &str = "CustomResourceDefinition";
+pub(super) const DEPLOYMENT: &str = "Deployment";
+pub(super) const SECRET: &str = "Secret";
 pub(super) const NAMESPACE: &str = "Namespace";
 pub(super) const VOLUME: &str = "PersistentVolume";
 const STATEFUL_SET: &str = "StatefulSet";
@@ -32,6 +35,8 @@ pub(super) struct Object {
     pub(super) stamp: Option<Stamp>,
     /// What no set may change in it.
     pub(super) content: Option<String>,
+    /// The names of the Secrets and claims that its pods use.
+    pub(super) uses: Vec<String>,
 }
 
 impl Object {
@@ -73,7 +78,7 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Returns the values of a stranger, or the policy of a volume that nothing else keeps from being erased.
+/// Returns the values of a stranger or a Secret, or the policy of a volume that nothing else keeps from being erased.
 fn content(object: &Value) -> Option<String> {
     let spec = &object["spec"];
     let policy = &spec["persistentVolumeReclaimPolicy"];
@@ -81,6 +86,31 @@ fn content(object: &Value) -> Option<String> {
     let value = is_retained.then_some(policy);
     let value = value.or(object.get("new")).or(object.get("data"));
     value.map(Value::to_string)
+}
+
+/// Returns the kind and name of each Secret and claim in the first pod of a workload.
+fn uses(workload: &Value) -> Vec<(&'static str, String)> {
+    let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
+    let (spec, name) = (&workload["spec"], text(&workload["metadata"]["name"]));
+    let pod = &spec["template"]["spec"];
+    let container = &pod["containers"][0];
+    let mut used = Vec::new();
+    for (list, kind, pointer) in [
+        (&container["env"], SECRET, "/valueFrom/secretKeyRef/name"),
+        (&container["envFrom"], SECRET, "/secretRef/name"),
+        (&pod["volumes"], SECRET, "/secret/secretName"),
+        (&pod["volumes"], SECRET, "/projected/sources/0/secret/name"),
+        (&pod["volumes"], CLAIM, "/persistentVolumeClaim/claimName"),
+    ] {
+        for item in items(list) {
+            used.extend(item.pointer(pointer).map(|it| (kind, text(it).to_owned())));
+        }
+    }
+    for template in items(&spec["volumeClaimTemplates"]) {
+        let claim = format!("{}-{name}-0", text(&template["metadata"]["name"]));
+        used.push((CLAIM, claim));
+    }
+    used
 }
 
 fn read(kind: &str, object: &Value) -> Object {
@@ -100,6 +130,7 @@ fn read(kind: &str, object: &Value) -> Object {
         name: named(kind, name),
         uid: text(&metadata["uid"]).to_owned(),
         content: content(object),
+        uses: (uses(object).iter().map(|(kind, name)| named(kind, name))).collect(),
         is_data: [CLAIM, VOLUME].contains(&kind)
             || kind == INSTANCE && cloud::has_database(metadata)
             || labels[FOREIGN].is_string(),
@@ -114,7 +145,21 @@ fn read(kind: &str, object: &Value) -> Object {
     }
 }
 
-/// Returns the objects of one seed that are data, or can hold data.
+/// Returns the latest release of each set of one seed.
+pub(super) async fn releases(rest: &Rest, names: Names) -> Result<Releases> {
+    let mut releases = Releases::new();
+    for map in alive(rest, &format!("/api/v1/configmaps?labelSelector={RELEASE}")).await? {
+        let stamp = read("ConfigMap", &map).stamp;
+        let stamp = stamp.filter(|_| names.includes(text(&map["metadata"]["namespace"])));
+        if let Some(Stamp { set, step }) = stamp {
+            let latest = releases.entry(set).or_default();
+            *latest = step.max(*latest);
+        }
+    }
+    Ok(releases)
+}
+
+/// Returns the objects of one seed that are data, can hold data, or use data.
 pub(super) async fn take(rest: &Rest, names: Names) -> Result<Vec<Object>> {
     let foreign = |resource: &str| format!("/api/v1/{resource}?labelSelector={FOREIGN}");
     let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
@@ -125,7 +170,9 @@ pub(super) async fn take(rest: &Rest, names: Names) -> Result<Vec<Object>> {
         (VOLUME, "/api/v1/persistentvolumes"),
         (STATEFUL_SET, "/apis/apps/v1/statefulsets"),
         ("ConfigMap", foreign("configmaps").as_str()),
-        ("Secret", foreign("secrets").as_str()),
+        (DEPLOYMENT, "/apis/apps/v1/deployments"),
+        ("Pod", foreign("pods").as_str()),
+        (SECRET, "/api/v1/secrets"),
         (DEFINITION, definitions),
     ] {
         for object in &alive(rest, path).await? {
@@ -142,7 +189,7 @@ pub(super) async fn take(rest: &Rest, names: Names) -> Result<Vec<Object>> {
             for widget in &widgets {
                 let widget = read(&format!("Widget.{group}"), widget);
                 objects.push(Object {
-                    is_data: true,
+                    is_data: widget.stamp.is_none(),
                     is_applied: false,
                     holder: (widget.holder.clone()).or(Some(format!("{DEFINITION} {name}"))),
                     ..widget

@@ -6,15 +6,19 @@
 //! - its StatefulSet, its CRD, or the Tenant that owns its Namespace or CRD;
 //! - its Namespace, if the command is `muster kept delete`.
 //!
-//! A listing counts for one change. It ends when the object is gone, or the set applies it again.
+//! A listing counts for one change. It ends when the object is gone, the set applies it again, or the
+//! change is cancelled.
+//!
+//! A Secret is a key of each claim that a pod has mounted beside it. A key may go only with its claims,
+//! and its values change only after `--replace-secret`.
 //!
 //! No listing lets a stranger's values change, or an object go that another set wants.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 
-use super::census::{NAMESPACE, Object, Stamp, VOLUME};
+use super::census::{CLAIM, DEFINITION, NAMESPACE, Object, SECRET, Stamp, VOLUME};
 use super::cloud::TENANT;
 
 /// The line above the data that a command deletes.
@@ -38,6 +42,12 @@ pub(super) struct Ledger {
     following: BTreeSet<String>,
     /// The UIDs of the objects that a set wants which has yet to arrive.
     pub(super) wanted: BTreeSet<String>,
+    /// The UIDs of each key and its claim.
+    keys: BTreeSet<(String, String)>,
+    /// The UIDs of the claims that must follow their key, with the name of that key.
+    locked: BTreeMap<String, String>,
+    /// The names of the Secrets that may get new values once.
+    pub(super) replaceable: BTreeSet<String>,
     /// The names of the data that has gone with consent.
     pub(super) deleted: Vec<String>,
     /// The names of the data that has gone without.
@@ -66,6 +76,44 @@ impl Ledger {
         self.consents.extend(consents);
     }
 
+    /// Ends the listings of a set whose change was cancelled.
+    pub(super) fn cancel(&mut self, set: &str) {
+        self.consents.retain(|it| it.command.set != set);
+    }
+
+    /// Records a loss, and returns its line.
+    pub(super) fn lose(&mut self, what: String) -> String {
+        let line = format!("LOST: {what}");
+        self.lost.push(what);
+        line
+    }
+
+    /// Ends a run. A claim that was listed but has stayed still needs its key.
+    pub(super) fn close(&mut self) {
+        for claim in &self.objects {
+            let key = self.locked.get(&claim.uid);
+            (self.lost).extend(key.map(|it| format!("the key {it} of {}", claim.name)));
+        }
+    }
+
+    /// Returns the claims on the cluster of which this is a key.
+    fn claims_of(&self, key: &Object) -> Vec<Object> {
+        let needs = |it: &&Object| self.keys.contains(&(key.uid.clone(), it.uid.clone()));
+        self.objects.iter().filter(needs).cloned().collect()
+    }
+
+    fn find_keys(&mut self) {
+        for workload in self.objects.iter().filter(|it| !it.uses.is_empty()) {
+            let used = |kind: &'static str| {
+                let all = self.objects.iter();
+                all.filter(move |it| it.name.starts_with(kind) && workload.uses.contains(&it.name))
+            };
+            for key in used(SECRET) {
+                (self.keys).extend(used(CLAIM).map(|it| (key.uid.clone(), it.uid.clone())));
+            }
+        }
+    }
+
     /// Compares the cluster with its last state, and returns a line for all data that has gone.
     pub(super) fn observe(&mut self, now: Vec<Object>) -> Vec<String> {
         let before = std::mem::replace(&mut self.objects, now);
@@ -74,12 +122,23 @@ impl Ledger {
         let mut lines = Vec::new();
         for old in before.iter().filter(|it| it.content.is_some()) {
             let is_changed = |it: &&Object| it.uid == old.uid && it.content != old.content;
-            if let Some(Object { name, content, .. }) = self.objects.iter().find(is_changed) {
-                lines.push(format!("LOST: the content of {name}, now {content:?}"));
-                self.lost.push(format!("the content of {name}"));
+            let Some(Object { name, content, .. }) = self.objects.iter().find(is_changed).cloned()
+            else {
+                continue;
+            };
+            let is_guarded = old.is_data || !self.claims_of(old).is_empty();
+            if is_guarded && !self.replaceable.remove(&name) {
+                lines.push(self.lose(format!("the content of {name}, now {content:?}")));
             }
         }
         for object in &gone {
+            for claim in self.claims_of(object) {
+                if self.may_go(&claim) {
+                    self.locked.insert(claim.uid, object.name.clone());
+                } else {
+                    lines.push(self.lose(format!("the key {} of {}", object.name, claim.name)));
+                }
+            }
             let is_wanted = self.wanted.contains(&object.uid);
             if !object.is_data && !is_wanted {
                 continue;
@@ -88,8 +147,7 @@ impl Ledger {
                 lines.push(format!("gone as listed: {}", object.name));
                 self.deleted.push(object.name.clone());
             } else {
-                lines.push(format!("LOST: {}", object.name));
-                self.lost.push(object.name.clone());
+                lines.push(self.lose(object.name.clone()));
             }
         }
         for object in gone {
@@ -104,6 +162,7 @@ impl Ledger {
             let stamp = listed.and_then(|it| it.stamp.as_ref());
             stamp.is_none_or(|it| it.set != command.set || it.step <= command.step)
         });
+        self.find_keys();
         lines
     }
 
@@ -129,12 +188,21 @@ pub(super) fn listed(output: &str, cluster: &str) -> Vec<String> {
     objects
 }
 
+/// Returns the objects of which a command says that they stay.
+pub(super) fn called_kept(output: &str) -> Vec<String> {
+    let entries = output
+        .lines()
+        .filter_map(|it| it.trim().split_once(": keep"));
+    let certain = entries.filter(|(_, reason)| !reason.starts_with(", if "));
+    certain.filter_map(|it| without_group(it.0)).collect()
+}
+
 /// The census names an object by its kind alone.
 fn without_group(listed: &str) -> Option<String> {
     let (type_, name) = listed.split_once(' ')?;
     let kind = type_.split('.').next()?;
     // An estimate gives it the target namespace.
-    let name = if [TENANT, VOLUME].contains(&kind) {
+    let name = if [TENANT, VOLUME, DEFINITION].contains(&kind) {
         name.rsplit('/').next()?
     } else {
         name
@@ -156,7 +224,7 @@ pub(super) fn judges_known_cases() -> Result<()> {
         holder: Some("StatefulSet a/db".to_owned()),
         namespace: Some("Namespace a".to_owned()),
         stamp: Some(stamp(step)),
-        content: None,
+        ..Object::default()
     };
     let (own, foreign, applied_again) = (claim(true, 1), claim(false, 1), claim(true, 3));
     for (object, heading, entry, of_kept, is_lost) in [
@@ -190,6 +258,52 @@ pub(super) fn judges_known_cases() -> Result<()> {
             lines.len() == 1 && ledger.lost.len() == usize::from(is_lost),
             "{object:?} after {output}: {lines:?}"
         );
+    }
+    Ok(())
+}
+
+/// Checks the rules for keys.
+pub(super) fn judges_keys() -> Result<()> {
+    let object = |name: &str| Object {
+        name: name.to_owned(),
+        uid: name.to_owned(),
+        is_data: name.starts_with(CLAIM),
+        is_applied: true,
+        ..Object::default()
+    };
+    let secret = |name: &str, value: &str| Object {
+        content: Some(value.to_owned()),
+        ..object(&format!("{SECRET} {name}"))
+    };
+    let (claim, key) = (object("PersistentVolumeClaim a/b"), secret("a/key", "old"));
+    let (other, changed) = (secret("a/other", "old"), secret("a/key", "new"));
+    let mut workload = object("Deployment a/db");
+    workload.uses = vec![claim.name.clone(), key.name.clone()];
+    for (then, is_listed, is_replaceable, is_lost) in [
+        (vec![&claim, &key], false, false, false),
+        (vec![&claim], false, false, true),
+        (vec![&claim], false, true, true),
+        (vec![&claim], true, false, true),
+        (vec![], true, false, false),
+        (vec![&claim, &changed], false, false, true),
+        (vec![&claim, &changed], true, false, true),
+        (vec![&claim, &changed], false, true, false),
+    ] {
+        let mut ledger = Ledger::default();
+        ledger.observe([&claim, &key, &other, &workload].map(Object::clone).into());
+        if is_listed {
+            let (set, step) = ("shop".to_owned(), 1);
+            ledger.agree(
+                &Stamp { set, step },
+                false,
+                std::slice::from_ref(&claim.name),
+            );
+        }
+        (ledger.replaceable).extend(is_replaceable.then(|| key.name.clone()));
+        ledger.observe(then.iter().copied().cloned().collect());
+        ledger.close();
+        let lost = ledger.lost;
+        ensure!(lost.len() == usize::from(is_lost), "{then:?}: {lost:?}");
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! A generated operator runs muster's commands and kubectl in random order, with every slip that it
-//! knows. No data may go unless a `--yes` has listed it, and a set with parts must do what one
-//! without does.
+//! knows. No claim, no key of a claim and no foreign object may be lost, no cluster may go back
+//! unasked, and a set with parts must do what one without does.
 //!
 //! `tests/operator` runs this for longer and with other seeds.
 
@@ -8,12 +8,15 @@ mod census;
 mod cloud;
 mod ledger;
 mod plan;
+mod play;
 mod release;
+mod scenes;
 mod session;
 mod spoke;
 mod terminal;
 mod trace;
 mod twins;
+mod versions;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,7 +31,7 @@ use crate::support::knobs::number;
 use crate::support::muster::PROGRAM;
 use crate::support::{Servers, Story};
 
-/// The seeds of the short form. Such a pair has every action, both drivers and both sizes.
+/// The seeds of the short form. Such a pair has every action and scene, both drivers and both sizes.
 const SEEDS: [u64; 2] = [0, 1];
 /// The long form then replaces the clusters, which fill up with what was kept.
 const SEEDS_PER_CLUSTER: usize = 4;
@@ -37,7 +40,12 @@ const SHORT_FORM: Duration = Duration::from_secs(1800);
 pub(crate) fn stories() -> Vec<Story> {
     let Ok(seconds) = std::env::var("MUSTER_OPERATOR_SECONDS") else {
         let slips = once![no_slip_loses_data].into_iter();
-        let others = once![split_equals_unsplit, a_loss_needs_a_listing_for_that_change];
+        let others = once![
+            split_equals_unsplit,
+            a_loss_needs_a_listing_for_that_change,
+            a_key_stays_with_its_claim,
+            going_back_needs_an_order
+        ];
         return slips
             .map(|it| it.within(SHORT_FORM))
             .chain(others)
@@ -65,7 +73,7 @@ async fn play(servers: &Servers, seeds: Vec<u64>, end: Option<Instant>) -> Resul
         let session = Session::start(servers, Arc::clone(&edge), &program, &plan, Pace::Hasty);
         let mut session = Box::pin(session).await.context(plan.to_string())?;
         session.add_cluster(away.cluster()).await?;
-        failures.extend(Box::pin(session.play(&plan)).await?);
+        failures.extend(Box::pin(play::play(session, &plan)).await?);
         if end.is_some_and(|end| Instant::now() > end) {
             break;
         }
@@ -127,4 +135,12 @@ async fn no_seed_differs_when_split(servers: Arc<Servers>) -> Result<()> {
 
 async fn a_loss_needs_a_listing_for_that_change(_: Arc<Servers>) -> Result<()> {
     ledger::judges_known_cases()
+}
+
+async fn a_key_stays_with_its_claim(_: Arc<Servers>) -> Result<()> {
+    ledger::judges_keys()
+}
+
+async fn going_back_needs_an_order(_: Arc<Servers>) -> Result<()> {
+    versions::judges_known_cases()
 }

@@ -46,10 +46,60 @@ enum Action {
     Relabel,
     DeleteWorks,
     HubOutage,
+    Scene(Scene),
+}
+
+/// An incident with an application of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scene {
+    GeneratedPassword,
+    TakeoverFromHelm,
+    OperatorsKey,
+    HandWrittenSet,
+    WorkWithoutSet,
+    NamesakeOfHelm,
+    NamesakeOfHook,
+    VariableInName,
+    MoveToTeam,
+    MissedMark,
+    WrongFolder,
+    NarrowerSelection,
+    CancelledRemoval,
+    CancelledPruning,
+    Suspension,
+    OfflinePreview,
+    BeforeBackup,
+    AfterBackup,
+    AfterRestore,
+}
+
+impl Scene {
+    /// Returns the name of its set, which is also the stem of its namespace.
+    pub(super) const fn set(self) -> &'static str {
+        match self {
+            Self::GeneratedPassword => "chart",
+            Self::TakeoverFromHelm => "taken",
+            Self::OperatorsKey => "operated",
+            Self::HandWrittenSet => "written",
+            Self::WorkWithoutSet => "bare",
+            Self::NamesakeOfHelm => "namesake",
+            Self::NamesakeOfHook => "hooked",
+            Self::VariableInName => "rendered",
+            Self::MoveToTeam => "crew",
+            Self::MissedMark => "marked",
+            Self::WrongFolder => "folder",
+            Self::NarrowerSelection => "narrowed",
+            Self::CancelledRemoval => "ring",
+            Self::CancelledPruning => "pruned",
+            Self::Suspension => "suspended",
+            Self::OfflinePreview => "previewed",
+            Self::BeforeBackup | Self::AfterBackup | Self::AfterRestore => "wiki",
+        }
+    }
 }
 
 /// An even seed and the next one shuffle this alike, and each takes a half.
-const DECK: [Action; 22] = [
+const DECK: [Action; 38] = [
     Action::Upgrade,
     Action::PartialInput,
     Action::RenamedDatabase,
@@ -72,6 +122,22 @@ const DECK: [Action; 22] = [
     Action::Relabel,
     Action::DeleteWorks,
     Action::HubOutage,
+    Action::Scene(Scene::GeneratedPassword),
+    Action::Scene(Scene::TakeoverFromHelm),
+    Action::Scene(Scene::OperatorsKey),
+    Action::Scene(Scene::HandWrittenSet),
+    Action::Scene(Scene::WorkWithoutSet),
+    Action::Scene(Scene::NamesakeOfHelm),
+    Action::Scene(Scene::NamesakeOfHook),
+    Action::Scene(Scene::VariableInName),
+    Action::Scene(Scene::MoveToTeam),
+    Action::Scene(Scene::MissedMark),
+    Action::Scene(Scene::WrongFolder),
+    Action::Scene(Scene::NarrowerSelection),
+    Action::Scene(Scene::CancelledRemoval),
+    Action::Scene(Scene::CancelledPruning),
+    Action::Scene(Scene::Suspension),
+    Action::Scene(Scene::OfflinePreview),
 ];
 
 /// One `muster apply`.
@@ -95,6 +161,7 @@ impl Apply {
             Piece::Database("db"),
             Piece::Definition,
             Piece::Volume("Retain"),
+            Piece::Password,
         ];
         pieces.extend(cloud::KINDS.map(Piece::Custom));
         pieces.extend(is_large.then_some(Piece::Filler));
@@ -113,6 +180,8 @@ impl Apply {
 #[derive(Debug, Clone)]
 pub(super) enum Step {
     Apply(Apply),
+    /// A scene, and the seed of its choices. It begins and ends with all agents running.
+    Scene(Scene, u64),
     /// Applies the same as the last apply as [`SUCCESSOR`], in one cluster at a time.
     BeginHandover(Apply),
     /// From here on, the objects of that set may go again.
@@ -148,6 +217,8 @@ pub(super) struct Plan {
     pub(super) hub: HubKind,
     /// Whether the first application begins with several parts.
     pub(super) is_large: bool,
+    /// Whether someone has set a grace period for eviction.
+    pub(super) evicts: bool,
     pub(super) steps: Vec<Step>,
 }
 
@@ -201,6 +272,7 @@ impl Plan {
             driver,
             hub: writer.hub,
             is_large: writer.is_large,
+            evicts: seed % 3 == 1,
             steps: writer.steps,
         }
     }
@@ -210,7 +282,8 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let size = if self.is_large { "large" } else { "small" };
         let (seed, driver, hub) = (self.seed, self.driver.name(), self.hub);
-        write!(f, "seed {seed} ({driver}, {size}, hub {hub:?})")
+        let eviction = if self.evicts { ", eviction" } else { "" };
+        write!(f, "seed {seed} ({driver}, {size}, hub {hub:?}{eviction})")
     }
 }
 
@@ -233,7 +306,12 @@ impl Writer {
         let backup = restore.map(|index| self.rng.random_range(0..=index / 2));
         for (index, action) in actions.iter().enumerate() {
             if backup == Some(index) {
+                self.scene(Scene::BeforeBackup);
                 self.steps.push(Step::Backup);
+            }
+            if let Action::Scene(scene) = action {
+                self.scene(*scene);
+                continue;
             }
             for (cluster, probability) in [(EDGE, 0.15), (AWAY, 0.25)] {
                 if self.chance(probability) {
@@ -281,6 +359,11 @@ impl Writer {
         self.start_agent(AWAY);
     }
 
+    fn scene(&mut self, scene: Scene) {
+        self.start_agents();
+        self.steps.push(Step::Scene(scene, self.rng.random()));
+    }
+
     fn act(&mut self, action: Action) {
         match action {
             Action::Upgrade
@@ -319,7 +402,9 @@ impl Writer {
                 self.steps.push(Step::OnSet(command, self.set));
             }
             Action::Detach => {
-                let flags = self.one_of(&["--timeout 6s", "--timeout 6s --orphan"]);
+                let flags = self.one_of(&["--timeout 6s --yes", "--timeout 6s --orphan"]);
+                // A script first tries it without a yes.
+                (self.steps).extend([Step::Detach("--timeout 6s"), Step::Label(PROD)]);
                 self.steps.push(Step::Detach(flags));
                 self.return_to_fleet();
             }
@@ -337,15 +422,26 @@ impl Writer {
                 self.act(during);
                 self.steps.push(Step::OnSet("rollout unfreeze SET", set));
             }
-            Action::Restore => {
-                // The backup lacks this claim.
-                self.slip(Action::Upgrade);
-                self.steps.extend([Step::Restore, Step::OutlastGrace]);
-            }
+            Action::Restore => self.restore(),
+            Action::Scene(scene) => self.scene(scene),
             Action::Uninstall => self.uninstall(),
             Action::DeleteWorks => self.steps.extend([Step::DeleteWorks, Step::OutlastGrace]),
             Action::HubOutage => self.steps.push(Step::HubOutage),
         }
+    }
+
+    fn restore(&mut self) {
+        // The backup lacks this claim.
+        self.slip(Action::Upgrade);
+        self.scene(Scene::AfterBackup);
+        if self.chance(0.4) {
+            self.stop_agent(AWAY);
+        }
+        self.steps.extend([Step::Restore, Step::OutlastGrace]);
+        if self.chance(0.3) {
+            self.steps.extend([Step::HubOutage, Step::OutlastGrace]);
+        }
+        self.scene(Scene::AfterRestore);
     }
 
     fn whole(&self, app: &'static str) -> Apply {
@@ -391,6 +487,9 @@ impl Writer {
         if action == Action::WrongSelector {
             self.steps.push(Step::OutlastGrace);
             self.approve(self.set);
+        } else if action != Action::Upgrade && self.chance(0.5) {
+            self.steps.push(Step::Settle);
+            self.approve(self.set);
         }
         match self.rng.random_range(0..5) {
             _ if action == Action::Upgrade => {}
@@ -416,6 +515,9 @@ impl Writer {
             _ => Step::OnSet("delete SET --wait=false", app),
         };
         (self.steps).extend([Step::BeginHandover(successor), leave, Step::OutlastGrace]);
+        if action == Action::Split {
+            self.approve(app);
+        }
         self.start_agent(AWAY);
         self.steps.push(Step::EndHandover);
         self.set = SUCCESSOR;

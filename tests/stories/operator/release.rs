@@ -4,12 +4,32 @@ use serde_json::{Value, json};
 
 use crate::support::journal::JOURNAL_LABEL;
 use crate::support::kubelet::NODE;
-use crate::support::manifests::{AWKWARD_TEXT, annotated, claim, config_map, hook, job, object};
+use crate::support::manifests::{
+    AWKWARD_TEXT, annotated, claim, config_map, hook, job, object, secret,
+};
 
 /// The annotation that says which command has last applied an object, as `SET/STEP`.
 pub(super) const STAMP: &str = "example.com/applied-by";
 /// The label of the objects that are data because muster did not create them, or must keep them.
 pub(super) const FOREIGN: &str = "example.com/foreign";
+/// The label of the ConfigMap that says which release of a set a cluster has.
+pub(super) const RELEASE: &str = "example.com/release";
+
+/// How a pod uses a Secret.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum KeyUse {
+    Variable,
+    Environment,
+    Volume,
+    Projection,
+}
+
+pub(super) const KEY_USES: [KeyUse; 4] = [
+    KeyUse::Variable,
+    KeyUse::Environment,
+    KeyUse::Volume,
+    KeyUse::Projection,
+];
 
 /// The stem of the API group of a CRD that exists before any set.
 const SHARED: &str = "shared";
@@ -24,6 +44,8 @@ pub(super) enum Piece {
     Claim(&'static str),
     /// A StatefulSet that takes its claim with it.
     Database(&'static str),
+    /// The Secret that each database uses.
+    Password,
     /// A CRD.
     Definition,
     /// An old copy of a CRD that the cluster has in a newer version.
@@ -58,6 +80,11 @@ impl Names {
     /// Returns the value of the label that marks hooks, and the ConfigMap of each release.
     pub(super) fn journal(self) -> String {
         self.namespace("seed")
+    }
+
+    /// Returns how this seed's pods use their Secrets.
+    pub(super) fn key_use(self) -> KeyUse {
+        KEY_USES[usize::try_from(self.0).unwrap_or_default() % KEY_USES.len()]
     }
 
     /// Returns the name of an application's CRD.
@@ -114,12 +141,78 @@ fn workload(kind: &str, name: &str, image: &str) -> Value {
     workload
 }
 
-fn database(name: &str) -> Value {
+/// Returns a Deployment that gets ready.
+pub(super) fn server(name: &str) -> Value {
+    workload("Deployment", name, "web:1")
+}
+
+fn with_volume(mut workload: Value, name: &str, mut volume: Value) -> Value {
+    let pod = &mut workload["spec"]["template"]["spec"];
+    let push = |list: &mut Value, item: Value| match list.as_array_mut() {
+        Some(list) => list.push(item),
+        None => *list = json!([item]),
+    };
+    volume["name"] = name.into();
+    push(&mut pod["volumes"], volume);
+    let mount = json!({"name": name, "mountPath": format!("/{name}")});
+    push(&mut pod["containers"][0]["volumeMounts"], mount);
+    workload
+}
+
+/// Returns the workload with a claim in its pods.
+pub(super) fn mounting(workload: Value, claim: &str) -> Value {
+    let volume = json!({"persistentVolumeClaim": {"claimName": claim}});
+    with_volume(workload, "store", volume)
+}
+
+/// Returns the workload with a Secret in its pods.
+pub(super) fn using(mut workload: Value, secret: &str, how: KeyUse) -> Value {
+    let container = &mut workload["spec"]["template"]["spec"]["containers"][0];
+    match how {
+        KeyUse::Variable => {
+            container["env"] = json!([{"name": "PASSWORD",
+                "valueFrom": {"secretKeyRef": {"name": secret, "key": "password"}}}]);
+        }
+        KeyUse::Environment => container["envFrom"] = json!([{"secretRef": {"name": secret}}]),
+        KeyUse::Volume => {
+            return with_volume(workload, "key", json!({"secret": {"secretName": secret}}));
+        }
+        KeyUse::Projection => {
+            let volume = json!({"projected": {"sources": [{"secret": {"name": secret}}]}});
+            return with_volume(workload, "key", volume);
+        }
+    }
+    workload
+}
+
+/// Returns the object as a stranger has made it.
+pub(super) fn foreign(mut object: Value) -> Value {
+    object["metadata"]["labels"][FOREIGN] = "true".into();
+    object
+}
+
+/// Returns the object as Helm installs it.
+pub(super) fn of_helm(mut object: Value, release: &str, namespace: &str) -> Value {
+    object["metadata"]["labels"]["app.kubernetes.io/managed-by"] = "Helm".into();
+    let object = annotated(object, "meta.helm.sh/release-name", release);
+    annotated(object, "meta.helm.sh/release-namespace", namespace)
+}
+
+/// Returns the ConfigMap that says which apply of a set a cluster has.
+pub(super) fn version(set: &str, step: usize) -> Value {
+    let mut version = object("v1", "ConfigMap", &format!("{set}-release"));
+    version["metadata"]["labels"] = json!({RELEASE: "true"});
+    annotated(version, STAMP, &format!("{set}/{step}"))
+}
+
+pub(super) fn database(name: &str) -> Value {
     let mut database = workload("StatefulSet", name, "db:1");
     let spec = &mut database["spec"];
     spec["persistentVolumeClaimRetentionPolicy"] = json!({"whenDeleted": "Delete"});
     let data = claim("data")["spec"].take();
     spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": data}]);
+    spec["template"]["spec"]["containers"][0]["volumeMounts"] =
+        json!([{"name": "data", "mountPath": "/data"}]);
     database
 }
 
@@ -200,7 +293,14 @@ pub(super) fn manifests(names: Names, app: &str, pieces: &[Piece], stamp: &str) 
     for piece in pieces {
         match piece {
             Piece::Claim(suffix) => objects.push(claim(&name(suffix))),
-            Piece::Database(suffix) => objects.push(database(&name(suffix))),
+            Piece::Database(suffix) => {
+                objects.push(using(
+                    database(&name(suffix)),
+                    &name("password"),
+                    names.key_use(),
+                ));
+            }
+            Piece::Password => objects.push(secret(&name("password"), app)),
             Piece::Definition => objects.push(definition(names, app, &[])),
             Piece::OldDefinition => objects.push(definition(names, SHARED, &["old"])),
             Piece::Volume(policy) => objects.push(volume(&names.volume(app), policy)),

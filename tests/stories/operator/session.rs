@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -18,9 +18,12 @@ use super::spoke::{RECORDS, Spoke};
 use super::terminal::Terminal;
 use crate::support::bed::{Bed, EDGE, HubKind, Setup};
 use crate::support::live::{LIMIT, Live};
+use crate::support::muster::Ended;
 use crate::support::{Cluster, ControlPlane, Rest, Servers, eventually};
 
-const HUB_SETTINGS: &str = "hub.deselect_after = '500ms'\nhub.abandon_after = '1s'";
+/// Only these timers differ from the built-in settings.
+const HUB_SETTINGS: &str =
+    "hub.deselect_after = '500ms'\nhub.abandon_after = '1s'\nhub.min_success_time = '0s'";
 /// Without heartbeats, `muster uninstall hub` does not see the agent.
 const AGENT_SETTINGS: &str = "registration.heartbeat = false";
 const EARLY_EVICTION: &str = "agent.eviction_grace = '1s'";
@@ -37,7 +40,19 @@ const GRACE: Duration = Duration::from_millis(1700);
 const MAX_SETTLING: Duration = Duration::from_secs(10);
 
 /// The flags of an apply that must succeed, however slow the machine is.
-const CERTAIN: &str = "--progress-deadline 10m --wait --timeout 2m";
+pub(super) const CERTAIN: &str = "--progress-deadline 10m --wait --timeout 2m";
+pub(super) const CERTAIN_STATUS: &str = "rollout status SET --timeout 2m";
+
+/// Returns whether a command about a set asks to take it out of a cluster, or to send it back.
+fn may_remove_or_revert(command: &str) -> bool {
+    let has = |words: &str| command.contains(words);
+    match command.split(' ').next() {
+        Some("apply") => has("--yes") && !has(&format!("-l env={PROD} ")),
+        Some("delete") => !has("--orphan"),
+        Some("kept") => has("--yes"),
+        _ => has("rollout undo") || has("rollout approve"),
+    }
+}
 
 /// How the operator works.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,6 +69,8 @@ pub(super) struct Session {
     bed: Bed,
     pace: Pace,
     hub_kind: HubKind,
+    /// Whether the agents have a grace period for eviction.
+    evicts: bool,
     hub: Rest,
     names: Names,
     terminal: Terminal,
@@ -69,6 +86,8 @@ pub(super) struct Session {
     applies: usize,
     /// The stamp of each application's last apply.
     stamps: BTreeMap<&'static str, String>,
+    /// The step of each set's first apply.
+    first_applies: BTreeMap<String, usize>,
 }
 
 impl Session {
@@ -80,7 +99,8 @@ impl Session {
         pace: Pace,
     ) -> Result<Self> {
         let (eviction, part_objects) = match pace {
-            Pace::Hasty => (EARLY_EVICTION, None),
+            Pace::Hasty if plan.evicts => (EARLY_EVICTION, None),
+            Pace::Hasty => ("", None),
             Pace::Steady { part_objects } => ("", part_objects),
         };
         let setup = Setup {
@@ -94,6 +114,7 @@ impl Session {
         Ok(Self {
             pace,
             hub_kind: plan.hub,
+            evicts: !eviction.is_empty(),
             hub: bed.hub_rest().await?,
             names: Names(plan.seed),
             terminal: Terminal::new(&bed, program, &servers.kubectl()?, part_objects)?,
@@ -103,6 +124,7 @@ impl Session {
             exit_codes: Vec::new(),
             applies: 0,
             stamps: BTreeMap::new(),
+            first_applies: BTreeMap::new(),
             bed,
         })
     }
@@ -138,8 +160,69 @@ impl Session {
         &self.spokes[0].ledger.objects
     }
 
-    pub(super) fn lost(&self) -> &[String] {
-        &self.spokes[0].ledger.lost
+    /// Returns each loss, with its cluster.
+    pub(super) fn lost(&self) -> impl Iterator<Item = String> {
+        self.spokes.iter().flat_map(|spoke| {
+            let lost = spoke.ledger.lost.iter();
+            lost.map(|it| format!("{}: {it}", spoke.name))
+        })
+    }
+
+    pub(super) fn uid_of(&self, at: usize, name: &str) -> Option<String> {
+        let mut objects = self.spokes[at].ledger.objects.iter();
+        objects.find(|it| it.name == name).map(|it| it.uid.clone())
+    }
+
+    /// Returns whether a set runs in any cluster.
+    pub(super) fn runs(&self, set: &str) -> bool {
+        self.spokes
+            .iter()
+            .any(|it| it.versions.running.contains_key(set))
+    }
+
+    pub(super) fn first_apply(&self, set: &str) -> Option<usize> {
+        self.first_applies.get(set).copied()
+    }
+
+    pub(super) fn note(&mut self, text: &str) -> Result<()> {
+        self.terminal.note(text)
+    }
+
+    pub(super) fn save(&self, file: &str, objects: &[Value]) -> Result<()> {
+        self.terminal.save(file, objects)
+    }
+
+    /// Demands that the objects with these names keep their UIDs, until [`Step::EndHandover`].
+    pub(super) fn want(&mut self, is_wanted: impl Fn(&str) -> bool) -> Result<()> {
+        let mut names = BTreeSet::new();
+        for Spoke { ledger, .. } in &mut self.spokes {
+            for object in ledger.objects.iter().filter(|it| is_wanted(&it.name)) {
+                ledger.wanted.insert(object.uid.clone());
+                names.insert(object.name.clone());
+            }
+        }
+        ensure!(!names.is_empty(), "nothing that must stay is there");
+        self.note(&format!("  must stay: {names:?}"))
+    }
+
+    /// Takes the order to replace the values of a Secret.
+    pub(super) fn allow_new_values(&mut self, secret: &str) {
+        for spoke in &mut self.spokes {
+            spoke.ledger.replaceable.insert(secret.to_owned());
+        }
+    }
+
+    /// Ends what a `--yes` has allowed for a set, in one cluster or in all.
+    pub(super) fn end_consents(&mut self, cluster: Option<&str>, set: &str) -> Result<()> {
+        let spokes = self.spokes.iter_mut();
+        (spokes.filter(|spoke| cluster.is_none_or(|it| it == spoke.name)))
+            .for_each(|it| it.ledger.cancel(set));
+        self.note(&format!("  the consent for {set} has ended"))
+    }
+
+    /// Takes an order that may remove a set from the clusters, or send it back.
+    pub(super) fn release(&mut self, set: &str) {
+        (self.spokes.iter_mut()).for_each(|it| it.versions.release(set));
     }
 
     pub(super) fn exit_codes(&self) -> &[Option<i32>] {
@@ -155,31 +238,17 @@ impl Session {
         census::list(&self.hub, WORKS).await
     }
 
-    /// Runs the plan to its end. If that loses data or fails, returns the commands as a script.
-    pub(super) async fn play(mut self, plan: &Plan) -> Result<Option<String>> {
-        let played = Box::pin(self.take_steps(plan)).await;
-        self.leave().await?;
+    pub(super) fn summary(&self) -> String {
         let sum = |count: fn(&Ledger) -> usize| -> usize {
             self.spokes.iter().map(|it| count(&it.ledger)).sum()
         };
-        let lost = sum(|it| it.lost.len());
-        let summary = format!(
-            "{plan}: {} applies, {} objects of data, {} gone as listed, {lost} lost",
+        format!(
+            "{} applies, {} objects of data, {} gone as listed, {} lost",
             self.applies,
             sum(Ledger::seen),
             sum(|it| it.deleted.len()),
-        );
-        println!("operator: {summary}");
-        let error = match played {
-            Ok(()) if lost == 0 => return Ok(None),
-            Ok(()) => String::new(),
-            Err(error) => format!("# the run ended early: {error:#}\n"),
-        };
-        Ok(Some(format!(
-            "# {summary}\n# To repeat it: tests/operator --seed {} --minutes 0\n{}\n{error}",
-            plan.seed,
-            self.script()
-        )))
+            sum(|it| it.lost.len()),
+        )
     }
 
     /// Creates what is there before any set.
@@ -192,7 +261,8 @@ impl Session {
         Ok(())
     }
 
-    async fn take_steps(&mut self, plan: &Plan) -> Result<()> {
+    /// Installs the applications. Returns the stand-in operators, which run until they are dropped.
+    pub(super) async fn prepare(&mut self, plan: &Plan) -> Result<Vec<Cloud>> {
         self.begin().await?;
         let (group, mut operators) = (self.names.cloud(), Vec::new());
         for at in 0..self.spokes.len() {
@@ -211,10 +281,10 @@ impl Session {
         ensure!(works.iter().any(is_part) == plan.is_large, "{works:?}");
 
         self.terminal.note("The random steps begin.")?;
-        for step in &plan.steps {
-            Box::pin(self.take(step)).await?;
-            self.observe().await?;
-        }
+        Ok(operators)
+    }
+
+    pub(super) async fn finish(&mut self) -> Result<()> {
         // A fleet that had stopped working would have lost nothing.
         let last = Apply {
             pieces: Vec::new(),
@@ -224,7 +294,9 @@ impl Session {
         // Kubernetes takes seconds to empty a Namespace, so this check has waited until now.
         let notes = format!("ConfigMap {}/notes", self.names.namespace("demo"));
         self.until("the listed Namespace to go", |ledger| !ledger.has(&notes))
-            .await
+            .await?;
+        self.spokes.iter_mut().for_each(|it| it.ledger.close());
+        Ok(())
     }
 
     /// Shows that input without the application removes its configuration. The ledger watches the data.
@@ -236,7 +308,9 @@ impl Session {
             pieces: Vec::new(),
             ..Apply::whole("demo", false)
         };
-        ensure!(self.apply(&nothing, CERTAIN).await?, "failed to empty demo");
+        // The brake holds this release, and the command waits until the hub says so.
+        self.apply(&nothing, "--wait --timeout 20s").await?;
+        self.on_set("rollout approve SET --removal", "demo").await?;
         self.until("dropped configuration to go", |ledger| !ledger.has(&route))
             .await
     }
@@ -287,8 +361,22 @@ impl Session {
         Ok(data)
     }
 
-    pub(super) async fn take(&mut self, step: &Step) -> Result<()> {
+    /// Notes which applications a step may take out of a cluster.
+    fn take_orders(&mut self, step: &Step) {
         match step {
+            Step::Label(env) if *env != PROD => self.spokes[0].versions.release_all(),
+            Step::Detach(flags) if flags.contains("--yes") => self.spokes[0].versions.release_all(),
+            Step::Restore | Step::DeleteWorks if self.evicts => {
+                (self.spokes.iter_mut()).for_each(|it| it.versions.allow_eviction());
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) async fn take(&mut self, step: &Step) -> Result<()> {
+        self.take_orders(step);
+        match step {
+            Step::Scene(scene, _) => bail!("{scene:?} needs a stage"),
             Step::Apply(apply) if self.pace != Pace::Hasty => {
                 self.apply(apply, "--progress-deadline 1h").await.map(drop)
             }
@@ -380,15 +468,22 @@ impl Session {
         self.terminal.run(line).await.map(drop)
     }
 
-    async fn must(&mut self, line: &str) -> Result<()> {
+    pub(super) async fn output(&mut self, line: &str) -> Result<Ended> {
+        self.terminal.run(line).await
+    }
+
+    pub(super) async fn must(&mut self, line: &str) -> Result<()> {
         let ended = self.terminal.run(line).await?;
         ensure!(ended.code == Some(0), "{line}: {ended:?}");
         Ok(())
     }
 
     /// Runs a command of muster, and returns its exit code.
-    async fn on_set(&mut self, command: &str, set: &str) -> Result<Option<i32>> {
+    pub(super) async fn on_set(&mut self, command: &str, set: &str) -> Result<Option<i32>> {
         self.step += 1;
+        if may_remove_or_revert(command) {
+            self.release(set);
+        }
         let line = self.paced(&format!("muster {}", command.replace("SET", set)));
         let ended = self.terminal.run(&line).await?;
         self.exit_codes.push(ended.code);
@@ -448,10 +543,7 @@ impl Session {
     async fn apply(&mut self, apply: &Apply, flags: &str) -> Result<bool> {
         let Apply { set, app, env, .. } = apply;
         let step = self.step + 1;
-        let (file, namespace) = (
-            format!("{step}.json"),
-            self.names.namespace(apply.namespace),
-        );
+        let namespace = self.names.namespace(apply.namespace);
         // A wrong name comes with the same manifests, so both sets can share their objects.
         let last = self.stamps.get(app).filter(|_| set != app);
         let stamp = last.cloned().unwrap_or_else(|| format!("{set}/{step}"));
@@ -461,15 +553,12 @@ impl Session {
             pieces.push(Piece::Hooks);
         }
         let manifests = release::manifests(self.names, app, &pieces, &stamp);
-        self.terminal.save(&file, &manifests)?;
         self.terminal
-            .note(&format!("{file} is {app} with {pieces:?}"))?;
+            .note(&format!("{step}.json is {app} with {pieces:?}"))?;
         let yes = if apply.yes { " --yes" } else { "" };
-        let command =
-            format!("apply SET -f {file} -l env={env} --target-namespace {namespace} {flags}{yes}");
-        let code = self.on_set(&command, set).await?;
+        let all = format!("-l env={env} --target-namespace {namespace} {flags}{yes}");
+        let code = self.ship(set, manifests, &all).await?;
         if matches!(code, Some(0 | 3)) {
-            self.applies += 1;
             self.stamps.insert(app, stamp);
         }
         let has_rolled_out = code == Some(0) && flags.contains("--wait");
@@ -479,9 +568,32 @@ impl Session {
         Ok(has_rolled_out)
     }
 
+    /// Runs `muster apply`, and returns its exit code.
+    pub(super) async fn ship(
+        &mut self,
+        set: &str,
+        mut manifests: Vec<Value>,
+        flags: &str,
+    ) -> Result<Option<i32>> {
+        let step = self.step + 1;
+        let file = format!("{step}.json");
+        manifests.insert(0, release::version(set, step));
+        self.terminal.save(&file, &manifests)?;
+        let command = format!("apply SET -f {file} {}", flags.trim_end());
+        let code = self.on_set(&command, set).await?;
+        if matches!(code, Some(0 | 3)) {
+            self.applies += 1;
+            self.first_applies.entry(set.to_owned()).or_insert(step);
+        }
+        if code == Some(0) && flags.contains("--wait") {
+            self.observe().await?;
+            (self.spokes.iter_mut()).for_each(|it| it.versions.succeed(set, step));
+        }
+        Ok(code)
+    }
+
     /// Fills what the last apply holds, and lets the claim of its volume go.
     async fn add_data(&mut self, app: &str, namespace: &str) -> Result<()> {
-        self.observe().await?;
         let (step, volume) = (self.step, self.names.volume(app));
         for at in 0..self.spokes.len() {
             let spoke = &self.spokes[at];
@@ -502,7 +614,16 @@ impl Session {
         Ok(())
     }
 
-    async fn create(&mut self, at: usize, file: &str, objects: &[Value]) -> Result<()> {
+    /// Creates the same objects in each cluster.
+    pub(super) async fn create_everywhere(&mut self, objects: &[Value]) -> Result<()> {
+        let file = format!("line-{}.json", self.terminal.script.len());
+        for at in 0..self.spokes.len() {
+            self.create(at, &file, objects).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn create(&mut self, at: usize, file: &str, objects: &[Value]) -> Result<()> {
         self.terminal.save(file, objects)?;
         let spoke = &self.spokes[at];
         let line = format!(
@@ -522,7 +643,7 @@ impl Session {
     }
 
     /// Takes a cluster into the fleet again, also after a `muster detach` that has timed out.
-    async fn register(&mut self, name: &str) -> Result<()> {
+    pub(super) async fn register(&mut self, name: &str) -> Result<()> {
         self.terminal.note(&format!("Register {name} again."))?;
         let cluster = Live::new(self.hub.clone(), CLUSTERS, name);
         eventually(LIMIT, "a ManagedCluster that stays", || async {
@@ -588,10 +709,32 @@ impl Session {
     }
 
     /// Waits for something to hold in every cluster.
-    async fn until(&mut self, what: &str, holds: impl Fn(&Ledger) -> bool) -> Result<()> {
+    pub(super) async fn until(
+        &mut self,
+        what: &str,
+        holds: impl Fn(&Ledger) -> bool,
+    ) -> Result<()> {
+        self.until_each(what, |it| holds(&it.ledger)).await
+    }
+
+    /// Waits until a cluster has the release of this step, or none.
+    pub(super) async fn until_running(
+        &mut self,
+        cluster: &str,
+        set: &str,
+        step: Option<usize>,
+    ) -> Result<()> {
+        let what = format!("the release {step:?} of {set} in {cluster}");
+        self.until_each(&what, |it| {
+            it.name != cluster || it.versions.running.get(set) == step.as_ref()
+        })
+        .await
+    }
+
+    async fn until_each(&mut self, what: &str, holds: impl Fn(&Spoke) -> bool) -> Result<()> {
         let end = Instant::now() + LIMIT;
         self.observe().await?;
-        while !self.spokes.iter().all(|it| holds(&it.ledger)) {
+        while !self.spokes.iter().all(&holds) {
             ensure!(Instant::now() < end, "waited {LIMIT:?} for {what}");
             sleep(POLL_INTERVAL).await;
             self.observe().await?;
@@ -612,7 +755,8 @@ impl Session {
             let mut clusters = Vec::new();
             for spoke in &self.spokes {
                 let records = census::list(&spoke.rest, RECORDS).await.ok();
-                clusters.push((spoke.ledger.objects.clone(), records));
+                let releases = spoke.versions.running.clone();
+                clusters.push((spoke.ledger.objects.clone(), releases, records));
             }
             let state = Some((works, clusters));
             if state != last {

@@ -7,6 +7,7 @@ use super::census::{self, DEFINITION, Object};
 use super::cloud::{self, TENANT};
 use super::ledger::Ledger;
 use super::release::{self, Names};
+use super::versions::Versions;
 use crate::support::live::LIMIT;
 use crate::support::{Rest, eventually};
 
@@ -16,19 +17,28 @@ pub(super) struct Spoke {
     pub(super) name: &'static str,
     pub(super) rest: Rest,
     pub(super) ledger: Ledger,
+    pub(super) versions: Versions,
 }
 
 impl Spoke {
     pub(super) fn new(name: &'static str, rest: Rest) -> Self {
-        let ledger = Ledger::default();
-        Self { name, rest, ledger }
+        let (ledger, versions) = Default::default();
+        Self {
+            name,
+            rest,
+            ledger,
+            versions,
+        }
     }
 
     /// Shows the cluster to its ledger, and returns what that has noticed.
     pub(super) async fn observe(&mut self, names: Names) -> Result<Vec<String>> {
         // The list of a CRD's objects can fail while the CRD comes or goes.
         let objects = eventually(LIMIT, "a census", || census::take(&self.rest, names)).await?;
-        Ok(self.ledger.observe(objects))
+        let mut lines = self.ledger.observe(objects);
+        let lost = (self.versions).observe(census::releases(&self.rest, names).await?);
+        lines.extend(lost.into_iter().map(|it| self.ledger.lose(it)));
+        Ok(lines)
     }
 
     /// Creates objects as kubectl would. That saves a discovery for each new CRD.

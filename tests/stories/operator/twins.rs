@@ -88,10 +88,10 @@ pub(super) async fn play(
     }
     for (name, twin) in [("whole", &mut twins.whole), ("split", &mut twins.split)] {
         twin.session.leave().await?;
-        let lost = twin.session.lost().iter();
+        let lost = twin.session.lost();
         twins
             .findings
-            .extend(lost.map(|it| format!("{name} has lost {it}")));
+            .extend(lost.map(|it| format!("{name} has lost in {it}")));
     }
     let summary = format!(
         "{plan}, {part_objects} objects in a work: {} hook runs, {} findings",
@@ -116,7 +116,7 @@ impl Twins {
             self.findings.push(finding);
         }
         for step in &plan.steps {
-            if matches!(step, Step::Settle) {
+            if matches!(step, Step::Settle | Step::Scene(..)) {
                 continue;
             }
             self.take(step).await?;
