@@ -2,7 +2,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    muster.dev/crd-revision: "6"
+    muster.dev/crd-revision: "7"
   name: manifestworkreplicasets.work.open-cluster-management.io
 spec:
   group: work.open-cluster-management.io
@@ -77,9 +77,9 @@ spec:
             properties:
               adoptionPolicy:
                 description: >-
-                  Whether objects that exist and belong to no work are taken over. Defaults to
-                  Always, except that a hub with safe defaults lets no value of another writer be
-                  replaced. Not in upstream.
+                  Whether objects that exist and belong to no work are taken over. By default
+                  they are, unless that would replace a value of another writer in an object without
+                  its own update strategy. Not in upstream.
                 enum:
                 - Never
                 - IfEqual
@@ -175,8 +175,7 @@ spec:
               hooks:
                 description: >-
                   With Helm, manifests with the annotation `helm.sh/hook` run in their order
-                  around the others. Defaults to None, or to Helm on a hub with safe defaults. Not in
-                  upstream.
+                  around the others. Defaults to Helm. Not in upstream.
                 enum:
                 - None
                 - Helm
@@ -502,8 +501,8 @@ spec:
                 description: >-
                   What a rollout does about a cluster whose agent is offline. With CatchUp it
                   goes on, and the cluster follows when it returns. With CatchUpIfNotStarted, a
-                  cluster that goes offline during its turn keeps its deadline. Defaults to Wait, or to
-                  CatchUp on a hub with safe defaults. Not in upstream.
+                  cluster that goes offline during its turn keeps its deadline. Defaults to CatchUp. Not
+                  in upstream.
                 enum:
                 - Wait
                 - CatchUp
@@ -512,8 +511,7 @@ spec:
               onFailure:
                 description: >-
                   What happens when more clusters fail than maxFailures allows. With Wait, the
-                  rollout waits for them to recover. Defaults to Wait, or to Rollback on a hub with
-                  safe defaults. Not in upstream.
+                  rollout waits for them to recover. Defaults to Rollback. Not in upstream.
                 enum:
                 - Stop
                 - Rollback

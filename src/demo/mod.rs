@@ -118,7 +118,6 @@ fn stop_timeout(clusters: u16) -> Duration {
 fn settings(options: &DemoOptions) -> Result<Settings, muster_settings::SettingsError> {
     let sources = [
         ("hub.listen", "127.0.0.1:0".to_owned()),
-        ("hub.defaults", "safe".to_owned()),
         ("hub.min_success_time", "1s".to_owned()),
         ("telemetry.listen", "127.0.0.1:0".to_owned()),
         (

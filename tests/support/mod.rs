@@ -35,6 +35,7 @@ pub(crate) mod muster;
 pub(crate) mod namespaces;
 pub(crate) mod node;
 mod objects;
+pub(crate) mod ocm_agent;
 pub(crate) mod own_process;
 pub(crate) mod parts;
 pub(crate) mod pod;

@@ -164,9 +164,12 @@ impl Default for HubSettings {
             cluster_sets: false,
             signs_changes: false,
             defaults: Defaults::default(),
-            min_success_time: Duration::ZERO,
-            protects_data: false,
-            removal: RemovalRules::default(),
+            min_success_time: Duration::from_secs(30),
+            protects_data: true,
+            removal: RemovalRules {
+                needs_approval: true,
+                ..RemovalRules::default()
+            },
             teams: Teams::default(),
         }
     }

@@ -248,7 +248,7 @@ impl OwnedWork {
             objects: ObjectHash::of_status(manifests, &work.status.conditions).collect(),
             safeguard,
             needed_safeguard: safeguard
-                .map(|it| it.needed(spec, &labels, &work.status.conditions, generation)),
+                .map(|it| it.needed(&labels, &work.status.conditions, generation)),
             placement,
             generation,
             version,

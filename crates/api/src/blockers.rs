@@ -94,6 +94,8 @@ string_enum! {
         NotRendered = "NotRendered",
         /// No ManagedClusterSetBinding admits the set to some clusters.
         NotBound = "NotBound",
+        /// Some clusters that have the set are suspended.
+        Suspended = "Suspended",
         /// The strategy or the groups of the named placement are invalid.
         InvalidPlacement = "InvalidPlacement",
         /// Unwanted works stay until the named placement has decisions.

@@ -279,6 +279,8 @@ pub const MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING: &str = "RemovalPe
 pub const REASON_WAITING_FOR_DELAY: &str = "WaitingForDelay";
 /// RemovalPending is True: the removal only goes ahead if it is approved.
 pub const REASON_WAITING_FOR_APPROVAL: &str = "WaitingForApproval";
+/// A set leaves its only cluster once another one has succeeded.
+pub const REASON_WAITING_FOR_NEW_CLUSTER: &str = "WaitingForNewCluster";
 /// RemovalPending is True: the change drops the last workload or most objects, and is not approved.
 pub const REASON_OBJECTS_DROPPED: &str = "ObjectsDropped";
 /// Annotation on a replica set: mass removals that were announced up to this time go ahead. With

@@ -43,8 +43,7 @@ pub struct SetOptions {
     pub health_check: Option<HealthCheck>,
 
     /// What happens when more clusters fail than maxFailures allows. With Wait, the rollout waits
-    /// for them to recover. Defaults to Wait, or to Rollback on a hub with safe defaults. Not in
-    /// upstream.
+    /// for them to recover. Defaults to Rollback. Not in upstream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["Stop", "Rollback", "Wait"]))]
     pub on_failure: Option<OnFailure>,
@@ -55,13 +54,13 @@ pub struct SetOptions {
 
     /// What a rollout does about a cluster whose agent is offline. With CatchUp it goes on, and the
     /// cluster follows when it returns. With CatchUpIfNotStarted, a cluster that goes offline
-    /// during its turn keeps its deadline. Defaults to Wait, or to CatchUp on a hub with safe
-    /// defaults. Not in upstream.
+    /// during its turn keeps its deadline. Defaults to CatchUp. Not in upstream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offline_policy: Option<OfflinePolicy>,
 
-    /// Whether objects that exist and belong to no work are taken over. Defaults to Always, except
-    /// that a hub with safe defaults lets no value of another writer be replaced. Not in upstream.
+    /// Whether objects that exist and belong to no work are taken over. By default they are, unless
+    /// that would replace a value of another writer in an object without its own update strategy.
+    /// Not in upstream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adoption_policy: Option<AdoptionPolicy>,
 
@@ -84,7 +83,7 @@ pub struct SetOptions {
     pub update_strategy: Option<UpdateStrategy>,
 
     /// With Helm, manifests with the annotation `helm.sh/hook` run in their order around the
-    /// others. Defaults to None, or to Helm on a hub with safe defaults. Not in upstream.
+    /// others. Defaults to Helm. Not in upstream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hooks: Option<Hooks>,
 

@@ -269,7 +269,7 @@ pub(super) mod tests {
     /// Every key, a non-default value, and whether the key is reloadable.
     const CHANGED: &[(&str, &str, bool)] = &[
         ("hub.api", "kubeconfig", false),
-        ("hub.defaults", "safe", false),
+        ("hub.defaults", "ocm", false),
         ("hub.store", "postgres://db/x", false),
         ("hub.listen", "127.0.0.1:1", false),
         ("hub.names", "hub", false),
@@ -290,11 +290,11 @@ pub(super) mod tests {
         ("hub.mass_removal_min_clusters", "1", false),
         ("hub.mass_removal_percent", "1", false),
         ("hub.mass_removal_delay", "1s", false),
-        ("hub.mass_removal_require_approval", "true", false),
-        ("hub.protect_data", "true", false),
+        ("hub.mass_removal_require_approval", "false", false),
+        ("hub.protect_data", "false", false),
         ("hub.data_kinds", "A.a.org", false),
         ("hub.harmless_kinds", "A.a.org", false),
-        ("hub.min_success_time", "30s", false),
+        ("hub.min_success_time", "1s", false),
         ("hub.health_check", "WellKnown", false),
         ("hub.notify_url", "http://a", false),
         ("hub.notify_key_file", "/k", false),
@@ -444,9 +444,9 @@ pub(super) mod tests {
             let needed: &[_] = match *key {
                 "hub.store" => &[("hub.data_dir", "/d")],
                 "hub.defaults" => &[
-                    ("hub.mass_removal_require_approval", "false"),
-                    ("hub.protect_data", "false"),
-                    ("hub.min_success_time", "0s"),
+                    ("hub.mass_removal_require_approval", "true"),
+                    ("hub.protect_data", "true"),
+                    ("hub.min_success_time", "30s"),
                 ],
                 "works.store" => &[("hub.data_dir", "/d"), ("hub.api", "kubeconfig")],
                 "mqtt.single_manifests" => &[("mqtt.dialect", "enhancement")],

@@ -13,8 +13,8 @@ use super::sources::{SEPARATOR, Sources, VARIABLE_PREFIX};
 /// The lowest layer, with every key that has a default.
 const DEFAULTS: &str = include_str!("../../../config/default.toml");
 
-/// The settings that `hub.defaults = "safe"` implies, unless they are set.
-const SAFE: &str = r#"hub = { protect_data = true, min_success_time = "30s", mass_removal_require_approval = true }"#;
+/// The settings that `hub.defaults = "ocm"` implies, unless they are set.
+const OCM: &str = r#"hub = { protect_data = false, min_success_time = "0s", mass_removal_require_approval = false }"#;
 
 /// One layer. The origin of each value in it says where it was set.
 #[derive(Debug, Clone)]
@@ -54,21 +54,21 @@ pub(super) fn read(sources: &Sources) -> (Vec<Layer>, Vec<Problem>) {
     }
     add(environment_layer(sources));
     add(Ok(flags_layer(sources)));
-    if is_safe(&layers) {
-        let implied = toml_layer(SAFE, &|_| "hub.defaults".to_owned());
+    if asks_for_ocm(&layers) {
+        let implied = toml_layer(OCM, &|_| "hub.defaults".to_owned());
         layers.splice(1..1, implied);
     }
     (layers, problems)
 }
 
-fn is_safe(layers: &[Layer]) -> bool {
+fn asks_for_ocm(layers: &[Layer]) -> bool {
     let builder = config::Config::builder();
     let merged = (layers.iter().cloned()).fold(
         builder,
         config::ConfigBuilder::<config::builder::DefaultState>::add_source,
     );
     let value = merged.build().and_then(|it| it.get_string("hub.defaults"));
-    value.is_ok_and(|it| it == "safe")
+    value.is_ok_and(|it| it == "ocm")
 }
 
 /// Returns the memory budgets in their default proportions, if the defaults would take more than

@@ -5,7 +5,7 @@ use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use muster_fleet::replicaset::{Defaults, RemovalRules};
+use muster_fleet::replicaset::{Choices, Defaults, RemovalRules};
 use serde::Deserialize;
 
 use super::problem::Conflict;
@@ -107,20 +107,19 @@ pub struct Hub {
 pub enum HubDefaults {
     /// As in Open Cluster Management.
     Ocm,
-    /// As `muster apply` writes them.
+    /// The built-in ones.
     Safe,
 }
 
 impl Hub {
-    /// Returns whether `defaults` is `safe`.
-    pub fn is_safe(&self) -> bool {
-        self.defaults == HubDefaults::Safe
-    }
-
     /// Returns what sets get for the options that they leave out.
     pub fn set_defaults(&self) -> Defaults {
         let checks_health = self.health_check == muster_api::set_options::HealthCheck::WellKnown;
-        Defaults::new(self.is_safe(), checks_health)
+        let choices = match self.defaults {
+            HubDefaults::Safe => Choices::SAFE,
+            HubDefaults::Ocm => Choices::OCM,
+        };
+        Defaults::new(choices, checks_health)
     }
 
     /// Returns how long the removals of sets without `massRemoval` wait.

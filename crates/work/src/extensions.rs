@@ -24,6 +24,8 @@ const SEPARATOR: &str = ", ";
 const PARTS: &str = "the order of hooks across parts";
 /// An agent that does not know them judges by its own.
 const HEALTH_RULES: &str = "the hub's health rules";
+/// An agent that says so stops at the marker of the [stand-ins](crate::stand_ins).
+pub(crate) const STAND_INS: &str = "stand-ins";
 
 /// Returns those that are keys in a spec, which is compact JSON, and the label that protects data.
 fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
@@ -51,7 +53,9 @@ fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
 
 /// Returns the message of [`EXTENSIONS`] for a work.
 pub fn followed(spec: &str, labels: &BTreeMap<String, String>) -> String {
-    used(spec, labels).join(SEPARATOR)
+    let mut all = used(spec, labels);
+    all.extend(Policy::of(labels).is_on().then_some(STAND_INS));
+    all.join(SEPARATOR)
 }
 
 /// Names the annotations that a work's agent has ignored when it applied this generation.

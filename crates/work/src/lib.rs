@@ -41,4 +41,5 @@ pub mod safeguard;
 pub mod scaling;
 pub mod schema_loss;
 pub mod secrets;
+pub mod stand_ins;
 pub mod wanted;

@@ -10,6 +10,7 @@ use muster_api::work::{
 use thiserror::Error;
 
 use crate::ownership::ObjectId;
+use crate::stand_ins;
 
 /// The options for one object, merged from all matching entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,6 +21,8 @@ pub struct EffectiveConfig<'a> {
     pub condition_rules: &'a [ConditionRule],
     /// Strategy of the first matching entry that has one.
     pub update_strategy: Option<&'a UpdateStrategy>,
+    /// Whether that entry is for this object, and not the default for all.
+    pub has_own_strategy: bool,
     /// Whether the object is watched or polled.
     pub scrape: &'a FeedbackScrapeType,
 }
@@ -30,6 +33,7 @@ impl EffectiveConfig<'_> {
         feedback_rules: &[],
         condition_rules: &[],
         update_strategy: None,
+        has_own_strategy: false,
         scrape: &FeedbackScrapeType::Poll,
     };
 
@@ -77,6 +81,11 @@ pub struct ManifestConfigs<'a> {
 impl<'a> ManifestConfigs<'a> {
     /// Indexes the options of a work for one pass over its manifests.
     pub fn new(entries: &'a [ManifestConfigOption]) -> Self {
+        let mut own = entries.split(|it| {
+            let id = &it.resource_identifier;
+            stand_ins::is_marker(&id.group, &id.resource)
+        });
+        let entries = own.next().unwrap_or_default();
         let mut exact: HashMap<_, Vec<_>> = HashMap::new();
         let mut wildcards: HashMap<_, Vec<_>> = HashMap::new();
         for (position, entry) in entries.iter().enumerate() {
@@ -158,6 +167,7 @@ impl<'a> ManifestConfigs<'a> {
         matching.sort_unstable();
         let entries = self.entries;
         let mut found = merge_entries(matching.into_iter().map(|position| &entries[position]));
+        found.has_own_strategy = found.update_strategy.is_some();
         found.update_strategy = found.update_strategy.or(self.default_strategy);
         Ok(found)
     }

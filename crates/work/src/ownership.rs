@@ -7,6 +7,8 @@ use muster_api::constants::WORK_GROUP_NAME;
 use muster_api::work::{AppliedManifestResourceMeta, DeleteOption, DeletePropagationPolicyType};
 use serde_json::{Map, Value};
 
+use crate::stand_ins;
+
 const OWNER_API_VERSION: &str = "work.open-cluster-management.io/v1";
 const OWNER_KIND: &str = "AppliedManifestWork";
 
@@ -195,7 +197,8 @@ impl<'a> Orphans<'a> {
         };
         let rules = rules
             .iter()
-            .flat_map(|selective| &selective.orphaning_rules);
+            .flat_map(|selective| &selective.orphaning_rules)
+            .take_while(|rule| !stand_ins::is_marker(&rule.group, &rule.resource));
         let objects = rules.map(|rule| ObjectId {
             group: &rule.group,
             resource: &rule.resource,

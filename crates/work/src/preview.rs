@@ -20,7 +20,6 @@ use crate::manifest_config::wildcard_match;
 use crate::operators::leaving_operators;
 use crate::protection::{deletes_its_claims, has_kept_values, is_custom, keep_annotation};
 use crate::removal::Keep;
-use crate::safeguard::orphaning_rule;
 use crate::scaling::Scaling;
 
 /// The changes on one cluster. Objects are named by their [keys](object_key).
@@ -388,12 +387,18 @@ impl Preview {
         }
     }
 
-    /// Keeps the data that the hub [orphans](crate::safeguard) in works with these manifests.
-    pub fn keep_orphaned(&mut self, old: &Manifests) {
-        for (key, manifest) in &old.0 {
-            if orphaning_rule(manifest).is_some() && self.data.remove(key) {
-                let kept = Effect::Keep(Keep::Orphaned.to_string());
-                self.changes.insert(key.clone(), Change::Effect(kept));
+    /// Keeps the objects that the hub has [orphaned](crate::safeguard::orphaned) for another agent.
+    pub fn keep_orphaned(&mut self, orphaned: &BTreeSet<String>, new: &Manifests) {
+        let staying = new.by_name();
+        for (key, change) in &mut self.changes {
+            // A manifest may have a namespace although its kind has none.
+            let bare = key.split_once(' ').zip(key.split_once('/'));
+            let bare = bare.map(|((type_, _), (_, name))| format!("{type_} {name}"));
+            let is_orphaned =
+                orphaned.contains(key) || bare.is_some_and(|it| orphaned.contains(&it));
+            if is_orphaned && !staying.contains_key(&**key) {
+                self.data.remove(key);
+                *change = Change::Effect(Effect::Keep(Keep::Orphaned.to_string()));
             }
         }
     }

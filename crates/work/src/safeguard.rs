@@ -1,41 +1,29 @@
 //! How the work of a protected set protects its data.
 //!
-//! OCM's agent and earlier releases ignore the label. All of them know `deleteOption`, but that has to
-//! name each object, and no consent overrides it.
+//! OCM's agent ignores the label, so a work has [stand-ins](crate::stand_ins) until its agent has shown
+//! that they are in its way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::Condition;
-use muster_api::conditions::is_true_for;
+use muster_api::conditions::find;
 use muster_api::constants::{PROTECT_DATA_LABEL, WORK_APPLIED};
-use serde_json::{Value, json};
+use muster_api::work::{DeleteOption, DeletePropagationPolicyType, ManifestWorkStatus};
 
-use crate::extensions;
+use crate::consent::object_key;
+use crate::extensions::{self, STAND_INS};
 use crate::manifest::Gvk;
-use crate::protection::{Policy, deletes_its_claims};
+use crate::protection::Policy;
 
 /// Annotation on the work of a protected set: whether its label or its `deleteOption` protects data.
 pub const SAFEGUARD_ANNOTATION: &str = "muster.dev/safeguard";
-
-/// The group, the kind and the resource of what a manifest alone shows to be data.
-const KINDS: [[&str; 3]; 5] = [
-    ["", "Namespace", "namespaces"],
-    ["", "PersistentVolume", "persistentvolumes"],
-    ["", "PersistentVolumeClaim", "persistentvolumeclaims"],
-    [
-        "apiextensions.k8s.io",
-        "CustomResourceDefinition",
-        "customresourcedefinitions",
-    ],
-    ["apps", "StatefulSet", "statefulsets"],
-];
 
 /// What protects the data of a work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Safeguard {
     /// The agent, which reads the label.
     Label,
-    /// Rules that orphan it.
+    /// Rules that orphan it, for an agent that does not.
     DeleteOption,
 }
 
@@ -62,54 +50,59 @@ impl Safeguard {
     #[must_use]
     pub fn needed(
         self,
-        spec: &str,
         labels: &BTreeMap<String, String>,
         conditions: &[Condition],
         generation: i64,
     ) -> Self {
-        if !is_true_for(conditions, WORK_APPLIED, generation) {
-            return self;
-        }
-        let has_kind = |[_, kind, _]: &[&str; 3]| spec.contains(&format!("\"kind\":\"{kind}\""));
-        if Policy::of(labels).is_on()
-            && !extensions::follows(PROTECT_DATA_LABEL, conditions, generation)
-            && KINDS.iter().any(has_kind)
-        {
+        let follows = |key| extensions::follows(key, conditions, generation);
+        if is_ignored(labels, conditions, generation) {
             Self::DeleteOption
-        } else {
+        } else if follows(PROTECT_DATA_LABEL) && !follows(STAND_INS) {
             Self::Label
+        } else {
+            self
         }
     }
 }
 
-/// Returns the rule that orphans the object of a manifest, if that is data.
-pub fn orphaning_rule(manifest: &Value) -> Option<Value> {
-    let (gvk, metadata) = (Gvk::of(manifest), &manifest["metadata"]);
-    let mut kinds = KINDS.into_iter();
-    let [group, kind, resource] = kinds.find(|it| [it[0], it[1]] == [gvk.group, gvk.kind])?;
-    let namespace = match kind {
-        "StatefulSet" if !deletes_its_claims(manifest) => return None,
-        "StatefulSet" | "PersistentVolumeClaim" => {
-            metadata["namespace"].as_str().unwrap_or("default")
-        }
-        _ => "",
-    };
-    let name = metadata["name"].as_str()?;
-    Some(json!({"group": group, "resource": resource, "namespace": namespace, "name": name}))
+/// Returns whether an agent has reported on this generation of a protected work, and ignores the label.
+pub fn is_ignored(
+    labels: &BTreeMap<String, String>,
+    conditions: &[Condition],
+    generation: i64,
+) -> bool {
+    let applied = find(conditions, WORK_APPLIED);
+    Policy::of(labels).is_on()
+        && applied.is_some_and(|it| it.observed_generation == Some(generation))
+        && !extensions::follows(PROTECT_DATA_LABEL, conditions, generation)
 }
 
-/// Adds the rules for the data of a spec to those that it has. Returns whether that has changed it.
-pub fn orphan_data(spec: &mut Value) -> bool {
-    let manifests = spec["workload"]["manifests"].as_array().into_iter();
-    let new: Vec<_> = manifests.flatten().filter_map(orphaning_rule).collect();
-    let option = &spec["deleteOption"];
-    if new.is_empty() || option["propagationPolicy"] == "Orphan" {
-        return false;
-    }
-    let own = option["selectivelyOrphans"]["orphaningRules"].as_array();
-    let own = own.filter(|_| option["propagationPolicy"] == "SelectivelyOrphan");
-    let rules: Value = own.into_iter().flatten().cloned().chain(new).collect();
-    spec["deleteOption"]["propagationPolicy"] = "SelectivelyOrphan".into();
-    spec["deleteOption"]["selectivelyOrphans"] = json!({"orphaningRules": rules});
-    true
+/// Returns the keys of the objects in a work's status that such an agent leaves when they leave the work.
+pub fn orphaned(option: Option<&DeleteOption>, status: &ManifestWorkStatus) -> BTreeSet<String> {
+    let option =
+        option.filter(|it| it.propagation_policy == DeletePropagationPolicyType::SelectivelyOrphan);
+    let selective = option.and_then(|it| it.selectively_orphans.as_ref());
+    let rules = selective.into_iter().flat_map(|it| &it.orphaning_rules);
+    let rules: BTreeSet<_> = rules
+        .map(|it| [&it.group, &it.resource, &it.namespace, &it.name])
+        .collect();
+    let objects = status
+        .resource_status
+        .manifests
+        .iter()
+        .map(|it| &it.resource_meta);
+    let objects = objects.filter(|it| {
+        // An object whose type the cluster lacks does not exist.
+        it.resource.is_empty()
+            || rules.contains(&[&it.group, &it.resource, &it.namespace, &it.name])
+    });
+    let keys = objects.map(|it| {
+        let gvk = Gvk {
+            group: &it.group,
+            version: &it.version,
+            kind: &it.kind,
+        };
+        object_key(gvk, &it.namespace, &it.name)
+    });
+    keys.collect()
 }

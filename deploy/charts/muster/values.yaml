@@ -29,8 +29,7 @@ hub:
   enabled: true
   # Where its objects are: kubernetes, embedded (a file on a volume) or postgres.
   store: kubernetes
-  # What sets get for the options that they leave out: safe or ocm. If empty, a new hub gets safe, and
-  # an existing one keeps what it has. Set it if you render the chart without a cluster, as Argo CD does.
+  # With ocm, sets behave as in Open Cluster Management. For a migration.
   defaults: ""
   # With embedded and postgres: the names or IP addresses under which agents reach the hub, the
   # Service of its API, and its volume, which stays after helm uninstall.

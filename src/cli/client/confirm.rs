@@ -1,6 +1,7 @@
-//! Lists the data that a command would delete, and turns a yes into a consent.
+//! Lists the clusters that a command would leave and the data that it would delete, and turns a yes into a consent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
@@ -36,7 +37,16 @@ impl Terminal {
 
     /// Asks whether the listed data may be deleted.
     pub(super) async fn agrees(self, listed: &str) -> Result<bool, CommandError> {
-        let question = format!("{}\n\nDelete this data? [y/N] ", print::escaped(listed));
+        self.agrees_to(listed, "Delete this data?").await
+    }
+
+    /// Prints a list, and asks a question about it.
+    pub(super) async fn agrees_to(
+        self,
+        listed: &str,
+        question: &str,
+    ) -> Result<bool, CommandError> {
+        let question = format!("{}\n\n{question} [y/N] ", print::escaped(listed));
         let (sender, answer) = tokio::sync::oneshot::channel();
         // The runtime would wait for a blocking task after Ctrl-C.
         std::thread::spawn(move || sender.send(self.ask(&question)));
@@ -55,7 +65,12 @@ impl Terminal {
 
 /// Prints what `--yes` agrees to. A yes covers only what was listed, so this must not fail.
 pub(super) fn announce(listed: &str) -> Result<(), CommandError> {
-    let printed = print_line(format_args!("deleting this data:\n{listed}"));
+    print_or_refuse(format_args!("deleting this data:\n{listed}"))
+}
+
+/// Prints a list that has to be seen before anything changes.
+pub(super) fn print_or_refuse(listed: impl Display) -> Result<(), CommandError> {
+    let printed = print_line(format_args!("{listed}"));
     printed.map_err(|error| CommandError::Refused(format!("{error}; nothing was changed")))
 }
 
@@ -71,69 +86,117 @@ pub(super) struct Question<'a> {
     pub(super) generation: i64,
 }
 
+/// What a user has agreed to.
+#[derive(Debug, Default)]
+pub(super) struct Answer {
+    /// The annotation with the consent, if data would go.
+    pub(super) consent: Option<String>,
+    /// Whether the set may leave the clusters that it no longer selects.
+    pub(super) may_leave: bool,
+}
+
 impl Question<'_> {
-    /// Returns the annotation with the consent, if data would go and the user agrees. Fails after a
-    /// no on the terminal. Where nobody can be asked, it names the data that stays.
-    pub(super) async fn consent(&self) -> Result<Option<String>, CommandError> {
-        let target = self.target;
-        let terminal = Terminal::open(self.yes);
+    /// Lists what would go, and returns what the user agrees to. Fails after a no on the terminal.
+    /// Where nobody can be asked, it names what stays, and fails if an agent cannot keep that.
+    pub(super) async fn ask(&self) -> Result<Answer, CommandError> {
+        let (target, terminal) = (self.target, Terminal::open(self.yes));
+        let mut answer = Answer {
+            consent: None,
+            may_leave: self.yes,
+        };
         let set = self.new.map_or(self.old, |it| &it.set);
         let protects_data = diff::protects_data(self.old, set);
-        if terminal.is_none() && protects_data == Some(false) {
-            return Ok(None);
-        }
         let time = Timestamp::now();
         let plan = match Box::pin(Plan::of_change(target, self.old, self.new)).await {
             Err(error) if terminal.is_none() || protects_data == Some(true) => {
-                print::note(format_args!("no consent to delete data is given: {error}"));
-                return Ok(None);
+                if protects_data != Some(false) {
+                    print::note(format_args!("no consent to delete data is given: {error}"));
+                }
+                return Ok(answer);
             }
             plan => plan?,
         };
-        let is_protected = plan.is_protected;
-        if terminal.is_none() && !is_protected {
-            return Ok(None);
+        let is_protected = plan.is_protected && protects_data != Some(false);
+        let mut previews = BTreeMap::new();
+        if terminal.is_some() || is_protected {
+            previews = diff::removals(target, &plan).await?;
         }
-        let previews = diff::removals(target, &plan).await?;
-        if !previews.is_empty() && orphans_all(set) {
+        if orphans_all(set) {
             // That option is what keeps the agents running.
             let hint = if agent_manifest(set).is_some() {
                 ""
             } else {
                 "; to end that, remove spec.manifestWorkTemplate.deleteOption from it"
             };
-            print::note(format_args!(
-                "nothing is deleted, because {target} orphans its objects{hint}"
-            ));
-            return Ok(None);
+            if !previews.is_empty() {
+                print::note(format_args!(
+                    "nothing is deleted, because {target} orphans its objects{hint}"
+                ));
+            }
+            answer.may_leave = true;
+            return Ok(answer);
         }
-        let listed = report(&previews, |it, name| it.data.contains(name));
+        let mut data = report(&previews, |it, name| it.data.contains(name));
         let mut consent = None;
-        if let Some(listed) = &listed {
-            match (
-                SetConsent::annotation(self.generation, time, self.listed(&plan, &previews)),
-                terminal,
-            ) {
-                (Err(limit), _) if is_protected => {
+        if data.is_some() {
+            match SetConsent::annotation(self.generation, time, self.listed(&plan, &previews)) {
+                Err(limit) if is_protected => {
                     print::note(format_args!("no data is deleted: {limit}"));
+                    data = None;
                 }
-                (annotation, Some(terminal)) => {
-                    if !terminal.agrees(listed).await? {
-                        return Err(self.target.refused(CANCELLED));
-                    }
-                    consent = annotation.ok();
-                }
-                (annotation, None) if self.yes => {
-                    announce(listed)?;
-                    consent = annotation.ok();
-                }
-                (_, None) => {}
+                annotation => consent = annotation.ok(),
             }
         }
-        if is_protected {
-            self.name_kept(previews, consent.is_some());
+        let left = self.departure(&plan);
+        if let Some(terminal) = terminal {
+            answer.may_leave = self
+                .ask_on(terminal, left.as_deref(), data.as_deref())
+                .await?;
+            answer.consent = consent;
+        } else if self.yes {
+            left.map(print_or_refuse).transpose()?;
+            data.as_deref().map(announce).transpose()?;
+            answer.consent = consent;
+        } else if let Some(left) = left {
+            let Target { access, name } = target;
+            print::note(format_args!(
+                "{left}\nwithout --yes, a removal by another selection waits for: muster rollout approve {name} -n {} --removal",
+                access.namespace
+            ));
         }
-        Ok(consent)
+        if is_protected {
+            self.name_kept(previews, answer.consent.is_some())?;
+        }
+        Ok(answer)
+    }
+
+    /// Names the clusters that a change takes the set out of, if there are any.
+    fn departure(&self, plan: &Plan) -> Option<String> {
+        let left = Some(plan.left()).filter(|it| !it.is_empty() && self.new.is_some())?;
+        let (count, s) = (left.len(), if left.len() == 1 { "" } else { "s" });
+        Some(format!(
+            "{} leaves {count} cluster{s}: {}",
+            self.target,
+            left.join(", ")
+        ))
+    }
+
+    /// Asks one question about all that would go. Returns whether that has included clusters.
+    async fn ask_on(
+        &self,
+        terminal: Terminal,
+        left: Option<&str>,
+        data: Option<&str>,
+    ) -> Result<bool, CommandError> {
+        let agrees = match (left, data) {
+            (None, None) => true,
+            (Some(left), None) => terminal.agrees_to(left, "Remove it there?").await?,
+            (None, Some(data)) => terminal.agrees(data).await?,
+            (Some(left), Some(data)) => terminal.agrees(&format!("{left}\n\n{data}")).await?,
+        };
+        agrees
+            .then_some(left.is_some())
+            .ok_or_else(|| self.target.refused(CANCELLED))
     }
 
     fn listed(
@@ -154,13 +217,18 @@ impl Question<'_> {
         listed.collect()
     }
 
-    fn name_kept(&self, mut previews: BTreeMap<String, Preview>, has_consent: bool) {
+    fn name_kept(
+        &self,
+        mut previews: BTreeMap<String, Preview>,
+        has_consent: bool,
+    ) -> Result<(), CommandError> {
         if !has_consent {
             let lost = |it: &Preview, name: &str| it.ignores_protection && it.data.contains(name);
             if let Some(lost) = report(&previews, lost) {
-                print::note(format_args!(
-                    "these agents do not know protectData:\n{lost}"
-                ));
+                return Err(self.target.refused(format_args!(
+                    "the agents of these clusters cannot keep this data, so nothing was changed:\n{lost}\n\
+                     add --yes to delete it, or replace those agents with muster's"
+                )));
             }
             for preview in previews.values_mut().filter(|it| !it.ignores_protection) {
                 preview.keep_data();
@@ -177,6 +245,7 @@ impl Question<'_> {
         for warning in unmanaged.collect::<BTreeSet<_>>() {
             print::note(format_args!("{warning}"));
         }
+        Ok(())
     }
 }
 

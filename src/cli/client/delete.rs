@@ -112,7 +112,7 @@ impl DeleteArgs {
             yes: self.yes,
             generation: set.metadata.generation.unwrap_or_default(),
         };
-        let consent = question.consent().await?;
+        let consent = Box::pin(question.ask()).await?.consent;
         annotate(target, set, CONSENT_ANNOTATION, consent.as_deref()).await
     }
 

@@ -100,7 +100,7 @@ impl Plan {
                         executors: true,
                         bindings: settings.hub.resolves_placements(),
                         is_strict: settings.hub.require_bindings,
-                        confines_teams: settings.hub.is_safe(),
+                        confines_teams: settings.hub.set_defaults().choices.confines_teams,
                     },
                     ..HubSettings::default()
                 },

@@ -318,7 +318,10 @@ async fn a_takeover_leaves_the_namespace_and_a_detach_names_the_data(
     uid(&site.bed.live("/api/v1/namespaces", &site.name)).await?;
 
     site.exits(0, &apply, &site.claim("data").await?).await?;
-    has(&site.exits(0, "detach edge", "").await?, &["/data: keep"])?;
+    has(
+        &site.exits(0, "detach edge --yes", "").await?,
+        &["/data: keep"],
+    )?;
     uid(&site.live("persistentvolumeclaims", "data"))
         .await
         .map(drop)

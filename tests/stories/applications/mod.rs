@@ -4,7 +4,9 @@ mod consents;
 mod custom_data;
 mod data;
 mod fixture;
+mod leaving;
 mod lifecycle;
+mod ocm_agent;
 mod other_tools;
 mod parts;
 mod previews;
@@ -24,7 +26,9 @@ pub(crate) fn stories() -> Vec<Story> {
         consents::stories(),
         custom_data::stories(),
         data::stories(),
+        leaving::stories(),
         lifecycle::stories(),
+        ocm_agent::stories(),
         other_tools::stories(),
         parts::stories(),
         previews::stories(),

@@ -188,11 +188,11 @@ fn essence(objects: Vec<Value>) -> BTreeMap<String, Value> {
 async fn the_chart_is_what_kustomize_has(servers: Arc<Servers>) -> Result<()> {
     let helm = Helm::of(&servers)?;
     for (base, namespace, components, values) in [
-        ("hub", "muster-hub", &["safe-defaults"][..], &[][..]),
+        ("hub", "muster-hub", &[][..], &[][..]),
         (
             "hub",
             "muster-hub",
-            &["resolve-placements", "hub-mqtt", "safe-defaults"],
+            &["resolve-placements", "hub-mqtt"],
             &["hub.resolvePlacements=true", "hub.mqttRights=true"],
         ),
         (
@@ -294,7 +294,7 @@ async fn init_and_the_chart_offer_every_component_alike(servers: Arc<Servers>) -
             .collect()
     };
     // init writes these into its own files.
-    let mut used = BTreeSet::from(["works-apps", "safe-defaults"].map(std::ffi::OsString::from));
+    let mut used = BTreeSet::from(["works-apps"].map(std::ffi::OsString::from));
     for (role, flags, values) in CHOICES {
         let dir = servers.new_dir(&unique_name("init"))?;
         let line = format!(

@@ -1,6 +1,6 @@
 //! Each way to install a hub makes a set safe, whether it is hand-written or from `muster apply`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -22,10 +22,7 @@ use crate::support::parts::Part;
 use crate::support::{Servers, Story, unique_name};
 
 pub(crate) fn stories() -> Vec<Story> {
-    once![
-        each_way_to_install_makes_both_kinds_of_set_safe,
-        no_helm_upgrade_changes_the_defaults,
-    ]
+    once![each_way_to_install_makes_both_kinds_of_set_safe,]
 }
 
 /// Turns the rendered Deployment of a hub into its environment.
@@ -96,38 +93,32 @@ async fn each_way_to_install_makes_both_kinds_of_set_safe(servers: Arc<Servers>)
     shell.save(container.split("[[clusters]]").next().unwrap_or_default())?;
 
     let built_in = safety(&shell, "muster config check").await?;
-    for line in [
-        machine("--defaults ocm"),
-        kubernetes("--defaults ocm"),
-        chart("--set hub.defaults=ocm"),
-        manifests(&[])?,
+    let ocm = safety(&shell, "muster config check --set hub.defaults=ocm").await?;
+    ensure!(ocm != built_in, "{ocm}");
+    for (line, expected) in [
+        (machine("--defaults ocm"), &ocm),
+        (kubernetes("--defaults ocm"), &ocm),
+        (chart("--set hub.defaults=ocm"), &ocm),
+        (machine(""), &built_in),
+        (kubernetes(""), &built_in),
+        (chart(""), &built_in),
+        (manifests(&[])?, &built_in),
+        (of_file("config/hub.toml"), &built_in),
+        (of_file("muster.toml"), &built_in),
     ] {
-        ensure!(safety(&shell, &line).await? == built_in, "{line}");
+        ensure!(safety(&shell, &line).await? == *expected, "{line}");
     }
-    let mut hubs = BTreeSet::new();
-    for line in [
-        machine(""),
-        kubernetes(""),
-        chart(""),
-        manifests(&["safe-defaults"])?,
-        of_file("config/hub.toml"),
-        of_file("muster.toml"),
-    ] {
-        hubs.insert(safety(&shell, &line).await?);
-        ensure!(hubs.len() == 1, "{line}: {hubs:#?}");
-    }
-    let installed = hubs.pop_first().context("no way to install")?;
     let demo = safety(&shell, &of_file("config/demo.toml")).await?;
     ensure!(
-        demo == installed.replace("'30s'", "'1s'"),
-        "{demo}{installed}"
+        demo == built_in.replace("'30s'", "'1s'"),
+        "{demo}{built_in}"
     );
 
     let seed = std::env::var("MUSTER_DEFAULTS_SEED").map_or(Ok(1), |it| it.parse())?;
     let mut steps = Step::ALL;
     steps.shuffle(&mut StdRng::seed_from_u64(seed));
     tokio::try_join!(
-        follow(&servers, &installed, &[Step::BadImage]),
+        follow(&servers, "", &[Step::BadImage]),
         follow(&servers, &demo, &steps),
     )
     .with_context(|| format!("seed {seed}"))
@@ -344,23 +335,4 @@ async fn switch(bed: &mut Bed, twins: &[Twin], code: i32) -> Result<()> {
         ensure!(after == before, "{before:?} became {after:?}");
     }
     Ok(())
-}
-
-async fn no_helm_upgrade_changes_the_defaults(servers: Arc<Servers>) -> Result<()> {
-    let server = servers.own_api_server().await?;
-    let shell = shell(&servers, server.cluster().kubeconfig())?;
-    let after = async |line: &str| {
-        let read = format!("kubectl get deployment muster-hub -o yaml | {ENV}");
-        let printed = shell.run(&[format!("{line} >/dev/null"), read]).await?;
-        anyhow::Ok(printed.contains("MUSTER__HUB__DEFAULTS=safe"))
-    };
-    let helm = |verb: &str, flags: &str| format!("helm {verb} muster deploy/charts/muster {flags}");
-    let upgrade = helm("upgrade", "--reset-values");
-    ensure!(after(&helm("install", "")).await? && after(&upgrade).await?);
-    ensure!(!after(&helm("upgrade", "--set hub.defaults=ocm")).await?);
-    ensure!(!after(&upgrade).await?);
-    // The chart of release 0.4 knows no such setting.
-    ensure!(!after("kubectl set env deployment/muster-hub MUSTER__HUB__DEFAULTS-").await?);
-    ensure!(!after(&upgrade).await?);
-    server.stop().await
 }

@@ -149,6 +149,7 @@ pub(super) async fn plan<'a>(
         run,
         occasion: renewal.cloned(),
         disposal,
+        may_overwrite: config.has_own_strategy,
         guarded: guarded.transpose().map_err(Failure::from)?,
     };
     let is_new = pass.records.are_new && !pass.tally.has_found;

@@ -36,6 +36,7 @@ impl Reconcile for ReplicaSetAggregator {
         if self.confirm_set(ctx) == Pending {
             return self.schedule_status(ctx);
         }
+        self.set.check_consent();
         let release = self.store_release(ctx);
         if release == Met {
             self.start_writes(ctx);

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use jiff::Timestamp;
+use muster_api::constants::CONSENT_ANNOTATION;
 use muster_fleet::release::{
     Change, Clusters, History, PROVENANCE_ANNOTATION, Provenance, RevisionId, State,
 };
@@ -26,6 +27,9 @@ impl ReplicaSetAggregator {
         let stored = self.inputs.view.as_ref()?.metadata.annotations.as_ref();
         let key = PROVENANCE_ANNOTATION.to_owned();
         let Some(change) = change else {
+            if self.set.has_stale_consent() {
+                return Some([(CONSENT_ANNOTATION.to_owned(), None)].into());
+            }
             return (is_current && Provenance::unused(stored).is_some())
                 .then(|| [(key, None)].into());
         };

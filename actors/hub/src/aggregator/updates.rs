@@ -34,8 +34,7 @@ impl ReplicaSetAggregator {
             if let Some(announced) =
                 announced.filter(|it| it.reason != names::REASON_OBJECTS_DROPPED)
             {
-                let awaits_approval = announced.reason == names::REASON_WAITING_FOR_APPROVAL;
-                (self.set).resume_removal(announced.last_transition_time.0, awaits_approval);
+                (self.set).resume_removal(announced.last_transition_time.0, &announced.reason);
             }
             let ready = conditions::find(
                 &self.status.stored.conditions,
@@ -159,7 +158,7 @@ impl ReplicaSetAggregator {
             invalid,
             ..Policy::of(&compiled.config, &view.metadata)
         };
-        let policy = policy.with_brake(blueprint.size(), &view.metadata);
+        let policy = policy.with_brake(&compiled.config, blueprint, &view.metadata);
         let freezing = &mut self.lookups.freezing;
         freezing.is_stale |= freezing.is_extended && policy.releases != self.set.policy().releases;
         self.set.set_policy(policy);
@@ -268,19 +267,26 @@ impl ReplicaSetAggregator {
             bindings,
             ..
         } = &*self.inputs.teams;
-        if !bindings.restricts() && self.set.barred().is_empty() || !self.inputs.is_synced {
+        if !self.inputs.is_synced {
             return;
         }
-        let clusters: Vec<_> =
-            only.map_or_else(|| self.set.clusters().collect(), |it| vec![it.clone()]);
+        let clusters: Vec<_> = match only {
+            Some(cluster) => vec![cluster.clone()],
+            None if bindings.restricts() => self.set.clusters().collect(),
+            None => self.set.doubtful_clusters().collect(),
+        };
         let mut has_changed = false;
         for cluster in &clusters {
-            let is_closed = match self.inputs.shared.values.borrow().get(cluster) {
-                Some(it) => !bindings.allows(&self.id.namespace, &membership.sets_of(&it.labels)),
+            let (is_closed, is_suspended) = match self.inputs.shared.values.borrow().get(cluster) {
+                Some(it) => {
+                    let is_open = !bindings.restricts()
+                        || bindings.allows(&self.id.namespace, &membership.sets_of(&it.labels));
+                    (!is_open, it.is_suspended)
+                }
                 // A cluster that is unknown gets no work, and one that was deleted loses its own.
-                None => bindings.restricts() && self.set.is_selected(cluster),
+                None => (bindings.restricts() && self.set.is_selected(cluster), false),
             };
-            has_changed |= self.set.set_barred(cluster, is_closed);
+            has_changed |= self.set.set_barred(cluster, is_closed, is_suspended);
         }
         if has_changed {
             let freezing = &mut self.lookups.freezing;

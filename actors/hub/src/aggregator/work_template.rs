@@ -12,7 +12,7 @@ use muster_fleet::release::{Failure, Mark, RELEASE_ANNOTATION};
 use muster_fleet::replicaset::Departing;
 use muster_work::annotations::{MIN_SUCCESS_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION};
 use muster_work::consent::Consent;
-use muster_work::safeguard::{SAFEGUARD_ANNOTATION, Safeguard, orphan_data};
+use muster_work::safeguard::{SAFEGUARD_ANNOTATION, Safeguard};
 use muster_work::wanted::{WANTED_ANNOTATION, Wanted};
 use serde_json::value::RawValue;
 
@@ -60,17 +60,16 @@ impl WorkTemplate {
         let (blueprint, values) = (&self.blueprint, self.values.as_deref());
         let parts = blueprint.variations().parts.len();
         let mut labels = BTreeMap::new();
-        let (mut spec, mut stamp) = if self.part == 0 {
+        if self.part == 0 {
             // A cluster gets no part of a template unless it can get all.
             for part in (1..=parts).filter(|_| blueprint.varies()) {
                 blueprint.render_part(part, cluster, values, PATCHER)?;
             }
-            blueprint.render(cluster, values, PATCHER)?
         } else {
             labels.insert(names::PART_LABEL.to_owned(), self.part.to_string());
-            let (spec, stamp) = blueprint.render_part(self.part, cluster, values, PATCHER)?;
-            (spec, Some(stamp))
-        };
+        }
+        let (mut spec, mut stamp) =
+            blueprint.render_work(self.part, cluster, values, PATCHER, self.safeguard)?;
         if let Some(status) = status {
             let mut value = serde_json::from_str(spec.get())?;
             let mut departing = Departing::find(status, &value);
@@ -84,13 +83,6 @@ impl WorkTemplate {
                 labels.insert(names::HANDOVER_LABEL.to_owned(), "true".to_owned());
             } else if self.part > parts {
                 return Ok(None);
-            }
-        }
-        if self.safeguard == Some(Safeguard::DeleteOption) {
-            let mut value = serde_json::from_str(spec.get())?;
-            if orphan_data(&mut value) {
-                let orphaning = blueprint.stamped(&value, values)?;
-                (spec, stamp) = (orphaning.0, Some(orphaning.1));
             }
         }
         let started = Timestamp::now().to_string();

@@ -36,6 +36,13 @@ impl ValueStore {
         std::mem::take(&mut self.unlisted)
     }
 
+    pub(super) fn is_suspended(&self, cluster: &ClusterName) -> bool {
+        self.all
+            .borrow()
+            .get(cluster)
+            .is_some_and(|it| it.is_suspended)
+    }
+
     /// Returns whether the values have changed. `None` removes the cluster.
     pub(super) fn set(&mut self, cluster: &ClusterName, values: Option<ClusterValues>) -> bool {
         self.unlisted.remove(cluster);

@@ -93,13 +93,15 @@ impl ReplicaSets {
     }
 
     fn update_values(&mut self, cluster: &ClusterName, values: Option<ClusterValues>) {
+        let was_suspended = self.values.is_suspended(cluster);
         if !self.values.set(cluster, values) {
             return;
         }
+        let concerns_all = was_suspended != self.values.is_suspended(cluster);
         let has_bindings = self.teams.iter().any(|it| it.bindings.restricts());
         let concerned = self.sets.iter().filter(|(id, set)| {
             set.compiled.config.blueprint.uses_values()
-                || has_bindings && !self.unsynced.contains(*id)
+                || (has_bindings || concerns_all) && !self.unsynced.contains(*id)
         });
         for set in concerned.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.send(&set, SetUpdate::Values(cluster.clone()));

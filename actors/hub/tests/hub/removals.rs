@@ -243,11 +243,11 @@ async fn data_is_orphaned_for_as_long_as_an_agent_ignores_the_protection() {
         })
         .await
     };
-    let rule = |name| json!([{"group": "", "resource": "persistentvolumeclaims", "namespace": "a", "name": name}]);
+    let marker = json!({"group": "muster.dev", "resource": "standins", "namespace": "", "name": "for-other-agents"});
+    let rule = |name| json!([marker, {"group": "", "resource": "persistentvolumeclaims", "namespace": "a", "name": name}]);
     hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], with_claim("first")).await;
     let applied = [("Applied", "True"), ("Available", "True")];
-    hub.report(&orphans(Value::Null).await, &applied, 1).await;
     hub.report(&orphans(rule("first")).await, &applied, 1).await;
     hub.says("web", "available in 1/1").await;
 

@@ -22,10 +22,8 @@ use super::error::ApplicationError;
 use super::groups::{self, group_names};
 use super::secrets::{Extraction, digest};
 use super::split::split;
-use crate::blueprint::{Size, forced_apply};
-use crate::replicaset::{
-    TARGET_NAMESPACE_ANNOTATION, fill_safe_options, owner_label, placement_label,
-};
+use crate::blueprint::{Essentials, forced_apply};
+use crate::replicaset::{Choices, TARGET_NAMESPACE_ANNOTATION, owner_label, placement_label};
 use crate::rollout::{Gates, Strategy};
 use crate::set::ManifestWorkReplicaSet;
 
@@ -100,7 +98,7 @@ impl Objects {
                 .remove(&format!("{ANNOTATION_PREFIX}{field}"));
         }
         if earlier_namespace.is_none() {
-            fill_safe_options(&mut options, None);
+            Choices::SAFE.fill(&mut options, None);
             options.update_strategy.get_or_insert_with(forced_apply);
             let brake = options.mass_removal.take();
             options.mass_removal = brake.or(from_value(json!({"requireApproval": true}))?);
@@ -187,12 +185,12 @@ impl Objects {
         })
     }
 
-    /// Returns how much the set ships.
-    pub fn size(&self) -> Size {
+    /// Returns the workloads and the data of the set.
+    pub fn essentials(&self) -> Essentials {
         let own = &self.set.spec.manifest_work_template.workload.manifests;
         let parts = (self.parts.iter()).filter_map(|it| it.data.0["manifests"].as_array());
         let own = own.iter().filter_map(|it| it.to_value().ok());
-        Size::of(own.chain(parts.flatten().cloned()))
+        Essentials::of(own.chain(parts.flatten().cloned()))
     }
 
     /// Gives the Secret at a position of [`Self::secrets`] another name. Call it before

@@ -8,10 +8,10 @@
 //! a large set is the template with other manifests, and goes the same way.
 
 mod error;
+mod essentials;
 mod patch;
 mod restart;
 mod secrets;
-mod size;
 mod stamp;
 mod stored;
 #[cfg(test)]
@@ -29,6 +29,8 @@ use muster_work::consent::key_of;
 use muster_work::health::{self, hub_rules};
 use muster_work::kind_rules::KindRules;
 use muster_work::parts::Header;
+use muster_work::safeguard::Safeguard;
+use muster_work::stand_ins;
 use muster_work::wanted::ObjectHash;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -37,11 +39,11 @@ use serde_json::{Value, json};
 pub use self::error::{
     BlueprintError, MAX_LOOKUPS, MAX_OVERRIDES, MAX_PARTS, MAX_SECRET_REFS, RenderError,
 };
+pub use self::essentials::{Essentials, Shrinkage};
 use self::patch::Patch;
 pub use self::patch::Patcher;
 pub use self::restart::{RESTARTED_ANNOTATION, is_restartable};
 pub(crate) use self::secrets::{fill as fill_secret, is_name, is_target};
-pub use self::size::{Shrinkage, Size};
 pub use self::stamp::{Stamp, differ_in_rules_only, template_id};
 pub use self::values::ClusterValues;
 use self::variables::Source;
@@ -125,8 +127,8 @@ pub fn forced_apply() -> UpdateStrategy {
 #[derive(Debug)]
 struct Unrendered {
     spec: Arc<RawValue>,
-    /// The result and its hash, if all clusters get the same.
-    shared: OnceLock<(Arc<RawValue>, [u8; 32])>,
+    /// For each [`Safeguard`] and for none, the result and its hash, if all clusters get the same.
+    shared: [OnceLock<(Arc<RawValue>, [u8; 32])>; 3],
     /// The keys of its objects, without Namespaces.
     objects: OnceLock<BTreeSet<String>>,
     hashes: OnceLock<BTreeSet<ObjectHash>>,
@@ -136,7 +138,7 @@ impl From<Arc<RawValue>> for Unrendered {
     fn from(spec: Arc<RawValue>) -> Self {
         Self {
             spec,
-            shared: OnceLock::new(),
+            shared: Default::default(),
             objects: OnceLock::new(),
             hashes: OnceLock::new(),
         }
@@ -191,7 +193,7 @@ pub struct Blueprint {
     health_rules: Vec<Vec<Value>>,
     /// Their share of the [inputs](Self::inputs).
     rules_hash: u32,
-    size: OnceLock<Size>,
+    essentials: OnceLock<Arc<Essentials>>,
 }
 
 impl Blueprint {
@@ -212,7 +214,7 @@ impl Blueprint {
             executor: None,
             health_rules: Vec::new(),
             rules_hash: 0,
-            size: OnceLock::new(),
+            essentials: OnceLock::new(),
         }
     }
 
@@ -229,7 +231,7 @@ impl Blueprint {
             secret_data: self.secret_data.clone(),
             executor: self.executor.clone(),
             health_rules: self.health_rules.clone(),
-            size: OnceLock::new(),
+            essentials: OnceLock::new(),
             ..*self
         }
     }
@@ -408,9 +410,10 @@ impl Blueprint {
         all.flat_map(Unrendered::manifests)
     }
 
-    /// Returns how much it ships, once it has its parts.
-    pub fn size(&self) -> Option<Size> {
-        (self.has_parts()).then(|| *self.size.get_or_init(|| Size::of(self.manifests())))
+    /// Returns its workloads and its data, once it has its parts.
+    pub fn essentials(&self) -> Option<Arc<Essentials>> {
+        let find = || Arc::new(Essentials::of(self.manifests()));
+        (self.has_parts()).then(|| Arc::clone(self.essentials.get_or_init(find)))
     }
 
     /// Returns the rest of its revision.
@@ -471,10 +474,27 @@ impl Blueprint {
         cluster: Option<&ClusterValues>,
         patcher: Patcher,
     ) -> Result<(Arc<RawValue>, Option<Stamp>), RenderError> {
-        if self.is_plain() {
+        self.render_work(0, name, cluster, patcher, Some(Safeguard::Label))
+    }
+
+    /// Like [`Self::render`], for the work at a position, and with the
+    /// [stand-ins](muster_work::stand_ins) that its safeguard calls for.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a value is unknown or a patch does not fit.
+    pub fn render_work(
+        &self,
+        part: usize,
+        name: &str,
+        cluster: Option<&ClusterValues>,
+        patcher: Patcher,
+        safeguard: Option<Safeguard>,
+    ) -> Result<(Arc<RawValue>, Option<Stamp>), RenderError> {
+        if part == 0 && self.is_plain() && safeguard != Some(Safeguard::DeleteOption) {
             return Ok((Arc::clone(self.template()), None));
         }
-        let (spec, stamp) = self.render_part(0, name, cluster, patcher)?;
+        let (spec, stamp) = self.render_with(part, name, cluster, patcher, safeguard)?;
         Ok((spec, Some(stamp)))
     }
 
@@ -491,21 +511,37 @@ impl Blueprint {
         cluster: Option<&ClusterValues>,
         patcher: Patcher,
     ) -> Result<(Arc<RawValue>, Stamp), RenderError> {
+        self.render_with(part, name, cluster, patcher, Some(Safeguard::Label))
+    }
+
+    fn render_with(
+        &self,
+        part: usize,
+        name: &str,
+        cluster: Option<&ClusterValues>,
+        patcher: Patcher,
+        safeguard: Option<Safeguard>,
+    ) -> Result<(Arc<RawValue>, Stamp), RenderError> {
         let Some(source) = [&self.template].into_iter().chain(&self.parts).nth(part) else {
             let mut spec: serde_json::Map<_, _> = serde_json::from_str(self.template().get())?;
             spec.retain(|field, _| field != "workload");
             spec.extend(self.executor.clone().map(|it| ("executor".to_owned(), it)));
             return self.stamped(&spec.into(), cluster);
         };
-        let (spec, hash) = if let Some(shared) = source.shared.get() {
+        let cache = &source.shared[safeguard.map_or(2, |it| it as usize)];
+        let (spec, hash) = if let Some(shared) = cache.get() {
             shared.clone()
         } else {
             let none = ClusterValues::default();
             let values = cluster.or((!self.uses_values()).then_some(&none));
             let values = values.ok_or(RenderError::NoCluster)?;
-            let encoded = encode(&self.evaluate(part, &source.spec, name, values, patcher)?)?;
+            let mut spec = self.evaluate(part, &source.spec, name, values, patcher)?;
+            if safeguard != Some(Safeguard::Label) {
+                stand_ins::add(&mut spec, self.strategy().as_ref(), safeguard.is_some());
+            }
+            let encoded = encode(&spec)?;
             if !self.varies() {
-                let _ = source.shared.set(encoded.clone());
+                let _ = cache.set(encoded.clone());
             }
             encoded
         };
@@ -524,6 +560,12 @@ impl Blueprint {
     ) -> Result<(Arc<RawValue>, Stamp), RenderError> {
         let (spec, hash) = encode(spec)?;
         Ok((spec, Stamp::new(self.hash, self.inputs(cluster), &hash)))
+    }
+
+    /// Returns the strategy of the manifests that have none.
+    fn strategy(&self) -> Option<UpdateStrategy> {
+        let forced = self.additions.forces_apply.then(forced_apply);
+        self.variations.update_strategy.clone().or(forced)
     }
 
     fn evaluate(
@@ -557,16 +599,10 @@ impl Blueprint {
         if let Some(executor) = &self.executor {
             spec["executor"] = executor.clone();
         }
-        let forced = self.additions.forces_apply.then(forced_apply);
-        let default = self
-            .variations
-            .update_strategy
-            .clone()
-            .or(forced)
-            .map(|strategy| {
-                let all = json!({"group": "*", "resource": "*", "namespace": "*", "name": "*"});
-                json!({"resourceIdentifier": all, "updateStrategy": strategy})
-            });
+        let default = self.strategy().map(|strategy| {
+            let all = json!({"group": "*", "resource": "*", "namespace": "*", "name": "*"});
+            json!({"resourceIdentifier": all, "updateStrategy": strategy})
+        });
         let request = self.additions.checks_health.then(health::request);
         let header = Header {
             position: part,

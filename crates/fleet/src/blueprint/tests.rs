@@ -31,6 +31,7 @@ fn cluster(region: &str) -> ClusterValues {
             ("long".into(), "x".repeat(1024)),
         ]
         .into(),
+        is_suspended: false,
     }
 }
 

@@ -71,7 +71,7 @@ pub(super) fn adopt(request: &Request<'_>, clusters: &impl Clusters) -> Option<C
             current: release(revision, state),
             manifests: manifests_of(revision),
             is_safe: request.is_safe && revision == request.revision,
-            size: request.size.filter(|_| revision == request.revision),
+            essentials: request.essentials_of(revision),
             restored: None,
             complete: complete.map(|revision| Complete {
                 pin: Pin {
@@ -79,7 +79,7 @@ pub(super) fn adopt(request: &Request<'_>, clusters: &impl Clusters) -> Option<C
                     release: 0,
                 },
                 manifests: manifests_of(revision),
-                size: request.size.filter(|_| revision == request.revision),
+                essentials: request.essentials_of(revision),
                 waves: None,
             }),
             unfinished: unfinished.map(|it| release(it, State::Failed)).collect(),

@@ -11,7 +11,7 @@ use super::annotations::{Approval, Failure};
 use super::identity::RevisionId;
 use super::mark::RELEASE_ANNOTATION;
 use super::record::Releases;
-use crate::blueprint::Size;
+use crate::blueprint::Essentials;
 
 /// What the spec and the annotations of a set ask for.
 #[derive(Debug, Clone, Copy)]
@@ -27,8 +27,8 @@ pub struct Request<'a> {
     pub rolls_back: bool,
     /// Whether it has the safe defaults.
     pub is_safe: bool,
-    /// How much that revision ships.
-    pub size: Option<Size>,
+    /// The workloads and the data of that revision, if those are known.
+    pub essentials: Option<&'a Essentials>,
     /// Its mark of a failure. An abort adds that, and a retry removes it.
     pub failure: Option<&'a Failure>,
     /// The current time.
@@ -36,6 +36,12 @@ pub struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
+    /// Returns what the record of a revision names, if the set asks for that revision.
+    pub(super) fn essentials_of(&self, revision: RevisionId) -> Option<Essentials> {
+        let own = self.essentials.filter(|_| revision == self.revision);
+        own.map(Essentials::recorded)
+    }
+
     /// Returns the mark of a failure, if it is for this revision.
     pub(super) fn failure_of(&self, revision: RevisionId) -> Option<&'a Failure> {
         self.failure.filter(|it| it.is_of(revision))

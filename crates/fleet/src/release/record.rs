@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::identity::{Pin, RevisionId};
 use super::mark::{RELEASE_ANNOTATION, Seen};
-use crate::blueprint::{Shrinkage, Size};
+use crate::blueprint::{Essentials, Shrinkage};
 
 /// Where a release stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -51,7 +51,7 @@ impl Release {
 }
 
 /// The newest release that is complete.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Complete {
     #[serde(flatten)]
     pub(super) pin: Pin,
@@ -60,7 +60,7 @@ pub(super) struct Complete {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) waves: Option<usize>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) size: Option<Size>,
+    pub(super) essentials: Option<Essentials>,
 }
 
 /// The current release of a set, and what is left of the earlier ones.
@@ -74,9 +74,9 @@ pub struct Releases {
     /// Whether it has the safe defaults.
     #[serde(default, rename = "safe", skip_serializing_if = "std::ops::Not::not")]
     pub is_safe: bool,
-    /// How much it ships, if that is known.
+    /// Its workloads and its data, if those are known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) size: Option<Size>,
+    pub(super) essentials: Option<Essentials>,
     /// If its clusters go back, the revision that most clusters run afterwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<RevisionId>,
@@ -115,13 +115,21 @@ impl Releases {
 
     /// Returns the revision of the newest complete release.
     pub fn last_complete(&self) -> Option<RevisionId> {
-        self.complete.map(|it| it.pin.revision)
+        self.complete.as_ref().map(|it| it.pin.revision)
     }
 
-    /// Returns the change from what the clusters run to a release of this size, if it meets the brake.
-    pub fn shrinkage(&self, size: Size) -> Option<Shrinkage> {
-        let restored = self.complete.filter(|_| self.current.goes_back);
-        restored.map_or(self.size, |it| it.size)?.shrinkage(size)
+    /// Returns the change from what the clusters run to a release with these essentials, if it meets
+    /// the brake.
+    pub fn shrinkage(&self, after: &Essentials) -> Option<Shrinkage> {
+        let restored = self.complete.as_ref().filter(|_| self.current.goes_back);
+        let restored = restored.and_then(|it| it.essentials.as_ref());
+        restored.or(self.essentials.as_ref())?.shrinkage(after)
+    }
+
+    /// Returns whether the record lacks what the brake compares a release of this revision with. The
+    /// hub adds that as soon as the set asks for the current release.
+    pub fn cannot_judge(&self, revision: RevisionId) -> bool {
+        self.is_safe && self.essentials.is_none() && self.current.revision != revision
     }
 
     /// Returns whether a release of this revision has failed, and it is not the last complete one.

@@ -74,7 +74,7 @@ impl Releases {
         let missed = mark.before.filter(|_| has_missed).into_iter();
         let mut candidates = missed
             .chain(mark.earlier())
-            .chain(self.complete.map(|it| it.pin));
+            .chain(self.complete.as_ref().map(|it| it.pin));
         let best = candidates
             .find(|it| self.state_of(*it) != State::Failed && !history.lacks(it.revision));
         // A cluster whose turn has come gets the release instead, unless that is the same.
@@ -129,7 +129,7 @@ impl Releases {
 
     /// Returns the target of a cluster without a work whose turn has not come.
     fn first_target(&self, wave: usize, history: &History) -> Target {
-        let complete = self.complete.filter(|it| {
+        let complete = self.complete.as_ref().filter(|it| {
             self.current.state == State::Failed
                 && it.waves.is_none_or(|waves| wave < waves)
                 && !history.lacks(it.pin.revision)

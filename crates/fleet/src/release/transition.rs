@@ -57,6 +57,18 @@ pub fn next_change(
         failure: None,
         expiry: Expiry::Nothing,
     };
+    if stored.essentials.is_none() && request.essentials.is_some() {
+        let mut known = stored.clone();
+        known.essentials = request.essentials_of(current.revision);
+        if let Some(complete) = known.complete.as_mut() {
+            let own = request.essentials_of(complete.pin.revision);
+            complete.essentials = own.or_else(|| complete.essentials.take());
+        }
+        return Some(Change {
+            failure: request.failure.cloned(),
+            ..change(known)
+        });
+    }
     match current.state {
         State::Failed => None,
         // The mark is for another revision, or has come too late.
@@ -104,14 +116,15 @@ impl Releases {
             earlier: resumed.and_then(|it| it.earlier),
         };
         (next.manifests, next.restored) = (request.manifests, None);
-        (next.is_safe, next.size) = (request.is_safe, request.size);
+        (next.is_safe, next.essentials) =
+            (request.is_safe, request.essentials_of(request.revision));
         next.forget_unused(previous.number, clusters);
         let is_retry = previous.revision == request.revision;
         // A restart or a rotated Secret is no request for manifests that have failed.
         let repeats_failure = previous.state == State::Failed
             && !request.is_undo
             && self.manifests == request.manifests
-            && self.complete.map(|it| it.manifests) != Some(request.manifests);
+            && self.complete.as_ref().map(|it| it.manifests) != Some(request.manifests);
         let repeated = request.failure_of(previous.revision);
         let repeated = repeated.filter(|_| repeats_failure).map(|it| Failure {
             template: request.revision.to_string(),
@@ -157,7 +170,7 @@ impl Releases {
                 release: self.current.number,
             },
             manifests: self.manifests,
-            size: self.size,
+            essentials: self.essentials.clone(),
             waves,
         });
         next

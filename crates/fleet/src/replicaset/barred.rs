@@ -1,5 +1,5 @@
-//! The clusters of a set that its namespace may not use. Their works stay as they are, as in a paused
-//! cluster, and do not count as deselected.
+//! The clusters of a set that its namespace may not use, or that are suspended. Their works stay as
+//! they are, as in a paused cluster, and do not count as deselected.
 
 use std::collections::BTreeSet;
 
@@ -20,17 +20,36 @@ impl ReplicaSet {
             .chain(self.work_keys().map(|key| key.cluster))
     }
 
+    /// Returns the clusters that are barred or unwanted. A suspension matters in no other.
+    pub fn doubtful_clusters(&self) -> impl Iterator<Item = ClusterName> {
+        self.barred.iter().chain(self.removal.unwanted()).cloned()
+    }
+
     /// Returns the barred clusters. The caller must also [pause](Self::set_pause) them.
     pub const fn barred(&self) -> &BTreeSet<ClusterName> {
         &self.barred
     }
 
-    /// Records whether a cluster is closed to the set. Returns whether [`Self::barred`] has changed.
-    pub fn set_barred(&mut self, cluster: &ClusterName, is_closed: bool) -> bool {
-        let is_barred = is_closed
-            && (self.is_selected(cluster)
-                || self.live_works_in(cluster).next().is_some()
-                || self.parts.firsts_in(cluster).next().is_some());
+    /// Records whether a cluster is closed to the set, and whether it is suspended. Returns whether
+    /// [`Self::barred`] has changed.
+    pub fn set_barred(
+        &mut self,
+        cluster: &ClusterName,
+        is_closed: bool,
+        is_suspended: bool,
+    ) -> bool {
+        let is_barred = if self.is_selected(cluster) {
+            is_closed
+        } else {
+            (is_closed || is_suspended)
+                && (self.live_works_in(cluster).next().is_some()
+                    || self.parts.firsts_in(cluster).next().is_some())
+        };
+        if is_barred && !is_closed {
+            self.suspended.insert(cluster.clone());
+        } else {
+            self.suspended.remove(cluster);
+        }
         let has_changed = if is_barred {
             self.barred.insert(cluster.clone())
         } else {
@@ -42,14 +61,27 @@ impl ReplicaSet {
         has_changed
     }
 
-    pub(super) fn barred_blocker(&self) -> Option<Blocker> {
-        let first = self.barred.first()?;
-        let message = format!(
-            "{NO_UPDATES_FOR}{}, first {first}, because no ManagedClusterSetBinding admits namespace {}",
-            clusters(self.barred.len()),
-            self.namespace
-        );
-        let blocker = Blocker::new(BlockerReason::NotBound, message).with_name(first);
-        Some(blocker.with_count(self.barred.len()))
+    /// Describes the clusters that are closed to the set, and those that are suspended.
+    pub(super) fn barred_blockers(&self) -> [Option<Blocker>; 2] {
+        let blocker = |reason, first: &ClusterName, count, why: &str| {
+            let all = clusters(count);
+            let message = format!("{NO_UPDATES_FOR}{all}, first {first}, because {why}");
+            Blocker::new(reason, message)
+                .with_name(first)
+                .with_count(count)
+        };
+        let closed = self.barred.difference(&self.suspended).next().map(|first| {
+            let why = format!(
+                "no ManagedClusterSetBinding admits namespace {}",
+                self.namespace
+            );
+            let count = self.barred.len() - self.suspended.len();
+            blocker(BlockerReason::NotBound, first, count, &why)
+        });
+        let suspended = self.suspended.first().map(|first| {
+            let why = "spec.hubAcceptsClient is false";
+            blocker(BlockerReason::Suspended, first, self.suspended.len(), why)
+        });
+        [closed, suspended]
     }
 }

@@ -19,7 +19,7 @@ use muster_work::adoption::GUARD_LABEL;
 use muster_work::apply::{raw_spec_hash, spec_hash};
 use serde_json::value::RawValue;
 
-use super::defaults::{Defaults, WAIT_ON_FAILURE, fill_safe_options};
+use super::defaults::{Choices, Defaults, WAIT_ON_FAILURE};
 use super::dependencies::MAX_DEPENDENCIES;
 use super::inputs::PlacementRef;
 use super::removal::rules::RemovalRules;
@@ -60,8 +60,8 @@ pub struct SetConfig {
     pub blueprint: Arc<Blueprint>,
     /// Whether its works report their health.
     pub checks_health: bool,
-    /// Whether its release has the safe defaults.
-    pub is_safe: bool,
+    /// The defaults of its release.
+    pub choices: &'static Choices,
     /// Its gates.
     pub gates: Gates,
     /// `None` waits for failed clusters, as OCM does.
@@ -95,7 +95,7 @@ impl SetConfig {
         Self {
             blueprint: Arc::new(Blueprint::plain(template)),
             checks_health: false,
-            is_safe: false,
+            choices: Choices::OCM,
             gates: Gates::default(),
             on_failure: None,
             rollback_order: RollbackOrder::default(),
@@ -124,18 +124,17 @@ impl SetConfig {
         check_values(&options)?;
         let variations = variations(&options, annotations);
         let revision = || variations.revision_hash(raw_spec_hash(Some(&template)));
-        let is_safe = defaults.are_safe_for(annotations, || RevisionId::of(&revision()));
-        if is_safe {
-            fill_safe_options(&mut options, annotations);
-        }
+        let choices = defaults.choices_for(annotations, || RevisionId::of(&revision()));
+        choices.fill(&mut options, annotations);
         let checks_health = (options.health_check.as_ref())
             .map_or(defaults.checks_health, |it| *it == HealthCheck::WellKnown);
         let additions = Additions {
             checks_health,
-            forces_apply: is_safe,
+            forces_apply: choices.forces_apply,
         };
-        let is_guarded =
-            is_safe && options.adoption_policy.is_none() && options.take_over != Some(true);
+        let is_guarded = choices.keeps_foreign_values
+            && options.adoption_policy.is_none()
+            && options.take_over != Some(true);
         let placements: Vec<_> = placements.iter().map(|it| &*it.name).collect();
         let labels = [
             (
@@ -155,7 +154,7 @@ impl SetConfig {
         Ok(Self {
             blueprint: Arc::new(Blueprint::new(template, variations, additions)?),
             checks_health,
-            is_safe,
+            choices,
             gates: Gates::read(options.gates.as_deref().unwrap_or_default(), &placements)?,
             labels: labels
                 .into_iter()
@@ -173,6 +172,11 @@ impl SetConfig {
             offline_policy: options.offline_policy.unwrap_or_default(),
             rollback_order: options.rollback_order.unwrap_or_default(),
         })
+    }
+
+    /// Returns whether the set says for itself how its removals wait.
+    pub(super) fn has_own_brake(&self) -> bool {
+        self.mass_removal != MassRemoval::default()
     }
 
     /// Returns the hub's rules for removals with the set's own on top.

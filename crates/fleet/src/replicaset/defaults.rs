@@ -9,29 +9,109 @@ use muster_api::set::SetOptions;
 use muster_api::set_options::{HealthCheck, Hooks, OfflinePolicy, OnFailure};
 
 use crate::release::{Releases, RevisionId};
-use crate::set::{ManifestWorkReplicaSet, SetStatus};
+use crate::set::SetStatus;
 
 /// Annotation on a set: the namespace of its manifests that had none. Only `muster apply` writes it.
 pub(crate) const TARGET_NAMESPACE_ANNOTATION: &str = "muster.dev/target-namespace";
 /// The `onFailure` of a set that waits for failed clusters, whatever the defaults are.
 pub(super) const WAIT_ON_FAILURE: &str = "Wait";
 
+/// The values that one choice of `hub.defaults` stands for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent defaults")]
+pub struct Choices {
+    /// Whether these are the built-in ones. The record of a release stores that.
+    pub is_built_in: bool,
+    health_check: Option<HealthCheck>,
+    hooks: Option<Hooks>,
+    offline_policy: Option<OfflinePolicy>,
+    on_failure: Option<OnFailure>,
+    /// Whether manifests without a strategy get a forced apply.
+    pub(super) forces_apply: bool,
+    /// Whether the values of other writers are kept.
+    pub(super) keeps_foreign_values: bool,
+    /// Whether a release that drops its workloads or its data waits for an approval.
+    pub has_brake: bool,
+    /// Whether teams stay off the clusters that they have not bound.
+    pub confines_teams: bool,
+}
+
+impl Choices {
+    /// The built-in ones.
+    pub const SAFE: &'static Self = &Self {
+        is_built_in: true,
+        health_check: Some(HealthCheck::WellKnown),
+        hooks: Some(Hooks::Helm),
+        offline_policy: Some(OfflinePolicy::CatchUp),
+        on_failure: Some(OnFailure::Rollback),
+        forces_apply: true,
+        keeps_foreign_values: true,
+        has_brake: true,
+        confines_teams: true,
+    };
+    /// Those of Open Cluster Management.
+    pub const OCM: &'static Self = &Self {
+        is_built_in: false,
+        health_check: None,
+        hooks: None,
+        offline_policy: None,
+        on_failure: None,
+        forces_apply: false,
+        keeps_foreign_values: false,
+        has_brake: false,
+        confines_teams: false,
+    };
+
+    /// Returns those with which the current release of a set has started.
+    pub const fn of_release(record: &Releases) -> &'static Self {
+        if record.is_safe {
+            Self::SAFE
+        } else {
+            Self::OCM
+        }
+    }
+
+    /// Fills in the options that are no part of a revision, and no setting of their own.
+    pub(crate) fn fill(
+        &self,
+        options: &mut SetOptions,
+        annotations: Option<&BTreeMap<String, String>>,
+    ) {
+        fn fill<T: Clone>(own: &mut Option<T>, default: Option<&T>) {
+            *own = own.take().or_else(|| default.cloned());
+        }
+        fill(&mut options.health_check, self.health_check.as_ref());
+        fill(&mut options.hooks, self.hooks.as_ref());
+        fill(&mut options.offline_policy, self.offline_policy.as_ref());
+        // `muster apply` leaves this out only for `--on-failure wait`.
+        if annotations.is_none_or(|it| !it.contains_key(TARGET_NAMESPACE_ANNOTATION)) {
+            fill(&mut options.on_failure, self.on_failure.as_ref());
+        }
+    }
+}
+
 /// The defaults of a hub.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Defaults {
-    /// Whether `hub.defaults` is `safe`.
-    pub is_safe: bool,
+    /// What `hub.defaults` stands for.
+    pub choices: &'static Choices,
     /// Whether `hub.health_check` is `WellKnown`.
     pub checks_health: bool,
     /// Whether the set has works for its generation, although it has no record of a release.
     pub(super) is_rolled_out: bool,
 }
 
+impl Default for Defaults {
+    fn default() -> Self {
+        Self::new(Choices::SAFE, false)
+    }
+}
+
 impl Defaults {
     /// Returns the defaults of a hub with these settings.
-    pub const fn new(is_safe: bool, checks_health: bool) -> Self {
+    pub const fn new(choices: &'static Choices, checks_health: bool) -> Self {
         Self {
-            is_safe,
+            choices,
             checks_health,
             is_rolled_out: false,
         }
@@ -40,7 +120,10 @@ impl Defaults {
     /// Returns what a client knows of the hub's defaults: those of the set's last release.
     pub fn of_last_release(annotations: Option<&BTreeMap<String, String>>) -> Self {
         let record = Releases::read(annotations);
-        Self::new(record.is_some_and(|it| it.is_safe), false)
+        Self::new(
+            record.as_ref().map_or(Choices::SAFE, Choices::of_release),
+            false,
+        )
     }
 
     /// Takes the status of a set, which an earlier hub may have rolled out.
@@ -52,67 +135,24 @@ impl Defaults {
         }
     }
 
-    /// Returns whether the release of a revision has the safe defaults.
-    pub(super) fn are_safe_for(
+    /// Returns the choices for the release of a revision. What another hub has rolled out stays as
+    /// OCM would have it.
+    pub(super) fn choices_for(
         self,
         annotations: Option<&BTreeMap<String, String>>,
         revision: impl FnOnce() -> RevisionId,
-    ) -> bool {
+    ) -> &'static Choices {
         match Releases::read(annotations) {
-            Some(it) if it.is_safe != self.is_safe && it.current.revision == revision() => {
-                it.is_safe
+            Some(it)
+                if Choices::of_release(&it) != self.choices
+                    && it.current.revision == revision() =>
+            {
+                Choices::of_release(&it)
             }
-            Some(_) => self.is_safe,
-            None => self.is_safe && !self.is_rolled_out,
+            None if self.is_rolled_out => Choices::OCM,
+            _ => self.choices,
         }
     }
-}
-
-/// Fills in the safe choices that are no part of a revision, and no setting of their own.
-pub(crate) fn fill_safe_options(
-    options: &mut SetOptions,
-    annotations: Option<&BTreeMap<String, String>>,
-) {
-    options.health_check.get_or_insert(HealthCheck::WellKnown);
-    options.hooks.get_or_insert(Hooks::Helm);
-    options.offline_policy.get_or_insert(OfflinePolicy::CatchUp);
-    // `muster apply` leaves this out only for `--on-failure wait`.
-    if annotations.is_none_or(|it| !it.contains_key(TARGET_NAMESPACE_ANNOTATION)) {
-        options.on_failure.get_or_insert(OnFailure::Rollback);
-    }
-}
-
-/// Returns the safe choices that the release of a set lacks, because neither the set nor the hub's
-/// defaults have made one. Each is written as a field.
-pub fn unsafe_options(set: &ManifestWorkReplicaSet) -> Vec<&'static str> {
-    let annotations = set.metadata.annotations.as_ref();
-    let Ok(own) = set.spec.options.clone().with_annotations(annotations) else {
-        return Vec::new();
-    };
-    let mut safe = own.clone();
-    fill_safe_options(&mut safe, annotations);
-    let forced = "updateStrategy: {type: ServerSideApply, serverSideApply: {force: true}}";
-    let all = [
-        (
-            own.health_check != safe.health_check,
-            "healthCheck: WellKnown",
-        ),
-        (own.on_failure != safe.on_failure, "onFailure: Rollback"),
-        (
-            own.offline_policy != safe.offline_policy,
-            "offlinePolicy: CatchUp",
-        ),
-        (own.hooks != safe.hooks, "hooks: Helm"),
-        (own.update_strategy.is_none(), forced),
-        (own.protect_data.is_none(), "protectData: true"),
-        (
-            own.mass_removal.is_none(),
-            "massRemoval: {requireApproval: true}",
-        ),
-    ];
-    let is_safe = Defaults::of_last_release(annotations).is_safe;
-    let lacking = all.into_iter().filter(|it| it.0 && !is_safe);
-    lacking.map(|it| it.1).collect()
 }
 
 #[cfg(test)]
@@ -160,7 +200,8 @@ mod tests {
             let compile = |annotations: &BTreeMap<_, _>, is_safe| {
                 let options = SetOptions::default().with_annotations(Some(annotations)).unwrap();
                 let template = to_raw_value(&json!({})).unwrap().into();
-                SetConfig::new(template, options, Some(annotations), &[], Defaults::new(is_safe, false)).unwrap()
+                let choices = if is_safe { Choices::SAFE } else { Choices::OCM };
+                SetConfig::new(template, options, Some(annotations), &[], Defaults::new(choices, false)).unwrap()
             };
             let hash = compile(&annotations, was_safe).blueprint.hash();
             let revision = RevisionId::of(&if is_changed { [1; 32] } else { hash });

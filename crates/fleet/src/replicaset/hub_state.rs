@@ -41,7 +41,7 @@ impl HubState {
     }
 
     /// Formats the errors, if any, for the status message.
-    pub(super) fn text(&self, barred: Option<String>) -> Option<String> {
+    pub(super) fn text(&self, barred: impl Iterator<Item = String>) -> Option<String> {
         let mut all = Vec::from_iter(self.refusals());
         all.extend(self.revision_blocker().map(|it| it.message));
         all.extend(self.revisions.iter().cloned().chain(barred));

@@ -34,8 +34,8 @@ mod status;
 mod work_key;
 
 pub use config::{ConfigError, SetConfig, revision_hash, written_hash};
-pub use defaults::{Defaults, unsafe_options};
-pub(crate) use defaults::{TARGET_NAMESPACE_ANNOTATION, fill_safe_options};
+pub(crate) use defaults::TARGET_NAMESPACE_ANNOTATION;
+pub use defaults::{Choices, Defaults};
 pub use delivery::actions::WorkAction;
 pub use delivery::targets::Delivery;
 pub use dependencies::{
@@ -56,7 +56,9 @@ pub use inputs::{
 };
 pub use naming::{MAX_WORK_NAME, owner_label, placement_label, revision_name, work_name};
 pub use policy::Policy;
-pub use removal::consent::{Change, ConsentTooLarge, Listed, RemovalOrder, SetConsent};
+pub use removal::consent::{
+    Change, ConsentTooLarge, Listed, RemovalOrder, SetConsent, UNCONFIRMED_ANNOTATION,
+};
 pub use removal::handover::Departing;
 pub use removal::peaks::Peaks;
 pub use removal::rules::{RemovalCause, RemovalRules};

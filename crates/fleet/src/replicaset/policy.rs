@@ -9,9 +9,10 @@ use kube::api::ObjectMeta;
 use muster_api::set_options::{OfflinePolicy, OnFailure, RollbackOrder};
 
 use super::config::SetConfig;
+use super::defaults::Choices;
 use super::inputs::WorkFacts;
-use super::removal::consent::SetConsent;
-use crate::blueprint::{Size, template_id};
+use super::removal::consent::{SetConsent, UNCONFIRMED_ANNOTATION};
+use crate::blueprint::{Blueprint, Essentials, Shrinkage, template_id};
 use crate::release::{
     Failure, Releases, RevisionId, State, approved_groups, are_windows_approved,
     is_shrinkage_approved, retried, undone_to,
@@ -50,8 +51,12 @@ pub struct Policy {
     pub is_braked: bool,
     /// Whether the release has the safe defaults.
     pub is_safe: bool,
-    /// How much the template ships, once its parts are known.
-    pub size: Option<Size>,
+    /// The workloads and the data of the template, once its parts are known.
+    pub essentials: Option<Arc<Essentials>>,
+    /// Whether the set says for itself how its removals wait.
+    pub has_own_brake: bool,
+    /// Whether a command has changed the selection, and nobody has agreed to what that removes.
+    pub is_unconfirmed: bool,
     /// The stored record. Without one, the template rolls out and nothing goes back.
     pub releases: Option<Arc<Releases>>,
     /// The stored mark of a failure, whichever revision it is for.
@@ -83,20 +88,29 @@ impl Policy {
             manifests: Some(RevisionId::of(&config.blueprint.manifests_hash())),
             is_undo: undone_to(set, &revision).is_some(),
             consent: SetConsent::read(set),
-            is_safe: config.is_safe,
+            is_safe: config.choices.is_built_in,
+            has_own_brake: config.has_own_brake(),
+            is_unconfirmed: annotations.is_some_and(|it| it.contains_key(UNCONFIRMED_ANNOTATION)),
             ..Self::default()
         }
     }
 
-    /// Keeps a release from starting if it ships far less than the last one, until that is approved.
+    /// Keeps a release from starting if it drops the workloads or the data of the last one, until that
+    /// is approved.
     #[must_use]
-    pub fn with_brake(mut self, size: Option<Size>, set: &ObjectMeta) -> Self {
-        self.size = size;
-        let shrinkage = size.and_then(|it| self.releases.as_ref()?.shrinkage(it));
-        // Other defaults start with the next release, so they let no held one go.
-        let was_safe = self.releases.as_ref().is_some_and(|it| it.is_safe);
-        let is_checked = (self.is_safe || was_safe) && self.invalid.is_none();
-        if let Some(shrinkage) = shrinkage.filter(|_| is_checked && !is_shrinkage_approved(set)) {
+    pub fn with_brake(mut self, config: &SetConfig, loaded: &Blueprint, set: &ObjectMeta) -> Self {
+        self.essentials = loaded.essentials();
+        let shrinkage = self.essentials.as_ref().zip(self.releases.as_ref());
+        let shrinkage = shrinkage.and_then(|(after, record)| {
+            let unknown = record.cannot_judge(RevisionId::of(&loaded.hash()));
+            // Other defaults start with the next release, so they let no held one go.
+            let has_brake = config.choices.has_brake || Choices::of_release(record).has_brake;
+            let found = record
+                .shrinkage(after)
+                .or(unknown.then_some(Shrinkage::Unknown));
+            found.filter(|_| has_brake && self.invalid.is_none() && !is_shrinkage_approved(set))
+        });
+        if let Some(shrinkage) = shrinkage {
             (self.invalid, self.is_braked) = (Some(shrinkage.to_string()), true);
         }
         self

@@ -16,6 +16,7 @@ use super::inputs::{Inputs, Pause, PlacementFacts, PlanError, Template, WorkFact
 use super::naming::placement_label;
 use super::parts::Parts;
 use super::policy::Policy;
+use super::removal::consent::ConsentWatch;
 use super::removal::rules::Removal;
 use super::status::counts::{Counts, PackedCounts};
 use super::status::feedback_report::Shape;
@@ -110,6 +111,7 @@ pub struct ReplicaSet {
     pub(super) orphans: BTreeSet<WorkKey>,
     pub(super) parts: Parts,
     pub(super) removal: Removal,
+    pub(super) consent_watch: ConsentWatch,
     /// `None` while they are unknown.
     pub(super) successors: Option<Vec<Successor>>,
     /// The works whose consent to prune data has yet to be compared with that of the set.
@@ -137,8 +139,10 @@ pub struct ReplicaSet {
     pub(super) invalid_windows: BTreeSet<ClusterName>,
     pub(super) transit: Transit,
     pub(super) pause: Pause,
-    /// The clusters that the set's namespace may not use.
+    /// The clusters that the set's namespace may not use, or that are suspended.
     pub(super) barred: BTreeSet<ClusterName>,
+    /// Those of them that are only suspended.
+    pub(super) suspended: BTreeSet<ClusterName>,
     /// Set when the rollouts must be rebuilt.
     pub(super) replan: Option<Replan>,
     /// Time of the last tick.
@@ -205,6 +209,7 @@ impl ReplicaSet {
             orphans: BTreeSet::new(),
             parts: Parts::default(),
             removal: Removal::new(),
+            consent_watch: ConsentWatch::default(),
             successors: Some(Vec::new()),
             unchecked_consents: BTreeSet::new(),
             dependencies: Dependencies::default(),
@@ -224,6 +229,7 @@ impl ReplicaSet {
             transit: Transit::default(),
             pause: Pause::default(),
             barred: BTreeSet::new(),
+            suspended: BTreeSet::new(),
             replan: None,
             now: Timestamp::UNIX_EPOCH,
             dirty: BTreeSet::new(),

@@ -112,6 +112,8 @@ pub struct Goal {
     pub occasion: Option<Digest>,
     /// When it may be deleted.
     pub disposal: Disposal,
+    /// Whether a user has written an update strategy for it, which allows replacing the values of others.
+    pub may_overwrite: bool,
     /// The manifest, if the adoption policy has to be asked.
     pub guarded: Option<Desired>,
 }

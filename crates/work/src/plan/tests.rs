@@ -142,6 +142,7 @@ impl Case {
                 on_success: false,
                 on_failure: recreates,
             },
+            may_overwrite: false,
             guarded: None,
         }
     }

@@ -1461,26 +1461,6 @@ components/resolve-placements/rbac.yaml: |
     - kind: ServiceAccount
       name: muster-hub
       namespace: muster-hub
-components/safe-defaults/kustomization.yaml: |
-  # Gives every set the safe defaults. Use it for each new hub, except one that replaces Open Cluster
-  # Management's. It is no part of the base, so that an upgrade changes no hub's defaults.
-  apiVersion: kustomize.config.k8s.io/v1alpha1
-  kind: Component
-  patches:
-    - target: {kind: Deployment, name: muster-hub}
-      patch: |
-        apiVersion: apps/v1
-        kind: Deployment
-        metadata:
-          name: muster-hub
-        spec:
-          template:
-            spec:
-              containers:
-                - name: muster
-                  env:
-                    - name: MUSTER__HUB__DEFAULTS
-                      value: "safe"
 components/watch-rules/kustomization.yaml: |
   # Permissions for watch rules. The agent also needs read access to the selected resources; see
   # rbac.yaml. Configuring [[sinks]] in muster.toml enables the feature.

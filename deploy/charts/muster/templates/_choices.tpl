@@ -34,7 +34,7 @@ secrets:
   muster-postgres: {{ toJson $hub.postgres.secret }}
   muster-grpc: {{ toJson $hub.grpc.tlsSecret }}
 settings:
-  hub.defaults: {{ include "muster.hubDefaults" . | quote }}
+  hub.defaults: {{ toJson $hub.defaults }}
   hub.install_crds: {{ ternary "" "false" $hub.installCRDs | quote }}
   hub.names: {{ join "," $hub.names | toJson }}
 peers: [{{ toJson .Values.mqtt.broker }}]

@@ -15,22 +15,6 @@
 {{- end }}
 {{- end }}
 
-{{/* The value of hub.defaults, unless hub.config has one. No upgrade changes it. */}}
-{{- define "muster.hubDefaults" -}}
-{{- $live := lookup "apps/v1" "Deployment" .Release.Namespace (include "muster.hub" .) }}
-{{- if .Values.hub.defaults }}
-  {{- .Values.hub.defaults }}
-{{- else if regexMatch "(?m)^\\s*(hub\\.)?defaults\\s*=" .Values.hub.config }}
-{{- else if $live }}
-  {{- range (first $live.spec.template.spec.containers).env }}
-    {{- if eq .name "MUSTER__HUB__DEFAULTS" }}{{ .value }}{{ end }}
-  {{- end }}
-{{- /* A lookup without a cluster finds nothing, not even Helm's own record. */}}
-{{- else if or .Release.IsInstall (lookup "v1" "Secret" .Release.Namespace "").items }}
-  {{- "safe" }}
-{{- end }}
-{{- end }}
-
 {{/* Labels that pods are selected by; takes (list . "hub"). */}}
 {{- define "muster.selector" -}}
 app.kubernetes.io/name: muster

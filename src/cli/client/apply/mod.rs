@@ -5,6 +5,7 @@ mod promotion;
 mod tests;
 pub(super) mod write;
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -15,12 +16,14 @@ use muster_api::constants::{CONSENT_ANNOTATION, REMOVAL_APPROVAL_ANNOTATION};
 use muster_api::set::SetOptions;
 use muster_fleet::application::{EarlierValues, conceal_part};
 use muster_fleet::release::{Approval, MAX_MESSAGE_BYTES, Releases, shrinkage_approval};
+use muster_fleet::replicaset::UNCONFIRMED_ANNOTATION;
+use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_yaml::documents::Document;
 use serde_json::json;
 
 use self::promotion::PromotionArgs;
 use self::write::Written;
-use super::confirm::Question;
+use super::confirm::{Answer, Question};
 use super::diff::{self, Plan};
 use super::interrupt::interruptible;
 use super::proposal::{FileArgs, Proposal, SetFlags};
@@ -120,14 +123,14 @@ impl ApplyArgs {
         print_objects(all.collect(), format)
     }
 
-    /// Approves a change that ships far less with `--yes`, and otherwise says that it waits.
+    /// Approves a change that drops workloads or data with `--yes`, and otherwise says that it waits.
     async fn answer_brake(&self, target: &Target, proposal: &mut Proposal, generation: i64) {
         let old = proposal.existing.as_ref();
         let record = old.and_then(|it| Releases::read(it.metadata.annotations.as_ref()));
         let Some(record) = record else {
             return;
         };
-        match record.shrinkage(proposal.objects.size()) {
+        match record.shrinkage(&proposal.objects.essentials()) {
             Some(_) if self.yes => {
                 let (user, time) = (
                     rollout::user(target).await,
@@ -167,9 +170,22 @@ impl ApplyArgs {
                 yes: self.yes,
                 generation,
             };
-            let consent = Box::pin(question.consent()).await?;
+            let Answer { consent, may_leave } = Box::pin(question.ask()).await?;
+            let placements = |set: &ManifestWorkReplicaSet| -> BTreeSet<String> {
+                set.spec
+                    .placement_refs
+                    .iter()
+                    .map(|it| it.name.clone())
+                    .collect()
+            };
+            let is_other = !placements(old).is_subset(&placements(&proposal.objects.set));
             let annotations = proposal.objects.set.annotations_mut();
             annotations.extend(consent.map(|it| (CONSENT_ANNOTATION.to_owned(), it)));
+            if may_leave {
+                annotations.remove(UNCONFIRMED_ANNOTATION);
+            } else if is_other {
+                annotations.insert(UNCONFIRMED_ANNOTATION.to_owned(), "true".to_owned());
+            }
         }
         self.answer_brake(&target, &mut proposal, generation).await;
         let Written { verb, set } = interruptible(write::write(&target, &proposal)).await?;

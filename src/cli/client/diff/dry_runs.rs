@@ -293,9 +293,9 @@ impl<'a> DryRuns<'a> {
                 estimate
             }
         };
-        if sides.orphans_data {
+        if let Some(orphaned) = &sides.orphaned {
             preview.ignores_protection = true;
-            preview.keep_orphaned(&contents.old);
+            preview.keep_orphaned(orphaned, &contents.new);
         }
         let is_protected = self.plan.is_protected && !preview.ignores_protection;
         preview.add_scaling(&contents.old, &contents.new, is_protected);

@@ -147,7 +147,7 @@ async fn print(target: &Target, plan: &Plan, timeout: Duration) -> Result<Report
     let report = Report::new(preview(target, plan, Scope::All, timeout).await?);
     let printed = print_line(&report);
     if plan.is_protected && report.has_unprotected_data() {
-        print::note("some agents do not know protectData, and delete data even without a yes");
+        print::note("some agents cannot keep data, so this change needs a yes");
     } else if plan.is_protected && report.deletes_data() {
         print::note("data among these objects is deleted only after a yes, or with --yes");
     }

@@ -7,23 +7,25 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Namespace, Secret};
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
+use muster_api::Condition;
 use muster_api::cluster::ManagedCluster;
 use muster_api::conditions;
 use muster_api::constants as names;
 use muster_api::set_options::Hooks;
-use muster_api::work::RawManifestWork;
+use muster_api::work::{DeleteOption, ManifestWorkStatus, RawManifestWork};
 use muster_fleet::application::Objects;
 use muster_fleet::blueprint::{ClusterValues, Patcher, Variations};
-use muster_fleet::replicaset::{Progress, SetConfig};
+use muster_fleet::replicaset::{Progress, SetConfig, pending_removal};
 use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_query::relay::View;
 use muster_work::protection::Policy;
-use muster_work::safeguard::Safeguard;
+use muster_work::safeguard;
+use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::selection::selected;
-use super::sides::{Sides, Work};
+use super::sides::{Sides, Work, parse};
 use crate::cli::client::pagination::list_each;
 use crate::cli::client::parts;
 use crate::cli::client::set::Target;
@@ -105,7 +107,12 @@ impl Plan {
                 Err(error) => sides.error = Some(error),
             }
         }
-        clusters.retain(|cluster, _| is_wanted(cluster));
+        // The hub leaves a suspended cluster as it is.
+        let is_suspended =
+            |cluster: &String| known.get(cluster).is_some_and(|it| it.0.is_suspended);
+        clusters.retain(|cluster, sides| {
+            is_wanted(cluster) && !(sides.new.is_empty() && is_suspended(cluster))
+        });
         if let Some(other) = only.iter().find(|it| !clusters.contains_key(*it)) {
             return Err(target.refused(format_args!("cluster {other} is not one of its clusters")));
         }
@@ -133,7 +140,8 @@ impl Plan {
             };
         };
         let estimate = Self::estimate(target, old, Some(new)).await;
-        let is_settled = Progress::of_all_clusters(old) == Progress::Ready;
+        let is_settled = Progress::of_all_clusters(old) == Progress::Ready
+            && old.status.as_ref().and_then(pending_removal).is_none();
         let takes_nothing = |it: &Self| {
             let keeps_all = |sides: &Sides| !sides.contents().risk_data();
             let is_left = |sides: &Sides| sides.new.is_empty();
@@ -198,6 +206,13 @@ impl Plan {
         (self.clusters.get(cluster)).is_some_and(|it| it.new.is_empty())
     }
 
+    /// Returns the clusters that the set would leave.
+    pub(crate) fn left(&self) -> Vec<&str> {
+        let all = self.clusters.iter();
+        let left = all.filter(|(_, it)| it.new.is_empty() && it.error.is_none());
+        left.map(|it| it.0.as_str()).collect()
+    }
+
     /// Returns the plan in which the set leaves every cluster.
     pub(crate) async fn of_deletion(target: &Target) -> Result<Self, CommandError> {
         let known = known(target, None).await.unwrap_or_default();
@@ -249,6 +264,24 @@ async fn executor(target: &Target) -> Option<Value> {
     ))
 }
 
+/// Returns the keys of the objects that outlive a work, if its agent ignores the protection.
+fn orphaned(work: &RawManifestWork) -> Option<BTreeSet<String>> {
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "camelCase")]
+    struct Excerpt {
+        conditions: Vec<Condition>,
+        delete_option: Option<DeleteOption>,
+    }
+    let Excerpt { conditions, .. } = parse(work.status.as_deref());
+    // The agent may have yet to see the newest generation.
+    let generation = conditions::find(&conditions, names::WORK_APPLIED)?.observed_generation?;
+    safeguard::is_ignored(work.labels(), &conditions, generation).then(|| {
+        let Excerpt { delete_option, .. } = parse(work.spec.as_deref());
+        let status: ManifestWorkStatus = parse(work.status.as_deref());
+        safeguard::orphaned(delete_option.as_ref(), &status)
+    })
+}
+
 /// Reads the works of the set. Equal specs share their memory.
 async fn existing(
     target: &Target,
@@ -262,7 +295,7 @@ async fn existing(
         let is_protected = Policy::of(work.labels()).is_on();
         let hooks = work.labels().get(names::HOOKS_LABEL);
         let runs_hooks = hooks.is_some_and(|it| it == Hooks::Helm.as_str());
-        let orphans_data = Safeguard::read(work.annotations()) == Some(Safeguard::DeleteOption);
+        let orphaned = orphaned(&work);
         let Some(spec) = work.spec else { return };
         let same = last.get(&name).filter(|it| it.get() == spec.get()).cloned();
         let spec = same.unwrap_or_else(|| spec.into());
@@ -270,7 +303,9 @@ async fn existing(
         let status = work.status.filter(|_| is_first);
         let sides = clusters.entry(cluster).or_default();
         sides.runs_hooks |= runs_hooks;
-        sides.orphans_data |= orphans_data;
+        if let Some(orphaned) = orphaned {
+            sides.orphaned.get_or_insert_default().extend(orphaned);
+        }
         sides.old.push(Work {
             name,
             spec,

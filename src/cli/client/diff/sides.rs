@@ -39,8 +39,8 @@ pub(super) struct Sides {
     pub(super) is_offline: bool,
     /// Whether deleting its works runs their delete hooks.
     pub(super) runs_hooks: bool,
-    /// Whether the hub orphans its data, because its agent does not know the protection.
-    pub(super) orphans_data: bool,
+    /// If its agent does not know the protection, the keys of the objects that the hub has orphaned.
+    pub(super) orphaned: Option<BTreeSet<String>>,
 }
 
 /// The manifests of both sides.

@@ -9,7 +9,6 @@ use muster_api::rules::{ClusterWatchRule, WatchRule};
 use muster_api::work::RawManifestWork;
 use muster_fleet::replicaset::blockers_of;
 use muster_fleet::replicaset::owner_label;
-use muster_fleet::replicaset::unsafe_options;
 use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_inspect::explain::{
     FetchedRule, FetchedWork, explain_owner, explain_rule, explain_set, explain_work_on_cluster,
@@ -30,13 +29,6 @@ pub(super) async fn set(target: &Target) -> Result<Explanation, CommandError> {
     let client = &target.access.client;
     let (fetched, mut notes) = fetch::set(client, target.get().await?).await?;
     let log = FailureLog::of_current(client, &fetched.set).await;
-    let lacking = unsafe_options(&fetched.set);
-    if !lacking.is_empty() {
-        notes.push(format!(
-            "the set lacks {}; add that, or set hub.defaults = \"safe\" before its next release",
-            lacking.join(", ")
-        ));
-    }
     Ok(Explanation {
         failure_log: log
             .map_err(|it| notes.push(it.to_string()))

@@ -1,5 +1,6 @@
 //! `muster detach`: takes a cluster out of the fleet.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -9,15 +10,19 @@ use kube::core::PartialObjectMeta;
 use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants::{
-    ABANDONED, MANIFEST_WORK_FINALIZER, PAUSED_ANNOTATION, REMOVAL_ANNOTATION,
+    ABANDONED, MANIFEST_WORK_FINALIZER,
+    MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as SET_LABEL, PAUSED_ANNOTATION,
+    REMOVAL_ANNOTATION,
 };
 use muster_api::work::ManifestWork;
 use muster_fleet::departures::AbandonReason;
+use muster_query::carrier::OTHER_WORKS;
 use muster_registration::cluster::was_accepted;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::get_cluster;
+use crate::cli::client::confirm::{CANCELLED, Terminal, print_or_refuse};
 use crate::cli::client::orphan::{GoneArgs, Orphaning, Unconfirmed};
 use crate::cli::client::{completion, kept};
 use crate::daemon;
@@ -51,6 +56,9 @@ pub(in crate::cli) struct DetachArgs {
     /// Cut the agent off at once, without letting it clean up. For a stolen key.
     #[arg(long)]
     revoke: bool,
+    /// Remove its applications without asking.
+    #[arg(short, long)]
+    yes: bool,
     /// How long to wait for the works to go; exit code 3 after that. Without an agent, they go after
     /// hub.abandon_after.
     #[arg(long, default_value = "10m", value_parser = duration)]
@@ -67,6 +75,9 @@ impl DetachArgs {
     async fn detach(self) -> Result<(), CommandError> {
         let (client, name) = (self.hub.client().await?, &self.cluster);
         let cluster = get_cluster(&client, name).await?;
+        if !self.orphan && !self.revoke && was_accepted(&cluster) {
+            Box::pin(self.confirm(&client)).await?;
+        }
         // The pause keeps replica sets from restoring the works before the cluster is gone.
         let paused = self.annotate(&client, PAUSED_ANNOTATION).await;
         paused.map_err(failed_to("pause the cluster"))?;
@@ -94,6 +105,43 @@ impl DetachArgs {
         };
         removed.map_err(failed_to("detach the cluster"))?;
         print_line(format_args!("cluster {name} detached{unconfirmed}"))
+    }
+
+    /// Lists the applications that would leave the cluster, and fails unless the user agrees.
+    async fn confirm(&self, client: &Client) -> Result<(), CommandError> {
+        let (name, mut all) = (&self.cluster, BTreeSet::new());
+        let works: Works = Api::namespaced(client.clone(), name);
+        let each = |work: PartialObjectMeta<ManifestWork>| {
+            let set = work
+                .labels()
+                .get(SET_LABEL)
+                .and_then(|it| it.split_once('.'));
+            all.extend(is_live(&work).then(|| match set {
+                Some((namespace, set)) => format!("\n  set {namespace}/{set}"),
+                None => format!("\n  work {}", work.name_any()),
+            }));
+        };
+        let listed = list_each(&works, &ListParams::default().labels(OTHER_WORKS), each).await;
+        listed.map_err(failed_to("list the works"))?;
+        if all.is_empty() {
+            return Ok(());
+        }
+        let listed = format!(
+            "these applications leave cluster {name}:{}",
+            String::from_iter(all)
+        );
+        match Terminal::open(self.yes) {
+            Some(terminal) => {
+                let agrees = terminal.agrees_to(&listed, "Remove them?").await?;
+                agrees
+                    .then_some(())
+                    .ok_or_else(|| CommandError::Refused(CANCELLED.to_owned()))
+            }
+            None if self.yes => print_or_refuse(listed),
+            None => Err(CommandError::Refused(format!(
+                "{listed}\nnothing was changed; add --yes to remove them, or --orphan to leave them running"
+            ))),
+        }
     }
 
     async fn annotate(&self, client: &Client, key: &str) -> kube::Result<()> {

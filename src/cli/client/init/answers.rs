@@ -85,7 +85,7 @@ pub(super) struct Flags {
     /// For an agent with gRPC: the hub's gRPC port.
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     grpc: Option<String>,
-    /// For a hub: what sets get for the options that they leave out (default: safe).
+    /// For a hub: with ocm, sets behave as in Open Cluster Management. For a migration.
     #[arg(long, value_parser = ["safe", "ocm"])]
     defaults: Option<String>,
     /// On Kubernetes: add an optional component (repeatable).
@@ -138,8 +138,8 @@ pub(super) struct Answers {
     pub(super) grpc: Option<String>,
     pub(super) components: Vec<String>,
     pub(super) settings: Vec<(String, String)>,
-    /// The value of `hub.defaults`.
-    pub(super) defaults: String,
+    /// The value of `hub.defaults`, unless that is the built-in one.
+    pub(super) defaults: Option<String>,
 }
 
 /// What to write, and what to do then.
@@ -188,7 +188,7 @@ impl Answers {
             transport,
             components: flags.with,
             settings: flags.set,
-            defaults: flags.defaults.unwrap_or_else(|| "safe".to_owned()),
+            defaults: flags.defaults.filter(|it| it != "safe"),
             queries: flags.queries,
             cluster: text(
                 role == Role::Agent,
@@ -314,7 +314,7 @@ mod tests {
             grpc: None,
             components: Vec::new(),
             settings: Vec::new(),
-            defaults: "safe".to_owned(),
+            defaults: None,
             host: None,
             broker: Some("broker:8883".to_owned()),
             image: Some("r:5000/m".to_owned()),

@@ -136,7 +136,7 @@ fn patches(role: &str, answers: &Answers) -> Vec<Value> {
     let implied = [
         (
             "hub.defaults",
-            (role == "hub").then_some(&*answers.defaults),
+            answers.defaults.as_deref().filter(|_| role == "hub"),
         ),
         ("hub.names", answers.host.as_deref()),
         (

@@ -73,11 +73,11 @@ fn hub_settings(answers: &Answers) -> String {
         }
         Transport::Kube => "",
     };
+    let defaults = answers.defaults.as_ref();
+    let defaults = defaults.map_or_else(String::new, |it| format!("defaults = \"{it}\"\n"));
     format!(
         "# Start the hub with `muster hub --config` and this file.\n\n[hub]\nlisten = \"0.0.0.0:6443\"\n\
-         names = [\"{host}\"]\ndata_dir = \"/var/lib/muster-hub\"\n\
-         defaults = \"{}\"\n{transport}",
-        answers.defaults
+         names = [\"{host}\"]\ndata_dir = \"/var/lib/muster-hub\"\n{defaults}{transport}"
     )
 }
 

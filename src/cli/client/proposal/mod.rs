@@ -13,6 +13,7 @@ use muster_fleet::application::{
     Bundle, ChangedSecret, EarlierValues, Objects, mark_kept_values, runs_hooks, target_namespace,
 };
 use muster_fleet::release::Releases;
+use muster_fleet::replicaset::Choices;
 use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_yaml::documents::Document;
 use serde::de::DeserializeOwned;
@@ -111,11 +112,11 @@ async fn own_placement(
 }
 
 impl Proposal {
-    /// Says so if the hub would hold the change, because it ships far less.
+    /// Says so if the hub would hold the change, because it drops workloads or data.
     pub(super) fn announce_brake(&self) {
         let annotations = (self.existing.as_ref()).and_then(|it| it.metadata.annotations.as_ref());
-        let record = Releases::read(annotations).filter(|it| it.is_safe);
-        if let Some(shrinkage) = record.and_then(|it| it.shrinkage(self.objects.size())) {
+        let record = Releases::read(annotations).filter(|it| Choices::of_release(it).has_brake);
+        if let Some(shrinkage) = record.and_then(|it| it.shrinkage(&self.objects.essentials())) {
             print::note(shrinkage);
         }
     }

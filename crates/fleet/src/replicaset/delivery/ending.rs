@@ -12,7 +12,8 @@ use crate::rollout::{Rollout, Tally};
 
 impl ReplicaSet {
     /// Sets the policy, and with it the stored record of the releases.
-    pub fn set_policy(&mut self, policy: Policy) {
+    pub fn set_policy(&mut self, mut policy: Policy) {
+        self.review_consent(&mut policy);
         if self.policy == policy {
             return;
         }
@@ -61,13 +62,14 @@ impl ReplicaSet {
             return None;
         }
         let (stored, failure) = (self.policy.releases.clone(), self.policy.failure.clone());
+        let essentials = self.policy.essentials.clone();
         let request = Request {
             revision,
             manifests: self.policy.manifests.unwrap_or(revision),
             is_undo: self.policy.is_undo,
             rolls_back: self.policy.rolls_back,
             is_safe: self.policy.is_safe,
-            size: self.policy.size,
+            essentials: essentials.as_deref(),
             failure: failure.as_deref(),
             now: self.now,
         };

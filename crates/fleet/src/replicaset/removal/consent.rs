@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
+use muster_api::ClusterName;
 use muster_api::constants as names;
 use muster_work::consent::{Consent, MAX_OBJECTS, Scope};
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,9 @@ use serde_json::{Value, json};
 
 use super::rules::RemovalCause;
 
+/// Annotation on a set: `muster apply` has changed its selection without a yes, so each removal by
+/// that change waits for an approval.
+pub const UNCONFIRMED_ANNOTATION: &str = "muster.dev/unconfirmed-selection";
 /// The largest annotation: half of what Kubernetes allows for those of one object.
 const MAX_BYTES: usize = 128 << 10;
 /// How long a consent to leave a cluster lasts. A later removal may have another reason.
@@ -50,6 +54,15 @@ pub struct SetConsent {
     /// When the data was listed.
     time: Timestamp,
     grants: Vec<Grant>,
+}
+
+/// Notices when the removal that a consent was given for is cancelled.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ConsentWatch {
+    /// The clusters that it names, and whose selection may have changed.
+    pub(crate) unchecked: BTreeSet<ClusterName>,
+    /// The consent that has ended, for as long as the set has its annotation.
+    pub(crate) ended: Option<SetConsent>,
 }
 
 /// A consent that does not fit into a set or a work.
@@ -107,6 +120,17 @@ impl SetConsent {
 
     pub(crate) fn lets_prune(&self, cluster: &str) -> bool {
         self.grant(cluster, Change::Pruning).is_some()
+    }
+
+    /// Returns the clusters whose data may go because they are no longer selected.
+    pub(crate) fn deselected(&self) -> impl Iterator<Item = &str> {
+        let grants = self.grants.iter();
+        let own = grants.filter(|it| it.listed.change == Change::Deselection);
+        own.flat_map(|it| &it.clusters).map(String::as_str)
+    }
+
+    pub(crate) fn lets_leave(&self, cluster: &str) -> bool {
+        self.grant(cluster, Change::Deselection).is_some()
     }
 
     fn for_work(&self, cluster: &str, change: Change, scope: Scope) -> Option<Consent> {

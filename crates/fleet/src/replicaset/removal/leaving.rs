@@ -9,9 +9,12 @@ use muster_api::constants as names;
 use muster_work::protection::Policy;
 use muster_work::safeguard::Safeguard;
 
+use super::consent::SetConsent;
 use super::peaks::Peaks;
-use super::rules::{RemovalCause, RemovalRules, Selection};
+use super::rules::{Departure, RemovalCause, RemovalRules, Selection, Stakes};
 use crate::replicaset::dependencies::Successor;
+use crate::replicaset::parts::has_succeeded;
+use crate::replicaset::policy::Policy as SetPolicy;
 use crate::replicaset::state::{Placement, ReplicaSet};
 use crate::replicaset::status::phrases::STAY_UNTIL_PLACEMENT;
 use crate::replicaset::status::wording::{clusters, format_time};
@@ -26,9 +29,12 @@ impl ReplicaSet {
     }
 
     /// Continues the wait of a mass removal that an earlier hub has announced.
-    pub const fn resume_removal(&mut self, announced: Timestamp, awaits_approval: bool) {
+    pub fn resume_removal(&mut self, announced: Timestamp, reason: &str) {
         self.removal.announced = Some(announced);
-        self.removal.was_awaiting_approval = awaits_approval;
+        self.removal.was_awaiting_approval = reason != names::REASON_WAITING_FOR_DELAY;
+        if reason == names::REASON_WAITING_FOR_NEW_CLUSTER {
+            self.removal.resume_move();
+        }
     }
 
     /// Continues with the sizes that an earlier hub has stored.
@@ -49,7 +55,7 @@ impl ReplicaSet {
     pub fn safeguard(&self, key: &WorkKey) -> Option<Safeguard> {
         let work = self.work(key).or_else(|| self.first_work(&key.cluster));
         let needed = work.and_then(|it| it.needed_safeguard);
-        (self.is_protected()).then(|| needed.unwrap_or(Safeguard::Label))
+        (self.is_protected()).then(|| needed.unwrap_or(Safeguard::DeleteOption))
     }
 
     /// Returns whether it would be a mass removal to take the set from all its clusters.
@@ -90,10 +96,59 @@ impl ReplicaSet {
         let is_leaving = (self.is_being_deleted() || !is_wanted)
             && (self.live_works_in(cluster).next().is_some()
                 || self.parts.firsts_in(cluster).next().is_some());
-        self.removal.observe(cluster, is_leaving);
+        let departure = is_leaving.then(|| {
+            let mut works = self.live_works_in(cluster);
+            if works.any(|it| self.orphans.contains(&it)) && !self.is_being_deleted() {
+                Departure::Replaced
+            } else {
+                Departure::Deselected
+            }
+        });
+        self.removal.observe(cluster, departure);
+        if self.policy.consent.iter().any(|it| it.lets_leave(cluster)) {
+            self.consent_watch.unchecked.insert(cluster.clone());
+        }
+    }
+
+    /// Takes a consent that has ended out of a new policy, and has any other checked.
+    pub(crate) fn review_consent(&mut self, policy: &mut SetPolicy) {
+        let watch = &mut self.consent_watch;
+        if watch.ended.is_some() && watch.ended == policy.consent {
+            policy.consent = None;
+            return;
+        }
+        watch.ended = None;
+        if policy.consent != self.policy.consent {
+            let clusters = policy.consent.iter().flat_map(SetConsent::deselected);
+            watch.unchecked = clusters.map(ClusterName::from).collect();
+        }
+    }
+
+    /// Ends the consent if a cluster that it lets the set leave is selected again.
+    pub fn check_consent(&mut self) {
+        let unchecked = std::mem::take(&mut self.consent_watch.unchecked);
+        if unchecked.iter().any(|it| self.is_selected(it)) {
+            self.consent_watch.ended = self.policy.consent.take();
+            self.doubt_consents();
+        }
+    }
+
+    /// Returns whether the set still has the annotation of a consent that has ended.
+    pub const fn has_stale_consent(&self) -> bool {
+        self.consent_watch.ended.is_some()
+    }
+
+    /// Returns whether a selected cluster has succeeded with the template.
+    fn has_arrived_anywhere(&self) -> bool {
+        let facts = self.placements.values().flat_map(|it| &it.facts);
+        let mut works = facts
+            .flat_map(|it| &it.clusters)
+            .filter_map(|it| self.first_work(it));
+        works.any(|it| Some(it.spec_hash) == self.template_hash() && has_succeeded(it))
     }
 
     pub(crate) fn review_removals(&mut self) {
+        self.removal.set_unconfirmed(self.policy.is_unconfirmed);
         if self.removal.needs_count() {
             self.removal.set_count(self.live_clusters().len());
         }
@@ -107,6 +162,13 @@ impl ReplicaSet {
         let work = leaving.and_then(|it| self.first_work(it));
         self.removal.is_protected =
             self.is_protected() || work.is_some_and(|it| Policy::of(&it.labels).is_on());
+        let is_plain = self.policy.essentials.iter().any(|it| it.is_empty());
+        self.removal.stakes = if is_plain && !self.policy.has_own_brake {
+            Stakes::Configuration
+        } else {
+            Stakes::Application
+        };
+        self.removal.has_arrived = self.removal.is_move() && self.has_arrived_anywhere();
         let placements = || self.placements.values();
         let mut facts = placements().filter_map(|it| it.facts.as_ref());
         let selection = if !placements().all(Placement::is_decided) {
@@ -132,10 +194,20 @@ impl ReplicaSet {
             RemovalCause::DefinitionDeleted => "the CRD of the sets is being deleted",
             _ => "they are no longer selected",
         };
-        let when = pending.until.map_or_else(
-            || "once it is approved".to_owned(),
-            |until| format!("at {}, or once it is approved", format_time(until)),
-        );
+        let (reason, when) = match pending.until {
+            Some(until) => (
+                names::REASON_WAITING_FOR_DELAY,
+                format!("at {}, or once it is approved", format_time(until)),
+            ),
+            None if pending.is_move => (
+                names::REASON_WAITING_FOR_NEW_CLUSTER,
+                "once a new cluster has succeeded, or once it is approved".to_owned(),
+            ),
+            None => (
+                names::REASON_WAITING_FOR_APPROVAL,
+                "once it is approved".to_owned(),
+            ),
+        };
         let lost = match pending.lost {
             0 => String::new(),
             lost => format!(", and it has left {} within an hour", clusters(lost)),
@@ -149,10 +221,6 @@ impl ReplicaSet {
             self.name,
             self.namespace
         );
-        let reason = match pending.until {
-            Some(_) => names::REASON_WAITING_FOR_DELAY,
-            None => names::REASON_WAITING_FOR_APPROVAL,
-        };
         Some((reason, message))
     }
 

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! "Many" includes the clusters that the set has lost in the last hour. A protected set that would
-//! keep none of its clusters always needs the approval.
+//! keep none of its clusters always needs the approval, and so does a selection that a command has
+//! narrowed without a yes. A set on one cluster moves without one, once a new cluster has succeeded.
 //!
 //! While a placement is missing or undecided, nothing settles. A cluster that is selected again
 //! leaves this process at any step.
@@ -138,6 +139,24 @@ pub(crate) enum Finding {
     SurplusPart { have_others_succeeded: bool },
 }
 
+/// Why a cluster with a live work is not wanted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Departure {
+    /// Its placement no longer selects it, or the set is being deleted.
+    Deselected,
+    /// The set has another placement now.
+    Replaced,
+}
+
+/// What a set has to lose by a removal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stakes {
+    /// It has neither workloads nor data, and no brake of its own.
+    Configuration,
+    /// Anything else.
+    Application,
+}
+
 /// A mass removal that is waiting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PendingRemoval<'a> {
@@ -147,12 +166,15 @@ pub(crate) struct PendingRemoval<'a> {
     /// How many more clusters the set has had within the last hour.
     pub(crate) lost: usize,
     pub(crate) first: &'a str,
-    /// `None` if only an approval ends the wait.
+    /// Whether the success of a new cluster ends the wait.
+    pub(crate) is_move: bool,
+    /// `None` if no time ends the wait.
     pub(crate) until: Option<Timestamp>,
 }
 
 /// The clusters that a set is leaving.
 #[derive(Debug, Clone)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Removal {
     pub(crate) rules: RemovalRules,
     /// A mass removal that was announced up to this time is approved.
@@ -164,11 +186,18 @@ pub(crate) struct Removal {
     /// Whether an earlier hub has announced that it waits for an approval.
     pub(crate) was_awaiting_approval: bool,
     pub(crate) is_protected: bool,
+    pub(crate) stakes: Stakes,
+    /// Whether a selected cluster has succeeded. It is only known during a [move](Self::is_move).
+    pub(crate) has_arrived: bool,
+    /// Whether nobody has agreed to the removals of the last change of placements.
+    is_unconfirmed: bool,
     /// The number of clusters that the set wants to be in.
     pub(crate) wanted: usize,
     pub(crate) peaks: Peaks,
     /// The clusters that have a work and are not wanted, and since when.
     leaving: BTreeMap<ClusterName, Timestamp>,
+    /// Those of them that are [`Departure::Replaced`].
+    replaced: BTreeSet<ClusterName>,
     /// Those that have joined `leaving` since the last review, which gives them their time.
     unreviewed: Vec<ClusterName>,
     /// The clusters whose works may be deleted.
@@ -192,6 +221,10 @@ impl Removal {
             deletion: None,
             was_awaiting_approval: false,
             is_protected: false,
+            stakes: Stakes::Application,
+            has_arrived: false,
+            is_unconfirmed: false,
+            replaced: BTreeSet::new(),
             wanted: 0,
             peaks: Peaks::NONE,
             leaving: BTreeMap::new(),
@@ -238,15 +271,42 @@ impl Removal {
         self.deletion.unwrap_or(RemovalCause::ClusterDeselected)
     }
 
-    /// Records whether a cluster has a live work that is not wanted.
-    pub(crate) fn observe(&mut self, cluster: &ClusterName, is_leaving: bool) {
-        if !is_leaving {
+    /// Records whether a cluster has a live work that is not wanted, and why.
+    pub(crate) fn observe(&mut self, cluster: &ClusterName, departure: Option<Departure>) {
+        if departure.is_none() {
             self.leaving.remove(cluster);
             self.released.remove(cluster);
         } else if !self.released.contains(cluster) && !self.leaving.contains_key(cluster) {
             self.leaving.insert(cluster.clone(), Timestamp::MAX);
             self.unreviewed.push(cluster.clone());
         }
+        if departure == Some(Departure::Replaced) && self.leaving.contains_key(cluster) {
+            self.replaced.insert(cluster.clone());
+        } else {
+            self.replaced.remove(cluster);
+        }
+    }
+
+    /// Takes whether the last change of placements lacks a yes. After one, the wait is judged anew.
+    pub(crate) fn set_unconfirmed(&mut self, is_unconfirmed: bool) {
+        if self.lacks_yes() && !is_unconfirmed && self.out_of != Some(1) {
+            (self.announced, self.was_awaiting_approval) = (None, false);
+        }
+        self.is_unconfirmed = is_unconfirmed;
+    }
+
+    /// Continues a move that an earlier hub has announced.
+    pub(crate) const fn resume_move(&mut self) {
+        self.out_of = Some(1);
+    }
+
+    /// Returns whether the set has had one cluster, and wants others instead.
+    pub(crate) fn is_move(&self) -> bool {
+        (self.out_of, self.leaving.len(), self.lost) == (Some(1), 1, 0) && self.wanted > 0
+    }
+
+    fn lacks_yes(&self) -> bool {
+        self.is_unconfirmed && !self.replaced.is_empty()
     }
 
     /// Returns the number of clusters that wait to be released.
@@ -261,6 +321,10 @@ impl Removal {
     /// Returns the released clusters that still have a live work.
     pub(crate) const fn released(&self) -> &BTreeSet<ClusterName> {
         &self.released
+    }
+
+    pub(crate) fn unwanted(&self) -> impl Iterator<Item = &ClusterName> {
+        self.leaving.keys().chain(&self.released)
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -321,6 +385,7 @@ impl Removal {
             .partition(|(_, since)| settle.is_zero() || saturating_add(*since, settle) <= now);
         let settled: BTreeMap<_, _> = settled;
         self.leaving = recent;
+        self.replaced.retain(|it| !settled.contains_key(it));
         self.released.extend(settled.keys().cloned());
         if self.announced.is_some() {
             // The smaller size is intended, so later removals count against that.
@@ -357,9 +422,16 @@ impl Removal {
     fn is_mass_removal(&self) -> bool {
         let out_of = self.out_of.unwrap_or_default().saturating_add(self.lost);
         let clusters = self.leaving.len().saturating_add(self.lost);
+        let is_other_placement = self.replaced.len() == self.leaving.len() && self.staying() == 0;
+        let is_harmless = self.moves_configuration() && is_other_placement;
         self.announced.is_some()
+            || self.lacks_yes()
             || self.uproots_protected_set() && self.rules.has_brake()
-            || self.rules.is_mass_removal(clusters, out_of)
+            || self.rules.is_mass_removal(clusters, out_of) && !is_harmless
+    }
+
+    fn moves_configuration(&self) -> bool {
+        self.stakes == Stakes::Configuration && self.wanted > 0
     }
 
     /// Returns how many of its former clusters the set keeps.
@@ -369,11 +441,12 @@ impl Removal {
     }
 
     fn uproots_protected_set(&self) -> bool {
-        self.is_protected && (self.staying() == 0 || self.was_awaiting_approval)
+        let keeps_none = self.staying() == 0 && !self.moves_configuration();
+        self.is_protected && (keeps_none || self.was_awaiting_approval)
     }
 
     fn needs_approval(&self) -> bool {
-        self.rules.needs_approval || self.uproots_protected_set()
+        self.rules.needs_approval || self.lacks_yes() || self.uproots_protected_set()
     }
 
     fn announce(&mut self, now: Timestamp) {
@@ -387,7 +460,8 @@ impl Removal {
     /// however few clusters remain, so that a change can be undone cluster by cluster.
     fn is_braked(&mut self, now: Timestamp) -> bool {
         self.announce(now);
-        if self.announced.is_none() || self.approved >= self.announced {
+        let has_moved = self.is_move() && self.has_arrived;
+        if self.announced.is_none() || self.approved >= self.announced || has_moved {
             return false;
         }
         self.due = self.deadline().filter(|until| now < *until);
@@ -411,6 +485,7 @@ impl Removal {
             out_of: self.out_of.unwrap_or_default().max(self.leaving.len()),
             lost: self.lost,
             first: self.first_waiting()?,
+            is_move: self.is_move(),
             until: self.deadline(),
         })
     }

@@ -59,6 +59,7 @@ impl ReplicaSet {
         fresh.set_offline(Arc::clone(&self.offline));
         fresh.set_windows(Arc::clone(&self.windows));
         fresh.barred.clone_from(&self.barred);
+        fresh.suspended.clone_from(&self.suspended);
         fresh.set_hub_state(self.hub_state.clone());
         fresh.set_pause(self.pause.clone());
         // Started clusters and success times cannot be derived from the works, so copy them.
@@ -211,7 +212,12 @@ impl ReplicaSet {
             is_rolling: self.policy.is(State::Rolling),
             rollout: self.rollout_summary(),
             problems: &self.problems,
-            hub_errors: (self.hub_state).text(self.barred_blocker().map(|it| it.message)),
+            hub_errors: (self.hub_state).text(
+                self.barred_blockers()
+                    .into_iter()
+                    .flatten()
+                    .map(|it| it.message),
+            ),
             deletion,
         }
     }
@@ -248,10 +254,12 @@ impl ReplicaSet {
             blocker.with_name(cluster).with_count(hub.refused)
         });
         let deletion = hub.deleting.then(|| self.deletion_waits_for()).flatten();
+        let [unbound, suspended] = self.barred_blockers();
         let all = [
             deletion.map(|it| Blocker::new(BlockerReason::DeletionWaiting, it)),
             unwritten,
-            self.barred_blocker(),
+            unbound,
+            suspended,
             self.unknown.blocker(),
             self.undecided_blocker(),
             hub.revision_blocker(),

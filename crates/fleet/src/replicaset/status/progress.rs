@@ -67,7 +67,7 @@ impl Progress {
         }
     }
 
-    /// Returns whether the status says that the brake holds the template, which ships far less.
+    /// Returns whether the status says that the brake holds the template, which drops workloads or data.
     pub fn is_braked(set: &ManifestWorkReplicaSet) -> bool {
         let kind = names::MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING;
         let pending = (set.status.as_ref()).and_then(|it| conditions::find(&it.conditions, kind));

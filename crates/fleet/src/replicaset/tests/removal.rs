@@ -260,7 +260,7 @@ fn a_new_hub_continues_the_wait() {
     fleet.select(&ALL[1..]);
     fleet
         .set
-        .resume_removal(fleet.now - Duration::from_secs(500), false);
+        .resume_removal(fleet.now - Duration::from_secs(500), "WaitingForDelay");
     assert_eq!(fleet.wait(99), NONE);
     assert_eq!(fleet.wait(1), ["c1 ClusterDeselected"]);
 }
@@ -410,7 +410,7 @@ proptest! {
                 fleet.set.set_work(key, work.clone());
             }
             if let Some(announced) = status.conditions.iter().find(|it| it.kind == "RemovalPending") {
-                fleet.set.resume_removal(fleet.now, announced.reason == "WaitingForApproval");
+                fleet.set.resume_removal(fleet.now, announced.reason);
             }
         }
         prop_assert_eq!(fleet.wait(100_000), NONE);

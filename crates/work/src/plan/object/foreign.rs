@@ -12,6 +12,9 @@ use crate::protection::{Policy, is_intact};
 impl ObjectPlan {
     /// Fails if the next write would replace a value that someone else has given the object.
     pub(super) fn spare_values(&self, manifest: &Desired, live: &Value) -> Result<(), Refusal> {
+        if self.goal.may_overwrite {
+            return Ok(());
+        }
         let policy = Policy {
             home: self.goal.home.as_deref(),
             ..Policy::of(&self.goal.labels)

@@ -216,13 +216,6 @@ async fn warn_about_bindings(client: &Client, cluster_sets: &[String]) -> kube::
             cluster_sets.join(" --cluster-set ")
         ));
     }
-    // A binding has the name of its cluster set.
-    if bindings.iter().all(|it| it.name_any() != "global") {
-        print::note(
-            "unless the hub has safe defaults or hub.require_bindings = true, the team can also use \
-             each cluster that no namespace has bound",
-        );
-    }
     Ok(())
 }
 

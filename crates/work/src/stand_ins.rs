@@ -1,0 +1,179 @@
+//! What the hub adds to a work so that OCM's agent keeps muster's promises.
+//!
+//! That agent knows neither the strategy for all objects nor the label that protects data. It matches
+//! the group and the resource of `manifestConfigs` literally, and all four fields of an orphaning rule.
+//! So the hub spells both out, after a marker that matches no object. muster's agent stops at that marker.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_api::work::UpdateStrategy;
+use serde_json::{Value, json};
+
+use crate::manifest::Gvk;
+use crate::protection::{deletes_its_claims, has_kept_values, is_custom, keep_annotation};
+
+const GROUP: &str = "muster.dev";
+const RESOURCE: &str = "standins";
+
+/// Returns whether an entry or a rule is the marker.
+pub(crate) fn is_marker(group: &str, resource: &str) -> bool {
+    (group, resource) == (GROUP, RESOURCE)
+}
+
+fn marker() -> Value {
+    json!({"group": GROUP, "resource": RESOURCE, "name": "for-other-agents"})
+}
+
+/// Returns the names that the resource of a manifest may have. The hub cannot ask the cluster.
+fn resources(manifest: &Value, all: &[Value]) -> BTreeSet<String> {
+    let Gvk { group, kind, .. } = Gvk::of(manifest);
+    let specs = all.iter().map(|it| &it["spec"]);
+    let mut defining = specs.filter(|it| it["group"] == group && it["names"]["kind"] == kind);
+    if let Some(plural) = defining.find_map(|it| it["names"]["plural"].as_str()) {
+        return [plural.to_owned()].into();
+    }
+    let singular = kind.to_lowercase();
+    let stem = singular.strip_suffix('y');
+    let plural = match stem.filter(|it| !it.ends_with(['a', 'e', 'i', 'o', 'u'])) {
+        Some(stem) => format!("{stem}ies"),
+        None if singular == "endpoints" => singular.clone(),
+        None if ["s", "x", "z", "ch", "sh"]
+            .iter()
+            .any(|it| singular.ends_with(it)) =>
+        {
+            format!("{singular}es")
+        }
+        None => format!("{singular}s"),
+    };
+    is_custom(group)
+        .then_some(singular)
+        .into_iter()
+        .chain([plural])
+        .collect()
+}
+
+/// Returns whether the object of a manifest may be data, or asks to be kept.
+fn must_stay(manifest: &Value) -> bool {
+    let Gvk { group, kind, .. } = Gvk::of(manifest);
+    matches!(
+        (group, kind),
+        (
+            "",
+            "Namespace" | "PersistentVolume" | "PersistentVolumeClaim"
+        ) | ("apiextensions.k8s.io", "CustomResourceDefinition")
+    ) || is_custom(group)
+        || deletes_its_claims(manifest)
+        || has_kept_values(manifest)
+        || keep_annotation(manifest).is_some()
+}
+
+/// Returns the namespaces in which OCM's agent may look for the object of a manifest. It drops that of
+/// a kind that has none.
+fn namespaces(manifest: &Value) -> BTreeSet<&str> {
+    let written = manifest["metadata"]["namespace"]
+        .as_str()
+        .unwrap_or_default();
+    match manifest["kind"].as_str() {
+        Some("PersistentVolumeClaim" | "StatefulSet" | "Secret") if !written.is_empty() => {
+            [written].into()
+        }
+        Some("Namespace" | "PersistentVolume" | "CustomResourceDefinition") => [""].into(),
+        _ => [
+            "",
+            if written.is_empty() {
+                "default"
+            } else {
+                written
+            },
+        ]
+        .into(),
+    }
+}
+
+/// Returns the identifiers under which OCM's agent may know the object of a manifest.
+fn identifiers(manifest: &Value, all: &[Value]) -> Vec<Value> {
+    let (group, name) = (Gvk::of(manifest).group, &manifest["metadata"]["name"]);
+    let mut found = Vec::new();
+    for resource in resources(manifest, all).iter().filter(|_| name.is_string()) {
+        found.extend(namespaces(manifest).iter().map(|namespace| {
+            json!({"group": group, "resource": resource, "namespace": namespace, "name": name})
+        }));
+    }
+    found
+}
+
+fn strategies(
+    manifests: &[Value],
+    configs: &[Value],
+    strategy: Option<&UpdateStrategy>,
+) -> Vec<Value> {
+    let entry = |identifier: Value, strategy: Value| {
+        let own = configs.iter().filter(|it| {
+            ["group", "resource"].iter().all(|field| {
+                it["resourceIdentifier"][field].as_str().unwrap_or_default() == identifier[field]
+            })
+        });
+        // That agent takes this field from the last entry that matches.
+        let is_watched = own
+            .into_iter()
+            .any(|it| it["feedbackScrapeType"] == "Watch");
+        let mut entry = json!({"resourceIdentifier": identifier, "updateStrategy": strategy});
+        if is_watched {
+            entry["feedbackScrapeType"] = "Watch".into();
+        }
+        entry
+    };
+    let fixed = manifests.iter().filter(|it| has_kept_values(it));
+    let fixed = fixed.flat_map(|it| identifiers(it, manifests));
+    let mut entries: Vec<_> = fixed
+        .map(|it| entry(it, json!({"type": "CreateOnly"})))
+        .collect();
+    let Some(strategy) = strategy else {
+        return entries;
+    };
+    let types = manifests.iter().map(|it| {
+        let Gvk { group, kind, .. } = Gvk::of(it);
+        ((group, kind), it)
+    });
+    for ((group, _), manifest) in types.collect::<BTreeMap<_, _>>() {
+        entries.extend(resources(manifest, manifests).iter().map(|resource| {
+            let all = json!({"group": group, "resource": resource, "namespace": "*", "name": "*"});
+            entry(all, json!(strategy))
+        }));
+    }
+    entries
+}
+
+/// Adds the stand-ins for the `strategy` of all objects to a spec, and for the protection of its data if
+/// it `is_protected`.
+pub fn add(spec: &mut Value, strategy: Option<&UpdateStrategy>, is_protected: bool) {
+    let list = |pointer| {
+        spec.pointer(pointer)
+            .and_then(Value::as_array)
+            .map_or(&[][..], Vec::as_slice)
+    };
+    let (manifests, configs) = (list("/workload/manifests"), list("/manifestConfigs"));
+    let entries = strategies(manifests, configs, strategy);
+    let policy = &spec["deleteOption"]["propagationPolicy"];
+    let staying = manifests
+        .iter()
+        .filter(|it| is_protected && policy != "Orphan" && must_stay(it));
+    let rules: Vec<_> = staying.flat_map(|it| identifiers(it, manifests)).collect();
+    let own = list("/deleteOption/selectivelyOrphans/orphaningRules").iter();
+    let own: Vec<_> = own
+        .filter(|_| policy == "SelectivelyOrphan")
+        .cloned()
+        .collect();
+    if !entries.is_empty() {
+        let all = configs
+            .iter()
+            .cloned()
+            .chain([json!({"resourceIdentifier": marker()})]);
+        spec["manifestConfigs"] = all.chain(entries).collect();
+    }
+    if !rules.is_empty() {
+        let rules: Value = own.into_iter().chain([marker()]).chain(rules).collect();
+        spec["deleteOption"]["propagationPolicy"] = "SelectivelyOrphan".into();
+        spec["deleteOption"]["selectivelyOrphans"] = json!({"orphaningRules": rules});
+    }
+}

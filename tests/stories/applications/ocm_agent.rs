@@ -1,0 +1,113 @@
+//! The promises about data hold in a cluster that runs OCM's agent.
+
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use super::data::uid;
+use super::fixture::{App, WAIT, has};
+use crate::support::bed::EDGE;
+use crate::support::manifests::{annotated, claim, config_map, deployment, documents, object};
+use crate::support::ocm_agent::OcmAgent;
+use crate::support::{Servers, Story};
+
+pub(super) fn stories() -> Vec<Story> {
+    once![
+        an_update_keeps_what_others_have_written_and_a_deletion_keeps_data,
+        a_first_release_that_fails_loses_no_namespace,
+        a_deletion_that_would_lose_data_needs_a_yes,
+    ]
+}
+
+async fn start(servers: &Servers) -> Result<(App, OcmAgent)> {
+    let mut app = App::start(servers).await?;
+    app.bed.stop_agent(EDGE).await?;
+    let (hub, spoke) = (app.bed.hub_rest().await?, app.bed.cluster().rest());
+    let agent = OcmAgent::start(hub, EDGE, spoke.clone());
+    Ok((app, agent))
+}
+
+async fn an_update_keeps_what_others_have_written_and_a_deletion_keeps_data(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let (secret, data) = (object("v1", "Secret", "keys"), claim("data"));
+    let marked = annotated(config_map("marked", ""), "muster.dev/keep", "true");
+    let release = |image| {
+        [
+            secret.clone(),
+            data.clone(),
+            marked.clone(),
+            deployment("web", image),
+        ]
+    };
+    let web = app.live(&deployment("web", ""));
+    app.apply(WAIT, &release("web:1")).await?;
+    app.live(&secret)
+        .merge(json!({"data": {"key": "eA=="}}))
+        .await?;
+    app.live(&data)
+        .merge(json!({"spec": {"volumeName": "bound"}}))
+        .await?;
+    web.merge(json!({"spec": {"replicas": 3}})).await?;
+
+    app.apply(WAIT, &release("web:2")).await?;
+    ensure!(app.live(&secret).get().await?["data"]["key"] == "eA==");
+    let spec = web.get().await?["spec"].take();
+    ensure!(
+        spec["replicas"] == 3 && spec.to_string().contains("web:2"),
+        "{spec}"
+    );
+
+    app.bed.exits(0, "delete app", "").await?;
+    web.disappears().await?;
+    app.live(&secret).disappears().await?;
+    uid(&app.live(&data)).await?;
+    uid(&app.live(&marked)).await.map(drop)
+}
+
+async fn a_first_release_that_fails_loses_no_namespace(servers: Arc<Servers>) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let theirs = app.live(&claim("theirs"));
+    theirs.create(&claim("theirs")).await?;
+    let (good, mut invalid) = (config_map("good", ""), config_map("invalid", ""));
+    invalid["data"] = json!({"no key": ""});
+    let namespace = object("v1", "Namespace", &app.namespace);
+    app.apply("", &[namespace, good.clone(), invalid]).await?;
+    app.live(&good).appears().await?;
+
+    app.bed.exits(0, "delete app", "").await?;
+    app.live(&good).disappears().await?;
+    uid(&app.bed.live("/api/v1/namespaces", &app.namespace)).await?;
+    uid(&theirs).await.map(drop)
+}
+
+async fn a_deletion_that_would_lose_data_needs_a_yes(servers: Arc<Servers>) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let (all, data) = (
+        [config_map("map", ""), claim("data")],
+        app.live(&claim("data")),
+    );
+    // The protection comes without a release, so the work gets no orphaning rules.
+    app.apply(&format!("{WAIT} --protect-data=false"), &all)
+        .await?;
+    app.apply(&format!("{WAIT} --protect-data"), &all).await?;
+    let is_protected = |it: &Value| it["metadata"]["labels"]["muster.dev/protect-data"] == "true";
+    app.works("be protected", |all| all.iter().all(is_protected))
+        .await?;
+
+    for (line, input) in [
+        ("delete app", String::new()),
+        ("apply app -f -", documents(&all[..1])),
+    ] {
+        let printed = app.bed.exits(1, line, &input).await?;
+        has(
+            &printed,
+            &["cannot keep this data", "/data: delete", "--yes"],
+        )?;
+        uid(&data).await?;
+    }
+    app.bed.exits(0, "delete app --yes", "").await?;
+    data.disappears().await
+}

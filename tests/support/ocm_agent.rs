@@ -1,0 +1,204 @@
+//! An agent that reads a work as OCM's does, and knows none of muster's labels and annotations.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use http::Method;
+use jiff::Timestamp;
+use serde_json::{Value, json};
+use tokio::task::JoinHandle;
+
+use super::Rest;
+use super::manifests::collection;
+
+const FINALIZER: &str = "cluster.open-cluster-management.io/manifest-work-cleanup";
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Serves the works of one cluster until it is dropped.
+pub(crate) struct OcmAgent(JoinHandle<()>);
+
+struct State {
+    hub: Rest,
+    spoke: Rest,
+    works: String,
+    /// By the name of a work, the generation that is applied, and for each path whether the work owns it.
+    applied: BTreeMap<String, (Value, BTreeMap<String, bool>)>,
+}
+
+impl OcmAgent {
+    pub(crate) fn start(hub: Rest, cluster: &str, spoke: Rest) -> Self {
+        let api = "/apis/work.open-cluster-management.io/v1";
+        let mut state = State {
+            hub,
+            spoke,
+            works: format!("{api}/namespaces/{cluster}/manifestworks"),
+            applied: BTreeMap::new(),
+        };
+        Self(tokio::spawn(async move {
+            loop {
+                // A work may change or go meanwhile, and the next pass sees that.
+                let _ = state.pass().await;
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        }))
+    }
+}
+
+impl Drop for OcmAgent {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn text<'a>(object: &'a Value, field: &str) -> &'a str {
+    object[field].as_str().unwrap_or_default()
+}
+
+/// Returns the strategy of the first entry with the same group and resource (`FindManifestConfiguration`).
+fn strategy<'a>(spec: &'a Value, meta: &Value) -> &'a Value {
+    let matching = items(&spec["manifestConfigs"]).filter(|it| {
+        let id = &it["resourceIdentifier"];
+        let is_same = |field| text(id, field) == text(meta, field);
+        let fits = |field| is_same(field) || id[field] == "*";
+        is_same("group") && is_same("resource") && fits("namespace") && fits("name")
+    });
+    let mut strategies = matching.map(|it| &it["updateStrategy"]);
+    strategies.find(|it| it.is_object()).unwrap_or(&Value::Null)
+}
+
+/// Returns whether an object goes with its work (`OwnedByTheWork`).
+fn is_owned(spec: &Value, meta: &Value) -> bool {
+    let option = &spec["deleteOption"];
+    let mut rules = items(&option["selectivelyOrphans"]["orphaningRules"]);
+    let fields = ["group", "resource", "namespace", "name"];
+    match text(option, "propagationPolicy") {
+        "Orphan" => false,
+        "SelectivelyOrphan" => !rules.any(|it| fields.iter().all(|f| text(it, f) == text(meta, f))),
+        _ => true,
+    }
+}
+
+fn condition(kind: &str, holds: bool, generation: &Value) -> Value {
+    json!({"type": kind, "status": if holds { "True" } else { "False" }, "reason": "Checked", "message": "",
+        "observedGeneration": generation, "lastTransitionTime": format!("{:.0}", Timestamp::now())})
+}
+
+impl State {
+    async fn pass(&mut self) -> Result<()> {
+        let list = self.hub.get(&self.works).await?.ok()?;
+        for work in items(&list["items"]) {
+            let (metadata, name) = (&work["metadata"], text(&work["metadata"], "name"));
+            let (path, known) = (format!("{}/{name}", self.works), self.applied.get(name));
+            let is_deleted = metadata["deletionTimestamp"].is_string();
+            if !is_deleted && known.is_some_and(|it| it.0 == metadata["generation"]) {
+                continue;
+            }
+            let before = known.map(|it| it.1.clone()).unwrap_or_default();
+            let mut objects = BTreeMap::new();
+            let finalizers = Vec::from_iter((!is_deleted).then_some(FINALIZER));
+            let update = json!({"metadata": {"finalizers": finalizers}});
+            let mut status = None;
+            if !is_deleted {
+                self.hub.merge_patch(&path, &update).await?.ok()?;
+                status = Some(self.apply_all(work, &before, &mut objects).await?);
+            }
+            for (path, _) in before
+                .iter()
+                .filter(|it| *it.1 && !objects.contains_key(it.0))
+            {
+                self.spoke.delete(path).await?;
+            }
+            match status {
+                Some(status) => self
+                    .hub
+                    .merge_patch(&format!("{path}/status"), &status)
+                    .await?
+                    .ok()?,
+                None => self.hub.merge_patch(&path, &update).await?.ok()?,
+            };
+            // A later work may get the name of a deleted one.
+            let generation = if is_deleted {
+                Value::Null
+            } else {
+                metadata["generation"].clone()
+            };
+            self.applied.insert(name.to_owned(), (generation, objects));
+        }
+        Ok(())
+    }
+
+    /// Applies the manifests of a work, and returns the patch of its status.
+    async fn apply_all(
+        &self,
+        work: &Value,
+        before: &BTreeMap<String, bool>,
+        objects: &mut BTreeMap<String, bool>,
+    ) -> Result<Value> {
+        let (spec, generation) = (&work["spec"], &work["metadata"]["generation"]);
+        let (mut entries, mut all) = (Vec::new(), [true; 2]);
+        for (ordinal, manifest) in items(&spec["workload"]["manifests"]).enumerate() {
+            let (api, name) = (
+                text(manifest, "apiVersion"),
+                text(&manifest["metadata"], "name"),
+            );
+            let (group, version) = api.split_once('/').unwrap_or(("", api));
+            let (collection, namespace) = match text(manifest, "kind") {
+                "Namespace" => ("/api/v1/namespaces".to_owned(), ""),
+                _ => (
+                    collection(manifest, "default"),
+                    text(&manifest["metadata"], "namespace"),
+                ),
+            };
+            let resource = collection.rsplit('/').next().context("no resource")?;
+            let meta = json!({"ordinal": ordinal, "group": group, "version": version,
+                "kind": manifest["kind"], "resource": resource, "namespace": namespace, "name": name});
+            let (path, strategy) = (format!("{collection}/{name}"), strategy(spec, &meta));
+            let is_applied = self.apply(manifest, &collection, &path, strategy).await?;
+            // Only a write changes the owners of an object.
+            let is_written = is_applied && strategy["type"] != "ReadOnly";
+            let owns = is_written.then(|| is_owned(spec, &meta));
+            objects.insert(
+                path.clone(),
+                owns.unwrap_or(before.get(&path) == Some(&true)),
+            );
+            let exists = self.spoke.get(&path).await?.code == 200;
+            all = [all[0] && is_applied, all[1] && exists];
+            let conditions = [("Applied", is_applied), ("Available", exists)];
+            let conditions = conditions.map(|it| condition(it.0, it.1, generation));
+            entries.push(json!({"resourceMeta": meta, "conditions": conditions}));
+        }
+        let conditions = [("Applied", all[0]), ("Available", all[1])];
+        let conditions = conditions.map(|it| condition(it.0, it.1, generation));
+        Ok(json!({"status": {"conditions": conditions, "resourceStatus": {"manifests": entries}}}))
+    }
+
+    async fn apply(
+        &self,
+        manifest: &Value,
+        collection: &str,
+        path: &str,
+        strategy: &Value,
+    ) -> Result<bool> {
+        let exists = self.spoke.get(path).await?.code == 200;
+        let answer = match text(strategy, "type") {
+            "ReadOnly" => return Ok(true),
+            "CreateOnly" if exists => return Ok(true),
+            "ServerSideApply" => {
+                let force = strategy["serverSideApply"]["force"] == true;
+                let path = format!("{path}?fieldManager=work-agent&force={force}");
+                let type_ = Some("application/apply-patch+yaml");
+                self.spoke
+                    .send(Method::PATCH, &path, type_, Some(manifest))
+                    .await?
+            }
+            _ if exists => self.spoke.put(path, manifest).await?,
+            _ => self.spoke.post(collection, manifest).await?,
+        };
+        Ok(answer.code < 300)
+    }
+}
