@@ -447,7 +447,9 @@ mod tests {
                 continue; // the server sets the pace
             }
             let explicit = format!("--{}={}", flag.name, flag.upstream_default);
-            assert_eq!(settings(&[&explicit]), ours, "{explicit}");
+            let is_default = settings(&[&explicit]) == ours;
+            // No timer deletes anything by default.
+            assert_eq!(is_default, !flag.name.contains("eviction"), "{explicit}");
         }
         assert_eq!(ours.feedback.poll_interval, Duration::from_secs(60));
         assert_eq!(ours.agent.workers.get(), 10);
@@ -518,7 +520,7 @@ mod tests {
         let agent = &settings.agent;
         assert_eq!(agent.workers.get(), 3);
         assert_eq!(agent.agent_id.as_deref(), Some("5b4f"));
-        assert_eq!(agent.eviction_grace, Duration::from_secs(5400));
+        assert_eq!(agent.eviction_grace, Some(Duration::from_secs(5400)));
         assert_eq!((agent.spoke_qps, agent.hub_qps), (Some(0.5), Some(-1.0)));
         let bursts = [agent.spoke_burst, agent.hub_burst].map(|it| it.unwrap().get());
         assert_eq!(bursts, [7, 8]);

@@ -72,7 +72,7 @@ pub(super) const FLAGS: &[Flag] = &[
     },
     flag("max-json-raw-length", "BYTES", "1024", "Maximum size of a list or object in a feedback value, in bytes of JSON", Setting("feedback.max_json_raw_bytes")),
     flag("max-feedback-watch", "COUNT", "50", "Maximum number of feedback watches", Setting("watch.max_watches")),
-    flag("appliedmanifestwork-eviction-grace-period", "DURATION", "1h0m0s", "How long to keep objects after their work disappears from the hub; 100 years disables eviction", Setting("agent.eviction_grace")),
+    flag("appliedmanifestwork-eviction-grace-period", "DURATION", "1h0m0s", "Delete objects when the hub has lacked their work for this long. Without it, they stay", Setting("agent.eviction_grace")),
     flag("workload-agent-workers", "COUNT", "10", "Number of works to apply concurrently", Custom),
     flag("kube-api-qps", "RATE", "50", "Maximum requests per second to the spoke; a negative \
                                         value disables the limit", Setting("agent.spoke_qps")),

@@ -43,7 +43,7 @@ use super::lease::{self, Lease};
 use super::telemetry_server::TelemetryServer;
 use super::{Roles, StartError};
 use crate::telemetry::Telemetry;
-use muster_settings::{Driver, Settings};
+use muster_settings::{Cluster, ClusterAccess, Driver, Settings};
 
 /// Stop timeout for each group of actors. Kubernetes gives a pod 30 seconds, so three groups at 8
 /// seconds leave a margin.
@@ -155,6 +155,9 @@ impl Daemon {
         let uses_grpc = settings.transport.driver == Driver::Grpc;
         if roles == Roles::Agents && uses_grpc && !settings.grpc.has_client() {
             return Err(StartError::GrpcWithoutServer);
+        }
+        if roles.hub() && settings.hub.is_in_memory() && !is_simulation(settings, roles) {
+            return Err(StartError::NoStore);
         }
         if let Some(telemetry) = telemetry {
             let server = TelemetryServer::start(settings, roles, telemetry, &self.context).await?;
@@ -318,6 +321,12 @@ impl Daemon {
         }
         stuck
     }
+}
+
+/// Returns whether a process has clusters, and simulates all of them.
+fn is_simulation(settings: &Settings, roles: Roles) -> bool {
+    let is_simulated = |it: &Cluster| it.access == ClusterAccess::Simulated;
+    roles.agents() && !settings.clusters.is_empty() && settings.clusters.iter().all(is_simulated)
 }
 
 /// Runs the agents of an agent-only process whenever it has the lease.

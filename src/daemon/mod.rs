@@ -55,7 +55,7 @@ pub use file_changes::wait_for_change;
 #[cfg(feature = "hub-core")]
 pub use hub::{
     Comparison, LastSets, MEMORY_METRICS, confirm_store, create_data_dir, hub_config,
-    staged_restore, storage, temporary_kubeconfig,
+    staged_restore, storage, temporary_kubeconfig, used_store,
 };
 pub(crate) use hub::{wait_for_restore, wait_for_store};
 pub use keys::KeyFileError;

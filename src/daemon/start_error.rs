@@ -41,6 +41,15 @@ pub enum StartError {
     /// This build lacks the hub.
     #[error(transparent)]
     Feature(#[from] MissingFeature),
+    /// The hub would lose its objects at its next start, and real clusters depend on them.
+    #[error(
+        "hub.data_dir is not set, so a restart would lose every set and work; set it to a directory \
+         that lasts. Only `muster run` with nothing but simulated clusters needs none"
+    )]
+    NoStore,
+    /// The agents in the hub's process cannot learn the name of their records.
+    #[error("failed to read the hub's identity from its namespace kube-system: {0}")]
+    HubIdentity(#[source] Box<kube::Error>),
     /// Standalone agents have no cluster to serve.
     #[error("no cluster is configured: add [[clusters]]")]
     NoClusters,

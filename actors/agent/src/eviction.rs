@@ -1,11 +1,14 @@
-//! `Eviction`: removes a record whose work is missing from the hub.
+//! `Eviction`: looks after a record whose work is missing from the hub.
 //!
 //! The [`ClusterAgent`](crate::ClusterAgent) starts one for each of its AppliedManifestWorks
-//! without a work, including those of a previous hub, and stops it if the work returns.
+//! without a work, including those of a previous hub, and stops it if the work returns. It marks the
+//! record, so that `muster kept` lists the objects. Only with a grace period does it go on:
 //!
 //! ```text
 //! no start time ─► note it ─► wait out the grace period ─► delete the record ─► its objects ─► gone
 //! ```
+//!
+//! Differs from upstream, whose grace period is an hour by default.
 //!
 //! The start time is stored in the record, so neither a restart nor a change to the record resets
 //! it. Eviction is postponed while a current work wants one of the objects but does not own it yet.
@@ -21,6 +24,7 @@ use actix::{
 };
 use jiff::{SignedDuration, Timestamp};
 use muster_api::work::AppliedManifestWork;
+use muster_work::ownership::untracked;
 use serde::Serialize;
 use tracing::{info, warn};
 
@@ -148,12 +152,27 @@ impl Eviction {
 
 /// Takes the next step with a record that has no work.
 async fn step(env: &Env, name: &str) -> Result<Next, ApiError> {
-    let Some(record) = applied_work::get(&env.spoke, name).await? else {
+    let Some(mut record) = applied_work::get(&env.spoke, name).await? else {
         return Ok(Next::Gone);
     };
     if record.metadata.deletion_timestamp.is_none() {
+        if applied_work::other_name(&record, &env.cluster).is_some() {
+            return Ok(Next::Stays);
+        } else if is_superseded(env, &record).await? {
+            return next(deletion::give_up(env, &record).await?);
+        }
         let began = applied_work::eviction_start(&record);
         let now = Timestamp::now();
+        if env.liveness() != HubLiveness::Unknown && applied_work::missing_since(&record).is_none()
+        {
+            warn!(
+                cluster = env.cluster.as_str(),
+                work = record.spec.manifest_work_name,
+                objects = describe(&record),
+                "work not found on the hub, keeping its objects"
+            );
+            record = applied_work::set_missing_since(&env.writer, &record, Some(now)).await?;
+        }
         match plan_with_liveness(env.liveness(), began, env.settings().eviction_grace, now) {
             Plan::Clear => {
                 applied_work::set_eviction_start(&env.writer, &record, None).await?;
@@ -179,7 +198,20 @@ async fn step(env: &Env, name: &str) -> Result<Next, ApiError> {
             return Ok(Next::Pending(holder));
         }
     }
-    end(env, &record).await
+    next(deletion::remove_record(env, &record).await?)
+}
+
+/// Returns whether the record is from an earlier address of the hub, and the work's present record
+/// has all its objects. Otherwise it would keep those from ever being deleted.
+async fn is_superseded(env: &Env, record: &AppliedManifestWork) -> Result<bool, ApiError> {
+    let work = &record.spec.manifest_work_name;
+    if record.spec.hub_hash == env.identity.hub_hash || env.claims.work(work).is_none() {
+        return Ok(false);
+    }
+    let name = applied_work::name_of(&env.identity, work);
+    let present = applied_work::get(&env.spoke, &name).await?;
+    let objects = applied_work::recorded(record);
+    Ok(present.is_some_and(|it| untracked(objects, applied_work::recorded(&it)).is_empty()))
 }
 
 /// Names the first objects of a record.
@@ -195,8 +227,8 @@ fn describe(record: &AppliedManifestWork) -> String {
     names.join(", ")
 }
 
-async fn end(env: &Env, record: &AppliedManifestWork) -> Result<Next, ApiError> {
-    match deletion::remove_record(env, record).await? {
+fn next(progress: Progress) -> Result<Next, ApiError> {
+    match progress {
         Progress::Gone => Ok(Next::Gone),
         Progress::Waits { what, error: None } => Ok(Next::Pending(what)),
         Progress::Waits {

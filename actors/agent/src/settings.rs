@@ -20,7 +20,7 @@ pub struct AgentSettings {
     /// Maximum number of concurrent reconciles. Upstream: `--workload-agent-workers`.
     pub workers: usize,
     /// How long objects are kept after their work disappears from the hub without a deletion.
-    /// [`AgentSettings::EVICTION_OFF`] or more keeps them forever. Upstream:
+    /// [`AgentSettings::EVICTION_OFF`] or more keeps them forever, which is the default. Upstream:
     /// `--appliedmanifestwork-eviction-grace-period`.
     pub eviction_grace: Duration,
     /// The watch limits. Upstream: `--max-feedback-watch`, which counts only some watches.
@@ -40,7 +40,7 @@ impl Default for AgentSettings {
             coalesce: Duration::from_millis(5),
             feedback: FeedbackLimits::default(),
             workers: 10,
-            eviction_grace: Duration::from_secs(60 * 60),
+            eviction_grace: Self::EVICTION_OFF,
             watch: WatchLimits::default(),
             stop_when_ready: false,
             answers_objects: false,

@@ -23,11 +23,16 @@ use muster_query::{carrier, kept};
 use muster_work::annotations::{
     MIN_SUCCESS_ANNOTATION, NO_HOOKS_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION,
 };
+use muster_work::apply::Digest;
 use muster_work::conditions::notes::EXTENSIONS;
 use muster_work::consent::Consent;
 use muster_work::executor::Rights;
 use muster_work::extensions;
 use muster_work::freeze::FROZEN_UNTIL_ANNOTATION;
+use muster_work::lineage::{
+    Author, Lineage, Offer, RELEASED_ANNOTATION, Restore, SEND_BACK_ANNOTATION,
+    SET_GENERATION_ANNOTATION,
+};
 use muster_work::manifest::ParsedManifest;
 use muster_work::parts::{Header, split_name};
 use muster_work::protection::Policy;
@@ -63,9 +68,15 @@ pub struct Work {
     /// Whether `muster rollout undo` has chosen its spec.
     pub is_undo: bool,
     /// When it was created, by the hub's clock.
-    pub(crate) created: Option<Timestamp>,
+    created: Option<Timestamp>,
+    /// See [`RELEASED_ANNOTATION`].
+    released: Option<Timestamp>,
+    /// See [`SET_GENERATION_ANNOTATION`].
+    set_generation: Option<i64>,
+    /// See [`SEND_BACK_ANNOTATION`].
+    approval: Option<Arc<str>>,
     /// Its last restore; see [`EPOCH_ANNOTATION`].
-    pub(crate) restored: Option<Arc<str>>,
+    restored: Option<Arc<str>>,
     /// Until when none of its objects is written.
     pub(crate) frozen_until: Option<Timestamp>,
     /// Why its set is deleting it; see [`REMOVAL_ANNOTATION`].
@@ -148,6 +159,9 @@ impl From<RawManifestWork> for Work {
                 .and_then(|it| it.parse().ok())
                 .unwrap_or_default(),
             created: meta.creation_timestamp.map(|it| it.0),
+            released: annotation(RELEASED_ANNOTATION).and_then(|it| it.parse().ok()),
+            set_generation: annotation(SET_GENERATION_ANNOTATION).and_then(|it| it.parse().ok()),
+            approval: annotation(SEND_BACK_ANNOTATION).map(Into::into),
             restored: annotation(EPOCH_ANNOTATION).map(Into::into),
             frozen_until: annotation(FROZEN_UNTIL_ANNOTATION).and_then(|it| it.parse().ok()),
             removal: annotation(REMOVAL_ANNOTATION).map(Into::into),
@@ -301,12 +315,34 @@ impl Work {
         mark.is_some_and(|it| it.0.parse() == Ok(self.generation))
     }
 
-    /// Identifies this spec of this work: its generation, its digest, the UID and its last restore.
-    pub(crate) fn state(&self) -> String {
-        let state = format!("{} {:x} {}", self.generation, self.spec_digest(), self.uid);
-        self.restored
-            .iter()
-            .fold(state, |state, it| state + " " + it)
+    /// Describes its spec and where that comes from. This decodes all manifests.
+    pub(crate) fn offer(&self, cluster: &str) -> Offer {
+        let manifests: Vec<_> = self.manifests().map(|it| it.object).collect();
+        let spec = Lineage {
+            cluster: Some(cluster.to_owned()),
+            uid: self.uid.to_string(),
+            generation: self.generation,
+            manifests: Some(Digest::of(&manifests)),
+            created: self.created,
+            released: self.released,
+            set_generation: self.set_generation,
+            restore: self.restored.as_deref().map(|it| Restore(it.to_owned())),
+            approval: self.approval.as_deref().map(str::to_owned),
+            ..Lineage::default()
+        };
+        let author = match self.set() {
+            None => Author::User,
+            Some(_) if self.is_rollback && !self.is_undo => Author::Rollback,
+            Some(_) => Author::Set,
+        };
+        Offer { spec, author }
+    }
+
+    /// Returns a cheap digest that changes with its [offer](Self::offer).
+    pub(crate) fn offer_digest(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (&self.uid, self.generation, &self.spec, &self.restored).hash(&mut hasher);
+        hasher.finish()
     }
 
     /// Returns a digest of the spec. After a restore, a generation can stand for another spec.
@@ -356,6 +392,8 @@ impl Work {
             || self.labels != newer.labels
             || self.hooks != newer.hooks
             || self.frozen_until != newer.frozen_until
+            || self.restored != newer.restored
+            || self.approval != newer.approval
             || self.deleting != newer.deleting
             || (!newer.deleting && !newer.has_finalizer())
     }

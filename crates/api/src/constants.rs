@@ -402,7 +402,11 @@ pub const REASON_SINK_FAILING: &str = "SinkFailing";
 
 // --- Restores, teams and Secrets (not in upstream) --------------------------------------------
 
-/// Annotation on a work: `GENERATION@ID` of its last restore. Later generations that an agent knew
+/// Applied is Unknown: a restore of the hub has brought the spec back, and the cluster stays as it is.
+pub const REASON_HELD_AFTER_RESTORE: &str = "HeldAfterRestore";
+/// Applied is False: the cluster has works from the same hub under another name.
+pub const REASON_CLUSTER_HAS_ANOTHER_NAME: &str = "ClusterHasAnotherName";
+/// Annotation on a work: `GENERATION@TIME` of its last restore. Later generations that an agent knew
 /// before it saw this value are lost. Without `GENERATION@`, all of them may be.
 pub const EPOCH_ANNOTATION: &str = "muster.dev/epoch";
 /// Label on a namespace of the hub: the service account that its sets run as on the clusters, as

@@ -165,6 +165,7 @@ fn compare(
         let report = Report {
             has_replaced_pods: false,
             observed_seconds: None,
+            is_held: false,
             is_late: false,
             state,
             since,

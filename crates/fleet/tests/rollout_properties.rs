@@ -292,6 +292,7 @@ impl<'a> Pair<'a> {
         let report = Report {
             has_replaced_pods: false,
             observed_seconds: None,
+            is_held: false,
             is_late: false,
             state,
             since: (state != ClusterState::ToApply).then_some(since),

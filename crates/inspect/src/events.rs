@@ -185,6 +185,7 @@ pub fn work_event(
                 ProblemKind::Failed => reasons::NOT_APPLIED,
                 ProblemKind::Degraded => reasons::DEGRADED,
                 ProblemKind::NotAvailable
+                | ProblemKind::Held
                 | ProblemKind::Waiting
                 | ProblemKind::Unsupported
                 | ProblemKind::NotJudged => reasons::NOT_AVAILABLE,

@@ -156,17 +156,21 @@ impl Entry {
 impl Request {
     /// Returns whether an entry of a cluster's list is meant.
     pub fn is_about(&self, kept: &Kept) -> bool {
-        // The label is `namespace.name`, and a namespace has no dot.
-        let namespace = kept.set.split_once('.').map(|it| it.0);
         let is_named = match &self.action {
             Action::Inspect { uids } | Action::Delete { uids, .. } | Action::Forget { uids } => {
                 uids.contains(&kept.object.uid)
             }
             Action::List => true,
         };
-        is_named
-            && (self.namespace.as_deref()).is_none_or(|it| Some(it) == namespace)
-            && self.set.as_ref().is_none_or(|it| *it == kept.set)
+        is_named && self.is_about_set(&kept.set)
+    }
+
+    /// Returns whether the entries of the set with this owner label can be meant.
+    pub fn is_about_set(&self, label: &str) -> bool {
+        // The label is `namespace.name`, and a namespace has no dot.
+        let namespace = label.split_once('.').map(|it| it.0);
+        (self.namespace.as_deref()).is_none_or(|it| Some(it) == namespace)
+            && self.set.as_ref().is_none_or(|it| it == label)
     }
 
     /// Returns the spec of its carriers.

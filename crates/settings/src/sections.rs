@@ -112,6 +112,11 @@ pub enum HubDefaults {
 }
 
 impl Hub {
+    /// Returns whether the hub's objects end with its process.
+    pub fn is_in_memory(&self) -> bool {
+        self.api == HubApi::Embedded && self.data_dir.is_none()
+    }
+
     /// Returns what sets get for the options that they leave out.
     pub fn set_defaults(&self) -> Defaults {
         let checks_health = self.health_check == muster_api::set_options::HealthCheck::WellKnown;
@@ -280,9 +285,9 @@ pub struct Agent {
     /// The ID that marks the agents' AppliedManifestWorks. Defaults to a hash of the hub's address.
     pub agent_id: Option<String>,
     /// How long to keep objects after their work disappears from the hub without a regular
-    /// deletion.
-    #[serde(deserialize_with = "duration::deserialize")]
-    pub eviction_grace: Duration,
+    /// deletion. Without it, they stay.
+    #[serde(default, deserialize_with = "duration::deserialize_some")]
+    pub eviction_grace: Option<Duration>,
     /// The live queries to answer.
     pub queries: Queries,
     /// Average requests per second to a spoke. A negative value disables the limit.

@@ -207,7 +207,7 @@ fn defaults_match_the_design() {
             agent: Agent {
                 workers: 10.try_into().unwrap(),
                 agent_id: None,
-                eviction_grace: Duration::from_secs(3600),
+                eviction_grace: None,
                 queries: Queries::Off,
                 spoke_qps: None,
                 spoke_burst: None,

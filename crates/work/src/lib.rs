@@ -27,6 +27,7 @@ pub mod hook_events;
 pub mod inventory;
 pub mod kept;
 pub mod kind_rules;
+pub mod lineage;
 pub mod manifest;
 pub mod manifest_config;
 pub mod operators;

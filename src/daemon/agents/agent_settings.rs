@@ -16,7 +16,7 @@ pub(super) fn agent_settings(settings: &Settings) -> AgentSettings {
             max_json_raw_bytes: to_usize(settings.feedback.max_json_raw_bytes.get()),
         },
         workers: settings.agent.workers.get(),
-        eviction_grace: settings.agent.eviction_grace,
+        eviction_grace: (settings.agent.eviction_grace).unwrap_or(AgentSettings::EVICTION_OFF),
         watch: WatchLimits {
             max_watches: to_usize(settings.watch.max_watches),
             widen_after: to_usize(settings.watch.widen_after.get()),

@@ -3,6 +3,7 @@
 mod agent_settings;
 #[cfg_attr(not(feature = "git"), path = "no_git_sink.rs")]
 pub(super) mod git_sink;
+mod hub_identity;
 mod membership;
 mod pace;
 mod rule_settings;
@@ -21,7 +22,7 @@ use kube::Client;
 use muster_agent::{AgentDeps, ChangeSettings, ClusterAgent, WorkReceiver};
 use muster_membership::Member;
 use muster_runtime::supervision::stop;
-use muster_workclient::WorkClient;
+use muster_workclient::{LOOPBACK_HUB_ID, WorkClient};
 use tokio::sync::watch;
 
 pub use membership::enrollment;
@@ -31,13 +32,14 @@ pub use spoke_api::ClusterError;
 pub(crate) use spoke_api::spoke_config;
 
 use self::agent_settings::agent_settings;
+use self::hub_identity::hub_identity;
 use self::rule_settings::rules_deps;
 use self::spoke_api::Cluster;
 use self::work_drivers::{RemoteHub, events_driver, hub_works, with_limits};
 use super::context::Context;
 use super::events::Links;
 use super::{StartError, keys};
-use muster_settings::Settings;
+use muster_settings::{ClusterAccess, Settings};
 
 /// The running agents, with their work clients and spokes.
 #[derive(Debug, Default)]
@@ -107,11 +109,19 @@ impl Agents {
                     .insert(hub_works(settings, local_hub, &mut remote).await?)
                     .clone()
             };
+            // No other hub reaches a simulated cluster.
+            let is_real = cluster.access != ClusterAccess::Simulated;
+            let hub_id = match local_hub.filter(|_| is_real && works.hub_id() == LOOPBACK_HUB_ID) {
+                Some(hub) => Box::pin(hub_identity(hub, &settings.clusters))
+                    .await
+                    .map_err(|error| StartError::HubIdentity(Box::new(error)))?,
+                None => works.hub_id().to_owned(),
+            };
             let agent = muster_agent::start(AgentDeps {
                 cluster: cluster.name.as_str().into(),
                 hub,
                 hub_link: works.link(),
-                hub_id: works.hub_id().to_owned(),
+                hub_id,
                 agent_id: settings.agent.agent_id.clone(),
                 spoke: spoke.client(),
                 unthrottled: Some((works.client(), spoke.unthrottled_client())),

@@ -7,6 +7,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use muster_api::work::AppliedManifestWork;
 use muster_kubeclient::list_each;
+use muster_work::lineage::MISSING_ANNOTATION;
 
 use super::report::{Report, some_of};
 
@@ -20,8 +21,11 @@ pub(super) async fn check(client: &Client, cluster: &str, report: &mut Report) -
     );
     let (mut writers, mut rivals) = (HashMap::new(), BTreeSet::new());
     let visit = |record: AppliedManifestWork| {
+        let has_work = !record.annotations().contains_key(MISSING_ANNOTATION);
         let agent = record.spec.agent_id;
-        let live = record.status.filter(|it| it.eviction_start_time.is_none());
+        let live = record
+            .status
+            .filter(|it| has_work && it.eviction_start_time.is_none());
         for it in live.into_iter().flat_map(|it| it.applied_resources) {
             // Agents of two hubs may well share a namespace.
             if it.resource != "namespaces" {

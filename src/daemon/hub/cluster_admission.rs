@@ -21,13 +21,16 @@ pub(super) struct ClusterAdmission {
     /// Weak, because a mirror holds the server, which holds this hook.
     namespaces: OnceLock<Weak<Mirror>>,
     reserved_labels: Vec<String>,
+    /// Whether the hub would forget a cluster that joins.
+    is_in_memory: bool,
 }
 
 impl ClusterAdmission {
-    pub(super) const fn new(reserved_labels: Vec<String>) -> Self {
+    pub(super) const fn new(reserved_labels: Vec<String>, is_in_memory: bool) -> Self {
         Self {
             namespaces: OnceLock::new(),
             reserved_labels,
+            is_in_memory,
         }
     }
 
@@ -63,6 +66,11 @@ impl Admission for ClusterAdmission {
 
     fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), Denial> {
         let is_write = matches!(request.operation, Operation::Create | Operation::Update);
+        if is_write && self.is_in_memory && request.resource == "certificatesigningrequests" {
+            let why =
+                "no cluster can join a hub that keeps its objects in memory; set hub.data_dir";
+            return Err(Forbidden(why.to_owned()).into());
+        }
         if !is_write
             || (request.group, request.resource, request.subresource)
                 != (CLUSTER_GROUP, "managedclusters", None)

@@ -44,7 +44,7 @@ pub use memory::METRICS as MEMORY_METRICS;
 pub(crate) use staged_restore::wait_for_restore;
 pub(crate) use storage::wait_for_store;
 pub use storage::{create_data_dir, storage};
-pub use store_guard::confirm_store;
+pub use store_guard::{confirm_store, used_store};
 
 use self::api::Api;
 use self::controllers::{Controllers, Plan};

@@ -60,7 +60,8 @@ impl OwnServer {
     ) -> Result<Self, HubError> {
         let auth = auth::serve_options(&settings.auth, context)?;
         let reserved = settings.registration.reserved_labels.clone();
-        let cluster_admission = Arc::new(ClusterAdmission::new(reserved));
+        let cluster_admission =
+            Arc::new(ClusterAdmission::new(reserved, settings.hub.is_in_memory()));
         let team_admission = Arc::new(TeamAdmission::default());
         let mut builder = configure(
             ApiServer::builder().storage(storage).encryption(keys),

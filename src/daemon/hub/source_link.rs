@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kube::Client;
 use muster_cloudevents::access::Principal;
@@ -31,7 +32,7 @@ pub(super) fn connect(
     };
     let events = source_events(links, links.config.source());
     let grace = links.config.settings.agent.eviction_grace;
-    let session = SourceSession::guarded(events, hub, grace, trust)?;
+    let session = SourceSession::guarded(events, hub, grace.unwrap_or(Duration::MAX), trust)?;
     Ok(Some((session, bus)))
 }
 
@@ -82,8 +83,6 @@ fn source_is_login(links: &Links) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::daemon::events::tests::{BROKER, MQTT, settings};
 

@@ -13,24 +13,36 @@ use muster_settings::Settings;
 
 /// Has the prepared files, from the moment at which they are complete.
 const STAGED: &str = "restored";
-/// Gets the files that they replace.
-pub const REPLACED: &str = "replaced";
+/// Gets the files that the first restore replaces. Later ones have `replaced.2` and so on.
+const REPLACED: &str = "replaced";
+/// Names that directory, among the prepared files.
+const PLACE: &str = "place";
 const STORE: &str = "hub.redb";
 /// These describe the store that is replaced.
 const OF_STORE: [&str; 3] = ["hub.redb-journal", "store-sets", STORE];
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Hands the files in `draft`, which is in the data directory, to the hub.
+/// Returns the directories for replaced files, in the order of their use.
+fn places(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let later = (2..u32::MAX).map(|number| dir.join(format!("{REPLACED}.{number}")));
+    std::iter::once(dir.join(REPLACED)).chain(later)
+}
+
+/// Hands the files in `draft`, which is in the data directory, to the hub. Returns where the files
+/// that they replace will be.
 ///
 /// # Errors
 ///
 /// Fails if the data directory cannot be written.
-pub fn stage(dir: &Path, draft: &Path) -> io::Result<()> {
-    for earlier in [STAGED, REPLACED] {
-        ignore_absence(fs::remove_dir_all(dir.join(earlier)))?;
-    }
+pub fn stage(dir: &Path, draft: &Path) -> io::Result<PathBuf> {
+    let place = places(dir).find(|it| !it.exists());
+    let place = place.ok_or(ErrorKind::AlreadyExists)?;
+    let name = place.file_name().unwrap_or_default();
+    fs::write(draft.join(PLACE), name.as_encoded_bytes())?;
+    ignore_absence(fs::remove_dir_all(dir.join(STAGED)))?;
     fs::rename(draft, dir.join(STAGED))?;
-    fs::File::open(dir)?.sync_all()
+    fs::File::open(dir)?.sync_all()?;
+    Ok(place)
 }
 
 /// Moves the prepared files into place, if there are any. No process may have the store open. After
@@ -40,10 +52,15 @@ pub fn stage(dir: &Path, draft: &Path) -> io::Result<()> {
 ///
 /// Fails if the data directory cannot be written.
 pub fn swap(dir: &Path) -> io::Result<()> {
-    let (staged, replaced) = (dir.join(STAGED), dir.join(REPLACED));
+    let staged = dir.join(STAGED);
     if !staged.is_dir() {
         return Ok(());
     }
+    let place = match fs::read_to_string(staged.join(PLACE)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => REPLACED.to_owned(),
+        read => read?,
+    };
+    let replaced = dir.join(place);
     muster_privatefiles::create_dir_all(&replaced)?;
     let retire = |name: &Path| ignore_absence(fs::rename(dir.join(name), replaced.join(name)));
     if staged.join(STORE).exists() {
@@ -53,10 +70,12 @@ pub fn swap(dir: &Path) -> io::Result<()> {
     }
     for entry in fs::read_dir(&staged)? {
         let name = PathBuf::from(entry?.file_name());
-        retire(&name)?;
-        fs::rename(staged.join(&name), dir.join(&name))?;
+        if name != Path::new(PLACE) {
+            retire(&name)?;
+            fs::rename(staged.join(&name), dir.join(&name))?;
+        }
     }
-    fs::remove_dir(staged)?;
+    fs::remove_dir_all(staged)?;
     // It stays only if something was replaced.
     let _ = fs::remove_dir(replaced);
     fs::File::open(dir)?.sync_all()

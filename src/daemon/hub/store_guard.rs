@@ -7,7 +7,9 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use muster_api::work::ManifestWork;
 use muster_apiserver::{ApiServer, Storage};
+use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_runtime::supervision::Health;
 use muster_workclient::events::Trust;
 use tokio::sync::watch;
@@ -20,6 +22,8 @@ use muster_settings::{HubApi, Settings};
 
 /// The file with the store's identity. It is empty after a confirmation.
 pub(super) const IDENTITY_FILE: &str = "store-id";
+/// Exists while a new store has had neither a set nor a work, so that any backup may replace it.
+const UNUSED_FILE: &str = "store-unused";
 /// Stands for the identity of a store that only agents have known.
 const UNKNOWN: &str = "unknown";
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -48,6 +52,28 @@ enum GuardError {
 /// Fails if the directory cannot be written.
 pub fn confirm_store(dir: &Path) -> io::Result<()> {
     muster_privatefiles::replace(&dir.join(IDENTITY_FILE), b"")
+}
+
+/// Returns the identity of the store that a data directory remembers, unless that was never used.
+///
+/// # Errors
+///
+/// Fails if the directory cannot be read.
+pub fn used_store(dir: &Path) -> io::Result<Option<String>> {
+    let identity = match std::fs::read_to_string(dir.join(IDENTITY_FILE)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        read => read?.trim().to_owned(),
+    };
+    let is_used = !["", UNKNOWN].contains(&&*identity) && !dir.join(UNUSED_FILE).exists();
+    Ok(is_used.then_some(identity))
+}
+
+fn is_empty(api: &ApiServer) -> bool {
+    let mirrors = [
+        api.mirror::<ManifestWorkReplicaSet>(),
+        api.mirror::<ManifestWork>(),
+    ];
+    mirrors.iter().flatten().all(|it| it.names().is_empty())
 }
 
 /// Compares a store with what its data directory remembers.
@@ -157,9 +183,16 @@ impl StoreGuard {
 
     fn remember(&self, api: &ApiServer, sets: &mut SetsFile) -> io::Result<()> {
         let remembered = self.remembered().map_err(io::Error::other)?;
+        let unused = self.dir.join(UNUSED_FILE);
+        if unused.exists() && !is_empty(api) {
+            std::fs::remove_file(&unused)?;
+        }
         if remembered.is_none_or(|id| id.is_empty())
             && let Some(identity) = api.identity()
         {
+            if is_empty(api) {
+                muster_privatefiles::replace(&unused, b"")?;
+            }
             muster_privatefiles::replace(&self.dir.join(IDENTITY_FILE), identity.as_bytes())?;
         }
         if self.has_sets {
@@ -201,6 +234,6 @@ fn dispute(cluster: &str) -> String {
     format!(
         "the store is new, but {agent} has works from this hub; check that hub.data_dir is mounted, \
          or stop the hub and restore a backup, or run `muster store confirm` to go on with an \
-         empty store, which lets agents evict those works"
+         empty store"
     )
 }

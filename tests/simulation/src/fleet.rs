@@ -121,6 +121,7 @@ impl Fleet {
             if self.state.history.is_removal_pending() {
                 (0..CLUSTERS).try_for_each(|it| self.act(&Action::Select(it, true), 0))?;
             }
+            self.send_back()?;
             self.run_until(self.now + Duration::from_secs(5))?;
             let before = std::mem::replace(&mut writes, self.write_requests());
             match invariants::check_settled(&self.state, &before, &writes) {
@@ -163,6 +164,24 @@ impl Fleet {
         };
         let done = self.host.run(EPOCH + self.now, user.act(action, version));
         done.with_context(|| format!("failed to do {action:?}"))
+    }
+
+    /// The user decides for the backup wherever a cluster differs from it.
+    fn send_back(&mut self) -> Result<()> {
+        let server = self.servers.local_to(Role::Hub);
+        for work in self.state.history.held_works() {
+            if server.is_writable() {
+                let mut user = User {
+                    client: &server.endpoint.connect()?,
+                    settings: self.state.settings,
+                    is_braked: false,
+                    ledger: &mut self.state.ledger,
+                };
+                let sent = user.send_back(&work, self.now.as_secs());
+                self.host.run(EPOCH + self.now, sent)?;
+            }
+        }
+        Ok(())
     }
 
     fn suffer(&mut self, mishap: Mishap) -> Result<()> {

@@ -13,7 +13,7 @@ pub(crate) type Key = (String, String, String);
 pub(crate) struct Intent {
     /// The version and objects of each work, by cluster and name.
     pub(crate) works: BTreeMap<(String, String), (u64, BTreeSet<Key>)>,
-    /// The objects that each work had before a restore. They stay with it for the grace period.
+    /// The objects that each work had before a restore. They stay until the user changes it.
     lost: BTreeMap<(String, String), BTreeSet<Key>>,
     /// The clusters that lack the label of the placements.
     pub(crate) unlabelled: BTreeSet<usize>,
@@ -37,15 +37,19 @@ impl Intent {
     /// Records what a work holds now, or that it was deleted.
     pub(crate) fn set_work(&mut self, work: (String, String), now: Option<(u64, BTreeSet<Key>)>) {
         let mut before = self.works.remove(&work).unwrap_or_default().1;
-        if now.is_none() {
-            before.extend(self.lost.remove(&work).unwrap_or_default());
-        }
+        before.extend(self.lost.get(&work).into_iter().flatten().cloned());
         for key in before {
             if !now.as_ref().is_some_and(|now| now.1.contains(&key)) {
                 *self.causes.entry(key).or_default() += 1;
             }
         }
         self.works.extend(now.map(|now| (work, now)));
+    }
+
+    /// Records that a work may go back to what the backup has.
+    pub(crate) fn send_back(&mut self, work: (String, String)) {
+        let now = self.works.get(&work).cloned();
+        self.set_work(work, now);
     }
 
     /// Records that the set was taken off a cluster.

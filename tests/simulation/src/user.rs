@@ -19,6 +19,18 @@ pub(crate) struct User<'a> {
 }
 
 impl User<'_> {
+    /// Lets a work that its agent holds go back to what the backup has.
+    pub(crate) async fn send_back(&mut self, work: &Value, id: u64) -> Result<()> {
+        let cluster = work.text("/metadata/namespace");
+        let approval = format!("{}@{id}", work["metadata"]["generation"]);
+        let patch = json!({"metadata": {"annotations": {"muster.dev/send-back": approval}}});
+        let works = Collection::new(self.client, objects::WORKS, cluster);
+        works.patch(work.name(), &patch).await?;
+        let work = (cluster.to_owned(), work.name().to_owned());
+        self.ledger.intent.send_back(work);
+        Ok(())
+    }
+
     /// Does what is possible. An action on an object that is missing or being deleted does nothing.
     pub(crate) async fn act(&mut self, action: &Action, version: u64) -> Result<()> {
         let client = self.client;

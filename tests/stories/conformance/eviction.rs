@@ -191,14 +191,26 @@ async fn a_work_that_replaces_one_removed_by_force_prunes_unless_it_is_restored(
     // A backup has a work of this name from before the one that the cluster has.
     agent.kill().await?;
     remove_by_force(&agent).await?;
-    let later = json!({"muster.dev/work-created": "2999-01-01T00:00:00Z"});
+    // As version 0.5 has noted it.
+    let later = json!({"muster.dev/work-state": "1 0 another-uid",
+        "muster.dev/work-created": "2999-01-01T00:00:00Z"});
     let record = agent.record("work");
     record
         .merge(json!({"metadata": {"annotations": later}}))
         .await?;
     agent.run().await?;
-    agent.applied("work", only(&agent, "cm3")).await?;
-    let is_held = |it: &Value| it["metadata"]["annotations"]["muster.dev/lost-since"].is_string();
-    record.is("hold the lost object", is_held).await?;
-    agent.cm("cm2").get().await.map(drop)
+    let work = agent.work("work");
+    work.create(
+        &json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
+        "metadata": {"name": "work"}, "spec": only(&agent, "cm3")}),
+    )
+    .await?;
+    let is_held = |it: &Value| it["status"]["conditions"][0]["reason"] == "HeldAfterRestore";
+    work.is("be held", is_held).await?;
+    agent.cm("cm2").get().await?;
+    agent.cm("cm3").is_absent().await?;
+    work.merge(json!({"metadata": {"annotations": {"muster.dev/send-back": "1"}}}))
+        .await?;
+    agent.cm("cm3").appears().await?;
+    agent.cm("cm2").disappears().await
 }

@@ -99,7 +99,8 @@ impl Broker {
             async move {
                 let listen = format!("127.0.0.1:{port}");
                 let config = format!(
-                    "[hub]\nlisten = \"HUB\"\n[broker]\nlisten = \"{listen}\"\nusers_file = \"{}\"\n[mqtt]\n{mqtt}\n",
+                    "[hub]\nlisten = \"HUB\"\ndata_dir = \"{}/data\"\n[broker]\nlisten = \"{listen}\"\nusers_file = \"{}\"\n[mqtt]\n{mqtt}\n",
+                    dir.display(),
                     users.display()
                 );
                 std::fs::create_dir_all(&dir)?;

@@ -11,6 +11,7 @@ use crate::support::{Cluster, Servers, Story, unique_name};
 
 pub(crate) fn stories() -> Vec<Story> {
     once![
+        the_kustomization_of_an_embedded_hub_has_neither_its_claim_nor_its_namespace,
         every_kustomization_is_accepted,
         duplicated_files_are_identical,
     ]
@@ -61,6 +62,29 @@ pub(crate) async fn install_operator_crds(servers: &Servers, cluster: &Cluster) 
         let args = ["wait", "--for=condition=Established", &name];
         cluster.kubectl(&args).await?.ok()?;
     }
+    Ok(())
+}
+
+/// Deleting a namespace deletes its claims, too.
+async fn the_kustomization_of_an_embedded_hub_has_neither_its_claim_nor_its_namespace(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let server = servers.own_api_server().await?;
+    let cluster = server.cluster();
+    let files = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/kustomize");
+    for file in ["hub/namespace.yaml", "components/hub-embedded/volume.yaml"] {
+        let file = format!("{files}/{file}");
+        cluster.kubectl(&["apply", "-f", &file]).await?.ok()?;
+    }
+    let overlay = overlay(&servers, "hub", &["hub-embedded"], &json!({}))?;
+    apply(cluster, &overlay).await?;
+    let delete = ["delete", "--wait=false", "-k", &overlay.to_string_lossy()];
+    let deleted = cluster.kubectl(&delete).await?.ok()?;
+    let has = |kind| deleted.lines().any(|it| it.starts_with(kind));
+    ensure!(
+        has("deployment") && !has("namespace") && !has("persistentvolumeclaim"),
+        "{deleted}"
+    );
     Ok(())
 }
 

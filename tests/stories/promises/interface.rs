@@ -82,7 +82,11 @@ async fn nothing_that_a_release_offered_is_gone_without_a_word(
     servers: Arc<Servers>,
 ) -> Result<()> {
     let dir = servers.new_dir(&unique_name("interface"))?;
-    let hub = Muster::start(&dir, "hub", "hub.listen = 'HUB'").await?;
+    let settings = format!(
+        "hub.listen = 'HUB'\nhub.data_dir = '{}/data'",
+        dir.display()
+    );
+    let hub = Muster::start(&dir, "hub", &settings).await?;
     let fields = crd_fields().await?;
     // These pages are generated from the program, and other tests keep them up to date.
     let (settings, metrics) = (read("docs/settings.md")?, read("docs/metrics.md")?);

@@ -1,5 +1,7 @@
 //! Stores that are lost, empty or restored take nothing off a cluster with real controllers.
 
+mod identities;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -18,7 +20,9 @@ use crate::support::{Driver, Rest, Servers, Story, eventually};
 
 pub(crate) fn stories() -> Vec<Story> {
     let mut stories = on_each_driver![
-        a_restore_deletes_nothing_before_the_grace_period,
+        a_restore_changes_no_cluster_until_a_user_decides,
+        a_restored_hub_writes_past_an_offline_cluster_and_changes_nothing,
+        a_cluster_is_refused_under_a_second_name,
         a_restored_etcd_deletes_nothing_and_hides_no_edit,
         a_new_epoch_tells_an_agent_of_a_restore_that_it_has_missed,
         a_dropped_database_is_left_alone_until_it_is_restored_or_confirmed,
@@ -29,6 +33,7 @@ pub(crate) fn stories() -> Vec<Story> {
     let with_disks = on_each_bed![an_agent_on_an_old_disk_changes_nothing];
     let all = over_events.into_iter().chain(with_disks);
     stories.extend(all.filter(|it| !it.runs_with(Driver::Kube)));
+    stories.extend(identities::stories());
     stories
 }
 
@@ -107,12 +112,20 @@ impl Site {
         ))
     }
 
-    /// Changes the set `old` twice, so that its work looks newer than the one that the agent has.
+    /// Has the hub write its only work again with the same manifests, until that looks newer than the
+    /// one that the agent has.
     async fn pass_the_lost_generation(&self) -> Result<()> {
-        for (text, generation) in [("between", 2), ("three", 3)] {
-            self.write(&["old"], text).await?;
-            let has_it = |it: &Value| it["items"][0]["metadata"]["generation"] == generation;
-            self.works().await?.is("change", has_it).await?;
+        let works = self.works().await?;
+        let work = works.get().await?["items"][0]["metadata"]["name"].take();
+        let name = work.as_str().unwrap_or_default();
+        let work = Live::new(self.bed.hub_rest().await?, works.path(), name);
+        // The set undoes each edit.
+        let edit = json!({"spec": {"deleteOption": {"propagationPolicy": "Orphan"}}});
+        for _ in 0..2 {
+            work.merge(edit.clone()).await?;
+            let is_undone =
+                |it: &Value| it["spec"]["deleteOption"]["propagationPolicy"] != "Orphan";
+            work.is("be written again", is_undone).await?;
         }
         Ok(())
     }
@@ -151,12 +164,26 @@ impl Site {
         .await
     }
 
-    /// Waits until the agent has announced that it will delete a ConfigMap.
-    async fn announces(&self, map: &str) -> Result<()> {
+    /// Waits until the agent has said that it keeps a ConfigMap whose work the hub lacks.
+    async fn keeps(&self, map: &str) -> Result<()> {
         let object = format!("configmaps {}/{map}", self.namespace);
         let log = format!("{EDGE}/muster.log");
-        self.has_line(&log, &["after the grace period", &object])
-            .await
+        self.has_line(&log, &["keeping its objects", &object]).await
+    }
+
+    /// Waits until the status of a set names the cluster as held.
+    async fn is_held(&self, name: &str) -> Result<()> {
+        let is_held = |set: &Value| {
+            let conditions = set["status"]["conditions"].to_string();
+            conditions.contains(&format!("held after a restore in {EDGE}"))
+        };
+        self.set(name).await?.is("be held", is_held).await.map(drop)
+    }
+
+    /// Runs a command for a set, and returns what it has printed.
+    async fn run(&self, command: &str, set: &str) -> Result<String> {
+        let line = format!("{command} {set}-{}", self.namespace);
+        self.bed.exits(0, &line, "").await
     }
 
     /// Waits until the gRPC port has refused the agent, whose cluster an empty store lacks.
@@ -204,20 +231,28 @@ async fn with_agent_disk(servers: &Servers, setup: Setup<'_>, dir: &Path) -> Res
     Site::start(servers, setup).await
 }
 
-async fn a_restore_deletes_nothing_before_the_grace_period(
+async fn a_restore_changes_no_cluster_until_a_user_decides(
     servers: Arc<Servers>,
     driver: Driver,
 ) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let mut site = with_agent_disk(&servers, driver.into(), dir.path()).await?;
     let backup = dir.path().join("backup").display().to_string();
-    site.roll_out(&["old"], "one").await?;
+    for set in ["old", "same", "gone"] {
+        site.roll_out(&[set], "one").await?;
+    }
     site.succeeds(&["backup", &backup]).await?;
     site.roll_out(&["old", "added"], "two").await?;
+    site.run("delete", "gone").await?;
+    site.map("gone").disappears().await?;
     site.roll_out(&["new"], "two").await?;
-    site.has_line("data/store-sets", &["default/new-"]).await?;
-    let before = [site.state("added").await?, site.state("new").await?];
-    site.bed.stop_agent(EDGE).await?;
+    site.roll_out(&["back"], "two").await?;
+    site.has_line("data/store-sets", &["default/back-"]).await?;
+    let states = async |site: &Site| -> Result<Vec<_>> {
+        let all = ["old", "added", "same", "new", "back"].map(|it| site.state(it));
+        futures::future::try_join_all(all).await
+    };
+    let before = states(&site).await?;
     site.bed.stop_hub().await?;
 
     std::fs::remove_file(site.bed.dir().join("data/hub.redb"))?;
@@ -241,30 +276,86 @@ async fn a_restore_deletes_nothing_before_the_grace_period(
         "{output}"
     );
     site.bed.start_hub().await?;
-    site.pass_the_lost_generation().await?;
-    site.bed.start_agent(EDGE).await?;
-    site.is_ready("old", "three").await?;
-    site.announces("added").await?;
-    site.announces("new").await?;
-    eventually(LIMIT, "the status to name the object", || async {
-        let status = site.bed.run("status", "").await?.stdout;
-        let mut notes = status
-            .lines()
-            .filter(|it| it.starts_with("note: set default/old-"));
+    site.is_held("old").await?;
+    site.is_held("gone").await?;
+    site.is_ready("same", "one").await?;
+    site.keeps("new").await?;
+    site.keeps("back").await?;
+    for command in ["status", &format!("explain mwrs old-{}", site.namespace)] {
+        let printed = site.bed.run(command, "").await?.stdout;
         ensure!(
-            notes.any(|it| it.contains("missing from the hub") && it.contains("added")),
-            "{status}"
+            printed.contains("held after a restore in edge"),
+            "{printed}"
         );
+    }
+    eventually(LIMIT, "the objects to be listed", || async {
+        let listed = site.bed.exits(0, "kept", "").await?;
+        ensure!(listed.matches("WorkMissing").count() == 2, "{listed}");
         Ok(())
     })
     .await?;
-    ensure!(before == [site.state("added").await?, site.state("new").await?]);
+    site.map("gone").is_absent().await?;
+    ensure!(before == states(&site).await?);
 
-    site.bed.stop_agent(EDGE).await?;
-    site.bed.agent_settings += "agent.eviction_grace = '1s'";
-    site.bed.start_agent(EDGE).await?;
+    site.roll_out(&["back"], "two").await?;
+    ensure!(before == states(&site).await?);
+    site.run("kept delete --yes", "new").await?;
+    site.map("new").disappears().await?;
+    site.run("rollout approve --restore", "old").await?;
+    site.is_ready("old", "one").await?;
     site.map("added").disappears().await?;
-    site.map("new").disappears().await
+    site.roll_out(&["gone"], "three").await?;
+    let listed = site.bed.exits(0, "kept", "").await?;
+    ensure!(listed.contains("nothing is kept"), "{listed}");
+    Ok(())
+}
+
+async fn a_restored_hub_writes_past_an_offline_cluster_and_changes_nothing(
+    servers: Arc<Servers>,
+    driver: Driver,
+) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mut site = with_agent_disk(&servers, driver.into(), dir.path()).await?;
+    let backup = dir.path().join("backup").display().to_string();
+    site.roll_out(&["old"], "one").await?;
+    site.succeeds(&["backup", &backup]).await?;
+    site.roll_out(&["old", "added"], "two").await?;
+    let before = [site.state("old").await?, site.state("added").await?];
+    site.bed.stop_agent(EDGE).await?;
+    site.bed.stop_hub().await?;
+
+    site.succeeds(&["restore", &backup, "--replace"]).await?;
+    site.bed.start_hub().await?;
+    site.pass_the_lost_generation().await?;
+    site.bed.start_agent(EDGE).await?;
+    site.is_held("old").await?;
+    ensure!(before == [site.state("old").await?, site.state("added").await?]);
+    site.roll_out(&["old", "added"], "three").await?;
+    ensure!(before[1].0 == site.state("added").await?.0);
+    Ok(())
+}
+
+async fn a_cluster_is_refused_under_a_second_name(
+    servers: Arc<Servers>,
+    driver: Driver,
+) -> Result<()> {
+    let mut site = Site::start(&servers, driver.into()).await?;
+    site.roll_out(&["web"], "one").await?;
+    let before = site.state("web").await?;
+    let file = |name| site.bed.dir().join(format!("{name}.kubeconfig"));
+    std::fs::copy(file(EDGE), file("twin"))?;
+    site.bed.agent_settings += "agent.eviction_grace = '1s'";
+    site.bed.register("twin").await?;
+    site.bed.start_agent("twin").await?;
+    let is_refused = |set: &Value| set["status"].to_string().contains("under the name edge");
+    site.set("web").await?.is("fail", is_refused).await?;
+
+    let works = "/apis/work.open-cluster-management.io/v1/namespaces/twin";
+    let works = Live::new(site.bed.hub_rest().await?, works, "manifestworks");
+    site.bed.exits(0, "detach twin --yes", "").await?;
+    works.is("be gone", |it| it["items"][0].is_null()).await?;
+    ensure!(before == site.state("web").await?);
+    site.roll_out(&["web"], "two").await
 }
 
 async fn a_restored_etcd_deletes_nothing_and_hides_no_edit(
@@ -289,11 +380,10 @@ async fn a_restored_etcd_deletes_nothing_and_hides_no_edit(
     let before = [site.state("added").await?, site.state("new").await?];
 
     site.bed.restore_etcd().await?;
-    site.roll_out(&["old"], "three").await?;
-    site.announces("added").await?;
-    site.announces("new").await?;
+    site.is_held("old").await?;
+    site.keeps("new").await?;
     ensure!(before == [site.state("added").await?, site.state("new").await?]);
-    Ok(())
+    site.roll_out(&["old"], "three").await
 }
 
 async fn a_new_epoch_tells_an_agent_of_a_restore_that_it_has_missed(
@@ -318,8 +408,7 @@ async fn a_new_epoch_tells_an_agent_of_a_restore_that_it_has_missed(
     site.bed.start_hub().await?;
     site.pass_the_lost_generation().await?;
     site.bed.start_agent(EDGE).await?;
-    site.is_ready("old", "three").await?;
-    site.announces("added").await?;
+    site.is_held("old").await?;
     ensure!(before == site.state("added").await?);
     Ok(())
 }
@@ -416,7 +505,7 @@ async fn a_hub_without_its_volume_serves_no_agent_until_it_is_back_or_confirmed(
     site.succeeds(&["store", "confirm"]).await?;
     is_ready(&hub).await?;
     site.bed.hub_rest().await?.get(SETS).await?.ok()?;
-    site.announces("web").await?;
+    site.keeps("web").await?;
     ensure!(site.state("web").await?.0 == before.0);
     Ok(())
 }
@@ -449,7 +538,6 @@ async fn a_dropped_database_is_left_alone_until_it_is_restored_or_confirmed(
     let mut site = Site::start(&servers, setup).await?;
     site.roll_out(&["web"], "one").await?;
     site.has_line("data/store-id", &["-"]).await?;
-    let before = site.state("web").await?;
     let dump = site.bed.dir().join("dump").display().to_string();
     let url = format!("--dbname=postgres://admin@{}/muster", database.address());
     let run = async |program: &str, args: &[&str]| {
@@ -462,6 +550,8 @@ async fn a_dropped_database_is_left_alone_until_it_is_restored_or_confirmed(
         Ok(())
     };
     run("pg_dump", &["--format=custom", "--file", &dump]).await?;
+    site.roll_out(&["web"], "lost").await?;
+    let before = site.state("web").await?;
 
     recreate(&database).await?;
     site.refuses(site.bed.hub()?, "it holds no store").await?;
@@ -471,6 +561,7 @@ async fn a_dropped_database_is_left_alone_until_it_is_restored_or_confirmed(
     site.refuses(&hub, "muster store confirm").await?;
     run("pg_restore", &["--exit-on-error", &dump]).await?;
     is_ready(&hub).await?;
+    site.is_held("web").await?;
     ensure!(site.state("web").await? == before);
     site.roll_out(&["web"], "two").await?;
 
@@ -480,7 +571,7 @@ async fn a_dropped_database_is_left_alone_until_it_is_restored_or_confirmed(
     is_ready(&hub).await?;
     match driver {
         Driver::Grpc => site.is_locked_out().await?,
-        _ => site.announces("web").await?,
+        _ => site.keeps("web").await?,
     }
     ensure!(site.state("web").await?.0 == before.0);
     Ok(())

@@ -502,7 +502,11 @@ async fn the_dashboard_of_a_pod_can_be_reached(servers: Arc<Servers>) -> Result<
     let server = servers.own_api_server().await?;
     let cluster = server.cluster();
     let dir = servers.new_dir(&unique_name("dashboard"))?;
-    let hub = OwnProcess::of_role("hub", &["--set=hub.listen=127.0.0.1:0".to_owned()])?;
+    let data_dir = format!("--set=hub.data_dir={}/data", dir.display());
+    let hub = OwnProcess::of_role(
+        "hub",
+        &[data_dir, "--set=hub.listen=127.0.0.1:0".to_owned()],
+    )?;
     let telemetry = hub.port("probes").await?;
     apply(cluster, &overlay(&servers, "hub", &[], &json!({}))?).await?;
     let (_kubelet, port) = on_free_ports(|[port]| {

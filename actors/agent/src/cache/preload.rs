@@ -129,17 +129,11 @@ impl Preload {
         !self.has_records.send_replace(true) && !self.lock().records.is_empty()
     }
 
-    /// Takes a record. One that `should_exist` is worth a short wait for the list.
-    pub(crate) async fn record(
-        &self,
-        name: &str,
-        should_exist: bool,
-    ) -> Option<AppliedManifestWork> {
-        if should_exist {
-            let mut has_records = self.has_records.subscribe();
-            let listed = async { has_records.wait_for(|it| *it).await.map(drop) };
-            let _ = timeout_at(self.started + LIST_TIMEOUT, listed).await;
-        }
+    /// Takes a record, after a short wait for the first list.
+    pub(crate) async fn record(&self, name: &str) -> Option<AppliedManifestWork> {
+        let mut has_records = self.has_records.subscribe();
+        let listed = async { has_records.wait_for(|it| *it).await.map(drop) };
+        let _ = timeout_at(self.started + LIST_TIMEOUT, listed).await;
         self.lock().records.remove(name)
     }
 

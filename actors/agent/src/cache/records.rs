@@ -20,11 +20,36 @@ const CACHE_TTL: Duration = Duration::from_secs(600);
 
 /// Versions of the records, by name, as the watch has seen them.
 #[derive(Debug, Default)]
-pub(crate) struct Records(Mutex<HashMap<Arc<str>, u64>>);
+pub(crate) struct Records {
+    versions: Mutex<HashMap<Arc<str>, u64>>,
+    /// The records from this hub for another name of the cluster, each with that name.
+    other_names: Mutex<BTreeMap<Arc<str>, String>>,
+}
 
 impl Records {
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<Arc<str>, u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.versions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn names(&self) -> std::sync::MutexGuard<'_, BTreeMap<Arc<str>, String>> {
+        (self.other_names.lock()).unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_other_name(&self, record: &Arc<str>, name: Option<String>) {
+        match name {
+            Some(name) => self.names().insert(Arc::clone(record), name),
+            None => self.names().remove(record),
+        };
+    }
+
+    /// Drops the names of the records that are not among these.
+    pub(crate) fn retain_other_names(&self, exists: impl Fn(&str) -> bool) {
+        self.names().retain(|record, _| exists(record));
+    }
+
+    /// Returns another name under which the cluster has works from this hub.
+    pub(crate) fn other_name(&self) -> Option<String> {
+        self.names().values().next().cloned()
     }
 
     pub(crate) fn seen(&self, name: &Arc<str>, version: u64) {
@@ -72,7 +97,8 @@ impl KnownRecord {
         labels: &Arc<BTreeMap<String, String>>,
     ) -> Self {
         // A pass that began with an outdated record has missed the eviction. The next one ends it.
-        let is_evicting = applied_work::eviction_start(record).is_some();
+        let is_evicting = applied_work::eviction_start(record).is_some()
+            || applied_work::missing_since(record).is_some();
         Self {
             owner: applied_work::owner(record),
             version: if is_evicting { 0 } else { version_of(record) },

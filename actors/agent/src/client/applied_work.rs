@@ -16,6 +16,7 @@ use muster_api::constants::{
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork, AppliedManifestWorkSpec};
 use muster_work::applied_work::applied_work_name;
 use muster_work::apply::ledger::{LEDGER_ANNOTATION, Ledger};
+use muster_work::lineage::{LINEAGE_ANNOTATION, Lineage, MISSING_ANNOTATION, Restore};
 use muster_work::ownership::Owner;
 use serde_json::{Value, json};
 use tracing::warn;
@@ -26,17 +27,49 @@ use crate::client::spoke::{Spoke, Target};
 use crate::gate::writer::Writer;
 use crate::work::Work;
 
-/// Annotation on a record: the [state](Work::state) of the work that last added objects to it.
-pub(crate) const WORK_STATE_ANNOTATION: &str = "muster.dev/work-state";
-/// Annotation on a record: when the work of that state was created, by the hub's clock.
-pub(crate) const WORK_CREATED_ANNOTATION: &str = "muster.dev/work-created";
+/// What version 0.5 has noted in place of a lineage: the generation, a digest, the UID and the restore
+/// of a work, when that was created, and since when the cluster has had objects that the hub has lost.
+pub(crate) const FORMER_ANNOTATIONS: [&str; 3] = [
+    "muster.dev/work-state",
+    "muster.dev/work-created",
+    "muster.dev/lost-since",
+];
 
-/// Returns the annotations that tie a record to this state of a work.
-pub(crate) fn lineage_of(work: &Work) -> impl Iterator<Item = (String, String)> + use<> {
-    let created = work
-        .created
-        .map(|it| (WORK_CREATED_ANNOTATION.into(), it.to_string()));
-    std::iter::once((WORK_STATE_ANNOTATION.into(), work.state())).chain(created)
+/// Returns which spec the cluster has. OCM's agent notes none.
+pub(crate) fn lineage(record: &AppliedManifestWork) -> Option<Lineage> {
+    let [state, created, lost] = FORMER_ANNOTATIONS.map(|key| annotation(record, key));
+    let Some(state) = state else {
+        return serde_json::from_str(annotation(record, LINEAGE_ANNOTATION)?).ok();
+    };
+    let mut fields = state.splitn(4, ' ');
+    Some(Lineage {
+        generation: fields.next()?.parse().ok()?,
+        uid: fields.nth(1)?.to_owned(),
+        restore: fields.next().map(|it| Restore(it.to_owned())),
+        created: created.and_then(|it| it.parse().ok()),
+        is_ahead: lost.is_some(),
+        ..Lineage::default()
+    })
+}
+
+/// Returns the name under which the cluster gets the record's work, unless that is `own`.
+pub(crate) fn other_name(record: &AppliedManifestWork, own: &str) -> Option<String> {
+    let name = lineage(record)?.cluster;
+    name.filter(|it| it != own && missing_since(record).is_none())
+}
+
+/// Returns since when the hub has lacked the record's work.
+pub(crate) fn missing_since(record: &AppliedManifestWork) -> Option<Timestamp> {
+    annotation(record, MISSING_ANNOTATION)?.parse().ok()
+}
+
+/// Sets or clears that time.
+pub(crate) async fn set_missing_since(
+    spoke: &Writer,
+    record: &AppliedManifestWork,
+    since: Option<Timestamp>,
+) -> Result<AppliedManifestWork, ApiError> {
+    annotate(spoke, &owner(record), json!({MISSING_ANNOTATION: since})).await
 }
 
 /// Identifies the records of an agent.
@@ -58,32 +91,26 @@ pub(crate) async fn get(
     spoke.get(Target::record(name)).await
 }
 
-/// Creates or updates the record of a work. Also returns whether it was created. One that is
-/// `unseen` probably does not exist, so it is not read first. Only a new one gets the `inventory`.
-///
-/// Differs from upstream: labels that the work got later are added here, too; upstream copies
-/// them only on creation.
-pub(crate) async fn ensure(
+/// Creates the record of a work. Returns `None` if that exists.
+pub(crate) async fn create(
     spoke: &Writer,
     identity: &Identity,
     work: &Work,
+    lineage: &Lineage,
     inventory: &str,
-    unseen: bool,
-) -> Result<(AppliedManifestWork, bool), ApiError> {
+) -> Result<Option<AppliedManifestWork>, ApiError> {
     let name = name_of(identity, &work.name);
-    if !unseen && let Some(existing) = get(spoke, &name).await? {
-        return Ok((update(spoke, identity, work, existing).await?, false));
-    }
     let mut record = AppliedManifestWork::new(&name, spec_of(identity, work));
     record.metadata.labels = Some((*work.labels).clone());
-    let inventory = (INVENTORY_ANNOTATION.into(), inventory.into());
-    record.metadata.annotations = Some(lineage_of(work).chain([inventory]).collect());
+    record.metadata.annotations = Some(BTreeMap::from([
+        (INVENTORY_ANNOTATION.into(), inventory.into()),
+        (LINEAGE_ANNOTATION.into(), json!(lineage).to_string()),
+    ]));
     record.metadata.finalizers = Some(vec![APPLIED_MANIFEST_WORK_FINALIZER.to_owned()]);
-    let existing = match spoke.create_record(&record).await {
-        Err(error) if error.is_already_exists() => get(spoke, &name).await?.ok_or(error)?,
-        created => return Ok((created?, true)),
-    };
-    Ok((update(spoke, identity, work, existing).await?, false))
+    match spoke.create_record(&record).await {
+        Err(error) if error.is_already_exists() => Ok(None),
+        created => created.map(Some),
+    }
 }
 
 fn spec_of(identity: &Identity, work: &Work) -> AppliedManifestWorkSpec {
@@ -95,6 +122,9 @@ fn spec_of(identity: &Identity, work: &Work) -> AppliedManifestWorkSpec {
 }
 
 /// Brings a record that has been read up to date.
+///
+/// Differs from upstream: labels that the work got later are added here, too; upstream copies
+/// them only on creation.
 pub(crate) async fn update(
     spoke: &Writer,
     identity: &Identity,
@@ -110,6 +140,10 @@ pub(crate) async fn update(
         set_eviction_start(spoke, &record, None).await?
     } else {
         record
+    };
+    let record = match missing_since(&record) {
+        Some(_) => set_missing_since(spoke, &record, None).await?,
+        None => record,
     };
     match correction(&record, &spec_of(identity, work), &work.labels) {
         None => Ok(record),

@@ -87,6 +87,17 @@ impl fmt::Display for Target<'_> {
 }
 
 impl<'a> Target<'a> {
+    /// The namespace that is as old as the cluster.
+    pub(crate) const fn anchor() -> Self {
+        Self {
+            group: "",
+            version: "v1",
+            resource: "namespaces",
+            namespace: "",
+            name: ANCHOR_NAMESPACE,
+        }
+    }
+
     /// The objects of a core type in a namespace.
     pub(crate) const fn core(resource: &'a str, namespace: &'a str) -> Self {
         Self {
@@ -352,14 +363,7 @@ impl Spoke {
         if let Some(known) = self.anchor.get() {
             return Ok(known.clone());
         }
-        let target = Target {
-            group: "",
-            version: "v1",
-            resource: "namespaces",
-            namespace: "",
-            name: ANCHOR_NAMESPACE,
-        };
-        let namespace: Option<Value> = match self.get(target).await {
+        let namespace: Option<Value> = match self.get(Target::anchor()).await {
             Err(error) if error.is_forbidden() => {
                 warn!(
                     cluster = self.cluster(), %error,

@@ -21,7 +21,7 @@ use tracing::warn;
 use super::record_book::EvictionChild;
 use super::state::{Child, ClusterAgent, STOP_LIMIT};
 use crate::cache::{preload, records};
-use crate::client::applied_work::name_of;
+use crate::client::applied_work::{name_of, other_name};
 use crate::eviction::{Eviction, Recheck};
 use crate::manifest_work::{PartChanged, RecordSeen};
 use crate::metrics;
@@ -33,6 +33,8 @@ struct Record {
     work: WorkName,
     /// Whether this agent made it.
     own: bool,
+    /// The name of the cluster for which this hub has sent it, if that is not the agent's.
+    other_name: Option<String>,
     version: u64,
     received: Option<String>,
 }
@@ -62,6 +64,8 @@ impl ClusterAgent {
                 env.preload.add(&record);
             }
             Record {
+                other_name: other_name(&record, &env.cluster)
+                    .filter(|_| record.spec.hub_hash == env.identity.hub_hash),
                 version: records::version_of(&record),
                 received: (record.metadata.labels).and_then(|mut it| it.remove(RECEIVED_LABEL)),
                 own,
@@ -79,12 +83,14 @@ impl ClusterAgent {
             name,
             work,
             own,
+            other_name,
             version,
             received,
         } = record;
         if let Some(listed) = &mut self.book.listing {
             listed.insert(name.clone());
         }
+        self.env.records.set_other_name(&name, other_name);
         if !own {
             // Another agent has taken it over, or it never was ours.
             self.record_gone(&name, ctx);
@@ -96,6 +102,14 @@ impl ClusterAgent {
             .extend(received.map(|it| (name.clone(), it)));
         self.book.works.insert(name.clone(), work.clone());
         if self.is_wanted(&name, &work) {
+            // The record from an earlier address of the hub may have become needless.
+            for (record, eviction) in &self.book.evictions {
+                if let EvictionChild::Running(addr) = eviction
+                    && self.book.works.get(record) == Some(&work)
+                {
+                    let _ = tell(addr, Recheck);
+                }
+            }
             self.notify_work(work, Some(version), ctx);
         } else if let Some(EvictionChild::Running(addr)) = self.book.evictions.get(&name) {
             // If its mailbox is full, a pending check will pick this up.
@@ -217,6 +231,7 @@ impl ClusterAgent {
         for name in gone {
             self.record_gone(&name, ctx);
         }
+        (self.env.records).retain_other_names(|it| listed.contains(it));
         self.book.synced = true;
         if self.env.preload.finish_records() {
             ctx.run_later(preload::LIFETIME, |actor, _| actor.env.preload.clear());
@@ -245,7 +260,10 @@ impl StreamHandler<WatchEvent<Record>> for ClusterAgent {
                 self.records_listed(ctx);
                 ctx.notify(RecordsListed);
             }
-            WatchEvent::Gone(record) => self.record_gone(&record.name, ctx),
+            WatchEvent::Gone(record) => {
+                self.env.records.set_other_name(&record.name, None);
+                self.record_gone(&record.name, ctx);
+            }
         }
     }
 

@@ -74,9 +74,18 @@ pub(crate) async fn remove_record(
     let is_missing = record.metadata.deletion_timestamp.is_none()
         || applied_work::eviction_start(record).is_some()
         || env.liveness() == HubLiveness::Always;
+    let is_missing = is_missing && applied_work::other_name(record, &env.cluster).is_none();
     let begun = applied_work::annotation(record, CAUSE_ANNOTATION).and_then(Cause::parse);
     let cause = begun.or(is_missing.then_some(Cause::Evicted));
     Box::pin(remove_without_work(env, record, cause)).await
+}
+
+/// Removes a record whose work is missing from the hub, and leaves all its objects.
+pub(crate) async fn give_up(env: &Env, record: &AppliedManifestWork) -> Result<Progress, ApiError> {
+    // The record's eviction sees the deletion, too.
+    let cause = json!({CAUSE_ANNOTATION: Cause::WorkLost.as_str()});
+    let record = applied_work::annotate(&env.writer, &applied_work::owner(record), cause).await?;
+    remove_record(env, &record).await
 }
 
 /// Removes a record by what it says itself. Without a cause, all its objects stay.
@@ -97,8 +106,7 @@ pub(crate) async fn remove_without_work(
     Box::pin(removal.remove(vec![record.clone()])).await
 }
 
-/// Reads the records of an application. A restored hub may repeat the deletion of an earlier work of
-/// the same name; that is left to an eviction.
+/// Reads the records of an application that its deletion is for.
 async fn records_of(
     env: &Env,
     application: &Application,
@@ -107,7 +115,7 @@ async fn records_of(
     for work in application.members.iter().map(|it| &it.work) {
         let name = applied_work::name_of(&env.identity, &work.name);
         let record = applied_work::get(&env.spoke, &name).await?;
-        records.extend(record.filter(|it| !lineage::is_of_lost_work(it, work)));
+        records.extend(record.filter(|it| !lineage::is_spared(env, it, work)));
     }
     Ok(records)
 }

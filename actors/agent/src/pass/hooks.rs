@@ -189,7 +189,9 @@ pub(super) async fn run_delete_hooks(
         memory,
         &mut tally.requeue,
     );
-    let records = records.await.map_err(ApplyError::into_request)?;
+    let Ok(records) = records.await.map_err(ApplyError::into_request)? else {
+        return Ok(None);
+    };
     let Some(mut release) = memory.ledger.release.take().map(Release::into_deletion) else {
         return Ok(None);
     };

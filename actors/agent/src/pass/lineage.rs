@@ -1,114 +1,124 @@
-//! Recognizes a work from a hub that has lost what the cluster has.
-//!
-//! A record names the state of the work that last added objects to it. A later state with a lower
-//! generation is from a backup. So is one that was restored to a lower generation since, and another
-//! work of that name that shows [signs of a restore](is_of_lost_work). That it lacks an object is no
-//! order to delete that, so the object gets the grace period of an eviction.
+//! Compares a work with the [lineage](muster_work::lineage) on its record, before anything is applied.
 
-use jiff::{SignedDuration, Timestamp};
-use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
-use muster_work::ownership::untracked;
-use muster_work::removal::CAUSE_ANNOTATION;
-use serde_json::{Map, Value};
-use tracing::warn;
+use jiff::Timestamp;
+use muster_api::constants::{REASON_CLUSTER_HAS_ANOTHER_NAME, REASON_HELD_AFTER_RESTORE};
+use muster_api::work::AppliedManifestWork;
+use muster_work::apply::ledger::LEDGER_ANNOTATION;
+use muster_work::conditions::Status;
+use muster_work::lineage::{Admission, LINEAGE_ANNOTATION, Lineage, Offer, SEND_BACK_ANNOTATION};
+use muster_work::removal::{CAUSE_ANNOTATION, Cause};
+use serde_json::{Map, Value, json};
 
-use crate::client::applied_work::{self, WORK_CREATED_ANNOTATION, WORK_STATE_ANNOTATION};
+use crate::client::applied_work::{self, FORMER_ANNOTATIONS};
 use crate::client::calls::ApiError;
-use crate::client::spoke::Target;
+use crate::client::spoke::{Detail, Target};
 use crate::env::Env;
 use crate::work::Work;
 
-/// Annotation on a record: since when it has had objects that the hub has lost.
-const LOST_ANNOTATION: &str = "muster.dev/lost-since";
-
-/// Whether objects have left a work because the hub has lost them.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Loss {
-    None,
-    /// They have to stay for now. Describes them.
-    Held(String),
-    /// Their grace period is over.
-    Overdue,
+/// Why a work is not applied at all.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Hold {
+    /// Its spec is from a backup.
+    Restored,
+    /// The hub knows the cluster under this name, too.
+    OtherName(String),
 }
 
-/// Returns whether a record has the objects of another work with this name.
-fn is_of_another(record: &AppliedManifestWork, work: &Work) -> bool {
-    let state = applied_work::annotation(record, WORK_STATE_ANNOTATION);
-    state.is_some_and(|state| state.split(' ').nth(2) != Some(&work.uid))
-}
-
-/// Returns the mark of a restore that the work has got since the record's state.
-fn new_restore<'a>(record: &AppliedManifestWork, work: &'a Work) -> Option<&'a str> {
-    let state = applied_work::annotation(record, WORK_STATE_ANNOTATION);
-    let known = state.and_then(|it| it.splitn(4, ' ').nth(3));
-    work.restored.as_deref().filter(|it| known != Some(it))
-}
-
-/// Returns whether a record has the objects of another work with this name, which the hub has lost.
-/// Without a sign of that, a user has removed the other work by force and written this one.
-///
-/// Differs from upstream, which takes the two for one work. A set writes its works itself, also after
-/// a restore, so for those nothing shows that a user has asked for the new spec.
-pub(super) fn is_of_lost_work(record: &AppliedManifestWork, work: &Work) -> bool {
-    let is_older = || {
-        let noted = applied_work::annotation(record, WORK_CREATED_ANNOTATION);
-        let noted = noted.and_then(|it| it.parse().ok());
-        work.created < noted.or_else(|| applied_work::created_at(record))
-    };
-    is_of_another(record, work)
-        && (applied_work::set_of(record).is_some()
-            || new_restore(record, work).is_some()
-            || is_older())
-}
-
-/// Returns whether the hub no longer has the state of the work that a record names.
-fn is_lost(record: &AppliedManifestWork, work: &Work, has_left: bool) -> bool {
-    let Some(state) = applied_work::annotation(record, WORK_STATE_ANNOTATION) else {
-        return false;
-    };
-    if is_of_another(record, work) {
-        return is_of_lost_work(record, work);
+impl Hold {
+    /// Returns the status, the reason and the message of the condition `Applied`.
+    pub(super) fn condition(&self, work: &Work) -> (Status, &'static str, String) {
+        match self {
+            Self::Restored => {
+                let ways = match work.set() {
+                    Some(_) => "ship a release, or run muster rollout approve --restore".to_owned(),
+                    None => format!(
+                        "change its manifests, or annotate the work with {SEND_BACK_ANNOTATION}={}",
+                        work.generation
+                    ),
+                };
+                let message = format!(
+                    "the cluster differs from the hub's backup, and stays as it is: {ways}"
+                );
+                (Status::Unknown, REASON_HELD_AFTER_RESTORE, message)
+            }
+            Self::OtherName(other) => {
+                let message = format!(
+                    "this cluster has works from the hub under the name {other}: detach one of the \
+                     two names, or delete the AppliedManifestWorks of {other} in the cluster"
+                );
+                (Status::False, REASON_CLUSTER_HAS_ANOTHER_NAME, message)
+            }
+        }
     }
-    let generation = state
-        .split(' ')
-        .next()
-        .and_then(|it| it.parse::<i64>().ok());
-    let restored = new_restore(record, work);
-    let restored_to = restored.map(|it| it.split_once('@').and_then(|it| it.0.parse().ok()));
-    restored_to.is_some_and(|to| generation > to)
-        || generation > Some(work.generation)
-        // Only the encoding of the spec may differ, which is not worth a write.
-        || has_left && generation == Some(work.generation) && state != work.state()
 }
 
-/// Updates a record for a work that has these `objects`, and no longer has those that have `left`.
-pub(super) async fn hold(
+/// Returns whether the deletion of a work is no order for this record. A restored hub may repeat the
+/// deletion of an earlier work of the same name, or roll back a release that the cluster has left.
+pub(super) fn is_spared(env: &Env, record: &AppliedManifestWork, work: &Work) -> bool {
+    let is_rollback = work.removal.as_deref() == Some(Cause::RolledBack.as_str());
+    let is_lost = |it: Lineage| {
+        (is_rollback || it.uid != *work.uid) && work.offer(&env.cluster).has_lost(&it)
+    };
+    applied_work::other_name(record, &env.cluster).is_some()
+        || applied_work::lineage(record).is_some_and(is_lost)
+}
+
+/// Decides about a work that has no record under this hub's address.
+pub(super) async fn admit_new(
     env: &Env,
     work: &Work,
-    record: &mut AppliedManifestWork,
-    objects: &[AppliedManifestResourceMeta],
-    left: &[AppliedManifestResourceMeta],
-) -> Result<Loss, ApiError> {
-    let (now, has_left) = (Timestamp::now(), !left.is_empty());
-    let is_lost = is_lost(record, work, has_left);
-    let noted = applied_work::annotation(record, LOST_ANNOTATION).and_then(|it| it.parse().ok());
-    // A time in the future is from a clock that was ahead.
-    let since = if is_lost { Some(now) } else { noted };
-    let since = since
-        .filter(|_| has_left)
-        .map(|since: Timestamp| since.min(now));
-    let mut changes = Map::new();
-    if since != noted {
-        changes.insert(
-            LOST_ANNOTATION.into(),
-            since.map(|it| it.to_string()).into(),
-        );
+    offer: &Offer,
+) -> Result<Option<Hold>, ApiError> {
+    if let Some(other) = env.records.other_name() {
+        return Ok(Some(Hold::OtherName(other)));
     }
-    let has_new_objects = || !untracked(objects, applied_work::recorded(record)).is_empty();
-    if is_lost || is_of_another(record, work) || has_new_objects() {
-        let outdated = applied_work::lineage_of(work)
-            .filter(|(key, value)| applied_work::annotation(record, key) != Some(value));
-        changes.extend(outdated.map(|(key, value)| (key, value.into())));
+    let Some(restored) = offer.restored_at() else {
+        return Ok(None);
+    };
+    // The hub may have been restored at another address.
+    let records: Vec<AppliedManifestWork> =
+        env.spoke.list(Target::record(""), Detail::Full).await?;
+    let earlier = (records.iter()).filter(|it| it.spec.manifest_work_name == *work.name);
+    let is_held = match earlier.max_by_key(|it| applied_work::created_at(it)) {
+        Some(it) => applied_work::lineage(it).is_some_and(|it| offer.admit(&it) == Admission::Hold),
+        None => cluster_created(env).await? < Some(restored),
+    };
+    Ok(is_held.then_some(Hold::Restored))
+}
+
+async fn cluster_created(env: &Env) -> Result<Option<Timestamp>, ApiError> {
+    let namespace: Option<Value> = match env.spoke.get(Target::anchor()).await {
+        Err(error) if error.is_forbidden() => None,
+        read => read?,
+    };
+    let created = |it: Value| it["metadata"]["creationTimestamp"].as_str()?.parse().ok();
+    // The time is truncated to seconds.
+    let end_of_second = |it: Timestamp| Timestamp::from_second(it.as_second() + 1).ok();
+    Ok(namespace.and_then(created).and_then(end_of_second))
+}
+
+/// Decides about a work, and notes the result on its record.
+pub(super) async fn admit(
+    env: &Env,
+    offer: &Offer,
+    record: &mut AppliedManifestWork,
+) -> Result<Option<Hold>, ApiError> {
+    let applied = applied_work::lineage(record);
+    let admission = applied
+        .as_ref()
+        .map_or(Admission::Apply, |it| offer.admit(it));
+    let noted = offer.note(&applied.clone().unwrap_or_default(), admission);
+    let mut changes = Map::new();
+    if applied.as_ref() != Some(&noted) {
+        changes.insert(LINEAGE_ANNOTATION.into(), json!(noted).to_string().into());
+        changes.extend(FORMER_ANNOTATIONS.map(|key| (key.into(), Value::Null)));
+    }
+    if admission == Admission::Unchanged {
+        let mut ledger = applied_work::ledger(record);
+        if let Some(release) = &mut ledger.release {
+            release.forget_delivery();
+            changes.insert(LEDGER_ANNOTATION.into(), ledger.annotation().into());
+        }
     }
     // From the interrupted or unordered deletion of an earlier work of this name.
     if applied_work::annotation(record, CAUSE_ANNOTATION).is_some() {
@@ -118,22 +128,5 @@ pub(super) async fn hold(
         let owner = applied_work::owner(record);
         *record = applied_work::annotate(&env.writer, &owner, Value::Object(changes)).await?;
     }
-    let grace = env.settings().eviction_grace;
-    let longest = SignedDuration::try_from(grace).unwrap_or(SignedDuration::MAX);
-    let since = match since {
-        None => return Ok(Loss::None),
-        Some(since) if now.duration_since(since) >= longest => return Ok(Loss::Overdue),
-        Some(since) => since,
-    };
-    let names: Vec<_> = left.iter().map(|it| Target::from(it).to_string()).collect();
-    let objects = names.join(", ");
-    if is_lost {
-        warn!(
-            cluster = env.cluster.as_str(), work = %work.name, objects, ?grace,
-            "hub has an earlier state of a work, evicting what it lacks after the grace period"
-        );
-    }
-    Ok(Loss::Held(format!(
-        "missing from the hub since {since:.0}, and evicted after the grace period: {objects}"
-    )))
+    Ok((admission == Admission::Hold).then_some(Hold::Restored))
 }

@@ -68,6 +68,8 @@ pub(crate) struct PartMemory {
     uid: Arc<str>,
     /// Its record after the last pass.
     pub(crate) record: Option<KnownRecord>,
+    /// The [digest](Work::offer_digest) of the last spec that was not held.
+    pub(crate) admitted: Option<u64>,
     /// The ledger as that has it.
     pub(crate) ledger: Option<String>,
     /// Values that the hub rejected.

@@ -21,7 +21,6 @@ use crate::client::calls::ApiError;
 use crate::client::spoke::Target;
 use crate::object_key::key_of_id;
 use crate::pass::judge::Terms;
-use crate::pass::lineage::{self, Loss};
 use crate::pass::memory::Pruning;
 use crate::pass::occupants::Remover;
 use crate::pass::record::Record;
@@ -89,7 +88,7 @@ pub(super) async fn clean_up(
         Standing::Settled
     };
     let is_rollback = pass.parts[0].work.is_rollback;
-    let mut cause = if is_rollback {
+    let cause = if is_rollback {
         Cause::RolledBack
     } else {
         Cause::ManifestRemoved
@@ -103,25 +102,8 @@ pub(super) async fn clean_up(
             continue;
         };
         let Listing {
-            record,
-            staying,
-            leaving,
+            staying, leaving, ..
         } = &mut listing;
-        let loss = Box::pin(lineage::hold(
-            pass.env,
-            pass.parts[at].work,
-            record,
-            staying,
-            leaving,
-        ));
-        match loss.await? {
-            Loss::None => {}
-            Loss::Overdue => cause = Cause::Evicted,
-            Loss::Held(held) => {
-                (pass.tally.requeue.pending, pass.memory.pruning.deferred) = (true, shorten(&held));
-                staying.append(leaving);
-            }
-        }
         pass.tally.requeue.pending |= is_new && !is_unresolved && !leaving.is_empty();
         let waits = |it: &mut AppliedManifestResourceMeta| {
             let id = ObjectId::from(&*it);

@@ -18,6 +18,7 @@ use muster_api::conditions as read;
 use muster_api::constants::{WORK_APPLIED, WORK_AVAILABLE, WORK_PROGRESSING};
 use muster_api::work::{AppliedManifestWork, ManifestResourceMeta, ManifestWorkStatus};
 use muster_informers::{ObjectRead, SubscriptionClient};
+use muster_work::conditions;
 use muster_work::conditions::notes::{ASSEMBLED, DRIFT_REPAIRED, OBSERVING};
 use muster_work::data_kinds::DataKinds;
 use muster_work::dry_run::DryRun;
@@ -27,6 +28,7 @@ use muster_work::home::home;
 use muster_work::manifest::ParsedManifest;
 use muster_work::plan::gate::Limits;
 use tokio::time::Instant;
+use tracing::warn;
 
 use crate::application::{Application, is_follower};
 use crate::apply_error::ApplyError;
@@ -35,6 +37,7 @@ use crate::env::Env;
 use crate::metrics::ReconcileResult;
 use crate::object_key::key_of;
 use crate::pass::deletion::{self, Progress};
+use crate::pass::lineage::Hold;
 use crate::pass::memory::Memory;
 use crate::pass::observation::Observer;
 use crate::pass::outcome::Outcome;
@@ -161,7 +164,8 @@ impl Job<'_> {
             &mut tally.requeue,
         );
         let records = match records.await {
-            Ok(mut records) => {
+            Ok(Err(hold)) => return Box::pin(self.hold(&hold, outcome)).await,
+            Ok(Ok(mut records)) => {
                 memory.unrecorded_since = None;
                 let mut read = records.all.iter().filter_map(Record::read);
                 if let Some(record) = read.find(|it| it.metadata.deletion_timestamp.is_some()) {
@@ -247,6 +251,31 @@ impl Job<'_> {
         self.report(&reports, &mut outcome).await;
         let reads = is_read.then(|| reads.into_values().collect());
         self.settle(outcome, reads)
+    }
+
+    /// Leaves the cluster as it is, and says why.
+    async fn hold(self, hold: &Hold, mut outcome: Outcome) -> Outcome {
+        let (env, first) = (self.env, &self.parts[0]);
+        let (status, reason, message) = hold.condition(first.work);
+        let (generation, now) = (Some(first.work.generation), Timestamp::now());
+        if read::find(&first.before.conditions, WORK_APPLIED).is_none_or(|it| it.reason != reason) {
+            let (cluster, work) = (env.cluster.as_str(), first.work.name.as_str());
+            warn!(
+                cluster,
+                work, reason, "held a work, leaving its objects as they are"
+            );
+        }
+        let applied = conditions::new(WORK_APPLIED, status, reason, message, generation, now);
+        let compose = |before: &_| {
+            let mut status = work_status::held(before, applied.clone());
+            first.work.report_extensions(&mut status, now);
+            status
+        };
+        outcome.written(env, 0, env.hub.patch_status(first.work, compose).await);
+        outcome.memory.subscriptions.clear();
+        outcome.memory.forget_records();
+        outcome.memory.reconciled_generation = None;
+        outcome
     }
 
     /// Writes the status of each part.

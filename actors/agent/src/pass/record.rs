@@ -13,10 +13,10 @@ use crate::cache::records::{KnownRecord, version_of};
 use crate::client::calls::ApiError;
 use crate::client::{applied_work, inventory};
 use crate::env::Env;
-use crate::pass::memory::Memory;
+use crate::pass::lineage::{Hold, admit, admit_new};
+use crate::pass::memory::{Memory, PartMemory};
 use crate::pass::part::Part;
 use crate::requeue::RequeueReasons;
-use crate::work::Work;
 
 /// The record of a work.
 pub(super) enum Record {
@@ -27,49 +27,65 @@ pub(super) enum Record {
 }
 
 impl Record {
-    /// Creates or updates the record, unless the `known` one is current.
+    /// Creates or updates the record, unless the remembered one is current or the work is held.
     async fn ensure(
         env: &Env,
-        work: &Work,
-        is_unreported: bool,
+        part: &Part<'_>,
         objects: Inventory,
-        known: Option<&KnownRecord>,
+        memory: &PartMemory,
         requeue: &mut RequeueReasons,
-    ) -> Result<Self, ApplyError> {
-        let annotation = objects.annotation();
-        if let Some(known) = known
+    ) -> Result<Result<Self, Hold>, ApiError> {
+        let (work, annotation) = (part.work, objects.annotation());
+        let is_admitted = work.deleting || memory.admitted == Some(work.offer_digest());
+        if let Some(known) = &memory.record
+            && is_admitted
             && known.holds(&env.records, &work.labels)
             && known.has_inventory(&annotation)
         {
-            return Ok(Self::Known(known.clone()));
+            return Ok(Ok(Self::Known(known.clone())));
         }
         let name = applied_work::name_of(&env.identity, &work.name);
-        let unseen = is_unreported && env.records.version(&name).is_none();
-        let failed = |source| ApplyError::Record {
-            name: name.clone(),
-            source,
-        };
-        let (spoke, identity) = (&env.writer, &env.identity);
-        let listed = Box::pin(env.preload.record(&name, !is_unreported)).await;
-        let ensured = match listed.filter(|it| env.records.version(&name) == Some(version_of(it))) {
-            Some(listed) => {
-                let updated = Box::pin(applied_work::update(spoke, identity, work, listed));
-                updated.await.map(|it| (it, false))
-            }
-            None => applied_work::ensure(spoke, identity, work, &annotation, unseen).await,
-        };
-        let (mut record, created) = ensured.map_err(failed)?;
-        if unseen && created {
-            return Ok(Self::New(Box::new(record)));
+        let listed = Box::pin(env.preload.record(&name)).await;
+        let version = env.records.version(&name);
+        let mut existing = listed.filter(|it| version == Some(version_of(it)));
+        // Such a record probably does not exist, so it is not read first.
+        let unseen = part.before.resource_status.manifests.is_empty() && version.is_none();
+        let offer = work.offer(&env.cluster);
+        if existing.is_none() && (!unseen || offer.spec.restore.is_some()) {
+            existing = applied_work::get(&env.spoke, &name).await?;
         }
-        if record.metadata.deletion_timestamp.is_none()
-            && applied_work::inventory(&record) != annotation
+        if existing.is_none() {
+            if !is_admitted && let Some(hold) = Box::pin(admit_new(env, work, &offer)).await? {
+                return Ok(Err(hold));
+            }
+            let (spoke, identity) = (&env.writer, &env.identity);
+            existing = match applied_work::create(spoke, identity, work, &offer.spec, &annotation)
+                .await?
+            {
+                Some(record) if unseen => return Ok(Ok(Self::New(Box::new(record)))),
+                Some(record) => Some(record),
+                None => applied_work::get(&env.spoke, &name).await?,
+            };
+        }
+        let record = existing.ok_or_else(|| ApiError::Malformed("it was just deleted".into()))?;
+        if record.metadata.deletion_timestamp.is_some() {
+            return Ok(Ok(Self::Read(Box::new(record))));
+        } else if let Some(other) = applied_work::other_name(&record, &env.cluster) {
+            return Ok(Err(Hold::OtherName(other)));
+        }
+        let updated = applied_work::update(&env.writer, &env.identity, work, record);
+        let mut record = Box::pin(updated).await?;
+        if !work.deleting
+            && let Some(hold) = Box::pin(admit(env, &offer, &mut record)).await?
+        {
+            return Ok(Err(hold));
+        }
+        if applied_work::inventory(&record) != annotation
             && !Box::pin(inventory::is_redundant(&env.spoke, &record, &objects)).await
         {
-            let replaced = Box::pin(inventory::replace(&env.writer, record, objects, requeue));
-            record = replaced.await.map_err(failed)?;
+            record = Box::pin(inventory::replace(&env.writer, record, objects, requeue)).await?;
         }
-        Ok(Self::Read(Box::new(record)))
+        Ok(Ok(Self::Read(Box::new(record))))
     }
 
     /// Returns the record, if this pass has read it.
@@ -115,13 +131,19 @@ impl Records {
         inventories: &[Inventory],
         memory: &mut Memory,
         requeue: &mut RequeueReasons,
-    ) -> Result<Self, ApplyError> {
+    ) -> Result<Result<Self, Hold>, ApplyError> {
         let mut all = Vec::with_capacity(parts.len());
         for (at, (part, objects)) in parts.iter().zip(inventories).enumerate() {
-            let is_unreported = part.before.resource_status.manifests.is_empty();
-            let (known, objects) = (memory.parts[at].record.as_ref(), objects.clone());
-            let record = Record::ensure(env, part.work, is_unreported, objects, known, requeue);
-            let record = Box::pin(record).await?;
+            let record = Record::ensure(env, part, objects.clone(), &memory.parts[at], requeue);
+            let record = Box::pin(record).await.map_err(|source| {
+                let name = applied_work::name_of(&env.identity, &part.work.name);
+                ApplyError::Record { name, source }
+            })?;
+            let record = match record {
+                Ok(record) => record,
+                Err(hold) => return Ok(Err(hold)),
+            };
+            memory.parts[at].admitted = Some(part.work.offer_digest());
             if let Some(read) = record.read() {
                 let annotation = applied_work::annotation(read, LEDGER_ANNOTATION);
                 memory.parts[at].ledger = annotation.map(str::to_owned);
@@ -134,12 +156,12 @@ impl Records {
             all.push(record);
         }
         let owners: Vec<_> = all.iter().map(Record::owner).collect();
-        Ok(Self {
+        Ok(Ok(Self {
             names: owners.iter().map(|it| it.name.clone()).collect(),
             owners,
             are_new: all.iter().all(|it| matches!(it, Record::New(_))),
             all,
-        })
+        }))
     }
 
     /// Leaves the owners, and no record that a pass could write or prune.

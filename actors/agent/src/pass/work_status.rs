@@ -5,7 +5,10 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions as read;
-use muster_api::constants::{MANIFEST_COMPLETE, MANIFEST_DRIFTED, STATUS_TRUNCATED, WORK_APPLIED};
+use muster_api::constants::{
+    MANIFEST_COMPLETE, MANIFEST_DRIFTED, STATUS_TRUNCATED, WORK_APPLIED, WORK_AVAILABLE,
+    WORK_COMPLETE, WORK_DEGRADED, WORK_PROGRESSING,
+};
 use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
@@ -368,6 +371,22 @@ pub(crate) fn rejected(
         Some(generation),
         now,
     );
+    conditions::set(&mut status.conditions, applied);
+    status
+}
+
+/// Returns the status of a work that is not applied at all. What it says of health is about another spec.
+pub(crate) fn held(before: &ManifestWorkStatus, applied: Condition) -> ManifestWorkStatus {
+    let outdated = [
+        WORK_AVAILABLE,
+        WORK_PROGRESSING,
+        WORK_DEGRADED,
+        WORK_COMPLETE,
+    ];
+    let mut status = before.clone();
+    status
+        .conditions
+        .retain(|it| !outdated.contains(&&*it.type_));
     conditions::set(&mut status.conditions, applied);
     status
 }

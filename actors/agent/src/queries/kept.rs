@@ -1,8 +1,10 @@
 //! Answers `muster kept`: lists, deletes or forgets what protected sets have left on the cluster.
 
-use std::collections::HashSet;
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
 
 use jiff::Timestamp;
+use muster_api::work::AppliedManifestWork;
 use muster_query::kept::{Action, Entry, Request};
 use muster_work::consent::{Consent, Scope, key_of};
 use muster_work::executor::Rights;
@@ -15,15 +17,19 @@ use muster_work::protection::{Policy, has_kept_values, is_container, marks_of_re
 use muster_work::removal::{Cause, Removal};
 use serde_json::Value;
 
+use super::missing::Missing;
 use crate::apply_error::ApplyError;
 use crate::client::applied_work::{Located, locate};
 use crate::client::calls::ApiError;
 use crate::client::kept;
-use crate::client::spoke::Target;
+use crate::client::spoke::{Detail, Target};
 use crate::env::Env;
 use crate::gate::Gate;
 use crate::pass::judge::{Holder, Judge, Terms};
 use crate::pass::occupants::{Container, Remover};
+
+/// The records without a work that still own listed objects, by the UIDs of those.
+type Holders = HashMap<String, Holder>;
 
 /// Carries out a request, and returns the entries that are left of those that it is about.
 pub(super) async fn answer(
@@ -31,12 +37,45 @@ pub(super) async fn answer(
     request: &Request,
     rights: &Rights,
 ) -> Result<Vec<Entry>, ApiError> {
-    let all = kept::list(&env.spoke).await?.into_iter();
-    let (mut meant, mut staying): (Vec<_>, Vec<_>) = all.partition(|it| request.is_about(it));
+    let records: Vec<AppliedManifestWork> =
+        env.spoke.list(Target::record(""), Detail::Full).await?;
+    let (mut all, mut holders) = (Vec::new(), HashMap::new());
+    for record in records {
+        all.extend(Kept::read(&record));
+        let Some(missing) = Box::pin(Missing::of(env, record, request)).await? else {
+            continue;
+        };
+        let is_order = matches!(
+            request.action,
+            Action::Delete { .. } | Action::Forget { .. }
+        );
+        if is_order && missing.entries.iter().any(|it| request.is_about(it)) {
+            Box::pin(missing.release(env)).await?;
+        } else {
+            let uids = missing.entries.iter().map(|it| it.object.uid.clone());
+            holders.extend(uids.map(|uid| (uid, Holder::of(&missing.record))));
+        }
+        all.extend(missing.entries);
+    }
+    // An object that was kept once, and that a work has adopted since, has an outdated entry.
+    all.sort_by_key(|it| Reverse(it.since));
+    let mut seen = HashSet::new();
+    all.retain(|it| seen.insert(it.object.uid.clone()));
+    all.sort_by(|a, b| a.object.cmp(&b.object));
+    let (mut meant, mut staying): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|it| request.is_about(it));
     meant.sort_by_key(|it| Tier::of((&it.object).into()));
     let (mut left, mut going) = (Vec::new(), HashSet::new());
     for one in meant {
-        let processed = process(env, &request.action, rights, &one, &staying, &going);
+        let processed = process(
+            env,
+            &request.action,
+            rights,
+            &one,
+            &staying,
+            &going,
+            &holders,
+        );
         let entry = match Box::pin(processed).await {
             Err(error) if error.is_unreachable() => return Err(error),
             Err(error) => Some(Entry::blocked(one.clone(), error)),
@@ -55,16 +94,19 @@ pub(super) async fn answer(
 }
 
 /// Returns whether this is the object that was kept, and no work has adopted it since.
-fn is_still_kept(kept: &Kept, live: &Value) -> bool {
+fn is_still_kept(kept: &Kept, live: &Value, holders: &Holders) -> bool {
+    let holder = holders.get(&kept.object.uid).map(|it| &it.owner.uid);
     live["metadata"]["uid"] == *kept.object.uid
         && live["metadata"]["deletionTimestamp"].is_null()
-        && !references_of(live).iter().any(is_record)
+        && !references_of(live)
+            .iter()
+            .any(|it| is_record(it) && Some(&it.uid) != holder)
 }
 
 /// Makes a kept object foreign again.
 async fn abandon(env: &Env, rights: &Rights, kept: &Kept) -> Result<(), ApplyError> {
     if let Located::At(served, Some(live)) = locate(&env.spoke, &kept.object).await?
-        && is_still_kept(kept, &live)
+        && is_still_kept(kept, &live, &Holders::new())
         && let Some(marks) = marks_of_release(&live, "").filter(|_| !kept.adopted)
     {
         let limits = Limits::new(rights, Policy::default());
@@ -83,6 +125,7 @@ async fn process(
     kept: &Kept,
     staying: &[Kept],
     going: &HashSet<String>,
+    holders: &Holders,
 ) -> Result<Option<Entry>, ApiError> {
     if matches!(action, Action::Forget { .. }) {
         // Nothing may keep an entry on the list that a user wants off it.
@@ -90,7 +133,7 @@ async fn process(
         return Ok(None);
     }
     let (served, live) = match locate(&env.spoke, &kept.object).await? {
-        Located::At(served, Some(live)) if is_still_kept(kept, &live) => (served, live),
+        Located::At(served, Some(live)) if is_still_kept(kept, &live, holders) => (served, live),
         Located::At(..) | Located::Gone => return Ok(None),
         Located::OutOfReach => {
             let why = "no version of it is served";
@@ -108,7 +151,15 @@ async fn process(
         consent: Some(&consent),
         ..Terms::new(Some(Cause::KeptDeleted), limits)
     };
-    let mut judge = Judge::new(env, terms, Remover::Nobody);
+    let holder = holders.get(&kept.object.uid).cloned().unwrap_or_default();
+    let remover = Remover::Works {
+        works: &[],
+        records: std::slice::from_ref(&holder.owner.name),
+        set: None,
+        remaining: &[],
+        may_wait: false,
+    };
+    let mut judge = Judge::new(env, terms, remover);
     judge.going.clone_from(going);
     let of_set = (staying.iter()).filter(|it| it.set == kept.set && has_kept_values(&live));
     judge.kept.extend(of_set.map(|it| it.object.clone()));
@@ -119,12 +170,12 @@ async fn process(
     let inside = |it: &&Kept| is_container(container.id) && container.contains(&it.object);
     for other in staying.iter().filter(inside) {
         let found = locate(&env.spoke, &other.object).await?;
-        if matches!(found, Located::At(_, Some(live)) if is_still_kept(other, &live)) {
+        if matches!(found, Located::At(_, Some(live)) if is_still_kept(other, &live, holders)) {
             judge.kept.push(other.object.clone());
             break;
         }
     }
-    let verdict = judge.judge(&served, &live, &Holder::default()).await?;
+    let verdict = judge.judge(&served, &live, &holder).await?;
     let changed = || Entry::blocked(kept.clone(), "it has changed meanwhile");
     Ok(match verdict.removal {
         Removal::Delete(_) if matches!(action, Action::Inspect { .. }) => Some(Entry {

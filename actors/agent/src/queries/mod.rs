@@ -4,6 +4,7 @@
 
 mod judge;
 mod kept;
+mod missing;
 mod reader;
 mod reading;
 mod responder;

@@ -208,9 +208,8 @@ async fn a_work_that_returns_in_time_keeps_its_record() {
 }
 
 #[actix::test]
-async fn nothing_is_evicted_when_eviction_is_off() {
-    let world =
-        AgentFixture::with(|settings| settings.eviction_grace = AgentSettings::EVICTION_OFF).await;
+async fn nothing_is_evicted_by_default() {
+    let world = AgentFixture::with(|_| {}).await;
     let record = new_record(HUB_ID, &hub_hash(HUB_ID), "fakework");
     create_record(&world, &record, "cm1").await;
     backdate_eviction(&world, &record, GRACE * 100).await;
@@ -224,8 +223,8 @@ async fn nothing_is_evicted_when_eviction_is_off() {
 }
 
 #[actix::test]
-async fn evicting_a_previous_hubs_record_keeps_shared_objects() {
-    let world = start_agent().await;
+async fn a_previous_hubs_record_goes_once_the_new_one_has_its_objects() {
+    let world = AgentFixture::with(|_| {}).await;
     // A record from this agent's previous hub: same agent ID, different hub hash.
     let old = new_record("https://old-hub:6443", &hub_hash(HUB_ID), "w");
     create_record(&world, &old, "cm1").await;
@@ -240,8 +239,6 @@ async fn evicting_a_previous_hubs_record_keeps_shared_objects() {
             .len()
     };
     let shared = world.get(cm("cm1")).await.unwrap();
-    assert_eq!(owners(&shared), 2);
-    backdate_eviction(&world, &old, GRACE * 2).await;
     world
         .object(record_target(name(&old)), |record| record.is_none())
         .await;
@@ -389,6 +386,15 @@ async fn eviction_waits_while_a_work_is_unprocessed() {
 #[actix::test]
 async fn eviction_waits_while_a_spec_is_unreadable() {
     let world = AgentFixture::lenient().await;
+    let settings = AgentSettings {
+        eviction_grace: GRACE,
+        ..world.deps.settings.clone()
+    };
+    world
+        .agent
+        .send(crate::ChangeSettings(settings))
+        .await
+        .unwrap();
     world
         .create_work("w", workload([config_map("other", json!({}))]))
         .await;
@@ -401,7 +407,7 @@ async fn eviction_waits_while_a_spec_is_unreadable() {
     world
         .object(target, |record| eviction_start(record).is_some())
         .await;
-    backdate_eviction(&world, &old, world.deps.settings.eviction_grace * 2).await;
+    backdate_eviction(&world, &old, GRACE * 2).await;
     world.polls(5).await;
     assert!(world.get(cm("cm1")).await.is_some());
 

@@ -91,7 +91,8 @@ async fn a_record_without_an_inventory_gets_one_before_a_new_object() {
     world.spoke.merge::<Value>(target, &patch).await.unwrap();
     world.restart().await;
     world.polls(2).await;
-    assert_eq!(world.record("w").await.unwrap().metadata.annotations, None);
+    let record = world.record("w").await.unwrap();
+    assert_eq!(crate::client::applied_work::inventory(&record), "");
 
     world.interrupt_after_write();
     world.edit_work("w", maps("Update", &["b", "a"])).await;

@@ -9,7 +9,8 @@ use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use jiff::Timestamp;
 use muster_api::constants::CONSENT_ANNOTATION;
 use muster_fleet::release::{
-    Change, Clusters, History, PROVENANCE_ANNOTATION, Provenance, RevisionId, State,
+    Change, Clusters, History, OUTDATED_ANNOTATION, PROVENANCE_ANNOTATION, Provenance, RevisionId,
+    State,
 };
 use serde_json::json;
 use tracing::warn;
@@ -39,6 +40,17 @@ impl ReplicaSetAggregator {
         let started = Provenance::of_start(stored, next, Timestamp::now(), is_verified);
         if let Some(started) = started.filter(|_| revision == Some(next.current.revision)) {
             all.insert(key, Some(started.to_string()));
+        }
+        let (record, is_failed) = (&self.set.policy().releases, self.set.failure().is_some());
+        if record
+            .iter()
+            .any(|it| it.is_behind(self.set.seen(), is_failed))
+        {
+            let generation = self.inputs.view.as_ref()?.metadata.generation;
+            all.insert(
+                OUTDATED_ANNOTATION.to_owned(),
+                generation.map(|it| it.to_string()),
+            );
         }
         Some(all)
     }

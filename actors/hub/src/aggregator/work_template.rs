@@ -12,6 +12,7 @@ use muster_fleet::release::{Failure, Mark, RELEASE_ANNOTATION};
 use muster_fleet::replicaset::Departing;
 use muster_work::annotations::{MIN_SUCCESS_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION};
 use muster_work::consent::Consent;
+use muster_work::lineage::{RELEASED_ANNOTATION, SET_GENERATION_ANNOTATION};
 use muster_work::safeguard::{SAFEGUARD_ANNOTATION, Safeguard};
 use muster_work::wanted::{WANTED_ANNOTATION, Wanted};
 use serde_json::value::RawValue;
@@ -30,6 +31,10 @@ pub(super) struct WorkTemplate {
     pub(super) failure: Option<Arc<Failure>>,
     /// When the blueprint was first rolled out, if `muster rollout undo` has brought it back.
     pub(super) undone_to: Option<String>,
+    /// When the release of the blueprint has started, if that is the current one.
+    pub(super) released: Option<Timestamp>,
+    /// The generation of the set, for the same.
+    pub(super) set_generation: Option<i64>,
     /// How long its new pods must stay up, if it has a health check.
     pub(super) min_success_time: Option<Duration>,
     /// The data that may leave the work.
@@ -90,6 +95,14 @@ impl WorkTemplate {
         annotations.extend(stamp.map(|stamp| (names::RENDERED_ANNOTATION, stamp.to_string())));
         let safeguard = self.safeguard.map(|it| it.as_str().to_owned());
         annotations.extend(safeguard.map(|it| (SAFEGUARD_ANNOTATION, it)));
+        annotations.extend(
+            self.released
+                .map(|it| (RELEASED_ANNOTATION, it.to_string())),
+        );
+        annotations.extend(
+            self.set_generation
+                .map(|it| (SET_GENERATION_ANNOTATION, it.to_string())),
+        );
         annotations.extend(self.undone_to.clone().map(|it| (UNDO_ANNOTATION, it)));
         if let Some(time) = self.min_success_time {
             annotations.insert(TEMPLATE_ANNOTATION, template_id(&blueprint.hash()));

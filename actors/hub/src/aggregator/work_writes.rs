@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use jiff::Timestamp;
+use muster_fleet::release::Provenance;
 use muster_fleet::replicaset::{RemovalCause, RemovalOrder, WorkAction, WorkKey, owner_label};
 use muster_inspect::events::reasons;
 use muster_work::event_draft::EventDraft;
@@ -107,6 +108,8 @@ impl ReplicaSetAggregator {
             // Nothing soaks outside a release.
             min_success_time: (compiled.filter(|it| it.config.checks_health))
                 .map(|_| own.map_or(Duration::ZERO, |_| self.set.min_success_time(cluster))),
+            released: own.and_then(|_| Provenance::start_of(&self.inputs.view.as_ref()?.metadata)),
+            set_generation: own.and_then(|_| self.inputs.view.as_ref()?.metadata.generation),
             undone_to: own.and_then(|it| it.undone_to.clone()),
             consent: own.and_then(|_| self.set.policy().consent.as_ref()?.to_prune(cluster)),
             wanted: Wanted::default(),

@@ -42,8 +42,8 @@ impl Orphans {
                 warn!(
                     cluster,
                     first = uid,
-                    ?grace,
-                    "cluster has resources that this source does not, deleting them after the grace period"
+                    grace = ?(grace != Duration::MAX).then_some(grace),
+                    "cluster has resources that this source does not, keeping them until a grace period ends"
                 );
             }
             of_cluster.insert(uid.into(), Instant::now());

@@ -32,7 +32,7 @@ pub use change::{Change, Request};
 pub use clusters::{Clusters, Health, History, Position, RolloutResult, Stored};
 pub use identity::{Pin, RevisionId};
 pub use mark::{Mark, RELEASE_ANNOTATION, Seen};
-pub use provenance::{MAX_MESSAGE_BYTES, PROVENANCE_ANNOTATION, Provenance};
+pub use provenance::{MAX_MESSAGE_BYTES, OUTDATED_ANNOTATION, PROVENANCE_ANNOTATION, Provenance};
 pub use record::{Release, Releases, State};
 pub use target::{Cluster, Move, Target};
 pub use transition::next_change;

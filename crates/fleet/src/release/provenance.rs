@@ -16,6 +16,9 @@ use super::record::Releases;
 /// Annotation on a set: who has started its release, when and why, as JSON. On a revision: the same
 /// for each of its last releases, with their approvals.
 pub const PROVENANCE_ANNOTATION: &str = "muster.dev/changed-by";
+/// Annotation on a set: the generation at which its works have known of later releases than the set,
+/// as after a restore. No user has asked for the releases that start at that generation.
+pub const OUTDATED_ANNOTATION: &str = "muster.dev/outdated-at";
 /// The longest message, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 1024;
 /// The releases that a revision remembers.
@@ -114,6 +117,17 @@ impl Provenance {
         let failure = Failure::read(annotations).filter(|it| it.is_of(current.revision));
         own.aborted_by = failure.and_then(|it| it.by);
         Some(own)
+    }
+
+    /// Returns when a user has started the current release of a set, or else a time before that.
+    pub fn start_of(set: &ObjectMeta) -> Option<Timestamp> {
+        let started = Self::read(set.annotations.as_ref()).and_then(|it| it.time);
+        let outdated = set
+            .annotations
+            .as_ref()
+            .and_then(|it| it.get(OUTDATED_ANNOTATION));
+        let started = started.filter(|_| outdated.and_then(|it| it.parse().ok()) != set.generation);
+        started.max(set.creation_timestamp.as_ref().map(|it| it.0))
     }
 
     /// Returns the releases of a revision with this one. What was known of it stays.

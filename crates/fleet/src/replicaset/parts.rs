@@ -191,6 +191,7 @@ fn combine_conditions(works: &[&WorkFacts], is_complete: bool) -> WorkConditions
         observed_seconds: works
             .first()
             .map_or(0, |work| work.conditions.observed_seconds),
+        is_held: works.iter().any(|work| work.conditions.is_held),
         is_contested: works.iter().any(|work| work.conditions.is_contested),
         has_kept_objects: works.iter().any(|work| work.conditions.has_kept_objects),
         ..WorkConditions::default()

@@ -70,6 +70,8 @@ pub struct WorkConditions {
     pub is_observed: bool,
     /// That time in seconds, as the hub has sent it with the template. It is no condition.
     pub observed_seconds: u32,
+    /// Whether the agent holds the work, because a restore has brought its spec back.
+    pub is_held: bool,
     /// Whether another writer keeps changing an object.
     pub is_contested: bool,
     /// Whether objects have left the work, and stay on the cluster.
@@ -96,6 +98,8 @@ impl WorkConditions {
             has_replaced_pods: PODS_REPLACED.find(all).is_some(),
             is_observed: OBSERVING.find(all).is_some(),
             observed_seconds: 0,
+            is_held: conditions::find(all, names::WORK_APPLIED)
+                .is_some_and(|it| it.reason == names::REASON_HELD_AFTER_RESTORE),
             is_contested: CONTESTED.find(all).is_some(),
             has_kept_objects: KEPT.find(all).is_some(),
             assembled: ASSEMBLED.find(all).and_then(|it| it.observed_generation),

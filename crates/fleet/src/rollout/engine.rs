@@ -264,6 +264,7 @@ impl Rollout {
                 started: None,
                 has_replaced_pods: false,
                 observed_seconds: None,
+                is_held: false,
                 is_late: false,
             });
             self.set_phase(cluster, RolloutPhase::TimedOut, Some(now), None);

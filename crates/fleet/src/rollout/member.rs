@@ -157,6 +157,9 @@ impl Member {
 
     /// Returns the end of a deadline that counts from `start`.
     pub(super) fn deadline(&self, timing: Timing, start: Timestamp) -> Option<Timestamp> {
+        if self.report.is_some_and(|it| it.is_held) {
+            return None;
+        }
         let start = start.max(self.returned.unwrap_or(start));
         Some(deadline_end(start, timing.deadline?, timing.resumed))
     }

@@ -6,6 +6,7 @@ use super::cluster::ClusterState;
 
 /// A cluster's progress, as reported by a work with the current template.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Report {
     /// The cluster's state.
     pub state: ClusterState,
@@ -19,6 +20,8 @@ pub struct Report {
     pub observed_seconds: Option<u32>,
     /// Whether the cluster was deferred, and has not caught up yet.
     pub is_late: bool,
+    /// Whether its agent holds the template after a restore. It then has no deadline.
+    pub is_held: bool,
 }
 
 /// The phase of a cluster as the rollout scheduler tracks it.

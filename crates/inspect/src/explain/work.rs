@@ -132,7 +132,10 @@ pub fn work_wait(all: &[Condition], generation: i64) -> Option<WorkProblem> {
         };
         is_wait && it.observed_generation == Some(generation)
     })?;
-    let kind = ProblemKind::Waiting;
+    let kind = match &*waits.reason {
+        names::REASON_HELD_AFTER_RESTORE => ProblemKind::Held,
+        _ => ProblemKind::Waiting,
+    };
     Some(WorkProblem::new(kind, &waits.reason, &waits.message))
 }
 

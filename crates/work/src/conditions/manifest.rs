@@ -41,7 +41,8 @@ impl ApplyFailure {
 
 /// Returns whether an `Applied` condition says that a manifest only waits.
 pub fn is_wait(applied: &Condition) -> bool {
-    [REASON_WAITING_FOR_HOOK, REASON_WAITING_FOR_CLUSTER].contains(&&*applied.reason)
+    let held = muster_api::constants::REASON_HELD_AFTER_RESTORE;
+    [REASON_WAITING_FOR_HOOK, REASON_WAITING_FOR_CLUSTER, held].contains(&&*applied.reason)
 }
 
 /// Returns the manifest's `Applied` condition. A failed `outcome` holds the step and the message.

@@ -148,6 +148,11 @@ impl Release {
         written.is_some_and(|written: Timestamp| written < time)
     }
 
+    /// Makes the next delivery of the same manifests part of this release, so that no hook runs again.
+    pub fn forget_delivery(&mut self) {
+        self.delivery = None;
+    }
+
     /// Takes note that the hook at a position has failed permanently.
     pub const fn abort(&mut self, at: usize) {
         self.aborted_at = Some(at);

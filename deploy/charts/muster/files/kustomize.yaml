@@ -678,11 +678,13 @@ components/hub-dashboard/service.yaml: |
 components/hub-embedded/kustomization.yaml: |
   # Runs the hub with its own API server, on a volume. Set hub.names. List this component last: it
   # removes the hub's roles, because such a hub needs no rights in its cluster.
+  #
+  # The claim and the namespace are left out, so that kubectl delete -k keeps the hub's data. Create
+  # them first: kubectl apply -f hub/namespace.yaml -f components/hub-embedded/volume.yaml
   apiVersion: kustomize.config.k8s.io/v1alpha1
   kind: Component
   resources:
     - service.yaml
-    - volume.yaml
   patches:
     - target: {kind: Deployment, name: muster-hub}
       patch: |
@@ -727,6 +729,13 @@ components/hub-embedded/kustomization.yaml: |
         metadata:
           name: muster-hub
         $patch: delete
+    - target: {kind: Namespace, name: muster-hub}
+      patch: |
+        apiVersion: v1
+        kind: Namespace
+        metadata:
+          name: muster-hub
+        $patch: delete
 components/hub-embedded/service.yaml: |
   apiVersion: v1
   kind: Service
@@ -763,7 +772,7 @@ components/hub-embedded/service.yaml: |
       - ports:
           - {port: 6443, protocol: TCP}
 components/hub-embedded/volume.yaml: |
-  # The hub's objects and its CA.
+  # The hub's objects and its CA. The kustomization leaves this file out.
   apiVersion: v1
   kind: PersistentVolumeClaim
   metadata:

@@ -16,7 +16,10 @@
   {{- $ports := list }}
   {{- range $dir := $dirs }}
     {{- $kustomization := get $files (print $dir "/kustomization.yaml") | fromYaml }}
-    {{- range $kustomization.resources }}
+    {{- $resources := $kustomization.resources | default list }}
+    {{- /* Unlike kustomize, Helm can keep a claim. */}}
+    {{- if hasKey $files (print $dir "/volume.yaml") }}{{ $resources = append $resources "volume.yaml" }}{{ end }}
+    {{- range $resources }}
       {{- range include "muster.renamed" (list $ $role (get $files (print $dir "/" .))) | splitList "\n---\n" }}
         {{- $object := fromYaml . }}
         {{- $objects = append $objects $object }}

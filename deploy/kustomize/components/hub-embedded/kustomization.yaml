@@ -1,10 +1,12 @@
 # Runs the hub with its own API server, on a volume. Set hub.names. List this component last: it
 # removes the hub's roles, because such a hub needs no rights in its cluster.
+#
+# The claim and the namespace are left out, so that kubectl delete -k keeps the hub's data. Create
+# them first: kubectl apply -f hub/namespace.yaml -f components/hub-embedded/volume.yaml
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
   - service.yaml
-  - volume.yaml
 patches:
   - target: {kind: Deployment, name: muster-hub}
     patch: |
@@ -46,6 +48,13 @@ patches:
     patch: |
       apiVersion: rbac.authorization.k8s.io/v1
       kind: Role
+      metadata:
+        name: muster-hub
+      $patch: delete
+  - target: {kind: Namespace, name: muster-hub}
+    patch: |
+      apiVersion: v1
+      kind: Namespace
       metadata:
         name: muster-hub
       $patch: delete

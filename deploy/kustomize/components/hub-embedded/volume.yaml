@@ -1,4 +1,4 @@
-# The hub's objects and its CA.
+# The hub's objects and its CA. The kustomization leaves this file out.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

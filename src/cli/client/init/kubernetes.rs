@@ -118,6 +118,10 @@ fn steps(role: &str, components: &[&str]) -> Vec<String> {
     if components.contains(&"hub-dashboard") {
         steps.push("# Put your host into components/hub-dashboard/ingress.yaml".to_owned());
     }
+    if components.contains(&"hub-embedded") {
+        let lasting = "-f hub/namespace.yaml -f components/hub-embedded/volume.yaml";
+        steps.push(format!("kubectl apply {lasting}"));
+    }
     steps.push("kubectl apply -k .".to_owned());
     if role == "agent" {
         steps.push(

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{approve, failure, freeze, history, pause, removal};
+use super::{approve, failure, freeze, history, pause, removal, send_back};
 use crate::cli::client::set::Target;
 use muster_ctl::error::CommandError;
 
@@ -18,6 +18,8 @@ pub enum Action {
     ApproveRemoval,
     /// Lets the current change ignore maintenance windows.
     ApproveWindows,
+    /// Lets the clusters that a restore holds go back to the backup.
+    SendBack(Vec<String>),
     Abort,
     AbortRemoval,
     /// With `failed`, the clusters that still fail get a new deadline.
@@ -39,6 +41,7 @@ impl Action {
             Self::Approve(group) => approve::run(target, group.as_deref()).await,
             Self::ApproveRemoval => removal::approve(target).await,
             Self::ApproveWindows => approve::windows(target).await,
+            Self::SendBack(clusters) => send_back::run(target, clusters).await,
             Self::Abort => failure::abort(target).await,
             Self::AbortRemoval => removal::abort(target).await,
             Self::Retry { failed } => failure::retry(target, *failed).await,

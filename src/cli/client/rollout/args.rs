@@ -89,6 +89,12 @@ pub struct ApproveArgs {
     /// Let the current change go ahead outside the clusters' maintenance windows, instead of opening a gate.
     #[arg(long, conflicts_with_all = ["group", "removal"])]
     pub(super) windows: bool,
+    /// Send the clusters that are held after a restore back to what the backup has, instead of opening a gate.
+    #[arg(long, conflicts_with_all = ["group", "removal", "windows"])]
+    pub(super) restore: bool,
+    /// Send back this cluster only (repeatable).
+    #[arg(long = "cluster", requires = "restore", value_name = "CLUSTER", value_parser = cluster_name, add = completion::clusters())]
+    pub(super) clusters: Vec<String>,
 }
 
 /// `muster rollout abort`.

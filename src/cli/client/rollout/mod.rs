@@ -11,6 +11,7 @@ mod pause;
 mod progress;
 mod removal;
 mod restart;
+mod send_back;
 mod settings;
 mod update;
 mod user;
@@ -49,8 +50,8 @@ pub enum RolloutCommand {
     History(HistoryArgs),
     /// Roll back to an earlier revision.
     Undo(UndoArgs),
-    /// Open the manual gate of a group for the current template, approve a mass removal, or skip
-    /// the maintenance windows.
+    /// Open the manual gate of a group for the current template, approve a mass removal, skip
+    /// the maintenance windows, or send clusters back after a restore.
     Approve(ApproveArgs),
     /// Stop a rollout and return its clusters to the last good revision.
     Abort(AbortArgs),
@@ -89,6 +90,7 @@ impl RolloutCommand {
                 Self::Undo(args) => (args.set, Action::Undo(args.to_revision)),
                 Self::Approve(args) if args.removal => (args.set, Action::ApproveRemoval),
                 Self::Approve(args) if args.windows => (args.set, Action::ApproveWindows),
+                Self::Approve(args) if args.restore => (args.set, Action::SendBack(args.clusters)),
                 Self::Abort(args) if args.removal => (args.set, Action::AbortRemoval),
                 Self::Approve(args) => (args.set, Action::Approve(args.group)),
                 Self::Abort(args) => (args.set, Action::Abort),

@@ -6,12 +6,14 @@ use std::process::ExitCode;
 
 use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream};
+use jiff::Timestamp;
 use kube::api::{ListParams, PartialObjectMeta, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use muster_api::constants::{CONSENT_ANNOTATION, EPOCH_ANNOTATION};
 use muster_api::work::ManifestWork;
 use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_query::carrier::OTHER_WORKS;
+use muster_work::lineage::{Restore, SEND_BACK_ANNOTATION};
 use serde_json::json;
 
 use crate::cli::client::set::CONCURRENT_WRITES;
@@ -23,16 +25,16 @@ use muster_kubeclient::list_each;
 
 /// One restore.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Epoch(u64);
+pub(super) struct Epoch(Timestamp);
 
 impl Epoch {
     pub(super) fn new() -> Self {
-        Self(rand::random())
+        Self(Timestamp::now())
     }
 
     /// Returns the value of [`EPOCH_ANNOTATION`] for a work that was restored to a generation.
     pub(super) fn mark(self, generation: Option<i64>) -> String {
-        format!("{}@{:x}", generation.unwrap_or_default(), self.0)
+        Restore::new(generation.unwrap_or_default(), self.0).0
     }
 }
 
@@ -61,7 +63,8 @@ impl NewEpochArgs {
             let cluster = cluster.as_deref().unwrap_or_default();
             let api = Api::<ManifestWork>::namespaced(client.clone(), cluster);
             let patch = Patch::Merge(json!({"metadata": {"annotations":
-                {EPOCH_ANNOTATION: epoch.mark(*generation), CONSENT_ANNOTATION: null}}}));
+                {EPOCH_ANNOTATION: epoch.mark(*generation), CONSENT_ANNOTATION: null,
+                 SEND_BACK_ANNOTATION: null}}}));
             match api
                 .patch_metadata(name, &PatchParams::default(), &patch)
                 .await

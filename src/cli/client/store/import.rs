@@ -6,22 +6,28 @@ use std::path::Path;
 
 use muster_api::constants::{CONSENT_ANNOTATION, EPOCH_ANNOTATION, EXECUTOR_LABEL};
 use muster_apiserver::{BackupEntry, RestoreError, Storage};
+use muster_work::lineage::SEND_BACK_ANNOTATION;
 
 use super::epoch::Epoch;
 use super::input::{Error, Input};
-use super::kinds::{kinds, resource};
+use super::kinds::{SETS, WORKS, kinds, resource};
 use super::recreate::Recreation;
-use crate::daemon::{self, Comparison, LastSets, crds, keys, staged_restore};
+use super::survey::Survey;
+use crate::daemon::{self, LastSets, crds, keys, staged_restore};
 use muster_settings::{HubApi, Settings};
 
-const WORKS: &str = "manifestworks.work.open-cluster-management.io";
-const SETS: &str = "manifestworkreplicasets.work.open-cluster-management.io";
+/// What the flags allow.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Mode {
+    pub(super) replaces: bool,
+    pub(super) is_forced: bool,
+}
 
 /// Returns a report of what went where.
 pub(super) async fn import(
     file: &Path,
     key_file: Option<&Path>,
-    replaces: bool,
+    mode: Mode,
     settings: &Settings,
 ) -> Result<String, Error> {
     let key_file = key_file.or(settings.encryption.key_file.as_deref());
@@ -31,7 +37,7 @@ pub(super) async fn import(
     let is_embedded = settings.hub.api == HubApi::Embedded;
     let (storage, mut report) = (daemon::storage(settings)?, String::new());
     if !is_embedded {
-        if replaces {
+        if mode.replaces {
             return Err("--replace is for an embedded hub".into());
         }
         // Kubernetes has no transactions, so look for damage first.
@@ -53,14 +59,17 @@ pub(super) async fn import(
         if settings.hub.install_crds {
             crds::create_missing(&client, &crds::of_hub(Some(settings))).await?;
         }
-        let mut recreation = Recreation::new(client, executors);
+        let (mut recreation, epoch) = (Recreation::new(client, executors), Epoch::new());
         for kind in kinds() {
             let resource = resource(&kind);
             if storage.is_none() || resource != WORKS {
                 let is_of_kind = |entry: &Result<BackupEntry, RestoreError>| {
                     !entry.as_ref().is_ok_and(|entry| entry.resource != resource)
                 };
-                let entries = open()?.filter(is_of_kind).map(|it| it.map(without_consent));
+                // Kubernetes starts each object at generation 1.
+                let entries = open()?
+                    .filter(is_of_kind)
+                    .map(|it| it.map(|it| restored(it, epoch, Some(1))));
                 recreation.add(&kind, entries).await?;
             }
         }
@@ -71,7 +80,7 @@ pub(super) async fn import(
         )?;
     }
     if let (Some(storage), Some(dir)) = (storage, dir) {
-        report += &Box::pin(into_own_store(&input, storage, dir, settings, replaces)).await?;
+        report += &Box::pin(into_own_store(&input, storage, dir, settings, mode)).await?;
     }
     Ok(report)
 }
@@ -82,7 +91,10 @@ async fn into_own_store(
     storage: Storage,
     dir: &Path,
     settings: &Settings,
-    replaces: bool,
+    Mode {
+        replaces,
+        is_forced,
+    }: Mode,
 ) -> Result<String, Error> {
     let (is_embedded, backup) = (settings.hub.api == HubApi::Embedded, input.open()?);
     daemon::create_data_dir(dir)?;
@@ -90,13 +102,9 @@ async fn into_own_store(
         .prefix("restoring")
         .tempdir_in(dir)?;
     let epoch = Epoch::new();
-    let edit = |mut entry: BackupEntry| {
-        let (is_work, metadata) = (entry.resource == WORKS, &mut entry.object["metadata"]);
-        if is_work && (metadata["annotations"].is_object() || metadata["annotations"].is_null()) {
-            metadata["annotations"][EPOCH_ANNOTATION] =
-                epoch.mark(metadata["generation"].as_i64()).into();
-        }
-        (is_embedded || is_work).then(|| without_consent(entry))
+    let edit = |entry: BackupEntry| {
+        let generation = entry.object["metadata"]["generation"].as_i64();
+        (is_embedded || entry.resource == WORKS).then(|| restored(entry, epoch, generation))
     };
     // A hub that is running notes the restored sets next.
     let last_sets = LastSets::read(dir);
@@ -106,6 +114,14 @@ async fn into_own_store(
     // PostgreSQL outlives the data directory, and gives a new one the identity of its store.
     let is_same_hub = (identity.as_ref().map(|it| it.is_of(dir)).transpose()?) == Some(true);
     let keeps_objects = replaces && !is_file;
+    let survey = is_embedded.then(|| Survey::take(input.open()?, last_sets).map_err(Error::from));
+    let survey = survey.transpose()?;
+    if let Some(survey) = survey.as_ref().filter(|_| !is_forced) {
+        survey.check_hub(daemon::used_store(dir)?.as_deref())?;
+        if !keeps_objects {
+            survey.check_agents()?;
+        }
+    }
     let mut report = String::new();
     if keeps_objects && identity.is_none() {
         return Err(
@@ -124,9 +140,7 @@ async fn into_own_store(
         let place = is_file.then(|| dir.display().to_string());
         let place = place.as_deref().unwrap_or("the database");
         writeln!(report, "restored {count} objects to {place}")?;
-        if is_embedded {
-            report += &compare_sets(last_sets, input.open()?)?;
-        }
+        report.extend(survey.as_ref().map(Survey::report));
     }
     match identity {
         Some(_) if is_same_hub && !keeps_objects => report += "kept the CA that this hub has\n",
@@ -137,13 +151,12 @@ async fn into_own_store(
         None => {}
     }
     if std::fs::read_dir(draft.path())?.next().is_some() {
-        staged_restore::stage(dir, draft.path())?;
+        let old_files = staged_restore::stage(dir, draft.path())?;
         if storage.is_in_use() || !is_file {
             report += "a hub that is running exits now, and has this at its next start\n";
         } else {
             staged_restore::swap(dir)?;
         }
-        let old_files = dir.join(staged_restore::REPLACED);
         writeln!(
             report,
             "whatever this replaces is moved to {}",
@@ -153,54 +166,23 @@ async fn into_own_store(
     Ok(report)
 }
 
-/// The release that a consent was given for may have been undone since the backup.
-fn without_consent(mut entry: BackupEntry) -> BackupEntry {
-    let annotations = entry.object.pointer_mut("/metadata/annotations");
-    if let Some(annotations) = annotations.and_then(|it| it.as_object_mut())
-        && [SETS, WORKS].contains(&&*entry.resource)
+/// Marks a work as restored to a generation, and ends consents and approvals: what they were given for
+/// may have been undone since the backup.
+fn restored(mut entry: BackupEntry, epoch: Epoch, generation: Option<i64>) -> BackupEntry {
+    let is_work = entry.resource == WORKS;
+    let Some(metadata) = entry.object.get_mut("metadata").filter(|it| it.is_object()) else {
+        return entry;
+    };
+    if is_work && (metadata["annotations"].is_object() || metadata["annotations"].is_null()) {
+        metadata["annotations"][EPOCH_ANNOTATION] = epoch.mark(generation).into();
+    }
+    if let Some(annotations) = metadata
+        .get_mut("annotations")
+        .and_then(|it| it.as_object_mut())
+        && (is_work || entry.resource == SETS)
     {
         annotations.remove(CONSENT_ANNOTATION);
+        annotations.remove(SEND_BACK_ANNOTATION);
     }
     entry
-}
-
-/// Says which of the sets that the hub last had are not in a backup, or differ there.
-fn compare_sets(
-    last: Option<LastSets>,
-    backup: impl Iterator<Item = Result<BackupEntry, RestoreError>>,
-) -> Result<String, RestoreError> {
-    const EVICTED: &str = "after agent.eviction_grace, unless you apply them again";
-    let Some(mut last) = last else {
-        return Ok(format!(
-            "sets and revisions that are newer than the backup will be missing; agents evict their \
-             objects {EVICTED}\n"
-        ));
-    };
-    let (mut changed, mut unknown) = (Vec::new(), Vec::new());
-    for entry in backup {
-        let BackupEntry { resource, object } = entry?;
-        match (resource == SETS).then(|| last.take(&object["metadata"])) {
-            Some(Comparison::Changed(name)) => changed.push(name),
-            Some(Comparison::Unknown(name)) => unknown.push(name),
-            Some(Comparison::Same) | None => {}
-        }
-    }
-    let earlier = format!("agents evict the objects that only the later one has {EVICTED}");
-    let mut report = String::new();
-    for (names, heading) in [
-        (
-            last.into_names(),
-            format!("will be missing; agents evict their objects {EVICTED}"),
-        ),
-        (changed, format!("go back to an earlier state; {earlier}")),
-        (unknown, "may differ from what the hub last had".to_owned()),
-    ] {
-        if !names.is_empty() {
-            report.extend(["these sets ", &heading, ":\n  ", &names.join("\n  "), "\n"]);
-        }
-    }
-    if report.is_empty() {
-        report += "the backup has all sets as the hub last had them\n";
-    }
-    Ok(report)
 }

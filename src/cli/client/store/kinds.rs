@@ -14,6 +14,13 @@ use muster_api::set::SetOptions;
 use muster_api::work::ManifestWork;
 use muster_fleet::set::ManifestWorkReplicaSet;
 
+/// The name of works in a backup.
+#[cfg(feature = "hub")]
+pub(super) const WORKS: &str = "manifestworks.work.open-cluster-management.io";
+/// The name of sets in a backup.
+#[cfg(feature = "hub")]
+pub(super) const SETS: &str = "manifestworkreplicasets.work.open-cluster-management.io";
+
 /// Returns the kinds, each after those that can own it.
 pub(super) fn kinds() -> [ApiResource; 9] {
     [

@@ -10,6 +10,8 @@ mod input;
 mod kinds;
 #[cfg(feature = "hub")]
 mod recreate;
+#[cfg(feature = "hub")]
+mod survey;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -30,7 +32,7 @@ pub(in crate::cli) enum StoreCommand {
     Export(ExportArgs),
     /// Load such a file into the store that the settings name. The hub must be stopped, except with --replace.
     Import(ImportArgs),
-    /// Let the hub go on with an empty or another store. Agents then evict the works that it lacks.
+    /// Let the hub go on with an empty or another store. The objects of the works that it lacks stay.
     Confirm(ConfirmArgs),
     /// Mark all works as restored, after a restore of etcd or PostgreSQL and before any other change.
     NewEpoch(epoch::NewEpochArgs),
@@ -114,6 +116,9 @@ pub(in crate::cli) struct ImportArgs {
     /// at its next start.
     #[arg(long)]
     replace: bool,
+    /// Restore it although it is the backup of another hub, or although OCM's agents would follow it back.
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     config: ConfigArgs,
 }
@@ -134,7 +139,10 @@ impl ImportArgs {
         let import = import::import(
             &self.file,
             self.key_file.as_deref(),
-            self.replace,
+            import::Mode {
+                replaces: self.replace,
+                is_forced: self.force,
+            },
             &settings,
         );
         match daemon::block_on(Box::pin(import)) {
@@ -167,8 +175,8 @@ impl ConfirmArgs {
         };
         match daemon::confirm_store(&dir) {
             Ok(()) => muster_ctl::output::show(
-                "the hub will use the store that it finds; agents evict the works that it lacks \
-                 after agent.eviction_grace\n",
+                "the hub will use the store that it finds; muster kept lists the objects of the works \
+                 that it lacks\n",
             ),
             Err(error) => {
                 let dir = dir.display();

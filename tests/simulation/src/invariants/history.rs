@@ -106,6 +106,16 @@ impl History {
         sets.any(|set| set.condition("RemovalPending")["status"] == "True")
     }
 
+    /// Returns the works that a restore holds. Without a restore, none may be held.
+    pub(crate) fn held_works(&self) -> Vec<Value> {
+        let is_held = |it: &&Value| it.condition("Applied")["reason"] == "HeldAfterRestore";
+        let works = self.all(Role::Hub, objects::WORKS).filter(is_held);
+        works
+            .filter(|_| !self.restores.is_empty())
+            .cloned()
+            .collect()
+    }
+
     /// Returns whether a restore may have taken the hub back to before this version.
     pub(super) fn is_before_restore(&self, version: u64) -> bool {
         let last = self.restores.last();

@@ -81,8 +81,8 @@ fn deletion(state: &State, change: &Change) -> Checked {
     let mut records = place.flat_map(|it| state.history.all(Role::Agent(it), objects::RECORDS));
     // The record of another work with this name, which a restore has lost, waits for its eviction.
     let is_of_lost_work = |record: &Value| {
-        let noted = record.text("/metadata/annotations/muster.dev~1work-state");
-        !state.history.restores.is_empty() && !noted.is_empty() && !noted.ends_with(work.uid())
+        let noted = record.text("/metadata/annotations/muster.dev~1lineage");
+        !state.history.restores.is_empty() && !noted.is_empty() && !noted.contains(work.uid())
     };
     let record =
         records.find(|it| it.text("/spec/manifestWorkName") == work.name() && !is_of_lost_work(it));

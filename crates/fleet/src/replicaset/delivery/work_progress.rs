@@ -17,6 +17,7 @@ pub(crate) fn report_of(work: &WorkFacts, now: Timestamp) -> Report {
         observed_seconds: (conditions.is_observed).then_some(conditions.observed_seconds),
         has_replaced_pods: conditions.has_replaced_pods,
         is_late: work.is_late(),
+        is_held: conditions.is_held && work.is_seen,
     }
 }
 
@@ -28,6 +29,7 @@ const BYSTANDER: Report = Report {
     observed_seconds: None,
     has_replaced_pods: false,
     is_late: false,
+    is_held: false,
 };
 
 /// Passes a cluster's progress to its rollout. `work` is the one with the current template.

@@ -124,6 +124,7 @@ impl ReplicaSet {
             }));
         self.report_transit(&mut status);
         self.report_deferred(&mut status);
+        self.report_held(&mut status);
         self.report_removal(&mut status);
         status
     }
@@ -317,6 +318,18 @@ impl ReplicaSet {
             reason,
             message,
         });
+    }
+
+    /// Names the clusters that a restore holds. That comes first, because lists cut a message off.
+    fn report_held(&self, status: &mut StatusDraft) {
+        let Some(held) = self.problems.held().filter(|_| !self.hub_state.deleting) else {
+            return;
+        };
+        let ready = status.conditions.iter_mut();
+        let ready = ready.filter(|it| it.kind == names::MANIFEST_WORK_REPLICA_SET_CONDITION_READY);
+        for text in ready.map(|it| &mut it.message).chain([&mut status.message]) {
+            *text = format!("{held}; {text}");
+        }
     }
 
     /// Adds what keeps works in clusters that the set is leaving.

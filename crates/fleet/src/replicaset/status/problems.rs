@@ -21,6 +21,8 @@ pub enum ProblemKind {
     Degraded,
     /// The work is applied, but one of its objects is missing.
     NotAvailable,
+    /// The cluster differs from the backup that the hub was restored from.
+    Held,
     /// An object or a hook is not ready yet.
     Waiting,
     /// The work needs more than its agent can do.
@@ -29,13 +31,14 @@ pub enum ProblemKind {
     NotJudged,
 }
 
-/// Formats as `failed`, `degraded`, `not available`, `waiting`, `unsupported` or `not judged`.
+/// Formats as words for a message, such as `not available`.
 impl fmt::Display for ProblemKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Failed => "failed",
             Self::Degraded => "degraded",
             Self::NotAvailable => "not available",
+            Self::Held => "held after a restore",
             Self::Waiting => "waiting",
             Self::Unsupported => "unsupported",
             Self::NotJudged => "not judged",
@@ -112,14 +115,29 @@ impl ProblemIndex {
         }
     }
 
-    /// Returns the first cluster with this kind of problem, and the problem.
-    pub(crate) fn first(&self, kind: ProblemKind) -> Option<(&str, &WorkProblem)> {
+    /// Returns the clusters with this kind of problem, each with the problem.
+    pub(crate) fn all(&self, kind: ProblemKind) -> impl Iterator<Item = (&str, &WorkProblem)> {
         let lowest = WorkKey {
             cluster: ClusterName::default(),
             name: WorkName::default(),
         };
-        let (found, problem) = self.works.range((kind, lowest)..).next()?;
-        (found.0 == kind).then_some((&*found.1.cluster, &**problem))
+        let found = self.works.range((kind, lowest)..);
+        found.map_while(move |(it, problem)| (it.0 == kind).then_some((&*it.1.cluster, &**problem)))
+    }
+
+    /// Returns the first of those.
+    pub(crate) fn first(&self, kind: ProblemKind) -> Option<(&str, &WorkProblem)> {
+        self.all(kind).next()
+    }
+
+    /// Names the first clusters that a restore holds, and what ends that.
+    pub(crate) fn held(&self) -> Option<String> {
+        const NAMED: usize = 10;
+        let kind = ProblemKind::Held;
+        let (mut all, problem) = (self.all(kind).map(|it| it.0), self.first(kind)?.1);
+        let named = all.by_ref().take(NAMED).collect::<Vec<_>>().join(", ");
+        let more = all.next().map_or("", |_| " and more");
+        Some(format!("{kind} in {named}{more}: {}", problem.text))
     }
 }
 

@@ -30,9 +30,6 @@ use super::write_queue::WriteQueue;
 use crate::events::mailbox::Mailbox;
 use crate::events::{EventLink, EventsError};
 
-/// The default of an agent's eviction grace.
-const ORPHAN_GRACE: Duration = Duration::from_secs(3600);
-
 /// How long after its start a source waits for an agent to show itself. OCM's agents do not, and
 /// behind a broker they do not notice that the source has restarted.
 const PRESENCE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -102,7 +99,7 @@ impl fmt::Debug for SourceSession {
 
 impl SourceSession {
     /// Creates a source for the works behind `hub`, on the current runtime. A work that an agent has
-    /// and the hub does not is deleted after an hour, unless that agent evicts it by itself.
+    /// and the hub does not is never deleted by this source.
     ///
     /// # Errors
     ///
@@ -111,12 +108,12 @@ impl SourceSession {
         Self::guarded(
             events,
             hub,
-            ORPHAN_GRACE,
+            Duration::MAX,
             watch::Sender::new(Trust::Trusted),
         )
     }
 
-    /// Like [`Self::new`], with another grace period, and for a store that may be the wrong one.
+    /// Like [`Self::new`], with a grace period for such works, and for a store that may be the wrong one.
     ///
     /// # Errors
     ///

@@ -1,0 +1,352 @@
+//! Decides whether a spec may replace the one that a cluster has.
+//!
+//! A hub that was restored offers specs that the cluster has left behind, and writes more of them by
+//! itself. None is applied until a user has started a release, edited the work or sent the cluster
+//! back.
+//!
+//! Differs from upstream, whose agent applies whatever its hub has.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::apply::Digest;
+
+/// Annotation on a record: which spec of its work the cluster has, as JSON.
+pub const LINEAGE_ANNOTATION: &str = "muster.dev/lineage";
+/// Annotation on a record: since when the hub has lacked its work.
+pub const MISSING_ANNOTATION: &str = "muster.dev/missing-since";
+/// Annotation on a work: when the release of its spec has started.
+pub const RELEASED_ANNOTATION: &str = "muster.dev/released";
+/// Annotation on a work: the generation of its set when that has written the spec.
+pub const SET_GENERATION_ANNOTATION: &str = "muster.dev/set-generation";
+/// Annotation on a work: the generation that its agent may apply although a restore has brought it
+/// back. Any text may follow after `@`. Each value counts once.
+pub const SEND_BACK_ANNOTATION: &str = "muster.dev/send-back";
+
+/// The value of [`EPOCH_ANNOTATION`](muster_api::constants::EPOCH_ANNOTATION).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restore(pub String);
+
+impl Restore {
+    /// Returns the mark of a work that was restored to a generation.
+    pub fn new(generation: i64, time: Timestamp) -> Self {
+        Self(format!("{generation}@{time}"))
+    }
+
+    /// Returns the generation in the backup.
+    pub fn generation(&self) -> Option<i64> {
+        self.0.split_once('@')?.0.parse().ok()
+    }
+
+    /// Returns the time of the restore. Version 0.5 has noted none.
+    pub fn time(&self) -> Option<Timestamp> {
+        self.0.split_once('@')?.1.parse().ok()
+    }
+}
+
+/// One spec of a work, and where it comes from. Times are by the hub's clock.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Lineage {
+    /// The name of the cluster on the hub.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
+    /// The UID of the work.
+    pub uid: String,
+    /// Its generation.
+    pub generation: i64,
+    /// The digest of its manifests. Version 0.5 has noted none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub manifests: Option<Digest>,
+    /// When the work was created.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub created: Option<Timestamp>,
+    /// See [`RELEASED_ANNOTATION`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub released: Option<Timestamp>,
+    /// See [`SET_GENERATION_ANNOTATION`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub set_generation: Option<i64>,
+    /// The last restore of the work.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Restore>,
+    /// See [`SEND_BACK_ANNOTATION`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub approval: Option<String>,
+    /// The digest of the manifests that the hub has, while the cluster is held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held: Option<Digest>,
+    /// Whether version 0.5 has applied a backup, and the cluster still has objects that it lacks.
+    #[serde(skip)]
+    pub is_ahead: bool,
+}
+
+/// Who has written a spec.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Author {
+    /// A user, because the work has no set.
+    User,
+    /// A set.
+    Set,
+    /// A set whose release has failed.
+    Rollback,
+}
+
+/// What an agent does with a spec.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Admission {
+    /// It applies the spec.
+    Apply,
+    /// The spec is from a backup, and has the manifests that the cluster has. So it is no release.
+    Unchanged,
+    /// It leaves the cluster as it is.
+    Hold,
+}
+
+/// The spec that a hub has.
+#[derive(Debug, Clone)]
+pub struct Offer {
+    /// The spec.
+    pub spec: Lineage,
+    /// Who has written it.
+    pub author: Author,
+}
+
+impl Offer {
+    /// Returns the restore that has happened since the cluster got its spec.
+    fn restore_since(&self, applied: &Lineage) -> Option<&Restore> {
+        (self.spec.restore.as_ref()).filter(|it| applied.restore.as_ref() != Some(it))
+    }
+
+    fn is_backup_of(&self, restore: &Restore) -> bool {
+        restore.generation() == Some(self.spec.generation)
+    }
+
+    fn is_approved(&self) -> bool {
+        let approval = self.spec.approval.as_deref();
+        approval.and_then(|it| it.split('@').next()?.parse().ok()) == Some(self.spec.generation)
+    }
+
+    /// Returns whether the hub has lost the spec that the cluster has.
+    pub fn has_lost(&self, applied: &Lineage) -> bool {
+        let (spec, restore) = (&self.spec, self.restore_since(applied));
+        let is_earlier = |own: Option<Timestamp>, other| own.is_some() && own < other;
+        // The sets of a hub on Kubernetes can be restored without its works.
+        let has_earlier_set = spec.released <= applied.released
+            && (spec.set_generation).is_some_and(|it| Some(it) < applied.set_generation);
+        if applied.held.is_some() || applied.is_ahead || has_earlier_set {
+            return true;
+        } else if spec.uid != applied.uid {
+            return restore.is_some()
+                || is_earlier(spec.created, applied.created)
+                || is_earlier(spec.released, applied.released);
+        }
+        // Without a digest, the generation on record may be lower than the one that was applied.
+        let is_exact = applied.manifests.is_some();
+        spec.generation < applied.generation
+            || is_exact
+                && spec.generation == applied.generation
+                && spec.manifests != applied.manifests
+            || restore.is_some_and(|it| {
+                it.generation() < Some(applied.generation) || is_exact && self.is_backup_of(it)
+            })
+    }
+
+    /// Returns whether a user has asked for this spec since the hub has lost the applied one.
+    fn is_ordered(&self, applied: &Lineage) -> bool {
+        let (spec, restore) = (&self.spec, self.restore_since(applied));
+        if self.is_approved() && (restore.is_some() || spec.approval != applied.approval) {
+            return true;
+        } else if restore.is_some_and(|it| self.is_backup_of(it)) {
+            return false;
+        }
+        let has_changed = applied.held.is_some() && applied.held != spec.manifests;
+        let last = applied.released.max(restore.and_then(Restore::time));
+        match (self.author, spec.released.zip(last)) {
+            (Author::Rollback, _) => false,
+            (_, Some((released, last))) => released > last,
+            (Author::User, None) => has_changed || restore.and_then(Restore::generation).is_some(),
+            (Author::Set, None) => has_changed,
+        }
+    }
+
+    /// Decides for a cluster that has the `applied` spec.
+    pub fn admit(&self, applied: &Lineage) -> Admission {
+        if !self.has_lost(applied) {
+            Admission::Apply
+        } else if self.spec.manifests == applied.manifests {
+            Admission::Unchanged
+        } else if self.is_ordered(applied) {
+            Admission::Apply
+        } else {
+            Admission::Hold
+        }
+    }
+
+    /// Returns the time of the restore that has brought this spec back, unless a user has asked for
+    /// the spec since. A cluster that lacks the work, and is older than that, is held.
+    pub fn restored_at(&self) -> Option<Timestamp> {
+        let time = self.spec.restore.as_ref()?.time()?;
+        (!self.is_ordered(&Lineage::default())).then_some(time)
+    }
+
+    /// Returns what the record says after a decision.
+    pub fn note(&self, applied: &Lineage, admission: Admission) -> Lineage {
+        if admission == Admission::Hold {
+            return Lineage {
+                held: self.spec.manifests.clone(),
+                ..applied.clone()
+            };
+        }
+        Lineage {
+            released: self.spec.released.max(applied.released),
+            ..self.spec.clone()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Admission::{Apply, Hold, Unchanged};
+    use super::*;
+
+    fn at(second: i64) -> Timestamp {
+        Timestamp::from_second(second).unwrap()
+    }
+
+    /// A generation with the manifests of a release, which has started at the second of its number.
+    fn of_set(generation: i64, release: i64) -> Offer {
+        let spec = Lineage {
+            uid: "a".to_owned(),
+            generation,
+            manifests: Some(Digest::of(&release)),
+            created: Some(at(0)),
+            released: Some(at(release)),
+            ..Lineage::default()
+        };
+        let author = Author::Set;
+        Offer { spec, author }
+    }
+
+    fn by_user(generation: i64, manifests: i64) -> Offer {
+        let mut offer = of_set(generation, manifests);
+        (offer.author, offer.spec.released) = (Author::User, None);
+        offer
+    }
+
+    fn with(mut offer: Offer, change: impl FnOnce(&mut Lineage)) -> Offer {
+        change(&mut offer.spec);
+        offer
+    }
+
+    /// After a restore to generation 1, at second 50.
+    fn restored(offer: Offer) -> Offer {
+        with(offer, |it| it.restore = Some(Restore::new(1, at(50))))
+    }
+
+    fn approved(offer: Offer, value: &str) -> Offer {
+        with(offer, |it| it.approval = Some(value.to_owned()))
+    }
+
+    fn decisions<const N: usize>(first: &Offer, offers: [Offer; N]) -> [Admission; N] {
+        let mut applied = first.spec.clone();
+        offers.map(|offer| {
+            let admission = offer.admit(&applied);
+            applied = offer.note(&applied, admission);
+            admission
+        })
+    }
+
+    #[test]
+    fn a_cluster_is_held_through_the_writes_of_a_restored_hub_until_the_next_release() {
+        for mark in [restored, std::convert::identity] {
+            let mut rollback = of_set(5, 1);
+            rollback.author = Author::Rollback;
+            let offers = [of_set(1, 1), of_set(4, 2), rollback, of_set(6, 60)].map(mark);
+            assert_eq!(decisions(&of_set(3, 3), offers), [Hold, Hold, Hold, Apply]);
+        }
+    }
+
+    #[test]
+    fn an_agent_that_has_missed_the_restore_learns_of_it_from_the_mark() {
+        let offers = [of_set(7, 2), of_set(8, 60), of_set(9, 2)].map(restored);
+        assert_eq!(decisions(&of_set(3, 3), offers), [Hold, Apply, Apply]);
+        let edited = restored(by_user(2, 9));
+        assert_eq!(decisions(&by_user(3, 3), [edited]), [Apply]);
+    }
+
+    #[test]
+    fn a_cluster_that_has_the_manifests_of_the_backup_is_not_held() {
+        let undone = with(of_set(3, 1), |it| it.released = Some(at(3)));
+        let offers = [of_set(1, 1), of_set(1, 1)].map(restored);
+        assert_eq!(decisions(&undone, offers), [Unchanged, Apply]);
+    }
+
+    #[test]
+    fn a_set_that_was_restored_without_its_works_is_held_unless_it_is_a_new_set() {
+        let of = |offer, generation| with(offer, |it| it.set_generation = Some(generation));
+        let applied = of(of_set(3, 3), 3);
+        assert_eq!(decisions(&applied, [of(of_set(4, 1), 1)]), [Hold]);
+        assert_eq!(decisions(&applied, [of(of_set(4, 60), 1)]), [Apply]);
+    }
+
+    #[test]
+    fn an_edit_ends_the_hold_of_a_work_without_a_set() {
+        let offers = [by_user(1, 1), by_user(2, 1), by_user(3, 9)];
+        assert_eq!(decisions(&by_user(5, 5), offers), [Hold, Hold, Apply]);
+        assert_eq!(decisions(&by_user(2, 2), [by_user(2, 9)]), [Hold]);
+    }
+
+    #[test]
+    fn an_approval_is_for_one_generation_and_counts_once() {
+        let offers = [
+            approved(of_set(1, 1), "2@x"),
+            approved(of_set(1, 1), "1@x"),
+            approved(of_set(2, 60), "1@x"),
+            approved(of_set(1, 1), "1@x"),
+            approved(of_set(1, 1), "1"),
+        ];
+        let expected = [Hold, Apply, Apply, Hold, Apply];
+        assert_eq!(decisions(&of_set(3, 3), offers), expected);
+    }
+
+    #[test]
+    fn another_work_of_the_name_is_held_if_it_or_its_release_is_older() {
+        let other = |offer, created| {
+            with(offer, |it| {
+                (it.uid, it.created) = ("b".to_owned(), Some(at(created)));
+            })
+        };
+        for (offer, expected) in [
+            (other(of_set(1, 4), 4), Apply),
+            (other(of_set(1, 3), 4), Apply),
+            (other(of_set(1, 2), 4), Hold),
+            (other(by_user(1, 2), 4), Apply),
+            (other(by_user(1, 2), -1), Hold),
+            (restored(other(by_user(1, 2), 4)), Hold),
+        ] {
+            assert_eq!(offer.admit(&of_set(3, 3).spec), expected, "{offer:?}");
+        }
+    }
+
+    #[test]
+    fn the_record_of_an_earlier_agent_holds_only_for_a_lower_generation() {
+        let earlier = |generation| with(by_user(generation, 0), |it| it.manifests = None).spec;
+        assert_eq!(restored(of_set(1, 1)).admit(&earlier(1)), Apply);
+        assert_eq!(restored(of_set(1, 1)).admit(&earlier(2)), Hold);
+    }
+
+    #[test]
+    fn a_work_that_the_cluster_lacks_needs_an_order_after_a_restore() {
+        for (offer, expected) in [
+            (of_set(1, 1), None),
+            (restored(of_set(1, 1)), Some(at(50))),
+            (restored(of_set(2, 2)), Some(at(50))),
+            (restored(of_set(2, 60)), None),
+            (restored(by_user(2, 2)), None),
+            (approved(restored(of_set(1, 1)), "1"), None),
+        ] {
+            assert_eq!(offer.restored_at(), expected, "{offer:?}");
+        }
+    }
+}
