@@ -1,5 +1,6 @@
 //! The reasons for which a manifest is not applied.
 
+use muster_work::adoption::Refusal;
 use muster_work::apply::server_side::IntentError;
 use muster_work::conditions::ApplyFailure;
 use muster_work::executor::ExecutorError;
@@ -53,6 +54,11 @@ pub(crate) enum ApplyError {
         "not scaled down, because that deletes claim {0}; allow get and patch on claims, so that it can be kept, or set whenScaled to Retain"
     )]
     ClaimAtRisk(String),
+    /// The deletion would take this Secret along, and the agent or the executor may not change its owners.
+    #[error(
+        "not deleted, because it owns {0}, which is the key to a claim; allow get and patch on that Secret, so that it can be kept"
+    )]
+    KeyAtRisk(String),
     /// The write would have Kubernetes reclaim a volume.
     #[error(
         "not applied, because Kubernetes would erase the volume, whose claim is gone; set spec.persistentVolumeReclaimPolicy to Retain, or delete the volume yourself"
@@ -85,6 +91,7 @@ impl ApplyError {
     pub(crate) const fn failure(&self) -> ApplyFailure {
         match self {
             Self::Plan(Failure::IgnoreFields(_)) => ApplyFailure::IgnoreFields,
+            Self::Plan(Failure::Adoption(Refusal::Key { .. })) => ApplyFailure::Key,
             Self::Terminating(_) | Self::Frozen(_) => ApplyFailure::WaitingForCluster,
             Self::HookRunning(_) => ApplyFailure::WaitingForHook,
             _ => ApplyFailure::Apply,
@@ -104,6 +111,7 @@ impl ApplyError {
             | Self::Executor(_)
             | Self::Denied(_)
             | Self::ClaimAtRisk(_)
+            | Self::KeyAtRisk(_)
             | Self::VolumeAtRisk
             | Self::SchemaAtRisk(_)
             | Self::Withheld(_) => true,

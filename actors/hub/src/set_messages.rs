@@ -149,17 +149,19 @@ pub(super) enum FromSet {
 }
 
 /// Asks the router which other sets want objects of a set.
-#[derive(Debug, Message)]
+#[derive(Debug, Clone, Message)]
 #[rtype(result = "Vec<Successor>")]
 pub(super) struct FindSuccessors {
     pub(super) set: ObjectName,
     pub(super) blueprint: Arc<Blueprint>,
+    /// The clusters in which it has works.
+    pub(super) clusters: Arc<[ClusterName]>,
 }
 
-/// Asks an aggregator whether its set wants one of these objects.
+/// Asks an aggregator whether its set wants one of these objects. With a namespace, only that counts.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Option<Successor>")]
-pub(super) struct IsSuccessor(pub(super) Arc<Blueprint>);
+pub(super) struct IsSuccessor(pub(super) FindSuccessors, pub(super) Option<String>);
 
 /// Asks the router which other sets want the objects that a set drops in a cluster.
 #[derive(Debug, Clone, Message)]
@@ -170,10 +172,11 @@ pub(super) struct FindWanted {
     pub(super) objects: Arc<[ObjectHash]>,
 }
 
-/// Asks an aggregator which of those objects its set has yet to bring to that cluster.
+/// Asks an aggregator which of those objects its set has yet to bring to that cluster. With a namespace,
+/// only that counts.
 #[derive(Debug, Message)]
 #[rtype(result = "Vec<ObjectHash>")]
-pub(super) struct Wants(pub(super) FindWanted);
+pub(super) struct Wants(pub(super) FindWanted, pub(super) Option<String>);
 
 /// Makes an aggregator check its counters and its cached works. It replies when it is done.
 #[derive(Debug, Clone, Copy, Message)]

@@ -270,6 +270,8 @@ pub const HEALTH_ANNOTATION: &str = "muster.dev/health";
 pub const KEEP_ANNOTATION: &str = "muster.dev/keep";
 /// Applied is Unknown: a hook has not finished.
 pub const REASON_WAITING_FOR_HOOK: &str = "WaitingForHook";
+/// Applied is False: the manifest would replace the values of a Secret that data needs.
+pub const REASON_KEY_PROTECTED: &str = "KeyProtected";
 
 // --- Removal of a set's works (not in upstream) -----------------------------------------------
 
@@ -434,6 +436,9 @@ pub const TAKE_OVER_LABEL: &str = "muster.dev/take-over";
 pub const REMOVAL_ANNOTATION: &str = "muster.dev/removal";
 /// Annotation on a replica set or a work: the data that a user has agreed to delete, as JSON.
 pub const CONSENT_ANNOTATION: &str = "muster.dev/consent";
+/// Annotation on a work: the objects that stay when they leave it, because a set that has yet to arrive
+/// in its cluster wants them, or because a release has marked them.
+pub const WANTED_ANNOTATION: &str = "muster.dev/wanted";
 /// Annotation on a replica set: the generation that `muster rollout undo` has reverted to an
 /// earlier revision.
 pub const UNDONE_ANNOTATION: &str = "muster.dev/undone";

@@ -6,7 +6,9 @@ use muster_api::constants::{ADOPTION_POLICY_LABEL, DEFAULT_FIELD_MANAGER};
 use muster_api::set_options::AdoptionPolicy;
 use serde_json::Value;
 
+use crate::annotations::KEEP_VALUES_ANNOTATION;
 use crate::apply::Desired;
+use crate::keys::REPLACE_ANNOTATION;
 
 /// Label on a work of a set with safe defaults: it replaces no value of another writer in an object
 /// that muster did not create.
@@ -29,6 +31,26 @@ pub enum Refusal {
          --take-over, or set adoptionPolicy: Always"
     )]
     Overwrites(String),
+    /// The manifest would replace values that data needs.
+    #[error(
+        "Secret {secret} is the key to claim {claim}, and would lose its values for {values}; \
+         keep them with --keep-values {secret}, or replace them with --replace-secret {secret} \
+         (in a manifest: {KEEP_VALUES_ANNOTATION} or {REPLACE_ANNOTATION})"
+    )]
+    Key {
+        /// Its `namespace/name`.
+        secret: String,
+        /// The names of the values.
+        values: String,
+        /// One of its claims.
+        claim: String,
+    },
+    /// A hook would have to delete the object.
+    #[error(
+        "muster did not create this object, and a hook with its name would replace it; rename the \
+         hook, delete the object, or use --take-over"
+    )]
+    Hook,
     /// Guessing could overwrite what the user wants to keep.
     #[error("label {ADOPTION_POLICY_LABEL}: expected Never, IfEqual or Always, found {0:?}")]
     Unknown(String),

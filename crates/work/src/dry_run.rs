@@ -31,6 +31,9 @@ pub struct DryRun {
     /// The positions of the manifests that the cluster already has in this form, in order.
     #[serde(default)]
     pub unchanged: Vec<usize>,
+    /// The positions of the Secrets that the set already has, in any form.
+    #[serde(default)]
+    pub known: Vec<usize>,
     /// The [evidence](crate::plan::release::evidence) of the application, of which this may be a part.
     #[serde(default)]
     pub evidence: Vec<Item>,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use muster_api::conditions::{FALSE, TRUE, find};
-use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_DRIFTED};
+use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_DRIFTED, REASON_KEY_PROTECTED};
 use muster_api::work::{FieldValue, ManifestCondition, ManifestWorkSpec, ManifestWorkStatus};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
@@ -15,12 +15,16 @@ use crate::diff::Diff;
 use crate::dry_run::{Effect, Removals, Stake};
 use crate::hook_events::{DELETE_EVENTS, RELEASE_EVENTS, events, variants};
 use crate::inventory::Item;
+use crate::keys::Keys;
 use crate::manifest::{Gvk, defined_types};
 use crate::manifest_config::wildcard_match;
 use crate::operators::leaving_operators;
 use crate::protection::{deletes_its_claims, has_kept_values, is_custom, keep_annotation};
 use crate::removal::Keep;
 use crate::scaling::Scaling;
+
+/// What goes with a claim whose volume cannot be read.
+pub const UNKNOWN_VOLUME: &str = "its volume, unless the reclaim policy is Retain";
 
 /// The changes on one cluster. Objects are named by their [keys](object_key).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -29,6 +33,8 @@ pub struct Preview {
     pub changes: BTreeMap<String, Change>,
     /// The error of each object that could not be applied.
     pub errors: BTreeMap<String, String>,
+    /// The Secrets among them that would lose values which data needs.
+    pub replaced_keys: BTreeSet<String>,
     /// The warnings of the cluster's API server.
     pub warnings: BTreeMap<String, String>,
     /// The delete hooks that would run, each with its events.
@@ -56,6 +62,8 @@ pub struct Preview {
 pub enum Doubt {
     /// Whether the Namespace is empty.
     Contents,
+    /// Whether the CRD has resources that stay.
+    Resources,
     /// Whether the custom resource is data.
     Custom,
     /// Whether data stays that the Secret may be the key to.
@@ -69,11 +77,11 @@ pub enum Change {
     Effect(Effect),
     /// An agent's description of an effect. It is only printed; the [`Stake`] says whether data goes.
     Reported(String),
-    /// A Namespace goes if it is empty.
+    /// A Namespace or a CRD goes if it is empty.
     DeleteIfEmpty,
-    /// A custom resource stays if it is data.
-    KeepIfData,
-    /// A Secret with kept values goes with the last data of its set.
+    /// A custom resource goes unless it is data.
+    DeleteUnlessData,
+    /// A Secret goes with the last data that may need it.
     DeleteUnlessDataStays,
 }
 
@@ -85,7 +93,7 @@ impl fmt::Display for Change {
             Self::Reported(text) => f.write_str(text),
             Self::DeleteIfEmpty => f.write_str("delete, if nothing is left in it"),
             Self::DeleteUnlessDataStays => f.write_str("delete, unless data of the set stays"),
-            Self::KeepIfData => f.write_str("keep, if it is data"),
+            Self::DeleteUnlessData => f.write_str("delete, unless it is data"),
         }
     }
 }
@@ -101,6 +109,8 @@ impl Serialize for Change {
 pub struct Manifests(Vec<(String, Value)>);
 
 const NAMESPACE: (&str, &str) = ("", "Namespace");
+const SECRET: (&str, &str) = ("", "Secret");
+const CLAIM: (&str, &str) = ("", "PersistentVolumeClaim");
 const DEFINITION: (&str, &str) = ("apiextensions.k8s.io", "CustomResourceDefinition");
 
 fn type_of(manifest: &Value) -> (&str, &str) {
@@ -113,7 +123,7 @@ fn is_container(manifest: &Value) -> bool {
 }
 
 fn holds_data(manifest: &Value) -> bool {
-    let storage = [("", "PersistentVolumeClaim"), ("", "PersistentVolume")];
+    let storage = [CLAIM, ("", "PersistentVolume")];
     is_container(manifest) || storage.contains(&type_of(manifest))
 }
 
@@ -144,6 +154,24 @@ impl Manifests {
             .collect()
     }
 
+    /// Returns the positions of the Secrets that `old` has in any form.
+    pub fn known_secrets(&self, old: &Self) -> Vec<usize> {
+        let (old, all) = (old.by_name(), self.0.iter().enumerate());
+        all.filter(|(_, (name, it))| type_of(it) == SECRET && old.contains_key(&**name))
+            .map(|(at, _)| at)
+            .collect()
+    }
+
+    /// Returns the keys that their workloads use.
+    pub fn keys(&self) -> Keys {
+        Keys::of(self.0.iter().map(|it| &it.1))
+    }
+
+    /// Returns whether one of these is among the `keys`.
+    pub fn has_any(&self, keys: &Keys) -> bool {
+        self.0.iter().any(|it| keys.has(&it.1))
+    }
+
     /// Returns the manifests of `old` whose objects these lack.
     fn left<'a>(&self, old: &'a Self) -> Vec<&'a (String, Value)> {
         let new = self.by_name();
@@ -154,7 +182,11 @@ impl Manifests {
     /// Returns the question about the objects of `old` that these lack. `set` is the owner label of
     /// the set's works. With no manifests, it asks what deleting the works would do.
     pub fn removals(&self, old: &Self, set: &str) -> Removals {
-        let left = self.left(old);
+        let mut left = self.left(old);
+        // A long question is split, and the answer for a key depends on that for its data.
+        left.sort_by_key(|(_, it)| {
+            ![SECRET, CLAIM, ("apps", "StatefulSet")].contains(&type_of(it))
+        });
         // A custom resource can own a container, and a Secret can be the key to data.
         let may_be_needed =
             |it: &Value| is_container(it) || is_custom(type_of(it).0) || has_kept_values(it);
@@ -284,21 +316,24 @@ impl Preview {
     }
 
     /// Adds an object that would leave the work, going by its manifest.
-    fn add_removal(&mut self, key: &str, manifest: &Value) {
+    fn add_removal(&mut self, key: &str, manifest: &Value, keys: &Keys) {
         if let Some(annotation) = keep_annotation(manifest) {
             return self.add(key, Effect::Keep(Keep::Annotated(annotation).to_string()));
         }
-        let claims = deletes_its_claims(manifest).then_some("its claims");
+        let claims = deletes_its_claims(manifest)
+            .then_some("its claims, and their volumes unless the reclaim policy is Retain");
+        let volume = (type_of(manifest) == CLAIM).then_some(UNKNOWN_VOLUME);
         let contents = is_container(manifest).then_some("everything in it");
-        let with = contents.or(claims).map(str::to_owned);
+        let with = contents.or(claims).or(volume).map(str::to_owned);
         if with.is_some() || holds_data(manifest) {
             self.data.insert(key.to_owned());
         }
         self.add(key, Effect::Delete(Vec::from_iter(with)));
         let doubt = match type_of(manifest) {
             NAMESPACE => Doubt::Contents,
+            DEFINITION => Doubt::Resources,
             (group, _) if is_custom(group) => Doubt::Custom,
-            _ if has_kept_values(manifest) => Doubt::Key,
+            _ if has_kept_values(manifest) || keys.has(manifest) => Doubt::Key,
             _ => return,
         };
         self.doubts.insert(key.to_owned(), doubt);
@@ -312,6 +347,7 @@ impl Preview {
                     self.data.remove(key);
                     Change::DeleteIfEmpty
                 }
+                Doubt::Resources => continue,
                 Doubt::Key => {
                     self.data.insert(key.clone());
                     Change::DeleteUnlessDataStays
@@ -415,7 +451,8 @@ impl Preview {
 
     fn keep(&mut self, key: String) {
         let change = match self.doubts.get(&key) {
-            Some(Doubt::Custom) => Change::KeepIfData,
+            Some(Doubt::Custom) => Change::DeleteUnlessData,
+            Some(Doubt::Contents | Doubt::Resources) => Change::DeleteIfEmpty,
             Some(Doubt::Key) => Change::DeleteUnlessDataStays,
             _ => Change::Effect(Effect::Keep(Keep::NoConsent.to_string())),
         };
@@ -441,8 +478,9 @@ impl Preview {
             estimated: why.map(str::to_owned),
             ..Self::default()
         };
+        let keys = old.keys();
         for (key, manifest) in new.left(old) {
-            preview.add_removal(key, manifest);
+            preview.add_removal(key, manifest, &keys);
         }
         let known = old.by_name();
         let is_for_later = |it| {
@@ -512,6 +550,9 @@ impl Preview {
         }
         if let Some(error) = message(MANIFEST_APPLIED, FALSE) {
             self.errors.insert(key.to_owned(), error);
+            if (entry.conditions.iter()).any(|it| it.reason == REASON_KEY_PROTECTED) {
+                self.replaced_keys.insert(key.to_owned());
+            }
             if entry.resource_meta.resource.is_empty() {
                 self.unserved.insert(key.to_owned());
             }
@@ -581,7 +622,31 @@ mod tests {
         preview.assume_protection();
         assert!(preview.data.iter().eq(["Db.db.example.com a"]));
         preview.keep_data();
-        assert_eq!(preview.changes["Db.db.example.com a"], Change::KeepIfData);
+        assert_eq!(
+            preview.changes["Db.db.example.com a"],
+            Change::DeleteUnlessData
+        );
+    }
+
+    #[test]
+    fn an_estimate_calls_kept_only_what_an_agent_keeps_in_any_case() {
+        let crd = one("apiextensions.k8s.io/v1", "CustomResourceDefinition");
+        let mut pod = one("v1", "Pod");
+        pod["spec"] = json!({"containers": [], "volumes": [{"secret": {"secretName": "web"}},
+            {"persistentVolumeClaim": {"claimName": "web"}}]});
+        let [claim, secret] = ["PersistentVolumeClaim", "Secret"].map(|it| one("v1", it));
+        let old = Manifests::new(vec![crd, claim, secret, pod]);
+        let mut preview = Preview::estimate(&old, &Manifests::default(), None);
+        preview.assume_protection();
+        let listed = preview.changes["PersistentVolumeClaim web"].to_string();
+        assert!(listed.ends_with(UNKNOWN_VOLUME), "{listed}");
+        preview.keep_data();
+        let expected = json!({
+            "CustomResourceDefinition.apiextensions.k8s.io web": "delete, if nothing is left in it",
+            "PersistentVolumeClaim web": format!("keep, because {}", Keep::NoConsent),
+            "Pod web": "delete",
+            "Secret web": "delete, unless data of the set stays"});
+        assert_eq!(json!(preview.changes), expected);
     }
 
     fn one(api_version: &str, kind: &str) -> Value {

@@ -9,9 +9,11 @@ use muster_api::constants::{
     MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as SET_LABEL, PROTECT_DATA_LABEL,
     TAKE_OVER_LABEL,
 };
+use muster_api::work::{DeleteOption, DeletePropagationPolicyType};
 use serde_json::{Map, Value};
 
 use crate::annotations::KEEP_VALUES_ANNOTATION;
+use crate::keys::{Claims, KEY_ANNOTATION};
 use crate::ownership::{ObjectId, is_anchor, is_record, references_of};
 
 /// Annotation on an object: whether muster has created it, taken it over, adopted it or released it.
@@ -33,8 +35,6 @@ pub const MARKS: [&str; 4] = [
 pub const MARK_MANAGER: &str = "muster-agent";
 
 pub(crate) const HELM_POLICY_ANNOTATION: &str = "helm.sh/resource-policy";
-const HELM_RELEASE_ANNOTATION: &str = "meta.helm.sh/release-name";
-const HELM_NAMESPACE_ANNOTATION: &str = "meta.helm.sh/release-namespace";
 pub(crate) const ARGO_OPTIONS: &str = "argocd.argoproj.io/sync-options";
 /// The options by which Argo CD leaves an object, or waits for a person.
 pub(crate) const ARGO_KEEPS: [&str; 4] = [
@@ -137,8 +137,8 @@ pub struct Policy<'a> {
     pub protects_data: Option<bool>,
     /// The set's `takeOver`.
     pub takes_over: bool,
-    /// The [namespace of its application](crate::home), where that is known.
-    pub home: Option<&'a str>,
+    /// Whether the work's `deleteOption` says that its objects are deleted.
+    pub deletes_claims: bool,
 }
 
 impl<'a> Policy<'a> {
@@ -148,8 +148,28 @@ impl<'a> Policy<'a> {
             set: labels.get(SET_LABEL).map(String::as_str),
             protects_data: labels.get(PROTECT_DATA_LABEL).map(|it| it != "false"),
             takes_over: labels.get(TAKE_OVER_LABEL).is_some_and(|it| it == "true"),
-            home: None,
+            deletes_claims: false,
         }
+    }
+
+    /// Takes note of the work's `deleteOption`. The server fills in `Foreground` beside a time to
+    /// live, so that combination says nothing about claims.
+    #[must_use]
+    pub fn with_delete_option(self, option: Option<&DeleteOption>) -> Self {
+        let deletes_claims = option.is_some_and(|it| match it.propagation_policy {
+            DeletePropagationPolicyType::Foreground => it.ttl_seconds_after_finished.is_none(),
+            DeletePropagationPolicyType::SelectivelyOrphan => true,
+            _ => false,
+        });
+        Self {
+            deletes_claims,
+            ..self
+        }
+    }
+
+    /// Returns whether the work has no set, and no label that turns the protection on or off.
+    pub const fn is_plain(self) -> bool {
+        self.set.is_none() && self.protects_data.is_none()
     }
 
     /// Fills in what a work no longer says, and its record still does.
@@ -193,18 +213,6 @@ impl<'a> Policy<'a> {
         self.protects_data == Some(false) && mark == Some(self.mark())
     }
 
-    /// Returns whether an object is of the Helm release with the set's name and namespace.
-    pub(crate) fn is_own_release(self, live: &Value) -> bool {
-        let name = self.set.and_then(|it| Some(it.split_once('.')?.1));
-        let release = annotation(live, HELM_RELEASE_ANNOTATION)
-            .zip(annotation(live, HELM_NAMESPACE_ANNOTATION));
-        release.is_some() && release == name.zip(self.home)
-    }
-
-    fn takes(self, live: &Value) -> bool {
-        self.takes_over || self.is_on() && self.is_own_release(live) && !is_released(live)
-    }
-
     /// Returns the annotations that an object lacks, or must lose. One that a work has not just
     /// created needs them before it gets an owner, which would make it look like the work's own.
     pub fn marks(self, id: ObjectId<'_>, live: &Value, is_new: bool) -> Map<String, Value> {
@@ -214,22 +222,22 @@ impl<'a> Policy<'a> {
             _ if is_new => {
                 (holds_data(id) || self.is_on() && may_hold_data(id)).then_some(Origin::Created)
             }
-            None if is_owned => (self.takes(live) && is_foreign(live)).then_some(Origin::Adopted),
+            None if is_owned => (self.takes_over && is_foreign(live)).then_some(Origin::Adopted),
             marked if is_owned => marked,
             _ if holds_data(id) && (!self.protects(live) || self.revokes(mark)) => {
                 Some(Origin::Adopted)
             }
-            // The objects of other works stay as OCM leaves them.
-            marked if self.set.is_none() && !self.is_on() && !holds_data(id) => marked,
             _ if has_new_deployer(live) => Some(Origin::Adopted),
             // A copy of an object has the mark, but not its writer.
             Some(marked) if writers(live).any(|it| it["manager"] == MARK_MANAGER) => Some(marked),
             _ if is_foreign(live) => Some(Origin::Adopted),
+            // What one work leaves to the next stays as OCM leaves it.
+            marked if self.is_plain() => marked,
             _ => Some(Origin::TakenOver),
         };
         let origin = origin.map(|it| match it {
             // `muster apply` adds the target namespace by itself, so a takeover cannot mean that.
-            Origin::Adopted if self.takes(live) && !is_namespace(id) => Origin::TakenOver,
+            Origin::Adopted if self.takes_over && !is_namespace(id) => Origin::TakenOver,
             other => other,
         });
         let mut marks = Map::new();
@@ -242,6 +250,21 @@ impl<'a> Policy<'a> {
             && (may_hold_data(id) || has_kept_values(live) || origin == Some(Origin::Adopted))
             && mark.is_none_or(|mark| !is_owned && mark != self.mark())
         {
+            marks.insert(PROTECTED_ANNOTATION.into(), self.mark().into());
+        }
+        marks
+    }
+
+    /// Returns the annotations that a Secret lacks as the [key](crate::keys) to these claims.
+    pub fn key_marks(self, live: &Value, claims: &Claims) -> Map<String, Value> {
+        let mut marks = Map::new();
+        if claims.is_empty() || !self.is_on() && !self.is_plain() {
+            return marks;
+        }
+        if let Some(mark) = claims.mark_for(live) {
+            marks.insert(KEY_ANNOTATION.into(), mark.into());
+        }
+        if self.is_on() && annotation(live, PROTECTED_ANNOTATION).is_none() {
             marks.insert(PROTECTED_ANNOTATION.into(), self.mark().into());
         }
         marks
@@ -341,6 +364,11 @@ pub fn is_namespace(id: ObjectId<'_>) -> bool {
     (id.group, id.resource) == ("", "namespaces")
 }
 
+/// Returns whether an object is a Secret.
+pub fn is_secret(id: ObjectId<'_>) -> bool {
+    (id.group, id.resource) == ("", "secrets")
+}
+
 /// Returns whether an object is a Namespace or a CRD, whose deletion takes others with it.
 pub fn is_container(id: ObjectId<'_>) -> bool {
     is_namespace(id) || is_definition(id)
@@ -422,7 +450,7 @@ mod tests {
         set: Some("default.web"),
         protects_data: Some(true),
         takes_over: false,
-        home: Some("shop"),
+        deletes_claims: false,
     };
 
     /// Returns an object that these managers have written, one after another.
@@ -433,18 +461,33 @@ mod tests {
     }
 
     #[test]
-    fn a_helm_release_is_its_name_and_its_namespace() {
-        for (name, namespace, expected) in [
-            ("web", "shop", Origin::TakenOver),
-            ("web", "other", Origin::Adopted),
-            ("other", "shop", Origin::Adopted),
+    fn only_a_takeover_makes_the_object_of_another_tool_ours() {
+        let release =
+            json!({"meta.helm.sh/release-name": "web", "meta.helm.sh/release-namespace": "shop"});
+        let live = written(&["helm"], &release);
+        let taking = Policy {
+            takes_over: true,
+            ..POLICY
+        };
+        assert_eq!(POLICY.origin(MAP, &live), Some(Origin::Adopted));
+        assert_eq!(Policy::default().origin(MAP, &live), Some(Origin::Adopted));
+        assert_eq!(taking.origin(MAP, &live), Some(Origin::TakenOver));
+    }
+
+    #[test]
+    fn a_time_to_live_is_no_order_to_delete_claims() {
+        for (option, expected) in [
+            (json!({"propagationPolicy": "Foreground"}), true),
+            (json!({"propagationPolicy": "SelectivelyOrphan"}), true),
+            (
+                json!({"propagationPolicy": "Foreground", "ttlSecondsAfterFinished": 1}),
+                false,
+            ),
+            (json!(null), false),
         ] {
-            let release =
-                json!({HELM_RELEASE_ANNOTATION: name, HELM_NAMESPACE_ANNOTATION: namespace});
-            assert_eq!(
-                POLICY.origin(MAP, &written(&["helm"], &release)),
-                Some(expected)
-            );
+            let read: Option<DeleteOption> = serde_json::from_value(option.clone()).unwrap();
+            let policy = Policy::default().with_delete_option(read.as_ref());
+            assert_eq!(policy.deletes_claims, expected, "{option}");
         }
     }
 
@@ -457,9 +500,7 @@ mod tests {
         assert_eq!(after("kube-controller-manager"), Origin::Created);
         assert_eq!(after("helm"), Origin::Adopted);
 
-        let mut marks = marks_of_release(&written(&ours, &created), "1").unwrap();
-        marks[HELM_RELEASE_ANNOTATION] = "web".into();
-        marks[HELM_NAMESPACE_ANNOTATION] = "shop".into();
+        let marks = marks_of_release(&written(&ours, &created), "1").unwrap();
         let released = written(&ours, &marks);
         assert_eq!(origin(&released), Origin::Adopted);
         assert!(!is_intact(&released), "all its fields would be withdrawn");

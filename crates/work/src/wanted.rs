@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use muster_api::Condition;
+use muster_api::constants::KEEP_ANNOTATION;
+pub use muster_api::constants::WANTED_ANNOTATION;
 use muster_api::work::ManifestResourceMeta;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -15,10 +17,7 @@ use crate::conditions::notes::LEAVING;
 use crate::inventory::Item;
 use crate::removal::Occupant;
 
-/// Annotation on a work: the objects that leave it, and that sets want which have yet to arrive in its
-/// cluster.
-pub const WANTED_ANNOTATION: &str = "muster.dev/wanted";
-/// The most objects in that annotation.
+/// The most objects in the annotation.
 const MAX_OBJECTS: usize = 5000;
 
 /// Stands for the group, kind, namespace and name of an object.
@@ -37,8 +36,12 @@ impl ObjectHash {
 
     /// Returns those that a manifest may have. Only a cluster knows whether its namespace counts.
     pub fn of_manifest(manifest: &Value) -> [Self; 2] {
-        let item = Item::of(manifest);
-        [item.namespace(), ""].map(|it| Self::of(&item, it))
+        Self::of_item(&Item::of(manifest))
+    }
+
+    /// Like [`Self::of_manifest`].
+    pub fn of_item(item: &Item) -> [Self; 2] {
+        [item.namespace(), ""].map(|it| Self::of(item, it))
     }
 
     /// Returns the objects that a status shows: those of its manifests, and those yet to be pruned.
@@ -55,7 +58,8 @@ impl ObjectHash {
     }
 }
 
-/// The value of [`WANTED_ANNOTATION`]: for each set, the objects that it wants.
+/// The value of [`WANTED_ANNOTATION`]: for each set, the objects that it wants. In place of a set,
+/// [`KEEP_ANNOTATION`] has those that a release has marked, which the cluster may have missed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wanted(BTreeMap<String, Vec<ObjectHash>>);
 
@@ -67,6 +71,17 @@ impl Wanted {
         if !objects.is_empty() {
             self.0.insert(set, objects);
         }
+    }
+
+    /// Adds objects whose last manifest has asked for them to be kept.
+    pub fn keep(&mut self, objects: Vec<ObjectHash>) {
+        self.add(KEEP_ANNOTATION.to_owned(), objects);
+    }
+
+    /// Returns the annotation by which a release has asked for an object to be kept.
+    pub fn kept_by(&self, live: &Value) -> Option<&'static str> {
+        let [object, _] = ObjectHash::of_manifest(live);
+        (self.set_of(object)? == KEEP_ANNOTATION).then_some(KEEP_ANNOTATION)
     }
 
     /// Returns whether it has no objects.

@@ -40,6 +40,7 @@ pub enum UpgradeCommand {
 #[derive(Debug, Args)]
 #[command(mut_arg("name", |it| it.required(false).default_value("muster-agents")))]
 #[command(mut_arg("keep_values", |it| it.hide(true)))]
+#[command(mut_arg("replace_secrets", |it| it.hide(true)))]
 #[command(mut_arg("no_create_namespace", |it| it.hide(true)))]
 #[command(mut_arg("target_namespace", |it| it.help("Namespace of the agents. A new set has muster-agent")))]
 pub struct AgentsArgs {

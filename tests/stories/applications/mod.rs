@@ -4,10 +4,12 @@ mod consents;
 mod custom_data;
 mod data;
 mod fixture;
+mod keys;
 mod leaving;
 mod lifecycle;
 mod ocm_agent;
 mod other_tools;
+mod ownership;
 mod parts;
 mod previews;
 mod published;
@@ -26,10 +28,12 @@ pub(crate) fn stories() -> Vec<Story> {
         consents::stories(),
         custom_data::stories(),
         data::stories(),
+        keys::stories(),
         leaving::stories(),
         lifecycle::stories(),
         ocm_agent::stories(),
         other_tools::stories(),
+        ownership::stories(),
         parts::stories(),
         previews::stories(),
         reading::stories(),

@@ -12,7 +12,7 @@ use crate::support::{Driver, Servers, Story};
 
 pub(super) fn stories() -> Vec<Story> {
     once![
-        a_helm_release_in_another_namespace_is_not_taken_over,
+        a_helm_release_with_the_name_of_the_set_is_not_taken_over,
         what_a_set_has_let_go_is_foreign_until_a_takeover,
         marks_against_pruning_hold_and_hooks_of_argo_cd_wait_for_their_event,
     ]
@@ -25,7 +25,7 @@ fn of_release(object: Value, name: &str, namespace: &str) -> Value {
     annotated(named, "meta.helm.sh/release-namespace", namespace)
 }
 
-async fn a_helm_release_in_another_namespace_is_not_taken_over(
+async fn a_helm_release_with_the_name_of_the_set_is_not_taken_over(
     servers: Arc<Servers>,
 ) -> Result<()> {
     let site = Site::start(&servers, Driver::Kube).await?;
@@ -43,7 +43,7 @@ async fn a_helm_release_in_another_namespace_is_not_taken_over(
     }
     site.exits(0, APPLY, &documents(&[own, foreign])).await?;
     site.exits(0, DELETE, "").await?;
-    ours.is_absent().await?;
+    uid(&ours).await?;
     uid(&theirs).await.map(drop)
 }
 

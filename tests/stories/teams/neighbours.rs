@@ -7,13 +7,16 @@ use serde_json::{Value, json};
 
 use super::fixture::{Site, path, reports};
 use crate::support::bed::HubKind;
-use crate::support::manifests::{annotated, claim, config_map, documents, object, secret};
+use crate::support::manifests::{
+    annotated, claim, config_map, documents, hook, job, object, secret,
+};
 use crate::support::{Servers, Story};
 
 pub(super) fn stories() -> Vec<Story> {
     once![
         the_administrator_prevails_over_an_earlier_object_of_a_team,
         a_denied_manifest_keeps_no_namespace_and_reveals_no_object,
+        an_object_moves_from_the_administrator_to_a_team_whose_hook_still_runs,
     ]
 }
 
@@ -109,4 +112,26 @@ async fn a_denied_manifest_keeps_no_namespace_and_reveals_no_object(
     site.bed.exits(0, "delete base --timeout 2m", "").await?;
     let namespace = site.bed.live("/api/v1/namespaces", &foreign);
     namespace.disappears().await
+}
+
+async fn an_object_moves_from_the_administrator_to_a_team_whose_hook_still_runs(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let site = start(&servers).await?;
+    let (team, moved) = (&site.namespace, config_map("moved", "a"));
+    let line = format!("apply old -f - --all-clusters --target-namespace {team} {WAIT}");
+    let input = documents(&[moved.clone(), config_map("dropped", "a")]);
+    site.bed.exits(0, &line, &input).await?;
+    let map = site.on_edge("configmaps", "moved");
+    let before = map.get().await?;
+
+    let mut migration = hook(job("migrate", "task:1"), "pre-install,pre-upgrade");
+    migration["spec"]["suspend"] = true.into();
+    ann_applies(&site, "", &[migration, moved]).await?;
+    let jobs = format!("/apis/batch/v1/namespaces/{team}/jobs");
+    site.bed.live(&jobs, "migrate").appears().await?;
+    site.bed.exits(0, "delete old --timeout 2m", "").await?;
+    site.on_edge("configmaps", "dropped").is_absent().await?;
+    ensure!(map.get().await?["metadata"]["uid"] == before["metadata"]["uid"]);
+    Ok(())
 }

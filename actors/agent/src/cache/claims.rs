@@ -9,8 +9,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use muster_api::WorkName;
 use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
-use muster_work::executor::Rights;
-use muster_work::removal::Occupant;
 use serde_json::Value;
 
 use crate::client::spoke::Target;
@@ -89,16 +87,14 @@ impl Claims {
         self.lock().remove(work);
     }
 
-    /// Returns a work besides `own` that has a manifest for an object, and does not own it yet. One
-    /// with other `rights` than the remover's or the agent's could name what is not its business.
+    /// Returns the works besides `own` that have a manifest for an object, and do not own it yet. Each
+    /// comes with whether its spec has yet to be tried.
     pub(crate) fn wanting(
         &self,
         own: &[WorkName],
-        rights: &Rights,
         object: &AppliedManifestResourceMeta,
         live: &Value,
-        may_wait: bool,
-    ) -> Option<Occupant> {
+    ) -> Vec<(Work, bool)> {
         let is_candidate = |claim: &&Claim| {
             let unsettled = claim.unsettled.as_ref();
             unsettled.is_none_or(|all| all.iter().any(|meta| is(meta, object)))
@@ -115,13 +111,8 @@ impl Claims {
                         && live["kind"] == it.gvk().kind
                         && ["", it.namespace()].contains(&&*object.namespace)
                 })
-                && [&Rights::Agent, rights].contains(&&work.rights())
         };
-        let (work, is_untried) = open.into_iter().find(|(work, _)| wants(work))?;
-        Some(Occupant {
-            what: format!("work {} wants it", work.name),
-            is_leaving: is_untried && may_wait,
-        })
+        open.into_iter().filter(|(work, _)| wants(work)).collect()
     }
 
     /// Describes the claim that blocks the eviction of these objects, if any.

@@ -3,6 +3,7 @@
 //! Nor can another ask for an executor's rights: it reads through the [`Reader`].
 
 mod admission;
+mod keys;
 mod reader;
 mod risks;
 mod scaling;
@@ -31,6 +32,9 @@ impl Gate<'_> {
         }
         if let Some(risk) = assess(step, self.target.id(), live, self.limits) {
             Box::pin(self.avert(risk, live)).await?;
+        }
+        if let Step::Delete(permit) = step {
+            self.keep_keys(permit).await?;
         }
         Ok(Some(
             self.send(step, live, passage == Passage::DryRun).await?,

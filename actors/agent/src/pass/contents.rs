@@ -47,6 +47,10 @@ pub(super) fn is_terminating(object: &Value) -> bool {
     object["metadata"]["deletionTimestamp"].is_string()
 }
 
+fn is_valuable(type_: &ListedType) -> bool {
+    VALUABLE.contains(&(&*type_.group, &*type_.resource))
+}
+
 /// Returns whether Kubernetes has put an object into a namespace.
 fn is_automatic(resource: &str, object: &Value) -> bool {
     let account = &object["metadata"]["annotations"]["kubernetes.io/service-account.name"];
@@ -110,7 +114,7 @@ pub(super) async fn inside(
             found.is_partial = !served.silent_groups.is_empty();
             let namespaced = served.all.into_iter().filter(|it| it.is_namespaced);
             let others = namespaced.map(|it| it.listed);
-            types.extend(others.filter(|it| !VALUABLE.contains(&(&*it.group, &*it.resource))));
+            types.extend(others.filter(|it| !is_valuable(it)));
         }
     } else if is_definition(id) {
         types.extend(ListedType::defined_by(id.name, live));
@@ -130,7 +134,7 @@ pub(super) async fn inside(
     for (type_, listed) in types.iter().zip(lists) {
         let mut objects: Vec<Value> = match listed {
             Err(error) if error.is_not_found() => continue,
-            Err(error) if error.is_forbidden() || is_thorough => {
+            Err(error) if error.is_forbidden() || !is_valuable(type_) && is_thorough => {
                 found.is_partial = true;
                 continue;
             }

@@ -134,7 +134,8 @@ async fn remove_application(
     let decoded = Decoded::leniently(application);
     let parts = Part::all(application, &decoded);
     let (first, manifests) = (&parts[0], Manifests::of(&parts, true));
-    let (policy, order) = (work.policy(), work.removal.as_deref());
+    let policy = (work.policy()).with_delete_option(first.spec.delete_option.as_ref());
+    let order = work.removal.as_deref();
     if policy.is_on() && policy.set.is_some() && order.is_none() && first.orphans != Orphans::All {
         // A record waits for the work that the set writes next, or else for its eviction.
         let (cluster, work) = (env.cluster.as_str(), work.name.as_str());
@@ -174,6 +175,7 @@ async fn remove_application(
     let mut terms = Terms {
         orphans: Some(&first.orphans).filter(|it| **it != Orphans::new(None)),
         consent: work.consent.as_deref(),
+        wanted: work.wanted.as_deref(),
         keeping: &keeping,
         ..Terms::new(Some(cause), Limits::new(&rights, policy))
     };

@@ -12,11 +12,11 @@ use muster_work::apply::{Desired, Digest};
 use muster_work::manifest::ParsedManifest;
 use muster_work::manifest_config::EffectiveConfig;
 use muster_work::ownership::OwnerChange;
-use muster_work::plan::goal::{Content, Disposal, Goal, Past, Want};
+use muster_work::plan::goal::{Content, Disposal, Goal, KeyFacts, Past, Want};
 use muster_work::plan::hook;
 use muster_work::plan::object::{Failure, ObjectPlan};
 use muster_work::plan::sequence::Role;
-use muster_work::protection::{holds_data, is_custom, is_definition, keep_annotation};
+use muster_work::protection::{holds_data, is_custom, is_definition, is_secret, keep_annotation};
 
 use crate::apply_error::ApplyError;
 use crate::client::spoke::Target;
@@ -145,7 +145,7 @@ pub(super) async fn plan<'a>(
         owner: OwnerChange::new(owner, !is_orphan),
         records: Arc::clone(&pass.records.names),
         labels: Arc::clone(&part.work.labels),
-        home: policy.home.map(str::to_owned),
+        key: key_facts(pass, subject),
         run,
         occasion: renewal.cloned(),
         disposal,
@@ -154,6 +154,17 @@ pub(super) async fn plan<'a>(
     };
     let is_new = pass.records.are_new && !pass.tally.has_found;
     Ok((Box::new(ObjectPlan::new(goal, history, is_new)), version))
+}
+
+fn key_facts(pass: &Pass<'_>, subject: &Subject<'_>) -> KeyFacts {
+    let id = subject.target().id();
+    if !is_secret(id) {
+        return KeyFacts::default();
+    }
+    KeyFacts {
+        claims: pass.tally.keys.claims(id.namespace, id.name),
+        is_known: (pass.dry_run).is_some_and(|it| it.known.contains(&subject.at)),
+    }
 }
 
 fn past(pass: &Pass<'_>, subject: &Subject<'_>) -> Past {

@@ -5,15 +5,18 @@ use std::collections::HashSet;
 
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_work::consent::Consent;
+use muster_work::executor::Rights;
+use muster_work::keys::Claims;
 use muster_work::manifest::{Gvk, ParsedManifest};
 use muster_work::ownership::{ObjectId, Orphans, Owner};
 use muster_work::plan::gate::Limits;
+use muster_work::preview::UNKNOWN_VOLUME;
 use muster_work::protection::{
-    Origin, deletes_its_claims, has_kept_values, is_container, is_namespace, is_storage,
-    keep_annotation,
+    Origin, deletes_its_claims, has_kept_values, is_container, is_custom, is_definition,
+    is_namespace, is_secret, is_storage, keep_annotation,
 };
 use muster_work::removal::{
-    Cause, Contents, Facts, Findings, Keep, Occupant, Removal, Screening, screen,
+    Candidate, Cause, Contents, Facts, Findings, Keep, Occupant, Removal, Screening, screen,
 };
 use muster_work::wanted::Wanted;
 use serde_json::Value;
@@ -26,9 +29,10 @@ use crate::gate::Reader;
 use crate::pass::ancestry::{Fate, Owners};
 use crate::pass::contents::{CLAIMS, Found, inside, name_of, uid_of};
 use crate::pass::dependents::{Dependent, Scope, Surveys};
+use crate::pass::keys::{self, KeySearch};
 use crate::pass::locked_data::Search;
 use crate::pass::occupants::{Container, Remover, Tenant, occupant, tenants};
-use crate::pass::volumes::{self, KeptVolumes};
+use crate::pass::volumes::{self, Volumes};
 
 /// Why, and on what conditions, objects are removed.
 #[derive(Debug, Clone, Copy)]
@@ -60,7 +64,8 @@ impl<'a> Terms<'a> {
             (it.gvk().group, it.gvk().kind, it.name()) == (id.group, Gvk::of(live).kind, id.name)
                 && ["", it.namespace()].contains(&id.namespace)
         });
-        keep_annotation(&manifest?.object)
+        let own = manifest.and_then(|it| keep_annotation(&it.object));
+        own.or_else(|| self.wanted?.kept_by(live))
     }
 }
 
@@ -117,7 +122,8 @@ pub(crate) struct Judge<'a> {
     tenants: Option<Vec<Tenant>>,
     owners: Owners,
     surveys: Surveys,
-    volumes: KeptVolumes,
+    volumes: Volumes,
+    keys: KeySearch,
     /// The UIDs of the objects that are still there, and that a yes to this removal deletes.
     pub(crate) going: HashSet<String>,
     /// The objects that stay, and so keep their containers.
@@ -133,7 +139,8 @@ impl<'a> Judge<'a> {
             tenants: None,
             owners: Owners::default(),
             surveys: Surveys::default(),
-            volumes: KeptVolumes::default(),
+            volumes: Volumes::default(),
+            keys: KeySearch::default(),
             going: HashSet::new(),
             kept: Vec::new(),
         }
@@ -170,7 +177,7 @@ impl<'a> Judge<'a> {
         };
         let is_protected = candidate.is_protected();
         let mut found = Found::default();
-        let findings = Box::pin(self.inspect(resource, live, is_protected, &mut found)).await?;
+        let findings = Box::pin(self.inspect(resource, live, candidate, &mut found)).await?;
         let removal = candidate.decide(&findings);
         if let (Remover::Set { .. }, Removal::Release(Keep::NoConsent, _)) =
             (self.remover, &removal)
@@ -189,36 +196,34 @@ impl<'a> Judge<'a> {
         &mut self,
         resource: &AppliedManifestResourceMeta,
         live: &Value,
-        is_protected: bool,
+        candidate: Candidate<'_>,
         found: &mut Found,
     ) -> Result<Findings, ApiError> {
+        let is_protected = candidate.is_protected();
+        // Whether the objects of others count, and the keys of data that stays.
+        let is_careful = is_protected || candidate.is_plain();
         let (env, id, rights) = (self.env, ObjectId::from(resource), self.terms.limits.rights);
         let reader = Reader::new(env, rights);
         let mut findings = Findings {
             is_denied: !reader.may_delete(resource.into()).await?,
             ..Findings::default()
         };
-        if let Remover::Works {
-            works, may_wait, ..
-        } = self.remover
-        {
-            let arrived = env.claims.wanting(works, rights, resource, live, may_wait);
-            findings.occupant = arrived.or_else(|| self.terms.wanted?.occupant(live));
-        }
+        findings.occupant = self.successor(resource, live).await;
         if findings.occupant.is_none() && is_container(id) {
             findings.occupant = self.tenant_of(Container { id, live }).await?;
         }
         if findings.is_denied || findings.occupant.is_some() {
             return Ok(findings);
         }
-        *found = inside(&env.spoke, id, live, is_protected).await?;
+        *found = inside(&env.spoke, id, live, is_careful).await?;
         findings.occupant = self.guarded(found, is_protected);
-        if is_protected {
+        if is_careful {
             let of_work = self.drop_transient(found).await?;
             findings.occupant = findings.occupant.or(of_work);
         }
+        let may_own_claims = candidate.keeps_claims() && may_own_data(id);
         if findings.occupant.is_none()
-            && (is_protected && !is_storage(id) || deletes_its_claims(live))
+            && (is_protected && !is_storage(id) || deletes_its_claims(live) || may_own_claims)
         {
             findings.occupant =
                 Box::pin(self.add_dependents(id, live, found, is_protected)).await?;
@@ -227,8 +232,16 @@ impl<'a> Judge<'a> {
             let why = Box::pin(self.objection(id, live, found)).await?;
             findings.occupant = why.map(staying);
         }
+        let is_key = findings.occupant.is_none()
+            && is_careful
+            && Box::pin(self.add_keys(id, live, found, &mut findings)).await?;
         found.is_partial &= is_protected;
+        findings.has_claims = !is_container(id) && found.all().any(|it| it.0 == CLAIMS);
         findings.contents = found.contents();
+        if findings.occupant.is_none() && is_protected {
+            let volumes = Box::pin(self.erased_volumes(id, live, found)).await?;
+            findings.contents.lines.extend(volumes);
+        }
         reader.conceal(id, &mut findings.contents);
         let (kinds, lines) = (self.terms.limits.kinds, &mut findings.contents.lines);
         let hazard = kinds.hazard(id.group, Gvk::of(live).kind, live);
@@ -236,8 +249,85 @@ impl<'a> Judge<'a> {
         if has_kept_values(live) && !self.going.is_empty() {
             // Without a yes, that data stays, and so does the Secret.
             lines.push("its kept values".to_owned());
+        } else if is_key {
+            lines.push("the values that deleted data has needed".to_owned());
         }
         Ok(findings)
+    }
+
+    /// Names another work or set that wants an object, and may write it.
+    async fn successor(
+        &self,
+        resource: &AppliedManifestResourceMeta,
+        live: &Value,
+    ) -> Option<Occupant> {
+        let Remover::Works {
+            works, may_wait, ..
+        } = self.remover
+        else {
+            return None;
+        };
+        for (work, is_untried) in self.env.claims.wanting(works, resource, live) {
+            let rights = work.rights();
+            let is_peer = [&Rights::Agent, self.terms.limits.rights].contains(&&rights);
+            let may = Reader::new(self.env, &rights).may_create(resource.into());
+            // A review that fails counts as a yes, which only keeps an object.
+            if is_peer || may.await.unwrap_or(true) {
+                return Some(Occupant {
+                    what: format!("work {} wants it", work.name),
+                    is_leaving: is_untried && may_wait,
+                });
+            }
+        }
+        self.terms.wanted?.occupant(live)
+    }
+
+    /// Finds the claims that keep a Secret, or else the keys that the deletion of an object puts at
+    /// risk. Returns whether the object is the key to claims that go only with a consent.
+    async fn add_keys(
+        &mut self,
+        id: ObjectId<'_>,
+        live: &Value,
+        found: &Found,
+        findings: &mut Findings,
+    ) -> Result<bool, ApiError> {
+        let (spoke, mut going) = (&self.env.spoke, self.going.clone());
+        let is_in_place = self.terms.cause.is_some_and(Cause::is_in_place);
+        if is_secret(id) && !is_in_place {
+            let locked = (self.keys.locked(spoke, live, &Claims::default(), &going)).await?;
+            findings.locked = (locked.staying.first()).map(|it| keys::reason(id.namespace, it));
+            return Ok(locked.has_going);
+        }
+        // Every release replaces its hooks, which must stay cheap.
+        if may_own_data(id) && (!is_in_place || is_custom(id.group)) {
+            let all = found.all().map(|it| it.1).chain([live]);
+            going.extend(all.map(|it| uid_of(it).to_owned()));
+            let at_risk = (self.keys).at_risk(spoke, &mut self.owners, id.namespace, &going);
+            findings.keys = at_risk.await?;
+        }
+        Ok(false)
+    }
+
+    /// Describes the volumes that Kubernetes erases with an object, or with what was `found`.
+    async fn erased_volumes(
+        &mut self,
+        id: ObjectId<'_>,
+        live: &Value,
+        found: &Found,
+    ) -> Result<Option<String>, ApiError> {
+        let claims = claims_among(id, live, found);
+        let volumes = self.volumes.of(&self.env.spoke, &claims).await?;
+        let names: Vec<_> = volumes.iter().map(|it| &*it.name).collect();
+        let described = match names[..] {
+            [] => None,
+            [name] => Some(format!("its volume {name}, which is erased")),
+            _ => Some(format!(
+                "its volumes {}, which are erased",
+                names.join(", ")
+            )),
+        };
+        let is_unknown = self.volumes.are_hidden && !claims.is_empty();
+        Ok(described.or_else(|| is_unknown.then(|| UNKNOWN_VOLUME.to_owned())))
     }
 
     /// Says why no consent lets an object go with what was `found`.
@@ -248,12 +338,11 @@ impl<'a> Judge<'a> {
         found: &Found,
     ) -> Result<Option<String>, ApiError> {
         let (spoke, cause) = (&self.env.spoke, self.terms.cause);
-        if has_kept_values(live) && !matches!(cause, Some(Cause::Recreated | Cause::HookFinished)) {
+        if has_kept_values(live) && !cause.is_some_and(Cause::is_in_place) {
             let data = self.locked_data(id.namespace).await?;
             return Ok(data.map(|it| format!("it may be the key to {it}, which stays")));
         }
-        let all = found.all().chain([(id.resource, live)]);
-        let claims: Vec<_> = all.filter(|it| it.0 == CLAIMS).map(|it| it.1).collect();
+        let claims = claims_among(id, live, found);
         if cause == Some(Cause::KeptDeleted)
             && (is_storage(id) || is_namespace(id))
             && let Some(pod) = volumes::user(spoke, &mut self.owners, &claims, &self.going).await?
@@ -265,7 +354,8 @@ impl<'a> Judge<'a> {
             };
             return Ok(Some(format!("pod {pod} uses {what}")));
         }
-        let volume = self.volumes.of(spoke, &claims).await?;
+        let volumes = self.volumes.of(spoke, &claims).await?;
+        let volume = volumes.iter().find(|it| it.is_kept).map(|it| &it.name);
         Ok(volume.map(|it| format!("that would erase the volume {it}, which is kept")))
     }
 
@@ -423,6 +513,19 @@ impl<'a> Judge<'a> {
         };
         Ok(of_work.map(|what| Occupant { what, is_leaving }))
     }
+}
+
+/// Returns whether an object may run pods, or own claims and Secrets.
+fn may_own_data(id: ObjectId<'_>) -> bool {
+    ["apps", "batch"].contains(&id.group)
+        || ["pods", "replicationcontrollers"].contains(&id.resource)
+        || is_custom(id.group)
+        || is_definition(id)
+}
+
+fn claims_among<'a>(id: ObjectId<'a>, live: &'a Value, found: &'a Found) -> Vec<&'a Value> {
+    let all = found.all().chain([(id.resource, live)]);
+    all.filter(|it| it.0 == CLAIMS).map(|it| it.1).collect()
 }
 
 const fn staying(what: String) -> Occupant {

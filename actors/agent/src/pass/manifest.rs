@@ -7,6 +7,7 @@ use muster_watchdog::working_on;
 use muster_work::autoscalers::Autoscalers;
 use muster_work::conditions::{ApplyFailure, describe};
 use muster_work::dry_run::DryRun;
+use muster_work::keys::Keys;
 use muster_work::manifest::{Gvk, ManifestError, ParsedManifest, defined_types};
 use muster_work::plan::sequence::{Role, Sequence, Turn};
 
@@ -33,6 +34,9 @@ pub(super) async fn apply_all(
 ) -> Vec<Object> {
     if pass.limits.policy.set.is_some() {
         pass.tally.autoscalers = Autoscalers::of(parsed.iter().flatten());
+    }
+    if parsed.iter().flatten().any(|it| it.gvk().kind == "Secret") {
+        pass.tally.keys = Keys::of(parsed.iter().flatten().map(|it| &it.object));
     }
     let mut sequence = Sequence::new(parsed, pass.memory.ledger.release.as_ref());
     let mut objects: Vec<Option<Object>> = places.iter().map(|_| None).collect();

@@ -13,6 +13,7 @@ mod goal;
 pub(crate) mod health;
 mod hooks;
 pub(crate) mod judge;
+mod keys;
 mod lineage;
 mod live;
 mod locked_data;

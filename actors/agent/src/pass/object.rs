@@ -334,6 +334,7 @@ async fn note(pass: &mut Pass<'_>, subject: &Subject<'_>, error: &ApplyError) {
         )
         | ApplyError::Terminating(_)
         | ApplyError::ClaimAtRisk(_)
+        | ApplyError::KeyAtRisk(_)
         | ApplyError::VolumeAtRisk
         | ApplyError::SchemaAtRisk(_) => pass.wait(),
         _ => {}

@@ -24,8 +24,6 @@ use muster_work::data_kinds::DataKinds;
 use muster_work::dry_run::DryRun;
 use muster_work::executor::Rights;
 use muster_work::health::observation::Observation;
-use muster_work::home::home;
-use muster_work::manifest::ParsedManifest;
 use muster_work::plan::gate::Limits;
 use tokio::time::Instant;
 use tracing::warn;
@@ -193,9 +191,7 @@ impl Job<'_> {
         let rights = Rights::of(first.spec.executor.as_ref());
         let kinds = DataKinds::of(&first.spec.manifest_configs);
         (memory.ledger.rights, memory.ledger.kinds) = (rights.clone(), kinds.clone());
-        let namespaces = manifests.wanted().map(ParsedManifest::namespace);
-        let home = home(&first.spec.manifest_configs, namespaces).map(str::to_owned);
-        let limits = limits(parts, &rights, &kinds, home.as_deref(), dry_run.is_some());
+        let limits = limits(parts, &rights, &kinds, dry_run.is_some());
         let observer = Observer::new(env, parts, Some(informers));
         let mut pass = Pass {
             env,
@@ -423,12 +419,11 @@ fn limits<'a>(
     parts: &'a [Part<'a>],
     rights: &'a Rights,
     kinds: &'a DataKinds,
-    home: Option<&'a str>,
     is_dry_run: bool,
 ) -> Limits<'a> {
     let mut ends = parts.iter().filter_map(|it| it.work.frozen_until);
-    let mut policy = parts[0].work.policy();
-    policy.home = home;
+    let option = parts[0].spec.delete_option.as_ref();
+    let policy = parts[0].work.policy().with_delete_option(option);
     Limits {
         rights,
         policy,

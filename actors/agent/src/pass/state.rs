@@ -6,6 +6,7 @@ use muster_api::work::AppliedManifestResourceMeta;
 use muster_informers::ObjectRead;
 use muster_work::autoscalers::Autoscalers;
 use muster_work::dry_run::{self, DryRun};
+use muster_work::keys::Keys;
 use muster_work::manifest::ManifestObjects;
 use muster_work::plan::gate::Limits;
 
@@ -46,6 +47,8 @@ pub(super) struct Tally {
     pub(super) defined_types: Option<HashSet<String>>,
     /// The autoscalers among the manifests.
     pub(super) autoscalers: Autoscalers,
+    /// The keys that the manifests use.
+    pub(super) keys: Keys,
     /// How much text the diffs have.
     pub(super) diff_bytes: usize,
     /// Whether an object has turned out to exist.

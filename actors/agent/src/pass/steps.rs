@@ -1,5 +1,7 @@
 //! Follows the plan of one object: answers its questions, and takes its steps to the gate.
 
+use std::collections::HashSet;
+
 use muster_api::conditions as read;
 use muster_api::constants::MANIFEST_COMPLETE;
 use muster_work::apply::Digest;
@@ -23,6 +25,7 @@ use crate::pass::evaluation::{blocking, derive_conditions};
 use crate::pass::goal::Subject;
 use crate::pass::health;
 use crate::pass::judge::judge_in_place;
+use crate::pass::keys::KeySearch;
 use crate::pass::memory::Repairs;
 use crate::pass::part::completes;
 use crate::pass::peers::peers;
@@ -140,6 +143,12 @@ impl Course<'_, '_> {
                 plan.read(live, is_complete);
             }
             Next::Peers => plan.shared_with(peers(env, limits, &plan.goal, live)),
+            Next::Locked => {
+                let (mut search, going) = (KeySearch::default(), HashSet::new());
+                let locked = search.locked(&env.spoke, live, &plan.goal.key.claims, &going);
+                let claims = Box::pin(locked).await?.staying;
+                plan.locks(claims);
+            }
             Next::Judge(cause) => {
                 let owner = plan.goal.record();
                 let removal = judge_in_place(env, limits, subject.target(), live, owner, cause);

@@ -1,5 +1,4 @@
-//! Finds what stands against the deletion of claims: a pod that runs with one, or a volume that asks
-//! to be kept.
+//! Finds what the deletion of claims affects: the pods that run with them, and their volumes.
 
 use std::collections::HashSet;
 
@@ -53,38 +52,52 @@ pub(super) async fn user(
     Ok(None)
 }
 
-/// The volumes that ask to be kept, and that Kubernetes erases once their claim is gone.
-#[derive(Debug, Default)]
-pub(super) struct KeptVolumes(Option<Vec<Value>>);
+/// A volume that Kubernetes erases once its claim is gone.
+#[derive(Debug)]
+pub(super) struct Volume {
+    pub(super) name: String,
+    /// Whether it asks to be kept.
+    pub(super) is_kept: bool,
+    claim_uid: Value,
+}
 
-impl KeptVolumes {
-    /// Names such a volume of one of these claims, as far as the agent may see.
+/// The volumes of a cluster whose reclaim policy is not `Retain`.
+#[derive(Debug, Default)]
+pub(super) struct Volumes {
+    all: Option<Vec<Volume>>,
+    /// Whether the agent may not list them.
+    pub(super) are_hidden: bool,
+}
+
+impl Volumes {
+    /// Returns those of these claims, as far as the agent may see.
     pub(super) async fn of(
         &mut self,
         spoke: &Spoke,
         claims: &[&Value],
-    ) -> Result<Option<String>, ApiError> {
-        if self.0.is_none() && !claims.is_empty() {
-            let (type_, mut all) = (ListedType::new("", "v1", "persistentvolumes"), Vec::new());
+    ) -> Result<Vec<&Volume>, ApiError> {
+        if self.all.is_none() && !claims.is_empty() {
+            let (type_, mut all) = (ListedType::new("", "v1", "persistentvolumes"), None);
             if may_list(spoke, &type_, "").await? {
-                all = match spoke
-                    .list(Target::collection(&type_, ""), Detail::Full)
-                    .await
-                {
-                    Err(error) if error.is_forbidden() || error.is_not_found() => Vec::new(),
-                    listed => listed?,
+                let listed = spoke.list::<Value>(Target::collection(&type_, ""), Detail::Full);
+                all = match listed.await {
+                    Err(error) if error.is_forbidden() || error.is_not_found() => None,
+                    listed => Some(listed?),
                 };
             }
-            all.retain(|it: &Value| {
+            self.are_hidden = all.is_none();
+            let is_erased = |it: &&Value| {
                 let policy = it["spec"]["persistentVolumeReclaimPolicy"].as_str();
-                keep_annotation(it).is_some() && policy.is_some_and(|it| it != "Retain")
+                policy.is_some_and(|it| it != "Retain")
+            };
+            let erased = all.iter().flatten().filter(is_erased).map(|it| Volume {
+                name: name_of(it).to_owned(),
+                is_kept: keep_annotation(it).is_some(),
+                claim_uid: it["spec"]["claimRef"]["uid"].clone(),
             });
-            self.0 = Some(all);
+            self.all = Some(erased.collect());
         }
-        let is_bound = |volume: &&Value| {
-            (claims.iter()).any(|it| volume["spec"]["claimRef"]["uid"] == uid_of(it))
-        };
-        let found = self.0.iter().flatten().find(is_bound);
-        Ok(found.map(|it| name_of(it).to_owned()))
+        let is_bound = |volume: &&Volume| claims.iter().any(|it| volume.claim_uid == uid_of(it));
+        Ok(self.all.iter().flatten().filter(is_bound).collect())
     }
 }

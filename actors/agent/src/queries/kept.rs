@@ -1,7 +1,7 @@
 //! Answers `muster kept`: lists, deletes or forgets what protected sets have left on the cluster.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 
 use jiff::Timestamp;
 use muster_api::work::AppliedManifestWork;
@@ -14,7 +14,7 @@ use muster_work::plan::departure::Tier;
 use muster_work::plan::gate::Limits;
 use muster_work::plan::step::Step;
 use muster_work::protection::{Policy, has_kept_values, is_container, marks_of_release};
-use muster_work::removal::{Cause, Removal};
+use muster_work::removal::{Cause, Keep, Removal};
 use serde_json::Value;
 
 use super::missing::Missing;
@@ -66,17 +66,21 @@ pub(super) async fn answer(
         all.into_iter().partition(|it| request.is_about(it));
     meant.sort_by_key(|it| Tier::of((&it.object).into()));
     let (mut left, mut going) = (Vec::new(), HashSet::new());
-    for one in meant {
-        let processed = process(
-            env,
-            &request.action,
-            rights,
-            &one,
-            &staying,
-            &going,
-            &holders,
-        );
-        let entry = match Box::pin(processed).await {
+    let mut turns: VecDeque<_> = meant.into_iter().map(|it| (it, true)).collect();
+    while let Some((one, is_first_turn)) = turns.pop_front() {
+        let (action, mut is_key) = (&request.action, false);
+        let others = Others {
+            staying: &staying,
+            going: &going,
+            holders: &holders,
+        };
+        let processed = Box::pin(process(env, action, rights, &one, others, &mut is_key)).await;
+        let entry = match processed {
+            // Its claims may yet go with their Namespace.
+            Ok(_) if is_key && is_first_turn => {
+                turns.push_back((one, false));
+                continue;
+            }
             Err(error) if error.is_unreachable() => return Err(error),
             Err(error) => Some(Entry::blocked(one.clone(), error)),
             Ok(entry) => entry,
@@ -116,17 +120,30 @@ async fn abandon(env: &Env, rights: &Rights, kept: &Kept) -> Result<(), ApplyErr
     Ok(())
 }
 
-/// Returns `None` if the object no longer belongs on the list. No container goes with an entry that
-/// is `staying`. `going` has the UIDs of the entries that the same command would delete first.
+/// The other entries of the list, as far as a request has dealt with them.
+struct Others<'a> {
+    /// No container goes while one of these is inside.
+    staying: &'a [Kept],
+    /// The UIDs of the entries that the same command would delete first.
+    going: &'a HashSet<String>,
+    holders: &'a Holders,
+}
+
+/// Returns `None` if the object no longer belongs on the list.
+/// Sets `is_key` if only a claim keeps the object.
 async fn process(
     env: &Env,
     action: &Action,
     rights: &Rights,
     kept: &Kept,
-    staying: &[Kept],
-    going: &HashSet<String>,
-    holders: &Holders,
+    others: Others<'_>,
+    is_key: &mut bool,
 ) -> Result<Option<Entry>, ApiError> {
+    let Others {
+        staying,
+        going,
+        holders,
+    } = others;
     if matches!(action, Action::Forget { .. }) {
         // Nothing may keep an entry on the list that a user wants off it.
         let _ = Box::pin(abandon(env, rights, kept)).await;
@@ -176,6 +193,7 @@ async fn process(
         }
     }
     let verdict = judge.judge(&served, &live, &holder).await?;
+    *is_key = matches!(verdict.removal, Removal::Release(Keep::Key(_), _));
     let changed = || Entry::blocked(kept.clone(), "it has changed meanwhile");
     Ok(match verdict.removal {
         Removal::Delete(_) if matches!(action, Action::Inspect { .. }) => Some(Entry {

@@ -200,8 +200,7 @@ async fn an_object_of_someone_else_goes_with_the_set_only_after_a_takeover() {
     world.protected("w", &[map("theirs"), map("helm")]).await;
     let yes = consent(Scope::Deletion, &[map("theirs")]);
     world.order_away("w", Some(yes)).await;
-    world.is_gone(cm("helm")).await;
-    assert_eq!(world.kept().await, ["theirs SetDeleted"]);
+    assert_eq!(world.kept().await, ["helm SetDeleted", "theirs SetDeleted"]);
 
     world.protected("x", &[map("flag")]).await;
     let takeover = json!({"metadata": {"labels": {TAKE_OVER_LABEL: "true"}}});

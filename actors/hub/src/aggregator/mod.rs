@@ -17,6 +17,7 @@ mod deletion;
 mod failed_writes;
 mod freezing;
 mod history;
+mod keeping;
 mod lookup;
 mod parts;
 mod peaks;

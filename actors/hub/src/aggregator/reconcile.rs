@@ -33,6 +33,7 @@ impl Reconcile for ReplicaSetAggregator {
         if self.pin_secrets(ctx) == Pending || self.load_parts(ctx) == Pending {
             return;
         }
+        self.store_keeping(ctx);
         if self.confirm_set(ctx) == Pending {
             return self.schedule_status(ctx);
         }
@@ -81,6 +82,7 @@ impl ReplicaSetAggregator {
         if self.pass_on_no_hooks(ctx) == Pending || self.find_deletion_cause(ctx) == Pending {
             return;
         }
+        self.store_keeping(ctx);
         self.start_writes(ctx);
         self.find_successors(ctx);
         self.schedule_requeue(ctx);

@@ -11,7 +11,7 @@ use kube::Api;
 use kube::api::{ObjectMeta, Patch, PatchParams};
 use muster_api::{ClusterName, constants as names};
 use muster_apimachinery::interner::Interner;
-use muster_fleet::blueprint::Blueprint;
+use muster_fleet::blueprint::{Blueprint, Keeping};
 use muster_fleet::replicaset::{HubState, Peaks, ReplicaSet, StatusDraft, WorkKey};
 use muster_fleet::set::SetStatus;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Running, Timer};
@@ -100,6 +100,7 @@ pub(super) struct Lookups {
     pub(super) freezing: Freezing,
     pub(super) no_hooks: NoHooks,
     pub(super) peaks: StoredPeaks,
+    pub(super) keeping: StoredKeeping,
 }
 
 /// The check that the set still exists, after one of its works has vanished.
@@ -137,6 +138,18 @@ pub(super) struct NoHooks {
 #[derive(Debug, Default)]
 pub(super) struct StoredPeaks {
     pub(super) stored: Peaks,
+    pub(super) lookup: Lookup,
+}
+
+/// Stores the objects that releases have marked to be kept in the set's annotation.
+#[derive(Debug, Default)]
+pub(super) struct StoredKeeping {
+    /// The set that the lists are of.
+    pub(super) uid: Option<String>,
+    /// The last revision whose marks are in `current`.
+    pub(super) followed: Option<[u8; 32]>,
+    pub(super) current: Keeping,
+    pub(super) stored: Keeping,
     pub(super) lookup: Lookup,
 }
 

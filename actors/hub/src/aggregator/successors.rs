@@ -1,9 +1,11 @@
 //! Finds the [successors](Successor) of a set that is leaving clusters, and answers for those of others.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Context, Handler, MessageResult};
+use muster_api::ClusterName;
 use muster_fleet::blueprint::Blueprint;
 use muster_fleet::replicaset::{Successor, WorkKey};
 use muster_work::wanted::Wanted;
@@ -30,11 +32,16 @@ impl ReplicaSetAggregator {
             return;
         }
         let set = self.id.clone();
+        let clusters = self.set.work_keys().map(|it| it.cluster).collect();
         let router = &self.inputs.shared.successors;
         self.lookups.successors.start(
             ctx,
             |actor| &mut actor.lookups.successors,
-            router.send(FindSuccessors { set, blueprint }),
+            router.send(FindSuccessors {
+                set,
+                blueprint,
+                clusters,
+            }),
             Self::reconcile,
             |actor, found, ctx| {
                 actor.set.set_successors(found.ok());
@@ -45,7 +52,8 @@ impl ReplicaSetAggregator {
         );
     }
 
-    /// Finds the objects that a first work would drop with this blueprint, and that other sets want.
+    /// Finds the objects that a first work would drop with this blueprint, and that other sets want or
+    /// a release has marked to be kept.
     pub(super) fn find_wanted(
         &self,
         work: &WorkKey,
@@ -53,18 +61,25 @@ impl ReplicaSetAggregator {
     ) -> impl Future<Output = Result<Wanted, WriteError>> + use<> {
         let (set, cluster) = (self.id.clone(), work.cluster.clone());
         let (held, router) = (self.set.objects_of(work), self.inputs.shared.wanted.clone());
+        let values = self.inputs.shared.values.borrow().get(&cluster).cloned();
+        let keeping = self.lookups.keeping.current.clone();
         async move {
+            let staying = blueprint.names().in_cluster(&cluster, values.as_deref());
+            let stays = |object| staying.contains(object, None);
+            let kept = keeping.in_cluster(&cluster, values.as_deref(), stays);
             let held = held.iter().flat_map(|it| it.iter().copied());
-            let objects: Arc<[_]> = held.filter(|it| !blueprint.contains(*it)).collect();
-            if objects.is_empty() {
-                return Ok(Wanted::default());
+            let objects: Arc<[_]> = held.filter(|it| !stays(*it)).collect();
+            let mut wanted = Wanted::default();
+            if !objects.is_empty() {
+                let question = FindWanted {
+                    set,
+                    cluster,
+                    objects,
+                };
+                wanted = router.send(question).await?;
             }
-            let question = FindWanted {
-                set,
-                cluster,
-                objects,
-            };
-            Ok(router.send(question).await?)
+            wanted.keep(kept);
+            Ok(wanted)
         }
     }
 }
@@ -72,19 +87,36 @@ impl ReplicaSetAggregator {
 impl Handler<IsSuccessor> for ReplicaSetAggregator {
     type Result = MessageResult<IsSuccessor>;
 
-    fn handle(&mut self, IsSuccessor(other): IsSuccessor, _: &mut Context<Self>) -> Self::Result {
-        let own = self.blueprint().filter(|it| it.has_parts());
-        let object = match own {
-            Some(own) => own.shared_object(&other),
-            None => Some("objects that it has yet to read"),
-        };
-        MessageResult(object.map(|object| {
-            let is_known = self.can_reconcile();
-            Successor {
-                set: self.id.to_string(),
-                object: object.to_owned(),
-                clusters: is_known.then(|| self.set.expected_clusters()).flatten(),
+    fn handle(&mut self, question: IsSuccessor, _: &mut Context<Self>) -> Self::Result {
+        let IsSuccessor(other, within) = question;
+        let is_known = self.can_reconcile();
+        let mut clusters = is_known.then(|| self.set.expected_clusters()).flatten();
+        let object = match self.blueprint().filter(|it| it.has_parts()) {
+            None => Some("objects that it has yet to read".to_owned()),
+            Some(own) => {
+                let (own, its, within) = (own.names(), other.blueprint.names(), within.as_deref());
+                let mut object = own.as_written().shared(&its.as_written(), within);
+                if object.is_none() && (own.vary() || its.vary()) {
+                    let (values, mut found) = (self.inputs.shared.values.borrow(), BTreeSet::new());
+                    let is_expected =
+                        |it: &&ClusterName| clusters.iter().all(|all| all.contains(*it));
+                    for cluster in other.clusters.iter().filter(is_expected) {
+                        let values = values.get(cluster).map(|it| &**it);
+                        let [own, its] = [own, its].map(|it| it.in_cluster(cluster, values));
+                        if let Some(shared) = own.shared(&its, within) {
+                            found.insert(cluster.clone());
+                            object.get_or_insert(shared);
+                        }
+                    }
+                    clusters = Some(found);
+                }
+                object
             }
+        };
+        MessageResult(object.map(|object| Successor {
+            set: self.id.to_string(),
+            object,
+            clusters,
         }))
     }
 }
@@ -92,13 +124,22 @@ impl Handler<IsSuccessor> for ReplicaSetAggregator {
 impl Handler<Wants> for ReplicaSetAggregator {
     type Result = MessageResult<Wants>;
 
-    fn handle(&mut self, Wants(asked): Wants, _: &mut Context<Self>) -> Self::Result {
+    fn handle(&mut self, Wants(asked, within): Wants, _: &mut Context<Self>) -> Self::Result {
         let is_expected = !self.can_reconcile() || self.set.is_expected_in(&asked.cluster);
         // Parts that it has yet to read may have any object.
         let has_failed = self.lookups.parts.error().is_some();
         let own = self.blueprint().filter(|it| it.has_parts() || has_failed);
         let objects = asked.objects.iter().copied().filter(|_| is_expected);
-        let wanted = objects.filter(|it| own.is_none_or(|own| own.contains(*it)));
+        let values = self
+            .inputs
+            .shared
+            .values
+            .borrow()
+            .get(&asked.cluster)
+            .cloned();
+        let own = own.map(|it| it.names().in_cluster(&asked.cluster, values.as_deref()));
+        let wanted =
+            objects.filter(|it| own.iter().all(|own| own.contains(*it, within.as_deref())));
         MessageResult(wanted.collect())
     }
 }

@@ -149,6 +149,10 @@ impl ReplicaSetAggregator {
         let may_delete = matches!(action, WorkAction::Delete { .. } | WorkAction::Part { .. });
         let work = self.set.work(&key).filter(|_| may_delete);
         let order = work.and_then(|it| order.patch(&key.cluster, &it.labels, Timestamp::now()));
+        let order = match action {
+            WorkAction::Delete { .. } => self.with_keeping(&key, order),
+            _ => order,
+        };
         self.works.in_flight.insert(key.clone());
         debug!(
             replica_set = %self.id, cluster = key.cluster.as_str(), work = key.name.as_str(), kind,

@@ -2,7 +2,7 @@
 
 use actix::{Context, Handler, ResponseFuture};
 use futures::future::join_all;
-use muster_fleet::blueprint::Blueprint;
+use muster_fleet::blueprint::Objects;
 use muster_fleet::replicaset::Successor;
 use muster_work::wanted::Wanted;
 
@@ -11,15 +11,19 @@ use crate::set_messages::{FindSuccessors, FindWanted, IsSuccessor, Wants};
 use crate::views::ObjectName;
 
 impl ReplicaSets {
-    /// Returns the sets that have yet to arrive somewhere, and may write what `other` may. Only an
-    /// agent knows that of another executor.
+    /// Returns the sets that have yet to arrive somewhere. One with another executor than `other` comes
+    /// with the namespace of its own, because only an agent knows of further rights.
     fn arriving<'a>(
         &'a self,
         other: &'a ObjectName,
-    ) -> impl Iterator<Item = (&'a ObjectName, &'a SetEntry)> {
+    ) -> impl Iterator<Item = (&'a ObjectName, &'a SetEntry, Option<String>)> {
         let executor = move |set: &ObjectName| self.teams.as_ref()?.executors.get(&set.namespace);
-        self.sets.iter().filter(move |(id, set)| {
-            set.is_arriving() && *id != other && [None, executor(other)].contains(&executor(id))
+        let arriving =
+            (self.sets.iter()).filter(move |(id, set)| set.is_arriving() && *id != other);
+        arriving.map(move |(id, set)| {
+            let own = executor(id).filter(|it| Some(*it) != executor(other));
+            let namespace = own.and_then(|it| it.split('.').next());
+            (id, set, namespace.map(str::to_owned))
         })
     }
 }
@@ -28,14 +32,17 @@ impl Handler<FindSuccessors> for ReplicaSets {
     type Result = ResponseFuture<Vec<Successor>>;
 
     fn handle(&mut self, asked: FindSuccessors, _: &mut Context<Self>) -> Self::Result {
-        let candidates = self.arriving(&asked.set).filter(|(id, set)| {
+        let names = asked.blueprint.names();
+        let shares =
+            |own: &Objects<'_>| names.vary() || own.shared(&names.as_written(), None).is_some();
+        let candidates = self.arriving(&asked.set).filter(|(id, set, _)| {
             // A set that depends on the leaving one could never arrive.
             let is_dependent = id.namespace == asked.set.namespace
                 && set.compiled.config.depends_on.contains(&asked.set.name);
-            !is_dependent && set.may_have(|it| it.shared_object(&asked.blueprint).is_some())
+            !is_dependent && set.may_have(shares)
         });
-        let question = IsSuccessor(asked.blueprint.clone());
-        let answers = candidates.map(|(_, set)| set.addr.send(question.clone()));
+        let answers =
+            candidates.map(|(_, set, within)| set.addr.send(IsSuccessor(asked.clone(), within)));
         let answers = join_all(answers);
         Box::pin(async move {
             // An aggregator that has stopped has lost its set.
@@ -50,10 +57,10 @@ impl Handler<FindWanted> for ReplicaSets {
     type Result = ResponseFuture<Wanted>;
 
     fn handle(&mut self, asked: FindWanted, _: &mut Context<Self>) -> Self::Result {
-        let has_any = |own: &Blueprint| asked.objects.iter().any(|it| own.contains(*it));
+        let has_any = |own: &Objects<'_>| asked.objects.iter().any(|it| own.contains(*it, None));
         let answers: Vec<_> = (self.arriving(&asked.set))
-            .filter(|(_, set)| set.may_have(has_any))
-            .map(|(id, set)| (id.to_string(), set.addr.send(Wants(asked.clone()))))
+            .filter(|(_, set, _)| set.may_have(has_any))
+            .map(|(id, set, within)| (id.to_string(), set.addr.send(Wants(asked.clone(), within))))
             .collect();
         Box::pin(async move {
             let mut wanted = Wanted::default();
@@ -74,9 +81,9 @@ impl SetEntry {
         metadata.deletion_timestamp.is_none() && !has_arrived
     }
 
-    /// Only its aggregator knows the objects in its parts.
-    fn may_have(&self, has: impl Fn(&Blueprint) -> bool) -> bool {
+    /// Only its aggregator knows the objects in its parts, and the values of their variables.
+    fn may_have(&self, has: impl Fn(&Objects<'_>) -> bool) -> bool {
         let own = &self.compiled.config.blueprint;
-        !own.has_parts() || has(own)
+        !own.has_parts() || own.names().vary() || has(&own.names().as_written())
     }
 }

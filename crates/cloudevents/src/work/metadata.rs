@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
-use muster_api::constants::{CONSENT_ANNOTATION, REMOVAL_ANNOTATION};
+use muster_api::constants::{CONSENT_ANNOTATION, REMOVAL_ANNOTATION, WANTED_ANNOTATION};
 use serde::Serialize;
 
 use super::codec_error::{CodecError, MAX_METADATA_BYTES};
@@ -91,7 +91,8 @@ pub(super) fn encode_within(meta: &ObjectMeta, limit: usize) -> Result<String, C
     }
     // These say what becomes of the objects of a deleted work.
     for kept in [
-        &[REMOVAL_ANNOTATION, CONSENT_ANNOTATION][..],
+        &[REMOVAL_ANNOTATION, WANTED_ANNOTATION, CONSENT_ANNOTATION][..],
+        &[REMOVAL_ANNOTATION, WANTED_ANNOTATION],
         &[REMOVAL_ANNOTATION],
     ] {
         ordered.annotations.retain(|key, _| kept.contains(key));

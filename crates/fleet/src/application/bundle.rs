@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use muster_api::constants::RECREATE_ANNOTATION;
 use muster_work::consent::{key_of, object_key};
 use muster_work::hook_events::{self, RELEASE_EVENTS};
+use muster_work::keys::Keys;
 use muster_work::manifest::{Gvk, is_cluster_scoped};
 use muster_yaml::documents::Document;
 use serde_json::{Value, json};
@@ -31,6 +32,16 @@ pub struct Bundle {
 }
 
 impl Bundle {
+    /// Iterates over its manifests.
+    pub fn all(&self) -> impl Iterator<Item = &serde_json::Value> {
+        self.manifests.iter().map(|(_, document)| &document.object)
+    }
+
+    /// Returns the keys that its workloads use.
+    pub fn keys(&self) -> Keys {
+        Keys::of(self.all())
+    }
+
     /// Puts the objects without a namespace into `namespace`, and adds that if it is missing.
     ///
     /// # Errors

@@ -26,7 +26,8 @@ pub enum Edit<T> {
 }
 
 impl<T: Clone> Edit<T> {
-    pub(super) fn apply(&self, field: &mut Option<T>) {
+    /// Changes a field.
+    pub fn apply(&self, field: &mut Option<T>) {
         match self {
             Self::Keep => {}
             Self::Clear => *field = None,

@@ -38,9 +38,12 @@ pub enum ApplicationError {
         /// Why that is refused.
         why: &'static str,
     },
-    /// `--keep-values` has a name that the manifests lack.
-    #[error("--keep-values {0}: the input has no such Secret")]
-    NoSuchSecret(String),
+    /// A flag has a name that the manifests lack.
+    #[error("{0} {1}: the input has no such Secret")]
+    NoSuchSecret(&'static str, String),
+    /// Two flags contradict each other.
+    #[error("--replace-secret {0}: --keep-values names this Secret too")]
+    KeptAndReplaced(String),
     /// A Secret has no values, and the set has none for it.
     #[error(
         "Secret {0} has no values in this set; copy them with --copy-secrets, or apply the set \

@@ -12,6 +12,7 @@ mod duplicates;
 mod error;
 mod groups;
 mod history;
+mod key_values;
 mod list_maps;
 mod objects;
 mod order;
@@ -30,6 +31,7 @@ pub use self::concealed_parts::{
 pub use self::error::{ApplicationError, MAX_APPLICATION_BYTES, MAX_PARTS};
 pub use self::groups::group_names;
 pub use self::history::{History, Settings};
+pub use self::key_values::{Circumstances, Exposure, guard_values, request_replacement};
 pub use self::objects::{Objects, PLACEMENT_OF_LABEL, STAGED_LABEL, runs_hooks, target_namespace};
 pub use self::promotion::Promotion;
 pub use self::secret_values::{ChangedSecret, EarlierValues, mark_kept_values};

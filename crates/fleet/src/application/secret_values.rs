@@ -7,10 +7,14 @@ use std::fmt;
 
 use k8s_openapi::ByteString;
 use kube::ResourceExt;
+use muster_api::constants::DATA_FROM_ANNOTATION;
 use muster_api::set_options::SecretTarget;
 use muster_work::annotations::KEEP_VALUES_ANNOTATION;
 use muster_work::hook_events;
+use muster_work::keys::{REPLACE_ANNOTATION, Replacement};
 use muster_work::manifest::Gvk;
+use muster_work::plan::hook::has_policy;
+use muster_work::protection::has_kept_values;
 use muster_work::secrets::is_secret;
 use muster_yaml::documents::Document;
 use serde_json::{Value, json};
@@ -26,9 +30,17 @@ const KEPT_ANNOTATION: &str = "muster.dev/kept-values";
 
 type Values = BTreeMap<String, ByteString>;
 
+/// One Secret of a set.
+#[derive(Default)]
+pub(super) struct Earlier {
+    pub(super) values: Values,
+    /// The [`REPLACE_ANNOTATION`] of its manifest.
+    pub(super) replacement: Option<String>,
+}
+
 /// The values that a set has, by the `namespace/name` of their Secret on the clusters.
 #[derive(Default)]
-pub struct EarlierValues(BTreeMap<String, Values>);
+pub struct EarlierValues(BTreeMap<String, Earlier>);
 
 impl fmt::Debug for EarlierValues {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -43,14 +55,21 @@ pub struct ChangedSecret {
     pub name: String,
     /// The keys of those values.
     pub keys: Vec<String>,
+    /// Whether the manifests show that [data needs it](muster_work::keys).
+    pub is_key: bool,
 }
 
-fn full_name(secret: &Value) -> String {
+pub(super) fn full_name(secret: &Value) -> String {
     let text = |field| secret["metadata"][field].as_str().unwrap_or_default();
     format!("{}/{}", text("namespace"), text("name"))
 }
 
-fn secrets(bundle: &mut Bundle) -> impl Iterator<Item = &mut Document> {
+/// Returns whether a flag's `NAME` or `NAMESPACE/NAME` means a Secret.
+pub(super) fn is_named(secret: &Value, name: &str) -> bool {
+    secret["metadata"]["name"] == name || full_name(secret) == name
+}
+
+pub(super) fn secrets(bundle: &mut Bundle) -> impl Iterator<Item = &mut Document> {
     let all = bundle.manifests.iter_mut().map(|(_, document)| document);
     all.filter(|it| is_secret(Gvk::of(&it.object)))
 }
@@ -71,14 +90,15 @@ pub fn mark_kept_values(
     let Some(names) = names else { return Ok(()) };
     for name in &names {
         let mut is_found = false;
-        for secret in
-            secrets(bundle).filter(|it| it.name() == name || full_name(&it.object) == *name)
-        {
+        for secret in secrets(bundle).filter(|it| is_named(&it.object, name)) {
             secret.object["metadata"]["annotations"][KEEP_VALUES_ANNOTATION] = "true".into();
             is_found = true;
         }
         if !is_found && *flag != Edit::Keep {
-            return Err(ApplicationError::NoSuchSecret(name.clone()));
+            return Err(ApplicationError::NoSuchSecret(
+                "--keep-values",
+                name.clone(),
+            ));
         }
     }
     set.annotations_mut()
@@ -90,37 +110,60 @@ impl EarlierValues {
     /// Adds the values in a manifest of the set, if it is a Secret. Of two values for one key, the
     /// later counts.
     pub fn add_manifest(&mut self, manifest: &Value) {
-        if is_secret(Gvk::of(manifest))
-            && let Some(values) = values_of(manifest)
-        {
-            self.0
-                .entry(full_name(manifest))
-                .or_default()
-                .extend(values);
+        if is_secret(Gvk::of(manifest)) {
+            let earlier = self.0.entry(full_name(manifest)).or_default();
+            let replacement = manifest["metadata"]["annotations"][REPLACE_ANNOTATION].as_str();
+            earlier.replacement = replacement.map(str::to_owned);
+            (earlier.values).extend(values_of(manifest).unwrap_or_default());
         }
+    }
+
+    /// Takes the Secrets of the revision that a rollback has restored, in place of their namesakes.
+    pub fn supersede(&mut self, restored: Self) {
+        self.0.extend(restored.0);
+    }
+
+    /// Returns whether the set has a Secret with this name, in any namespace.
+    pub fn has(&self, name: &str) -> bool {
+        (self.0.keys()).any(|it| it.split_once('/').is_some_and(|it| it.1 == name))
+    }
+
+    pub(super) fn of(&self, name: &str) -> Option<&Earlier> {
+        self.0.get(name)
     }
 
     /// Adds the values that the set refers to.
     pub fn add_reference(&mut self, target: &SecretTarget, values: Values) {
         let name = full_name(&json!({"metadata": target}));
-        self.0.entry(name).or_default().extend(values);
+        self.0.entry(name).or_default().values.extend(values);
     }
 
     /// Gives the Secrets that keep their values the earlier ones, so that the set stays as it is.
-    /// Returns the other Secrets whose values change.
+    /// Returns the other Secrets whose values change without a request. For a key, a value that the
+    /// manifest drops counts too.
     pub fn restore_in(&self, bundle: &mut Bundle) -> Vec<ChangedSecret> {
-        let mut changed = Vec::new();
+        let (mut changed, keys) = (Vec::new(), bundle.keys());
         for Document { object, .. } in secrets(bundle) {
-            let (name, new) = (full_name(object), values_of(object).unwrap_or_default());
-            let mut earlier: Vec<_> = self.0.get(&name).into_iter().flatten().collect();
-            earlier.retain(|(key, value)| new.get(*key).is_some_and(|it| it != *value));
-            if object["metadata"]["annotations"][KEEP_VALUES_ANNOTATION] == "true" {
+            let name = full_name(object);
+            let (Some(earlier), Some(new)) = (self.0.get(&name), values_of(object)) else {
+                continue;
+            };
+            let is_key = keys.has(object)
+                && !has_policy(object, "hook-succeeded")
+                && !object["metadata"]["annotations"][DATA_FROM_ANNOTATION].is_string();
+            let mut earlier: Vec<_> = earlier.values.iter().collect();
+            earlier.retain(|(key, value)| new.get(*key).map_or(is_key, |it| it != *value));
+            if has_kept_values(object) {
                 for (key, value) in earlier {
                     set_value(object, key, value);
                 }
-            } else if !earlier.is_empty() && !is_only_installed(object) {
+                continue;
+            }
+            earlier.retain(|(_, value)| !value.0.is_empty());
+            let is_requested = Replacement::of(object) == Replacement::Any;
+            if !earlier.is_empty() && !is_only_installed(object) && !is_requested {
                 let keys = earlier.into_iter().map(|(key, _)| key.clone()).collect();
-                changed.push(ChangedSecret { name, keys });
+                changed.push(ChangedSecret { name, keys, is_key });
             }
         }
         changed
@@ -128,7 +171,7 @@ impl EarlierValues {
 }
 
 /// An upgrade does not apply such a hook.
-fn is_only_installed(secret: &Value) -> bool {
+pub(super) fn is_only_installed(secret: &Value) -> bool {
     let events = hook_events::events(secret);
     !events.is_empty()
         && events

@@ -270,6 +270,58 @@ fn a_repeated_key_gives_way_unless_that_loses_something() {
 }
 
 #[test]
+fn a_request_to_replace_a_key_lasts_until_its_values_change_again() {
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "db"}, "spec": {
+        "containers": [{"name": "db", "envFrom": [{"secretRef": {"name": "db"}}]}],
+        "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
+    let mut earlier = EarlierValues::default();
+    // The values, whether they are requested or taken over, the annotation, and whether that is refused.
+    for (values, [is_requested, takes_over], expected, is_refused) in [
+        (json!({"a": "1"}), [false, false], None, false),
+        (json!({"a": "2"}), [false, false], Some("false"), true),
+        (json!({"b": "1"}), [false, false], Some("false"), true),
+        (json!({"a": "2"}), [true, false], Some("requested"), false),
+        (json!({"a": "2"}), [false, false], Some("requested"), false),
+        (json!({"a": "2"}), [false, true], None, false),
+        (
+            json!({"a": "2", "b": "1"}),
+            [false, false],
+            Some("false"),
+            false,
+        ),
+        (
+            json!({"a": "2", "b": "1"}),
+            [false, false],
+            Some("false"),
+            false,
+        ),
+    ] {
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"},
+            "stringData": values});
+        let mut bundle = bundle(&[secret, pod.clone()], "default").unwrap();
+        let names = Vec::from_iter(is_requested.then(|| "default/db".to_owned()));
+        request_replacement(&mut bundle, &names, &[]).unwrap();
+        let changed = earlier.restore_in(&mut bundle);
+        let circumstances = Circumstances {
+            is_update: earlier.has("db"),
+            takes_over,
+            overrides: [&[], &[]],
+        };
+        guard_values(&mut bundle, &earlier, circumstances);
+        let secret = bundle.all().find(|it| it["kind"] == "Secret").unwrap();
+        let annotation = secret["metadata"]["annotations"]["muster.dev/replace-values"].as_str();
+        assert_eq!(
+            (annotation, changed.iter().any(|it| it.is_key)),
+            (expected, is_refused),
+            "{values}"
+        );
+        if !is_refused {
+            earlier.add_manifest(secret);
+        }
+    }
+}
+
+#[test]
 fn changed_values_are_named_unless_they_are_kept() {
     let secret = |name: &str, texts: Value| {
         json!({"apiVersion": "v1", "kind": "Secret", "stringData": texts,
@@ -304,7 +356,7 @@ fn changed_values_are_named_unless_they_are_kept() {
         ("shop/db shop/api".to_owned(), new)
     );
     let error = apply(Edit::Set(vec!["other/db".to_owned()])).unwrap_err();
-    assert!(matches!(error, ApplicationError::NoSuchSecret(_)));
+    assert!(matches!(error, ApplicationError::NoSuchSecret(..)));
 }
 
 #[test]

@@ -9,6 +9,8 @@
 
 mod error;
 mod essentials;
+mod keeping;
+mod names;
 mod patch;
 mod restart;
 mod secrets;
@@ -25,13 +27,11 @@ use std::sync::{Arc, OnceLock};
 use muster_api::set_options::{Override, SecretRef};
 use muster_api::work::{ServerSideApplyConfig, UpdateStrategy, UpdateStrategyType};
 use muster_work::apply::{raw_spec_hash, value_hash};
-use muster_work::consent::key_of;
 use muster_work::health::{self, hub_rules};
 use muster_work::kind_rules::KindRules;
 use muster_work::parts::Header;
 use muster_work::safeguard::Safeguard;
 use muster_work::stand_ins;
-use muster_work::wanted::ObjectHash;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -40,6 +40,8 @@ pub use self::error::{
     BlueprintError, MAX_LOOKUPS, MAX_OVERRIDES, MAX_PARTS, MAX_SECRET_REFS, RenderError,
 };
 pub use self::essentials::{Essentials, Shrinkage};
+pub use self::keeping::{KEEPING_ANNOTATION, Keeping};
+pub use self::names::{Names, Objects};
 use self::patch::Patch;
 pub use self::patch::Patcher;
 pub use self::restart::{RESTARTED_ANNOTATION, is_restartable};
@@ -129,9 +131,6 @@ struct Unrendered {
     spec: Arc<RawValue>,
     /// For each [`Safeguard`] and for none, the result and its hash, if all clusters get the same.
     shared: [OnceLock<(Arc<RawValue>, [u8; 32])>; 3],
-    /// The keys of its objects, without Namespaces.
-    objects: OnceLock<BTreeSet<String>>,
-    hashes: OnceLock<BTreeSet<ObjectHash>>,
 }
 
 impl From<Arc<RawValue>> for Unrendered {
@@ -139,8 +138,6 @@ impl From<Arc<RawValue>> for Unrendered {
         Self {
             spec,
             shared: Default::default(),
-            objects: OnceLock::new(),
-            hashes: OnceLock::new(),
         }
     }
 }
@@ -152,21 +149,6 @@ impl Unrendered {
             Some(Value::Array(all)) => all,
             _ => Vec::new(),
         }
-    }
-
-    fn objects(&self) -> &BTreeSet<String> {
-        self.objects.get_or_init(|| {
-            let all = self.manifests();
-            let others = all.iter().filter(|it| it["kind"] != "Namespace");
-            others.map(key_of).collect()
-        })
-    }
-
-    fn hashes(&self) -> &BTreeSet<ObjectHash> {
-        self.hashes.get_or_init(|| {
-            let all = self.manifests();
-            all.iter().flat_map(ObjectHash::of_manifest).collect()
-        })
     }
 }
 
@@ -194,6 +176,7 @@ pub struct Blueprint {
     /// Their share of the [inputs](Self::inputs).
     rules_hash: u32,
     essentials: OnceLock<Arc<Essentials>>,
+    names: OnceLock<Names>,
 }
 
 impl Blueprint {
@@ -215,6 +198,7 @@ impl Blueprint {
             health_rules: Vec::new(),
             rules_hash: 0,
             essentials: OnceLock::new(),
+            names: OnceLock::new(),
         }
     }
 
@@ -232,6 +216,7 @@ impl Blueprint {
             executor: self.executor.clone(),
             health_rules: self.health_rules.clone(),
             essentials: OnceLock::new(),
+            names: OnceLock::new(),
             ..*self
         }
     }
@@ -365,19 +350,9 @@ impl Blueprint {
         self.parts.len() == self.variations.parts.len()
     }
 
-    /// Names an object that both have, as it is written. A Namespace does not count, because unrelated
-    /// sets share that.
-    pub fn shared_object<'a>(&'a self, other: &'a Self) -> Option<&'a str> {
-        let all = |it: &'a Self| [&it.template].into_iter().chain(&it.parts);
-        let mut pairs = all(self).flat_map(|own| all(other).map(move |its| (own, its)));
-        let shared = pairs.find_map(|(own, its)| own.objects().intersection(its.objects()).next());
-        shared.map(String::as_str)
-    }
-
-    /// Returns whether it has a manifest for an object, as that is written.
-    pub fn contains(&self, object: ObjectHash) -> bool {
-        let mut all = [&self.template].into_iter().chain(&self.parts);
-        all.any(|it| it.hashes().contains(&object))
+    /// Returns the objects of all its works.
+    pub fn names(&self) -> &Names {
+        self.names.get_or_init(|| Names::of(self.manifests()))
     }
 
     /// Returns the hash that identifies its revision.

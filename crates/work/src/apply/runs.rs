@@ -113,6 +113,11 @@ impl Run {
         run
     }
 
+    /// Returns whether it replaces every other run of its name.
+    pub const fn is_hook(&self) -> bool {
+        self.is_hook
+    }
+
     /// Decides the next step from the ledger's entry and the live object.
     ///
     /// A failed run that may be recreated gets another try with each new generation of its work,

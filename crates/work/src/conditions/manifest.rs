@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::constants::{
     APPLIED_MANIFEST_COMPLETE, APPLIED_MANIFEST_FAILED, APPLIED_MANIFEST_SSA_IGNORE_FIELD_ERROR,
-    MANIFEST_APPLIED, REASON_WAITING_FOR_HOOK,
+    MANIFEST_APPLIED, REASON_KEY_PROTECTED, REASON_WAITING_FOR_HOOK,
 };
 
 use super::{Status, new};
@@ -26,6 +26,8 @@ pub enum ApplyFailure {
     Apply,
     /// Processing `ignoreFields` for server-side apply.
     IgnoreFields,
+    /// The check that a [key](crate::keys) keeps its values.
+    Key,
     /// None yet: a hook has not finished.
     WaitingForHook,
     /// None yet: the cluster is not ready for the manifest.
@@ -56,6 +58,7 @@ pub fn manifest_applied(
         Err((ApplyFailure::Apply, error)) => {
             (APPLIED_MANIFEST_FAILED, format!("{APPLY_FAILED}{error}"))
         }
+        Err((ApplyFailure::Key, error)) => (REASON_KEY_PROTECTED, format!("{APPLY_FAILED}{error}")),
         Err((ApplyFailure::IgnoreFields, error)) => (
             APPLIED_MANIFEST_SSA_IGNORE_FIELD_ERROR,
             format!("{IGNORE_FIELDS_FAILED}{error}"),

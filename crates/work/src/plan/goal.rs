@@ -10,6 +10,7 @@ use crate::apply::runs::{Ended, Run};
 use crate::apply::server_side::{Intent, IntentPlan, LastIntent};
 use crate::apply::sharing::Rival;
 use crate::apply::{Desired, Digest, History, LastApplied, UpdatePlan, plan_update};
+use crate::keys::Claims;
 use crate::ownership::{ObjectId, Owner, OwnerChange};
 
 /// A manifest, prepared for its update strategy.
@@ -104,8 +105,8 @@ pub struct Goal {
     pub records: Arc<[String]>,
     /// The labels of the work.
     pub labels: Arc<BTreeMap<String, String>>,
-    /// The [namespace of the application](crate::home).
-    pub home: Option<String>,
+    /// What is known of it as a key.
+    pub key: KeyFacts,
     /// Set if the object runs to completion.
     pub run: Option<Run>,
     /// Set if it is created again for each release, without a run that could be awaited.
@@ -116,6 +117,15 @@ pub struct Goal {
     pub may_overwrite: bool,
     /// The manifest, if the adoption policy has to be asked.
     pub guarded: Option<Desired>,
+}
+
+/// What an application knows about one of its Secrets as a [key](crate::keys).
+#[derive(Debug, Clone, Default)]
+pub struct KeyFacts {
+    /// The claims that the manifests mount together with it.
+    pub claims: Claims,
+    /// Whether the set has it already. Only a dry run needs that, because its record owns nothing.
+    pub is_known: bool,
 }
 
 /// When an object may be deleted although its manifest stays.

@@ -134,7 +134,7 @@ impl Case {
             records: ["ours".to_owned(), "part".to_owned()].into(),
             labels: Arc::new([label].into()),
             occasion: None,
-            home: None,
+            key: super::goal::KeyFacts::default(),
             run,
             disposal: Disposal {
                 to_recreate: recreates,

@@ -13,10 +13,11 @@ use serde_json::Value;
 
 use crate::consent::{Consent, Scope};
 use crate::data_kinds::Class;
+use crate::keys::Key;
 use crate::ownership::{ObjectId, Owner, OwnerChange, is_anchor, is_record, references_of};
 use crate::protection::{
     Origin, Policy, annotation_against_deletion, created_at, deletes_its_claims, holds_data,
-    is_custom, is_namespace, is_storage, keep_annotation, may_hold_data,
+    is_container, is_custom, is_namespace, is_storage, keep_annotation, may_hold_data,
 };
 
 /// Annotation on a record that the agent deletes: the cause of the deletion.
@@ -75,6 +76,11 @@ impl Cause {
         Self::ALL.into_iter().find(|it| it.as_str() == text)
     }
 
+    /// Returns whether the object's manifest stays in its work.
+    pub const fn is_in_place(self) -> bool {
+        matches!(self, Self::Recreated | Self::HookFinished)
+    }
+
     /// Returns the consent that lets it delete data. Nobody is asked about an automatic step.
     const fn scope(self) -> Option<Scope> {
         match self {
@@ -107,8 +113,12 @@ pub enum Keep {
     HoldsData,
     /// It holds data, and no consent names it.
     NoConsent,
+    /// It holds data, and its work has neither a set nor a delete option.
+    NoDeleteOption,
     /// The work's executor may not delete it.
     Denied,
+    /// It is the key to a claim that stays, as this says.
+    Key(String),
     /// Another work wants it, or it contains something that stays.
     Occupied(String),
 }
@@ -136,8 +146,11 @@ impl fmt::Display for Keep {
             Self::Earlier => f.write_str("it was there before the failed revision"),
             Self::HoldsData => f.write_str("it holds data, which no automatic step deletes"),
             Self::NoConsent => f.write_str("it holds data, and nobody has agreed to delete that"),
+            Self::NoDeleteOption => {
+                f.write_str("it holds data, and no deleteOption of the work says to delete that")
+            }
             Self::Denied => f.write_str("the executor may not delete it"),
-            Self::Occupied(what) => f.write_str(what),
+            Self::Key(what) | Self::Occupied(what) => f.write_str(what),
         }
     }
 }
@@ -208,6 +221,12 @@ pub struct Findings {
     pub occupant: Option<Occupant>,
     /// What would go with it.
     pub contents: Contents,
+    /// Whether that includes claims.
+    pub has_claims: bool,
+    /// Why it stays, if it is the key to a claim that does.
+    pub locked: Option<String>,
+    /// The keys that its deletion puts at risk.
+    pub keys: Vec<Key>,
 }
 
 /// Everything that a deletion depends on.
@@ -255,9 +274,15 @@ pub struct Permit {
     cause: Cause,
     uid: Value,
     orphans: bool,
+    keys: Vec<Key>,
 }
 
 impl Permit {
+    /// Returns the keys to secure before the deletion.
+    pub fn keys(&self) -> &[Key] {
+        &self.keys
+    }
+
     /// Returns whether all that the object owns has to stay, for its successor to adopt.
     pub const fn orphans(&self) -> bool {
         self.orphans
@@ -333,28 +358,27 @@ impl Facts<'_> {
 }
 
 fn protection(facts: &Facts<'_>, cause: Cause) -> Option<Keep> {
-    let mark = match cause {
-        Cause::Recreated | Cause::HookFinished => annotation_against_deletion(facts.live),
-        _ => keep_annotation(facts.live),
+    let mark = if cause.is_in_place() {
+        annotation_against_deletion(facts.live)
+    } else {
+        keep_annotation(facts.live)
     };
     if let Some(key) = mark.or(facts.kept_by) {
         return Some(Keep::Annotated(key));
     }
     let (id, live) = (facts.id, facts.live);
-    let origin = Origin::of(id, live, facts.recorded_at);
-    let is_adopted = origin == Origin::Adopted;
-    let is_foreign_data = is_adopted && (holds_data(id) || facts.policy.protects(live));
-    match (cause, (id.group, id.resource)) {
-        // A run is replaced by the next one, also if another client has started it.
-        (Cause::KeptDeleted, _) | (Cause::Recreated, ("batch", "jobs") | ("", "pods")) => None,
-        (Cause::Recreated, _) if holds_data(id) => Some(Keep::HoldsData),
-        (Cause::Recreated, _) => is_foreign_data.then_some(Keep::Adopted),
-        _ if facts.is_orphaned => Some(Keep::Orphaned),
-        _ if is_foreign_data => Some(Keep::Adopted),
-        (Cause::WorkLost, _) => Some(Keep::NoOrder),
-        (Cause::RolledBack, _) if is_adopted => Some(Keep::Adopted),
-        (Cause::RolledBack, _) if holds_data(id) => Some(Keep::HoldsData),
-        (Cause::RolledBack, _) if origin == Origin::TakenOver => Some(Keep::Earlier),
+    // An object in the way of a manifest has yet to get its marks.
+    let is_unowned = cause == Cause::Recreated && !facts.owner.owns(live);
+    let unmarked = is_unowned.then(|| facts.policy.origin(id, live)).flatten();
+    let origin = unmarked.unwrap_or_else(|| Origin::of(id, live, facts.recorded_at));
+    match cause {
+        Cause::KeptDeleted => None,
+        Cause::Recreated if holds_data(id) => Some(Keep::HoldsData),
+        _ if facts.is_orphaned && cause != Cause::Recreated => Some(Keep::Orphaned),
+        _ if origin == Origin::Adopted => Some(Keep::Adopted),
+        Cause::WorkLost => Some(Keep::NoOrder),
+        Cause::RolledBack if holds_data(id) => Some(Keep::HoldsData),
+        Cause::RolledBack if origin == Origin::TakenOver => Some(Keep::Earlier),
         _ => None,
     }
 }
@@ -363,6 +387,16 @@ impl Candidate<'_> {
     /// Returns whether the object is protected, so that all its contents count.
     pub fn is_protected(&self) -> bool {
         self.cause == Cause::KeptDeleted || self.facts.policy.protects(self.facts.live)
+    }
+
+    /// Returns whether the object leaves a work without a set, which deletes only what it has created.
+    pub fn is_plain(&self) -> bool {
+        self.facts.policy.is_plain() && !self.is_protected()
+    }
+
+    /// Returns whether such a work also leaves its claims and volumes.
+    pub fn keeps_claims(&self) -> bool {
+        self.is_plain() && !self.facts.policy.deletes_claims && !self.cause.is_in_place()
     }
 
     /// Decides whether the object is deleted.
@@ -376,7 +410,15 @@ impl Candidate<'_> {
             cause,
             uid,
             orphans,
+            keys: if orphans {
+                Vec::new()
+            } else {
+                findings.keys.clone()
+            },
         });
+        if let Some(why) = &findings.locked {
+            return facts.release(Keep::Key(why.clone()));
+        }
         let why = match &findings.occupant {
             _ if findings.is_denied => Keep::Denied,
             _ if orphans => return deletion,
@@ -384,6 +426,16 @@ impl Candidate<'_> {
                 return Removal::Wait(Some(occupant.what.clone()));
             }
             Some(occupant) => Keep::Occupied(occupant.what.clone()),
+            None if self.keeps_claims()
+                && (is_storage(facts.id)
+                    || deletes_its_claims(facts.live)
+                    || findings.has_claims) =>
+            {
+                Keep::NoDeleteOption
+            }
+            None if self.is_plain() && is_container(facts.id) && !contents.lines.is_empty() => {
+                Keep::Occupied(format!("it contains {}", contents.lines.join("; ")))
+            }
             None if !self.is_protected() || !contents.make_data(facts.id, facts.live) => {
                 return deletion;
             }

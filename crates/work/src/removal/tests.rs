@@ -31,6 +31,7 @@ fn deletion(cause: Cause) -> Removal {
         cause,
         uid: "u".into(),
         orphans: false,
+        keys: Vec::new(),
     })
 }
 
@@ -77,7 +78,10 @@ fn decided_with(
         recorded_at: "2026-01-02T00:00:00Z".parse().ok(),
         is_orphaned: false,
         kept_by: None,
-        policy: Policy::default(),
+        policy: Policy {
+            deletes_claims: true,
+            ..Policy::default()
+        },
         consent,
     };
     adjust(&mut facts);
@@ -140,11 +144,39 @@ fn every_protection_holds_for_every_kind_and_cause() {
                 assert_eq!(is_deleted(ours), !is_automatic, "{kind} {cause:?}");
             }
             for adopted in [annotated(ORIGIN_ANNOTATION, ADOPTED), older] {
-                let expected = kind < 2 && !is_automatic && cause != Cause::RolledBack;
-                assert_eq!(is_deleted(adopted), expected, "{kind} {cause:?}");
+                assert!(!is_deleted(adopted), "{kind} {cause:?}");
             }
         }
     }
+}
+
+#[test]
+fn a_work_without_a_set_leaves_claims_and_the_contents_of_others() {
+    let plain = |it: &mut Facts<'_>| it.policy = Policy::default();
+    for kind in [3, 4] {
+        assert_eq!(
+            decided(kind, &json!({}), plain),
+            released(Keep::NoDeleteOption)
+        );
+    }
+    let mut findings = Findings::default();
+    for kind in [0, 1, 2, 5] {
+        assert_eq!(
+            decided(kind, &json!({}), plain),
+            deletion(Cause::WorkDeleted)
+        );
+    }
+    findings.contents.lines.push("secrets (1): a".to_owned());
+    for kind in [2, 5] {
+        let why = Keep::Occupied("it contains secrets (1): a".to_owned());
+        assert_eq!(
+            decided_with(kind, &json!({}), &findings, None, |_| {}),
+            released(why)
+        );
+    }
+    findings.has_claims = true;
+    let owner_of_claims = decided_with(1, &json!({}), &findings, None, plain);
+    assert_eq!(owner_of_claims, released(Keep::NoDeleteOption));
 }
 
 #[test]
@@ -230,7 +262,7 @@ proptest! {
         let consent = Consent::parse(&consent.to_string()).unwrap();
         let lines = Vec::from_iter(has_contents.then(|| "things (1): a".to_owned()));
         let contents = Contents { lines, newest: None, is_partial };
-        let findings = Findings { is_denied, occupant: None, contents };
+        let findings = Findings { is_denied, contents, ..Findings::default() };
         let plan = decided_with(kind, &extra, &findings, Some(&consent), |it| {
             it.cause = Some(cause);
             it.policy.protects_data = Some(true);

@@ -1,5 +1,6 @@
 //! `muster apply`: from rendered manifests to a set on the hub.
 
+mod keys;
 mod promotion;
 #[cfg(test)]
 mod tests;
@@ -157,6 +158,7 @@ impl ApplyArgs {
         let mut proposal = Proposal::read(&target, documents, &self.flags).await?;
         proposal.message = self.message.take().filter(|it| !it.is_empty());
         let generation = write::check(&target, &mut proposal).await?;
+        Box::pin(keys::check(&target, &proposal)).await?;
         if self.dry_run {
             proposal.announce_brake();
             let plan = Plan::read(&target, &proposal.objects, &[]).await?;

@@ -18,11 +18,14 @@ use muster_fleet::replicaset::owner_label;
 use muster_query::carrier::{self, LABEL, Purpose};
 use muster_query::relay;
 use muster_work::dry_run::DryRun;
+use muster_work::keys::Keys;
+use muster_work::manifest::Gvk;
 use muster_work::preview::{Manifests, Preview};
+use muster_work::secrets::is_secret;
 use serde_json::Value;
 
 use super::plan::Plan;
-use super::sides::{Contents, Sides, parse};
+use super::sides::{Contents, Sides, manifests, parse};
 use crate::cli::client::interrupt::interruptible;
 use crate::cli::client::set::{CONCURRENT_WRITES, Target};
 use muster_ctl::error::{CommandError, api_message};
@@ -40,6 +43,8 @@ pub(super) enum Scope {
     All,
     /// Only removals, and only the clusters in which they may include data.
     Data,
+    /// Only Secrets, and the workloads that make them keys.
+    Keys,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -85,7 +90,11 @@ pub(super) async fn preview(
         sides.error.is_none() && (contents.risk_data() || leaves && plan.is_protected)
     };
     let clusters = plan.clusters.iter().map(|(name, sides)| (&**name, sides));
-    let clusters = clusters.filter(|(_, sides)| scope == Scope::All || may_lose_data(sides));
+    let clusters = clusters.filter(|(_, sides)| match scope {
+        Scope::All => true,
+        Scope::Data => may_lose_data(sides),
+        Scope::Keys => !sides.new.is_empty(),
+    });
     let clusters: Vec<_> = clusters.collect();
     let is_asked = !timeout.is_zero() && !plan.is_estimate && !clusters.is_empty();
     if is_asked && plan.is_relayed {
@@ -120,21 +129,34 @@ struct DryRuns<'a> {
 impl<'a> DryRuns<'a> {
     /// Returns the new specs to try.
     fn specs(&self, sides: &Sides) -> Vec<Value> {
-        let specs = sides.new.iter().filter(|_| self.scope == Scope::All);
-        specs.map(|spec| parse(Some(spec))).collect()
+        match self.scope {
+            Scope::All => sides.new.iter().map(|spec| parse(Some(spec))).collect(),
+            Scope::Data => Vec::new(),
+            Scope::Keys => {
+                let (mut spec, mut all) = (sides.spec_of_removal(), manifests(&sides.new));
+                all.retain(|it| is_secret(Gvk::of(it)) || !Keys::of([it]).is_empty());
+                spec["workload"]["manifests"] = all.into();
+                vec![spec]
+            }
+        }
     }
 
     fn questions(&self, sides: &Sides) -> Vec<Value> {
         let Contents { old, new, gone } = sides.contents();
         let (is_revised, evidence) = (!new.equals(&old), serde_json::json!(new.evidence()));
         let wrap = |spec: &Value| {
-            let mut question = DryRun::wrap(spec, &Manifests::of(spec).unchanged(&old));
+            let own = Manifests::of(spec);
+            let mut question = DryRun::wrap(spec, &own.unchanged(&old));
             let dry_run = &mut question["workload"]["manifests"][0];
             dry_run["evidence"] = evidence.clone();
+            dry_run["known"] = own.known_secrets(&old).into();
             dry_run["revised"] = is_revised.into();
             question
         };
         let mut questions: Vec<_> = self.specs(sides).iter().map(wrap).collect();
+        if self.scope == Scope::Keys {
+            return questions;
+        }
         let owner = owner_label(&self.target.access.namespace, &self.target.name);
         let removals = new.removals(&gone, &owner);
         for objects in removals.objects.chunks(REMOVALS_PER_QUESTION) {

@@ -130,6 +130,7 @@ impl DiffCommand {
             None => {
                 let proposal = Proposal::read(target, documents, flags).await?;
                 proposal.announce_brake();
+                proposal.keys.refusals.iter().for_each(print::note);
                 return Ok(proposal.objects);
             }
         };
@@ -176,6 +177,14 @@ pub(super) async fn removals(
     plan: &Plan,
 ) -> Result<BTreeMap<String, Preview>, CommandError> {
     preview(target, plan, Scope::Data, REMOVALS_TIMEOUT).await
+}
+
+/// Returns what becomes of the Secrets, for the clusters that the set stays in.
+pub(super) async fn keys(
+    target: &Target,
+    plan: &Plan,
+) -> Result<BTreeMap<String, Preview>, CommandError> {
+    dry_runs::preview(target, plan, Scope::Keys, REMOVALS_TIMEOUT).await
 }
 
 async fn preview(

@@ -55,6 +55,7 @@ impl Contents {
     /// Returns whether the change may take data or its operator away. Only the cluster knows for sure.
     pub(super) fn risk_data(&self) -> bool {
         self.gone.may_hold_data()
+            || self.gone.has_any(&self.old.keys())
             || !self.new.scaled_claims(&self.old).is_empty()
             || !self.new.unmanaged(&self.old).is_empty()
     }

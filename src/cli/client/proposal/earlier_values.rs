@@ -53,13 +53,15 @@ pub(super) async fn earlier_values(
     // After a rollback, the spec has the values of the failed release.
     match Box::pin(restored_revision(target, set)).await {
         Ok(Some(revision)) => {
+            let mut restored = EarlierValues::default();
             let manifests =
                 stored_template(&revision).and_then(|it| it["workload"]["manifests"].as_array());
             for manifest in manifests.into_iter().flatten() {
-                values.add_manifest(manifest);
+                restored.add_manifest(manifest);
             }
             let variations = stored_variations(&revision).unwrap_or_default();
-            Box::pin(add_stored(target, &variations, &names, &mut values)).await?;
+            Box::pin(add_stored(target, &variations, &names, &mut restored)).await?;
+            values.supersede(restored);
         }
         Ok(None) => {}
         Err(CommandError::Api {
@@ -82,9 +84,12 @@ async fn add_stored(
     names: &BTreeSet<&str>,
     values: &mut EarlierValues,
 ) -> Result<(), CommandError> {
-    // Only these leave values in the manifests.
+    // Only these leave values in the manifests. Otherwise a part is read for a Secret's annotations.
     let has_variations = !variations.overrides.is_empty() || variations.substitute;
-    for name in variations.parts.iter().filter(|_| has_variations) {
+    for name in &variations.parts {
+        if !has_variations && names.iter().all(|it| values.has(it)) {
+            break;
+        }
         let part = target.api::<ControllerRevision>().get_opt(name).await;
         let Some(part) = part.map_err(failed_to(format!("read part {name}")))? else {
             continue;

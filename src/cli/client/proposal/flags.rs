@@ -104,6 +104,10 @@ pub(crate) struct SetFlags {
     /// (repeatable). An empty value lets them change again.
     #[arg(long, value_name = "SECRET", value_parser = secret)]
     keep_values: Vec<Edit<String>>,
+    /// Replace the values of this Secret, although data may need them: NAME or NAMESPACE/NAME
+    /// (repeatable).
+    #[arg(long = "replace-secret", value_name = "SECRET", value_parser = secret_name)]
+    pub(super) replace_secrets: Vec<String>,
     /// The most objects in one work, for tests of large sets.
     #[arg(long, env = "MUSTER_PART_OBJECTS", hide = true)]
     part_objects: Option<std::num::NonZeroUsize>,
@@ -285,7 +289,11 @@ fn secret(text: &str) -> Result<Edit<String>, ValueError> {
     if text.is_empty() {
         return Ok(Edit::Clear);
     }
-    name(text, |it| it.splitn(2, '/').all(is_dns_subdomain), "Secret").map(Edit::Set)
+    secret_name(text).map(Edit::Set)
+}
+
+fn secret_name(text: &str) -> Result<String, ValueError> {
+    name(text, |it| it.splitn(2, '/').all(is_dns_subdomain), "Secret")
 }
 
 /// An unset shell variable must not select the whole fleet.
@@ -487,6 +495,7 @@ mod tests {
             ("--min-success-time=5ms", "whole seconds"),
             ("--target-namespace=a.b", "not a namespace name"),
             ("--keep-values=a,b", "not a Secret name"),
+            ("--replace-secret=", "not a Secret name"),
             ("--gate=later", "expected manual"),
             ("--gate={type: Manual, deadlin: 1h}", "no field deadlin"),
         ] {

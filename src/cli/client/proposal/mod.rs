@@ -2,6 +2,7 @@
 
 mod earlier_values;
 mod flags;
+mod keys;
 mod secrets;
 
 use k8s_openapi::api::core::v1::Namespace;
@@ -9,9 +10,7 @@ use kube::api::Api;
 use kube::{Resource, ResourceExt};
 use muster_api::constants::EXECUTOR_LABEL;
 use muster_api::placement::Placement;
-use muster_fleet::application::{
-    Bundle, ChangedSecret, EarlierValues, Objects, mark_kept_values, runs_hooks, target_namespace,
-};
+use muster_fleet::application::{Bundle, EarlierValues, Objects, runs_hooks, target_namespace};
 use muster_fleet::release::Releases;
 use muster_fleet::replicaset::Choices;
 use muster_fleet::set::ManifestWorkReplicaSet;
@@ -20,6 +19,7 @@ use serde::de::DeserializeOwned;
 
 use self::earlier_values::earlier_values;
 pub(super) use self::flags::{FileArgs, SetFlags};
+use self::keys::KeysAtRisk;
 use super::set::Target;
 use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::{fetch, input, print};
@@ -30,6 +30,8 @@ pub(super) struct Proposal {
     pub(super) existing: Option<ManifestWorkReplicaSet>,
     /// The number of manifests.
     pub(super) size: usize,
+    /// The Secrets whose values data may need.
+    pub(super) keys: KeysAtRisk,
     /// Why the set is changed.
     pub(super) message: Option<String>,
 }
@@ -184,23 +186,17 @@ impl Proposal {
         if !runs_hooks(&set) {
             bundle.omit_later_hooks();
         }
-        mark_kept_values(&mut bundle, &mut set, &flags.kept_values())
-            .map_err(CommandError::usage)?;
         for hook in &bundle.left_out {
             print::note(format_args!("left out the Helm hook {hook}"));
         }
         bundle.warnings.iter().for_each(print::note);
-        for ChangedSecret { name, keys } in earlier.restore_in(&mut bundle) {
-            let keys = keys.join(", ");
-            print::note(format_args!(
-                "Secret {name} gets new values for {keys}; --keep-values {name} keeps the old ones"
-            ));
-        }
+        let keys = KeysAtRisk::find(&mut bundle, &mut set, flags, earlier)?;
         let objects = Objects::new(set, placement, &bundle, &flags.changes());
         Ok(Self {
             objects: objects.map_err(CommandError::usage)?,
             existing,
             size: bundle.objects(),
+            keys,
             message: None,
         })
     }

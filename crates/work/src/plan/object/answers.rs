@@ -28,6 +28,11 @@ impl ObjectPlan {
         self.answers.peers = Some(peers);
     }
 
+    /// Takes the names of the claims that need the Secret.
+    pub fn locks(&mut self, claims: Vec<String>) {
+        self.answers.locked = Some(claims);
+    }
+
     /// Takes the decision about the deletion.
     pub fn judged(&mut self, removal: Removal) {
         self.answers.removal = Some(removal);

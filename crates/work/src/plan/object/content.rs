@@ -59,6 +59,9 @@ impl ObjectPlan {
             (self.phase, self.past.normalized) = (Phase::Applied, None);
             return Ok(None);
         };
+        if let Some(next) = self.spare_key(&step, live)? {
+            return Ok(Some(next));
+        }
         let Some(peers) = &self.answers.peers else {
             return Ok(Some(Next::Peers));
         };

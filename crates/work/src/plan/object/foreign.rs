@@ -7,19 +7,12 @@ use crate::adoption::{self, Refusal};
 use crate::apply::Desired;
 use crate::ownership::OwnerChange;
 use crate::plan::goal::{Content, Want};
-use crate::protection::{Policy, is_intact};
+use crate::protection::is_intact;
 
 impl ObjectPlan {
     /// Fails if the next write would replace a value that someone else has given the object.
     pub(super) fn spare_values(&self, manifest: &Desired, live: &Value) -> Result<(), Refusal> {
-        if self.goal.may_overwrite {
-            return Ok(());
-        }
-        let policy = Policy {
-            home: self.goal.home.as_deref(),
-            ..Policy::of(&self.goal.labels)
-        };
-        if !self.goal.labels.contains_key(adoption::GUARD_LABEL) || policy.is_own_release(live) {
+        if self.goal.may_overwrite || !self.goal.labels.contains_key(adoption::GUARD_LABEL) {
             return Ok(());
         }
         let difference = || adoption::overwrite(manifest, live);

@@ -5,6 +5,7 @@
 mod answers;
 mod content;
 mod foreign;
+mod key;
 mod sharers;
 mod state;
 
@@ -19,6 +20,7 @@ use crate::adoption;
 use crate::apply::Digest;
 use crate::apply::runs::{self, has_finished};
 use crate::ownership::{is_record, references_of};
+use crate::protection::{Origin, Policy};
 use crate::removal::{Cause, Removal};
 
 impl ObjectPlan {
@@ -89,6 +91,9 @@ impl ObjectPlan {
             return Ok(Next::Done);
         }
         if !matches!(self.phase, Phase::Applied | Phase::Left) {
+            if live.is_some_and(|it| self.is_foreign_run(it)) {
+                return Err(adoption::Refusal::Hook.into());
+            }
             if let (Some(manifest), Some(live)) = (&self.goal.guarded, live) {
                 adoption::check(&adoption::policy(&self.goal.labels), manifest, live)?;
                 self.spare_values(manifest, live)?;
@@ -110,6 +115,17 @@ impl ObjectPlan {
             return Ok(Next::Record(ended));
         }
         Ok(live.and_then(|it| self.tidy(it)).unwrap_or(Next::Done))
+    }
+
+    /// Returns whether a hook that has yet to run finds someone else's Job or Pod under its name.
+    fn is_foreign_run(&self, live: &Value) -> bool {
+        let (Some(run), Want::Content(_)) = (&self.goal.run, &self.goal.want) else {
+            return false;
+        };
+        let next = run.next(self.past.ended.as_ref(), Some(live), self.past.generation);
+        run.is_hook()
+            && next == runs::Next::Restart
+            && Policy::of(&self.goal.labels).origin(self.goal.id(), live) == Some(Origin::Adopted)
     }
 
     /// Takes an object over from another record of the application, in that one's place.

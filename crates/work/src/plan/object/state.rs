@@ -24,6 +24,8 @@ pub enum Next {
     Read,
     /// Its other owners: [`ObjectPlan::shared_with`].
     Peers,
+    /// The claims that it is the key to: [`ObjectPlan::locks`].
+    Locked,
     /// The decision whether it may be deleted: [`ObjectPlan::judged`].
     Judge(Cause),
     /// That the result of its run is stored, before the object may go.
@@ -137,6 +139,7 @@ pub struct ObjectPlan {
 pub(super) struct Answers {
     pub(super) is_read: bool,
     pub(super) peers: Option<Peers>,
+    pub(super) locked: Option<Vec<String>>,
     pub(super) removal: Option<Removal>,
     /// The object that was deleted, and its successor if that keeps what others have added.
     pub(super) deleted: Option<Value>,
@@ -189,11 +192,9 @@ impl ObjectPlan {
         if !is_new && matches!(self.goal.owner, OwnerChange::Disown(_)) {
             return None;
         }
-        let policy = Policy {
-            home: self.goal.home.as_deref(),
-            ..Policy::of(&self.goal.labels)
-        };
-        let marks = policy.marks(self.goal.id(), live, is_new);
+        let policy = Policy::of(&self.goal.labels);
+        let mut marks = policy.marks(self.goal.id(), live, is_new);
+        marks.extend(policy.key_marks(live, &self.goal.key.claims));
         self.patch(
             Some(marks)
                 .filter(|it| !it.is_empty())

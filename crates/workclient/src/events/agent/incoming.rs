@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use muster_api::constants::{
     CONSENT_ANNOTATION, MANIFEST_WORK_FINALIZER, PROTECT_DATA_LABEL, REMOVAL_ANNOTATION,
+    WANTED_ANNOTATION,
 };
 use muster_api::work::{ManifestWork, ManifestWorkSpec};
 use muster_apiserver::{Mirror, MirrorError, RawObject};
@@ -124,7 +125,12 @@ impl Incoming {
             }
         }
         // These count even without a spec.
-        for key in [REMOVAL_ANNOTATION, CONSENT_ANNOTATION, NO_HOOKS_ANNOTATION] {
+        for key in [
+            REMOVAL_ANNOTATION,
+            CONSENT_ANNOTATION,
+            NO_HOOKS_ANNOTATION,
+            WANTED_ANNOTATION,
+        ] {
             copy(key, sent.annotations.as_ref(), &mut metadata.annotations);
         }
         copy(

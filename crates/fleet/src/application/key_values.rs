@@ -1,0 +1,139 @@
+//! Tells the agents which values of [keys](muster_work::keys) an apply may replace.
+//!
+//! Only a cluster knows all the pods that use a Secret, and it may be offline. So the manifest of each
+//! Secret says whether its last change was requested, until its values change again.
+
+use muster_api::constants::DATA_FROM_ANNOTATION;
+use muster_api::set_options::Override;
+use muster_work::annotations::KEEP_VALUES_ANNOTATION;
+use muster_work::keys::{REPLACE_ANNOTATION, REQUESTED, Replacement};
+use muster_work::protection::has_kept_values;
+use serde_json::Value;
+
+use super::bundle::Bundle;
+use super::error::ApplicationError;
+use super::secret_values::{EarlierValues, full_name, is_named, is_only_installed, secrets};
+use super::secrets::values_of;
+
+const REFUSED: &str = "false";
+
+fn annotate(secret: &mut Value, key: &str, value: Option<&str>) {
+    if let Some(value) = value {
+        secret["metadata"]["annotations"][key] = value.into();
+    } else if let Some(Value::Object(all)) = secret.pointer_mut("/metadata/annotations") {
+        all.remove(key);
+    }
+}
+
+/// Annotates the Secrets that `--replace-secret` names. They keep no values in this apply.
+///
+/// # Errors
+///
+/// Fails if the flag names a Secret that the manifests lack, or one that `--keep-values` names too.
+pub fn request_replacement(
+    bundle: &mut Bundle,
+    names: &[String],
+    kept: &[String],
+) -> Result<(), ApplicationError> {
+    for secret in secrets(bundle).map(|it| &mut it.object) {
+        // The request of another set, from which these manifests are promoted, does not count.
+        if secret["metadata"]["annotations"][REPLACE_ANNOTATION] == REQUESTED {
+            annotate(secret, REPLACE_ANNOTATION, None);
+        }
+    }
+    for name in names {
+        let mut is_found = false;
+        for secret in secrets(bundle).filter(|it| is_named(&it.object, name)) {
+            if kept.iter().any(|it| is_named(&secret.object, it)) {
+                return Err(ApplicationError::KeptAndReplaced(name.clone()));
+            }
+            annotate(&mut secret.object, KEEP_VALUES_ANNOTATION, None);
+            annotate(&mut secret.object, REPLACE_ANNOTATION, Some(REQUESTED));
+            is_found = true;
+        }
+        if !is_found {
+            return Err(ApplicationError::NoSuchSecret(
+                "--replace-secret",
+                name.clone(),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// What an apply may do to a Secret in a cluster, by rising certainty.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Exposure {
+    /// The set has its values already, but a cluster that is new to the set may have others.
+    Unchanged,
+    /// The Secret is new to the set.
+    New,
+    /// The set gives it other values.
+    Changed,
+}
+
+/// What else an apply changes.
+#[derive(Debug, Clone, Copy)]
+pub struct Circumstances<'a> {
+    /// Whether the set exists.
+    pub is_update: bool,
+    /// Whether it takes the objects of others over, for whose values no earlier request was meant.
+    pub takes_over: bool,
+    /// The overrides of the set, before and after.
+    pub overrides: [&'a [Override]; 2],
+}
+
+impl Circumstances<'_> {
+    fn changes_patches_of(&self, secret: &Value) -> bool {
+        let is_for_it = |it: &&Override| {
+            it.target.kind == "Secret" && secret["metadata"]["name"] == *it.target.name
+        };
+        let [old, new] = self.overrides.map(|all| all.iter().filter(is_for_it));
+        !old.eq(new)
+    }
+}
+
+/// Annotates the Secrets whose values change without a request, and carries earlier annotations over.
+/// Returns the `namespace/name` of each Secret whose values a cluster may refuse.
+pub fn guard_values(
+    bundle: &mut Bundle,
+    earlier: &EarlierValues,
+    circumstances: Circumstances<'_>,
+) -> Vec<(String, Exposure)> {
+    let mut exposed = Vec::new();
+    for secret in secrets(bundle).map(|it| &mut it.object) {
+        if has_kept_values(secret) || Replacement::of(secret) == Replacement::Any {
+            continue;
+        }
+        let name = full_name(secret);
+        // Its values change on the hub, and that is a request.
+        let is_referenced = secret["metadata"]["annotations"][DATA_FROM_ANNOTATION].is_string();
+        let values = values_of(secret).filter(|_| !is_referenced && !is_only_installed(secret));
+        let (exposure, annotation) = match earlier.of(&name) {
+            None => {
+                // A cluster may have missed the release that dropped it.
+                let is_added = circumstances.is_update && values.is_some_and(|it| !it.is_empty());
+                (Exposure::New, is_added.then_some(REFUSED))
+            }
+            Some(old)
+                if values.is_some_and(|it| it != old.values)
+                    || circumstances.changes_patches_of(secret) =>
+            {
+                (Exposure::Changed, Some(REFUSED))
+            }
+            Some(old) => match old.replacement.as_deref() {
+                Some(REQUESTED) if !circumstances.takes_over => {
+                    annotate(secret, REPLACE_ANNOTATION, Some(REQUESTED));
+                    continue;
+                }
+                Some(REFUSED) if !is_referenced => (Exposure::Unchanged, Some(REFUSED)),
+                _ => (Exposure::Unchanged, None),
+            },
+        };
+        if annotation.is_some() {
+            annotate(secret, REPLACE_ANNOTATION, annotation);
+        }
+        exposed.push((name, exposure));
+    }
+    exposed
+}

@@ -1,0 +1,260 @@
+//! The Secrets that data needs.
+//!
+//! A *key* is a Secret that is used by pods which mount a claim. The data on that claim may be
+//! unreadable without the Secret's values, so a key stays as long as the claim does, and its values
+//! change only on request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde_json::Value;
+
+use crate::manifest::Gvk;
+use crate::secrets::is_secret;
+
+/// Annotation on a Secret: the claims that pods have mounted together with it. `*` stands for the
+/// ordinal of a StatefulSet's pod.
+pub const KEY_ANNOTATION: &str = "muster.dev/key-to";
+/// Annotation on the manifest of a Secret that data needs: whether it may replace the values in a
+/// cluster. Write `"true"` for a Secret that may always change. `muster apply` writes `"requested"` for
+/// `--replace-secret`, and `"false"` for other new values.
+pub const REPLACE_ANNOTATION: &str = "muster.dev/replace-values";
+/// The value of [`REPLACE_ANNOTATION`] after `--replace-secret`.
+pub const REQUESTED: &str = "requested";
+
+/// A Secret with more claims counts as the key to every claim of its namespace.
+const MAX_CLAIMS: usize = 100;
+const ANY_CLAIM: &str = "*";
+/// How far below `spec` a pod template is looked for. That of a CronJob has depth 4.
+const MAX_DEPTH: usize = 8;
+
+/// The names of some claims in one namespace.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Claims(BTreeSet<String>);
+
+impl Claims {
+    /// Reads the [`KEY_ANNOTATION`] of a Secret.
+    pub fn marked(secret: &Value) -> Self {
+        let mark = secret["metadata"]["annotations"][KEY_ANNOTATION].as_str();
+        let mut claims = Self::default();
+        for name in mark.unwrap_or_default().split(',') {
+            claims.insert(name);
+        }
+        claims
+    }
+
+    /// Adds a name.
+    pub fn insert(&mut self, name: &str) {
+        if name.is_empty() || self.includes(name) {
+            return;
+        }
+        self.0.insert(name.to_owned());
+        if self.0.len() > MAX_CLAIMS {
+            self.0 = [ANY_CLAIM.to_owned()].into();
+        }
+    }
+
+    /// Returns these and the `others`.
+    #[must_use]
+    pub fn and(mut self, others: &Self) -> Self {
+        for name in &others.0 {
+            self.insert(name);
+        }
+        self
+    }
+
+    /// Returns whether a claim is among them.
+    pub fn includes(&self, name: &str) -> bool {
+        let stem = name.trim_end_matches(|it: char| it.is_ascii_digit());
+        self.0.contains(name) || self.0.contains(ANY_CLAIM) || self.0.contains(&format!("{stem}*"))
+    }
+
+    /// Returns whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the mark that a Secret needs to name these too, unless it does.
+    pub fn mark_for(&self, secret: &Value) -> Option<String> {
+        let marked = Self::marked(secret);
+        let all = marked.clone().and(self);
+        (all != marked).then(|| all.to_string())
+    }
+}
+
+impl fmt::Display for Claims {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<_> = self.0.iter().map(String::as_str).collect();
+        f.write_str(&names.join(","))
+    }
+}
+
+/// The keys that some workloads use, by namespace and name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Keys(BTreeMap<(String, String), Claims>);
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn text<'a>(object: &'a Value, field: &str) -> &'a str {
+    object["metadata"][field].as_str().unwrap_or_default()
+}
+
+/// Collects the specs of pods, wherever a kind has them.
+fn pod_specs<'a>(value: &'a Value, depth: usize, found: &mut Vec<&'a Value>) {
+    match value {
+        _ if value["containers"].is_array() => found.push(value),
+        _ if depth == MAX_DEPTH => {}
+        Value::Object(all) => all.values().for_each(|it| pod_specs(it, depth + 1, found)),
+        Value::Array(all) => all.iter().for_each(|it| pod_specs(it, depth + 1, found)),
+        _ => {}
+    }
+}
+
+/// Names the Secrets that the containers of a pod can read.
+fn secrets_of(pod: &Value) -> impl Iterator<Item = &str> {
+    let containers = items(&pod["initContainers"]).chain(items(&pod["containers"]));
+    let variables = containers.flat_map(|it| {
+        let single = items(&it["env"]).map(|it| &it["valueFrom"]["secretKeyRef"]["name"]);
+        single.chain(items(&it["envFrom"]).map(|it| &it["secretRef"]["name"]))
+    });
+    let files = items(&pod["volumes"]).flat_map(|it| {
+        let projected = items(&it["projected"]["sources"]).map(|it| &it["secret"]["name"]);
+        projected.chain([&it["secret"]["secretName"]])
+    });
+    variables.chain(files).filter_map(Value::as_str)
+}
+
+impl Keys {
+    /// Reads manifests or objects of any kind.
+    pub fn of<'a>(objects: impl IntoIterator<Item = &'a Value>) -> Self {
+        let mut keys = Self::default();
+        objects.into_iter().for_each(|it| keys.add(it));
+        keys
+    }
+
+    /// Adds the keys that the pods of an object use.
+    pub fn add(&mut self, object: &Value) {
+        let (spec, mut pods) = (&object["spec"], Vec::new());
+        pod_specs(spec, 0, &mut pods);
+        for pod in pods {
+            let mut claims = Claims::default();
+            for template in items(&spec["volumeClaimTemplates"]) {
+                let (template, workload) = (text(template, "name"), text(object, "name"));
+                claims.insert(&format!("{template}-{workload}-*"));
+            }
+            for volume in items(&pod["volumes"]) {
+                let name = volume["persistentVolumeClaim"]["claimName"].as_str();
+                claims.insert(name.unwrap_or_default());
+            }
+            for secret in secrets_of(pod).filter(|_| !claims.is_empty()) {
+                let id = (text(object, "namespace").to_owned(), secret.to_owned());
+                let known = self.0.entry(id).or_default();
+                *known = std::mem::take(known).and(&claims);
+            }
+        }
+    }
+
+    /// Returns the claims that a Secret is the key to.
+    pub fn claims(&self, namespace: &str, name: &str) -> Claims {
+        let id = (namespace.to_owned(), name.to_owned());
+        self.0.get(&id).cloned().unwrap_or_default()
+    }
+
+    /// Returns whether a manifest is one of the keys.
+    pub fn has(&self, manifest: &Value) -> bool {
+        let (namespace, name) = (text(manifest, "namespace"), text(manifest, "name"));
+        is_secret(Gvk::of(manifest)) && !self.claims(namespace, name).is_empty()
+    }
+
+    /// Returns whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// A key that has to be marked before an object is deleted, because afterwards no pod may show it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Key {
+    /// The namespace of the Secret.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// Its claims that stay.
+    pub claims: Claims,
+    /// Why it stays, if the garbage collector would take it with the object.
+    pub rescue: Option<String>,
+}
+
+/// Which values of a key its manifest may replace; see [`REPLACE_ANNOTATION`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Replacement {
+    /// All, because a user has asked for that.
+    Any,
+    /// Those that its own work has written. Whoever edits a set or a referenced Secret means that.
+    Own,
+    /// None. An unknown value of the annotation counts as this.
+    Nothing,
+}
+
+impl Replacement {
+    /// Reads the annotation of a manifest.
+    pub fn of(secret: &Value) -> Self {
+        match secret["metadata"]["annotations"][REPLACE_ANNOTATION].as_str() {
+            None => Self::Own,
+            Some("true" | REQUESTED) => Self::Any,
+            Some(_) => Self::Nothing,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn workload(spec: &Value) -> Value {
+        json!({"metadata": {"namespace": "shop", "name": "db"}, "spec": spec})
+    }
+
+    #[test]
+    fn a_secret_is_a_key_however_a_pod_with_a_claim_uses_it() {
+        let mut pod = json!({
+            "initContainers": [{"env": [{"valueFrom": {"secretKeyRef": {"name": "a"}}}]}],
+            "containers": [{"envFrom": [{"secretRef": {"name": "b"}}]}],
+            "imagePullSecrets": [{"name": "registry"}],
+            "volumes": [{"secret": {"secretName": "c"}},
+                {"projected": {"sources": [{"secret": {"name": "d"}}]}}]});
+        assert!(Keys::of([&workload(&pod)]).is_empty());
+        let templated = json!({"template": {"spec": pod},
+            "volumeClaimTemplates": [{"metadata": {"name": "data"}}]});
+        let volumes = pod["volumes"].as_array_mut().unwrap();
+        volumes.push(json!({"persistentVolumeClaim": {"claimName": "data-db-0"}}));
+        let nested = json!({"jobTemplate": {"spec": {"template": {"spec": pod}}}});
+        for spec in [pod, templated, nested] {
+            let keys = Keys::of([&workload(&spec)]);
+            for name in ["a", "b", "c", "d"] {
+                let claims = keys.claims("shop", name);
+                assert!(claims.includes("data-db-0"), "{name} in {spec}");
+                assert!(!claims.includes("data-db-backup-0"));
+                assert!(keys.claims("blog", name).is_empty());
+            }
+            assert!(keys.claims("shop", "registry").is_empty());
+        }
+    }
+
+    #[test]
+    fn a_mark_only_grows_and_has_a_limit() {
+        let secret = json!({"metadata": {"annotations": {KEY_ANNOTATION: "data-db-*"}}});
+        let mut claims = Claims::default();
+        claims.insert("data-db-12");
+        assert_eq!(claims.mark_for(&secret), None);
+        claims.insert("files");
+        assert_eq!(claims.mark_for(&secret).unwrap(), "data-db-*,files");
+        (0..MAX_CLAIMS).for_each(|it| claims.insert(&format!("c{it}")));
+        assert_eq!(claims.to_string(), "*");
+        assert!(claims.includes("any"));
+    }
+}

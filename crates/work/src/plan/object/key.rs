@@ -1,0 +1,109 @@
+//! Keeps a protected set from replacing the values of a [key](crate::keys) unasked.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
+use super::state::{Failure, Next, ObjectPlan};
+use crate::adoption::Refusal;
+use crate::keys::Replacement;
+use crate::plan::step::{Step, Write};
+use crate::protection::{Policy, has_kept_values, is_of_a_work, is_secret, writers};
+
+/// Names the values of a Secret that a write would replace or remove.
+fn lost_values<'a>(write: &Write, live: &'a Value) -> Vec<&'a str> {
+    // A server-side apply removes only the fields that no other manager has.
+    let is_only_ours = |name: &str| {
+        let has = |it: &&Value| it["fieldsV1"]["f:data"][format!("f:{name}")].is_object();
+        let mut managers = writers(live).filter(has).peekable();
+        managers.peek().is_some() && managers.all(is_of_a_work)
+    };
+    let is_lost = |name: &str, old: &Value| {
+        let text = write.object["stringData"][name].as_str();
+        let new = text.map(|it| Value::from(STANDARD.encode(it)));
+        match new.as_ref().or_else(|| write.object["data"].get(name)) {
+            Some(new) => new != old,
+            None => write.manager.is_none() || is_only_ours(name),
+        }
+    };
+    let values = live["data"].as_object().into_iter().flatten();
+    let lost = values.filter(|(name, old)| *old != "" && is_lost(name, old));
+    lost.map(|it| &**it.0).collect()
+}
+
+impl ObjectPlan {
+    /// Fails if a step would take a value from a Secret that data needs. Asks for that data first.
+    pub(super) fn spare_key(&self, step: &Step, live: &Value) -> Result<Option<Next>, Failure> {
+        let (Step::Create(write) | Step::Update(write)) = step else {
+            return Ok(None);
+        };
+        if !is_secret(self.goal.id())
+            || !Policy::of(&self.goal.labels).is_on()
+            || self.may_replace(&write.object, live)
+        {
+            return Ok(None);
+        }
+        let lost = lost_values(write, live);
+        match &self.answers.locked {
+            _ if lost.is_empty() => Ok(None),
+            None => Ok(Some(Next::Locked)),
+            Some(claims) => claims.first().map_or(Ok(None), |claim| {
+                Err(Failure::Adoption(Refusal::Key {
+                    secret: format!("{}/{}", self.goal.meta.namespace, self.goal.meta.name),
+                    values: lost.join(", "),
+                    claim: claim.clone(),
+                }))
+            }),
+        }
+    }
+
+    fn may_replace(&self, new: &Value, live: &Value) -> bool {
+        let is_ours = self.goal.record().owns(live) || self.past.was_ours || self.goal.key.is_known;
+        // The repair of drift, and the return from a replacement, bring back what the set had.
+        let is_return = self.past.is_repeat(&self.goal.want)
+            || self.goal.disposal.to_restore && Replacement::of(live) == Replacement::Any;
+        match Replacement::of(new) {
+            _ if has_kept_values(new) => true,
+            Replacement::Any => true,
+            // Kept values may never have been in a manifest.
+            _ if !is_ours || has_kept_values(live) => false,
+            Replacement::Own => true,
+            Replacement::Nothing => is_return,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_value_is_lost_if_it_changes_or_the_write_removes_it() {
+        let manager =
+            |name: &str, field: &str| json!({"manager": name, "fieldsV1": {"f:data": {field: {}}}});
+        let live = json!({"data": {"empty": "", "ours": "YQ==", "theirs": "Yg=="},
+            "metadata": {"managedFields": [manager("work-agent", "f:ours"), manager("app", "f:theirs")]}});
+        for (object, is_applied, expected) in [
+            (
+                json!({"stringData": {"ours": "a", "empty": "c", "new": "d"}}),
+                true,
+                "",
+            ),
+            (json!({"stringData": {"ours": "a"}}), false, "theirs"),
+            (
+                json!({"data": {"ours": "YQ==", "theirs": "YQ=="}}),
+                true,
+                "theirs",
+            ),
+            (json!({}), true, "ours"),
+        ] {
+            let write = Write {
+                manager: is_applied.then(|| "work-agent".to_owned()),
+                ..Write::plain(object)
+            };
+            assert_eq!(lost_values(&write, &live).join(","), expected, "{write:?}");
+        }
+    }
+}

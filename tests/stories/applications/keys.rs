@@ -1,0 +1,225 @@
+//! A Secret that data needs stays with that data, and keeps its values unless someone asks.
+
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use super::data::{APPLY, DEFINITIONS, MAP, Site, joined, uid};
+use super::fixture::has;
+use crate::support::bed::EDGE;
+use crate::support::live::{LIMIT, Live};
+use crate::support::manifests::{annotated, claim, deployment, documents, object, secret};
+use crate::support::{Driver, Servers, Story, eventually};
+
+pub(super) fn stories() -> Vec<Story> {
+    once![
+        a_new_password_needs_its_own_flag,
+        a_takeover_replaces_no_password_even_if_the_cluster_was_not_asked,
+        a_referenced_key_rotates,
+        a_key_stays_until_its_claim_goes,
+        a_generated_key_outlives_its_owner,
+    ]
+}
+
+const CLAIMS: &str = "persistentvolumeclaims";
+const FLAGS: [&str; 2] = ["--keep-values", "--replace-secret"];
+/// The values `one` and `two`.
+const ONE: &str = "b25l";
+const TWO: &str = "dHdv";
+
+/// Returns a Deployment that uses the Secret `db` and the claim `data`.
+fn database() -> Value {
+    let mut database = deployment("db", "web:1");
+    database["spec"]["replicas"] = 0.into();
+    let pod = &mut database["spec"]["template"]["spec"];
+    pod["containers"][0]["envFrom"] = json!([{"secretRef": {"name": "db"}}]);
+    pod["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
+    database
+}
+
+fn chart(password: &str) -> String {
+    let objects = [secret("db", password), claim("data"), database()];
+    joined(&[MAP, &documents(&objects)])
+}
+
+fn workload(site: &Site, resource: &str) -> Live {
+    let collection = format!("/apis/apps/v1/namespaces/{}/{resource}", site.name);
+    site.bed.live(&collection, "db")
+}
+
+async fn has_password(site: &Site, expected: &str) -> Result<()> {
+    let live = site.live("secrets", "db").get().await?;
+    ensure!(live["data"]["password"] == expected, "{live}");
+    Ok(())
+}
+
+/// Checks that an apply is refused with both ways on, and leaves the set as it is.
+async fn is_refused(site: &Site, flags: &str, input: &str) -> Result<()> {
+    let line = format!(
+        "get mwrs {} -o jsonpath={{.metadata.generation}}",
+        site.name
+    );
+    let before = site.bed.kubectl(&line, "").await?;
+    let apply = format!("apply SET -f - {flags}");
+    has(&site.exits(1, apply.trim_end(), input).await?, &FLAGS)?;
+    ensure!(site.bed.kubectl(&line, "").await? == before);
+    Ok(())
+}
+
+async fn a_new_password_needs_its_own_flag(servers: Arc<Servers>) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    site.exits(0, APPLY, &chart("one")).await?;
+    for flags in ["", "--yes", "--take-over", "--dry-run"] {
+        is_refused(&site, flags, &chart("two")).await?;
+    }
+    let both = format!("{APPLY} --keep-values db --replace-secret db");
+    has(&site.exits(2, &both, &chart("two")).await?, &["too"])?;
+    let other = format!("{APPLY} --replace-secret other");
+    has(&site.exits(2, &other, &chart("two")).await?, &["no such"])?;
+
+    let replace = format!("{APPLY} --replace-secret db");
+    site.exits(0, &replace, &chart("two")).await?;
+    has_password(&site, TWO).await?;
+    has(&site.exits(0, APPLY, &chart("two")).await?, &["unchanged"])?;
+    is_refused(&site, "", &chart("three")).await?;
+
+    site.exits(0, "rollout undo SET", "").await?;
+    let key = site.live("secrets", "db");
+    key.has_data(json!({"password": ONE})).await?;
+    let keep = format!("{APPLY} --keep-values db");
+    site.exits(0, &keep, &chart("three")).await?;
+    has_password(&site, ONE).await
+}
+
+async fn a_takeover_replaces_no_password_even_if_the_cluster_was_not_asked(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let mut site = Site::start(&servers, Driver::Kube).await?;
+    for (live, object) in [
+        (site.live("secrets", "db"), secret("db", "one")),
+        (site.live(CLAIMS, "data"), claim("data")),
+        (workload(&site, "deployments"), database()),
+    ] {
+        live.create_as("helm", &object).await?;
+    }
+    is_refused(&site, "--take-over --yes", &chart("two")).await?;
+
+    site.bed.stop_agent(EDGE).await?;
+    let line = "apply SET -f - --take-over";
+    site.exits(0, line, &chart("two")).await?;
+    site.bed.start_agent(EDGE).await?;
+    let status = site.exits(3, "rollout status SET --timeout 2m", "").await?;
+    has(&status, &["is the key to claim data"])?;
+    has_password(&site, ONE).await?;
+
+    let keep = format!("{APPLY} --take-over --keep-values db");
+    site.exits(0, &keep, &chart("three")).await?;
+    has_password(&site, ONE).await?;
+    // The set has never had the password that the cluster has kept.
+    is_refused(&site, "--keep-values=", &chart("three")).await?;
+    let replace = format!("{APPLY} --replace-secret db");
+    site.exits(0, &replace, &chart("two")).await?;
+    has_password(&site, TWO).await
+}
+
+async fn a_referenced_key_rotates(servers: Arc<Servers>) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    let rotate = async |password| {
+        let input = secret("login", password).to_string();
+        site.bed.kubectl("apply -f -", &input).await
+    };
+    rotate("one").await?;
+    let reference = annotated(
+        object("v1", "Secret", "db"),
+        "muster.dev/data-from",
+        "login",
+    );
+    let input = documents(&[reference, claim("data"), database()]);
+    site.exits(0, APPLY, &joined(&[MAP, &input])).await?;
+    has_password(&site, ONE).await?;
+    rotate("two").await?;
+    let key = site.live("secrets", "db");
+    key.has_data(json!({"password": TWO})).await.map(drop)
+}
+
+async fn a_key_stays_until_its_claim_goes(servers: Arc<Servers>) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    let (key, data) = (site.live("secrets", "db"), site.live(CLAIMS, "data"));
+    site.exits(0, APPLY, &chart("one")).await?;
+    let yes = format!("{APPLY} --yes");
+    has(
+        &site.exits(0, &yes, MAP).await?,
+        &["/data: delete", "/db: delete"],
+    )?;
+    key.disappears().await?;
+    data.disappears().await?;
+
+    // No pod shows the key by the time that it leaves.
+    site.exits(0, APPLY, &chart("one")).await?;
+    let idle = documents(&[secret("db", "one"), claim("data")]);
+    site.exits(0, &yes, &joined(&[MAP, &idle])).await?;
+    workload(&site, "deployments").disappears().await?;
+    let printed = site.exits(0, "delete SET --timeout 2m", "").await?;
+    has(&printed, &["/data: keep", "/db: keep"])?;
+    site.has_kept(&["NAME SetDeleted", "data SetDeleted", "db SetDeleted"])
+        .await?;
+
+    let again = "apply SET -f - --all-clusters --target-namespace SET";
+    has(&site.exits(1, again, &chart("two")).await?, &FLAGS)?;
+    has_password(&site, ONE).await?;
+    site.exits(0, "kept delete SET --yes", "").await?;
+    key.disappears().await
+}
+
+async fn a_generated_key_outlives_its_owner(servers: Arc<Servers>) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    let definition = site.definition(&[]).replace("Cluster", "Namespaced");
+    let definitions = site.bed.live(DEFINITIONS, "");
+    definitions.create(&definition.parse()?).await?;
+    let api = format!("{}/v1", site.group());
+    let widgets = format!("/apis/{api}/namespaces/{}/widgets", site.name);
+    eventually(LIMIT, "the CRD to be served", || async {
+        site.bed.cluster().rest().get(&widgets).await?.ok()
+    })
+    .await?;
+    let widget = object(&api, "Widget", "db").to_string();
+    site.exits(0, APPLY, &joined(&[MAP, &widget])).await?;
+
+    // As its operator would.
+    let widget = site.bed.live(&widgets, "db");
+    let owner =
+        json!([{"apiVersion": api, "kind": "Widget", "name": "db", "uid": uid(&widget).await?}]);
+    let mut set = database();
+    set["kind"] = "StatefulSet".into();
+    set["spec"]["template"]["spec"]["volumes"] = json!([]);
+    set["spec"]["volumeClaimTemplates"] = json!([claim("data")]);
+    let (key, other) = (site.live("secrets", "db"), site.live("secrets", "other"));
+    let pods = workload(&site, "statefulsets");
+    for (live, mut object) in [
+        (&key, secret("db", "one")),
+        (&other, secret("other", "one")),
+        (&pods, set),
+    ] {
+        object["metadata"]["ownerReferences"] = owner.clone();
+        live.create(&object).await?;
+    }
+    let data = site.live(CLAIMS, "data-db-0");
+    data.create(&claim("data-db-0")).await?;
+
+    site.exits(0, APPLY, MAP).await?;
+    for live in [&widget, &pods, &other] {
+        live.disappears().await?;
+    }
+    let has_one_owner = |it: &Value| it["metadata"]["ownerReferences"][1].is_null();
+    key.is("lose its first owner", has_one_owner).await?;
+    site.has_kept(&["db ManifestRemoved"]).await?;
+    let printed = site.exits(0, "kept delete SET --yes", "").await?;
+    has(&printed, &["the key to persistentvolumeclaims"])?;
+    has_password(&site, ONE).await?;
+
+    site.exits(0, "delete SET --timeout 2m", "").await?;
+    site.exits(0, "kept delete SET --yes", "").await?;
+    key.disappears().await?;
+    data.disappears().await
+}
