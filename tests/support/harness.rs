@@ -129,6 +129,9 @@ impl Story {
             let reported = runtime.block_on(reported);
             if std::env::var_os("MUSTER_STORY_TIMES").is_some() {
                 eprintln!("took {:.1} s: {name}", started.elapsed().as_secs_f64());
+                if let Ok(Ok(Err(error))) = &reported {
+                    eprintln!("failed: {name}: {error:#}");
+                }
             }
             match reported {
                 Ok(Ok(reported)) => verdict(reported),

@@ -85,6 +85,8 @@ impl Muster {
         ready: impl Fn(u16, &str) -> bool + Copy,
     ) -> Result<Self> {
         std::fs::create_dir_all(dir)?;
+        // New pods soak as they do for users, but not for half a minute.
+        let is_soak_shortened = role != "agent" && !config.contains("min_success_time");
         on_free_ports(|[hub, telemetry]| {
             let config = format!(
                 "{}\n[telemetry]\nlisten = \"127.0.0.1:{telemetry}\"\nlog_level = \"info\"\n",
@@ -94,6 +96,9 @@ impl Muster {
                 let file = dir.join("muster.toml");
                 std::fs::write(&file, config)?;
                 let mut args: Vec<OsString> = vec![role.into(), "--config".into(), file.into()];
+                if is_soak_shortened {
+                    args.push("--set=hub.min_success_time=1s".into());
+                }
                 args.extend_from_slice(flags);
                 let mut program = program.unwrap_or(Path::new(PROGRAM));
                 if !env.is_empty() {

@@ -43,4 +43,5 @@ pub mod scaling;
 pub mod schema_loss;
 pub mod secrets;
 pub mod stand_ins;
+pub mod survey;
 pub mod wanted;

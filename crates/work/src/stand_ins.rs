@@ -91,7 +91,7 @@ fn namespaces(manifest: &Value) -> BTreeSet<&str> {
 }
 
 /// Returns the identifiers under which OCM's agent may know the object of a manifest.
-fn identifiers(manifest: &Value, all: &[Value]) -> Vec<Value> {
+pub(crate) fn identifiers(manifest: &Value, all: &[Value]) -> Vec<Value> {
     let (group, name) = (Gvk::of(manifest).group, &manifest["metadata"]["name"]);
     let mut found = Vec::new();
     for resource in resources(manifest, all).iter().filter(|_| name.is_string()) {

@@ -17,12 +17,15 @@ pub(super) fn stories() -> Vec<Story> {
         an_update_keeps_what_others_have_written_and_a_deletion_keeps_data,
         a_first_release_that_fails_loses_no_namespace,
         a_deletion_that_would_lose_data_needs_a_yes,
+        the_object_of_a_stranger_needs_a_takeover,
     ]
 }
 
 async fn start(servers: &Servers) -> Result<(App, OcmAgent)> {
     let mut app = App::start(servers).await?;
     app.bed.stop_agent(EDGE).await?;
+    // OCM's work agent sends no heartbeats.
+    app.bed.kubectl("delete leases -n edge --all", "").await?;
     let (hub, spoke) = (app.bed.hub_rest().await?, app.bed.cluster().rest());
     let agent = OcmAgent::start(hub, EDGE, spoke.clone());
     Ok((app, agent))
@@ -110,4 +113,21 @@ async fn a_deletion_that_would_lose_data_needs_a_yes(servers: Arc<Servers>) -> R
     }
     app.bed.exits(0, "delete app --yes", "").await?;
     data.disappears().await
+}
+
+async fn the_object_of_a_stranger_needs_a_takeover(servers: Arc<Servers>) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let (theirs, mine) = (config_map("shared", "theirs"), config_map("shared", "mine"));
+    let map = app.live(&theirs);
+    map.create_as("someone", &theirs).await?;
+    app.apply(WAIT, &[config_map("own", "")]).await?;
+    let all = [config_map("own", ""), mine];
+    let printed = app.bed.exits(1, "apply app -f -", &documents(&all)).await?;
+    has(
+        &printed,
+        &["did not create ConfigMap", "/shared", "--take-over"],
+    )?;
+    map.has_data(json!({"text": "theirs"})).await?;
+    app.apply(&format!("{WAIT} --take-over"), &all).await?;
+    map.has_data(json!({"text": "mine"})).await.map(drop)
 }

@@ -62,6 +62,18 @@ pub struct Objects {
     pub set: ManifestWorkReplicaSet,
 }
 
+/// A set whose other objects are on the hub.
+impl From<ManifestWorkReplicaSet> for Objects {
+    fn from(set: ManifestWorkReplicaSet) -> Self {
+        Self {
+            placements: Vec::new(),
+            parts: Vec::new(),
+            secrets: Vec::new(),
+            set,
+        }
+    }
+}
+
 impl Objects {
     /// Returns the name of the first placement that `-l` writes for a set.
     pub fn placement_name(set: &str) -> String {

@@ -164,6 +164,10 @@ impl ApplyArgs {
             let plan = Plan::read(&target, &proposal.objects, &[]).await?;
             return diff::show(&target, &plan, self.timeout).await;
         }
+        if !self.flags.changes().take_over {
+            let old = proposal.existing.as_ref();
+            Box::pin(diff::refuse_takeovers(&target, old, &proposal.objects)).await?;
+        }
         if let Some(old) = &proposal.existing {
             let question = Question {
                 target: &target,

@@ -6,6 +6,7 @@ mod report;
 mod selection;
 mod sides;
 mod successors;
+mod survey;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -20,6 +21,7 @@ use self::dry_runs::Scope;
 pub(super) use self::plan::{Plan, decided, protects_data};
 pub(super) use self::report::Report;
 pub(super) use self::sides::parse;
+pub(super) use self::survey::refuse_takeovers;
 use super::completion;
 use super::proposal::{self, FileArgs, Proposal, SetFlags};
 use super::set::{SetArgs, Target};

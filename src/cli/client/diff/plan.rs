@@ -162,12 +162,7 @@ impl Plan {
         old: &ManifestWorkReplicaSet,
         new: Option<&Objects>,
     ) -> Result<Self, CommandError> {
-        let stored = Objects {
-            set: old.clone(),
-            placements: Vec::new(),
-            parts: Vec::new(),
-            secrets: Vec::new(),
-        };
+        let stored = Objects::from(old.clone());
         let (before, had) = (
             unrendered(target, &stored).await?,
             decided(target, old).await?,

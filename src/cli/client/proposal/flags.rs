@@ -188,7 +188,7 @@ impl SetFlags {
         list(&self.keep_values)
     }
 
-    pub(super) fn changes(&self) -> Changes {
+    pub(in crate::cli::client) fn changes(&self) -> Changes {
         let everything = self.all_clusters.then(LabelSelector::default);
         let selector = self.selector.clone().or(everything);
         let named = Some(self.placements.clone()).filter(|it| !it.is_empty());

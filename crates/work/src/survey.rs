@@ -1,0 +1,76 @@
+//! Finds out, through OCM's agent, which objects exist already.
+//!
+//! That agent overwrites whatever has the name of a manifest, and deletes it with the work. It knows no
+//! dry run, but it reports on objects that a work only reads.
+
+use muster_api::conditions::{TRUE, find};
+use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_AVAILABLE};
+use muster_api::work::{ManifestCondition, ManifestWorkStatus};
+use serde_json::{Value, json};
+
+use crate::consent::object_key;
+use crate::manifest::Gvk;
+use crate::protection::{has_kept_values, is_custom};
+use crate::stand_ins::identifiers;
+
+/// The name of the value that has the first field manager of an object.
+const WRITER: &str = "writer";
+/// The field managers of every work agent start with this.
+const WORK_MANAGERS: &str = "work";
+
+/// Returns whether a work could harm an existing object with this manifest, and a survey can read that.
+/// Under a resource name that the hub has guessed wrongly, the agent would write instead.
+pub fn includes(manifest: &Value) -> bool {
+    let Gvk { group, kind, .. } = Gvk::of(manifest);
+    !is_custom(group) && kind != "Namespace" && !has_kept_values(manifest)
+}
+
+/// Returns the spec of a work that reads the objects of these manifests.
+pub fn spec(manifests: &[&Value]) -> Value {
+    let stub = |it: &&Value| {
+        let mut metadata = it["metadata"].as_object().cloned().unwrap_or_default();
+        metadata.retain(|field, _| field == "name" || field == "namespace");
+        json!({"apiVersion": it["apiVersion"], "kind": it["kind"], "metadata": metadata})
+    };
+    let path = json!({"name": WRITER, "path": ".metadata.managedFields[0].manager"});
+    let configs = manifests
+        .iter()
+        .flat_map(|it| identifiers(it, &[]))
+        .map(|identifier| {
+            json!({"resourceIdentifier": identifier, "updateStrategy": {"type": "ReadOnly"},
+            "feedbackRules": [{"type": "JSONPaths", "jsonPaths": [path]}]})
+        });
+    json!({"workload": {"manifests": manifests.iter().map(stub).collect::<Value>()},
+        "manifestConfigs": configs.collect::<Value>(), "deleteOption": {"propagationPolicy": "Orphan"}})
+}
+
+/// Returns the keys of the objects that exist and that no work has written, once the agent has looked.
+pub fn foreign_objects(status: &ManifestWorkStatus) -> Option<Vec<String>> {
+    let entries = &status.resource_status.manifests;
+    let is_open = |it: &ManifestCondition| {
+        find(&it.conditions, MANIFEST_AVAILABLE).is_none()
+            && find(&it.conditions, MANIFEST_APPLIED).is_none_or(|it| it.status == TRUE)
+    };
+    if entries.is_empty() || entries.iter().any(is_open) {
+        return None;
+    }
+    let foreign = entries.iter().filter(|it| {
+        let mut writers = it
+            .status_feedback
+            .values
+            .iter()
+            .flat_map(|it| &it.value.string);
+        find(&it.conditions, MANIFEST_AVAILABLE).is_some_and(|it| it.status == TRUE)
+            && !writers.any(|it| it.starts_with(WORK_MANAGERS))
+    });
+    let keys = foreign.map(|it| {
+        let meta = &it.resource_meta;
+        let gvk = Gvk {
+            group: &meta.group,
+            version: &meta.version,
+            kind: &meta.kind,
+        };
+        object_key(gvk, &meta.namespace, &meta.name)
+    });
+    Some(keys.collect())
+}
