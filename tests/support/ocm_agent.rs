@@ -166,11 +166,19 @@ impl State {
                 path.clone(),
                 owns.unwrap_or(before.get(&path) == Some(&true)),
             );
-            let exists = self.spoke.get(&path).await?.code == 200;
+            let live = self.spoke.get(&path).await?;
+            let exists = live.code == 200;
+            let writer =
+                live.ok().unwrap_or_default()["metadata"]["managedFields"][0]["manager"].take();
+            let value =
+                json!({"name": "writer", "fieldValue": {"type": "String", "string": writer}});
+            let values =
+                Vec::from_iter((exists && strategy["type"] == "ReadOnly").then_some(value));
             all = [all[0] && is_applied, all[1] && exists];
             let conditions = [("Applied", is_applied), ("Available", exists)];
             let conditions = conditions.map(|it| condition(it.0, it.1, generation));
-            entries.push(json!({"resourceMeta": meta, "conditions": conditions}));
+            entries.push(json!({"resourceMeta": meta, "conditions": conditions,
+                "statusFeedback": {"values": values}}));
         }
         let conditions = [("Applied", all[0]), ("Available", all[1])];
         let conditions = conditions.map(|it| condition(it.0, it.1, generation));

@@ -283,7 +283,7 @@ pub const REASON_WAITING_FOR_DELAY: &str = "WaitingForDelay";
 pub const REASON_WAITING_FOR_APPROVAL: &str = "WaitingForApproval";
 /// A set leaves its only cluster once another one has succeeded.
 pub const REASON_WAITING_FOR_NEW_CLUSTER: &str = "WaitingForNewCluster";
-/// RemovalPending is True: the change drops the last workload or most objects, and is not approved.
+/// RemovalPending is True: the change drops most of the workloads or the data, and is not approved.
 pub const REASON_OBJECTS_DROPPED: &str = "ObjectsDropped";
 /// Annotation on a replica set: mass removals that were announced up to this time go ahead. With
 /// `@GENERATION` instead of a time, that generation may drop most objects.

@@ -10,6 +10,7 @@ use std::fmt;
 use serde_json::Value;
 
 use crate::manifest::Gvk;
+use crate::protection::is_custom;
 use crate::secrets::is_secret;
 
 /// Annotation on a Secret: the claims that pods have mounted together with it. `*` stands for the
@@ -126,7 +127,34 @@ fn secrets_of(pod: &Value) -> impl Iterator<Item = &str> {
     variables.chain(files).filter_map(Value::as_str)
 }
 
+fn texts<'a>(value: &'a Value, found: &mut Vec<&'a str>) {
+    match value {
+        Value::String(text) => found.push(text),
+        Value::Object(all) => all.values().for_each(|it| texts(it, found)),
+        Value::Array(all) => all.iter().for_each(|it| texts(it, found)),
+        _ => {}
+    }
+}
+
 impl Keys {
+    /// Also counts the Secrets that a custom resource names, for an agent that does not look at the
+    /// pods of operators.
+    pub fn possible<'a>(manifests: impl IntoIterator<Item = &'a Value>) -> Self {
+        let mut keys = Self::default();
+        for manifest in manifests {
+            keys.add(manifest);
+            let mut names = Vec::new();
+            if is_custom(Gvk::of(manifest).group) {
+                texts(&manifest["spec"], &mut names);
+            }
+            for name in names.into_iter().filter(|it| !it.contains(' ')) {
+                let id = (text(manifest, "namespace").to_owned(), name.to_owned());
+                keys.0.entry(id).or_default().insert(ANY_CLAIM);
+            }
+        }
+        keys
+    }
+
     /// Reads manifests or objects of any kind.
     pub fn of<'a>(objects: impl IntoIterator<Item = &'a Value>) -> Self {
         let mut keys = Self::default();

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_api::work::UpdateStrategy;
 use serde_json::{Value, json};
 
+use crate::keys::{Keys, Replacement};
 use crate::manifest::Gvk;
 use crate::protection::{deletes_its_claims, has_kept_values, is_custom, keep_annotation};
 
@@ -106,6 +107,7 @@ fn strategies(
     manifests: &[Value],
     configs: &[Value],
     strategy: Option<&UpdateStrategy>,
+    keys: &[&Value],
 ) -> Vec<Value> {
     let entry = |identifier: Value, strategy: Value| {
         let own = configs.iter().filter(|it| {
@@ -124,7 +126,12 @@ fn strategies(
         entry
     };
     let fixed = manifests.iter().filter(|it| has_kept_values(it));
-    let fixed = fixed.flat_map(|it| identifiers(it, manifests));
+    let unasked = keys
+        .iter()
+        .filter(|it| Replacement::of(it) == Replacement::Nothing);
+    let fixed = fixed
+        .chain(unasked.copied())
+        .flat_map(|it| identifiers(it, manifests));
     let mut entries: Vec<_> = fixed
         .map(|it| entry(it, json!({"type": "CreateOnly"})))
         .collect();
@@ -145,19 +152,25 @@ fn strategies(
 }
 
 /// Adds the stand-ins for the `strategy` of all objects to a spec, and for the protection of its data if
-/// it `is_protected`.
-pub fn add(spec: &mut Value, strategy: Option<&UpdateStrategy>, is_protected: bool) {
+/// it is protected. It then has `known_keys`: the positions of the keys that the whole set shows.
+pub fn add(spec: &mut Value, strategy: Option<&UpdateStrategy>, known_keys: Option<&[usize]>) {
     let list = |pointer| {
         spec.pointer(pointer)
             .and_then(Value::as_array)
             .map_or(&[][..], Vec::as_slice)
     };
     let (manifests, configs) = (list("/workload/manifests"), list("/manifestConfigs"));
-    let entries = strategies(manifests, configs, strategy);
+    let keys = known_keys.map_or_else(Vec::new, |known| {
+        // An override may have added the use of a Secret.
+        let own = Keys::possible(manifests);
+        let all = manifests.iter().enumerate();
+        let keys = all.filter(|(at, it)| known.contains(at) || own.has(it));
+        keys.map(|it| it.1).collect()
+    });
+    let entries = strategies(manifests, configs, strategy, &keys);
     let policy = &spec["deleteOption"]["propagationPolicy"];
-    let staying = manifests
-        .iter()
-        .filter(|it| is_protected && policy != "Orphan" && must_stay(it));
+    let staying = manifests.iter().filter(|it| must_stay(it)).chain(keys);
+    let staying = staying.filter(|_| known_keys.is_some() && policy != "Orphan");
     let rules: Vec<_> = staying.flat_map(|it| identifiers(it, manifests)).collect();
     let own = list("/deleteOption/selectivelyOrphans/orphaningRules").iter();
     let own: Vec<_> = own

@@ -44,8 +44,17 @@ pub fn spec(manifests: &[&Value]) -> Value {
         "manifestConfigs": configs.collect::<Value>(), "deleteOption": {"propagationPolicy": "Orphan"}})
 }
 
-/// Returns the keys of the objects that exist and that no work has written, once the agent has looked.
-pub fn foreign_objects(status: &ManifestWorkStatus) -> Option<Vec<String>> {
+/// An object that exists.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Existing {
+    /// Its kind, namespace and name.
+    pub key: String,
+    /// Whether it comes from something else than a work.
+    pub is_foreign: bool,
+}
+
+/// Returns the objects that exist, once the agent has looked.
+pub fn existing(status: &ManifestWorkStatus) -> Option<Vec<Existing>> {
     let entries = &status.resource_status.manifests;
     let is_open = |it: &ManifestCondition| {
         find(&it.conditions, MANIFEST_AVAILABLE).is_none()
@@ -54,23 +63,22 @@ pub fn foreign_objects(status: &ManifestWorkStatus) -> Option<Vec<String>> {
     if entries.is_empty() || entries.iter().any(is_open) {
         return None;
     }
-    let foreign = entries.iter().filter(|it| {
-        let mut writers = it
-            .status_feedback
-            .values
-            .iter()
-            .flat_map(|it| &it.value.string);
+    let is_there = |it: &&ManifestCondition| {
         find(&it.conditions, MANIFEST_AVAILABLE).is_some_and(|it| it.status == TRUE)
-            && !writers.any(|it| it.starts_with(WORK_MANAGERS))
-    });
-    let keys = foreign.map(|it| {
+    };
+    let all = entries.iter().filter(is_there).map(|it| {
+        let values = it.status_feedback.values.iter();
+        let mut writers = values.flat_map(|it| &it.value.string);
         let meta = &it.resource_meta;
         let gvk = Gvk {
             group: &meta.group,
             version: &meta.version,
             kind: &meta.kind,
         };
-        object_key(gvk, &meta.namespace, &meta.name)
+        Existing {
+            key: object_key(gvk, &meta.namespace, &meta.name),
+            is_foreign: !writers.any(|it| it.starts_with(WORK_MANAGERS)),
+        }
     });
-    Some(keys.collect())
+    Some(all.collect())
 }

@@ -7,6 +7,7 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
 use jiff::Timestamp;
 use muster_fleet::application::Objects;
+use muster_fleet::blueprint::Shrinkage;
 use muster_fleet::replicaset::{Change, Listed, SetConsent};
 use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_work::ownership::Orphans;
@@ -84,6 +85,8 @@ pub(super) struct Question<'a> {
     pub(super) yes: bool,
     /// The generation that the set has after the command's write.
     pub(super) generation: i64,
+    /// Why the brake would hold the change.
+    pub(super) shrinkage: Option<Shrinkage>,
 }
 
 /// What a user has agreed to.
@@ -93,6 +96,8 @@ pub(super) struct Answer {
     pub(super) consent: Option<String>,
     /// Whether the set may leave the clusters that it no longer selects.
     pub(super) may_leave: bool,
+    /// Whether the change may pass the brake.
+    pub(super) may_shrink: bool,
 }
 
 impl Question<'_> {
@@ -103,6 +108,7 @@ impl Question<'_> {
         let mut answer = Answer {
             consent: None,
             may_leave: self.yes,
+            may_shrink: self.yes,
         };
         let set = self.new.map_or(self.old, |it| &it.set);
         let protects_data = diff::protects_data(self.old, set);
@@ -152,6 +158,7 @@ impl Question<'_> {
             answer.may_leave = self
                 .ask_on(terminal, left.as_deref(), data.as_deref())
                 .await?;
+            answer.may_shrink = self.shrinkage.is_some();
             answer.consent = consent;
         } else if self.yes {
             left.map(print_or_refuse).transpose()?;
@@ -188,11 +195,14 @@ impl Question<'_> {
         left: Option<&str>,
         data: Option<&str>,
     ) -> Result<bool, CommandError> {
+        let dropped = self.shrinkage.as_ref().map(Shrinkage::effect);
+        let listed = [dropped.as_deref(), left, data].into_iter().flatten();
+        let listed = listed.collect::<Vec<_>>().join("\n\n");
         let agrees = match (left, data) {
-            (None, None) => true,
-            (Some(left), None) => terminal.agrees_to(left, "Remove it there?").await?,
-            (None, Some(data)) => terminal.agrees(data).await?,
-            (Some(left), Some(data)) => terminal.agrees(&format!("{left}\n\n{data}")).await?,
+            _ if listed.is_empty() => true,
+            (_, Some(_)) => terminal.agrees(&listed).await?,
+            (Some(_), None) => terminal.agrees_to(&listed, "Remove it there?").await?,
+            (None, None) => terminal.agrees_to(&listed, "Ship it?").await?,
         };
         agrees
             .then_some(left.is_some())

@@ -111,6 +111,7 @@ impl DeleteArgs {
             new: None,
             yes: self.yes,
             generation: set.metadata.generation.unwrap_or_default(),
+            shrinkage: None,
         };
         let consent = Box::pin(question.ask()).await?.consent;
         annotate(target, set, CONSENT_ANNOTATION, consent.as_deref()).await

@@ -73,7 +73,7 @@ async fn turning_the_protection_off_does_not_cover_what_leaves_with_that(
     let printed = site.exits(0, &line, &joined(&[MAP, &staying])).await?;
     has(&printed, &["keeping these objects", "/leaving"])?;
     site.has_kept(&["leaving ManifestRemoved"]).await?;
-    site.exits(0, APPLY, MAP).await?;
+    site.drops(MAP).await?;
     let claim = |name| site.live("persistentvolumeclaims", name);
     claim("staying").disappears().await?;
     uid(&claim("leaving")).await.map(drop)

@@ -102,10 +102,10 @@ async fn a_finalizer_keeps_a_resource_and_the_loss_of_its_operator_is_named(
     let before = uid(&database).await?;
 
     let warning = "/db stays, but its operator may go: Deployment.apps";
-    has(&site.exits(0, APPLY, &with_map(&rest)).await?, &[warning])?;
+    has(&site.drops(&with_map(&rest)).await?, &[warning])?;
     site.exits(0, APPLY, &whole).await?;
 
-    let printed = site.exits(0, APPLY, &with_map(&rest[..1])).await?;
+    let printed = site.drops(&with_map(&rest[..1])).await?;
     has(&printed, &["/db: keep", warning])?;
     ensure!(!printed.contains("/route"), "{printed}");
     kind.live(&site, "route").disappears().await?;
@@ -210,7 +210,7 @@ async fn a_resource_stays_for_the_data_that_it_owns_however_indirectly(
     let database = instances.live(&site, "db");
     database.hold().await?;
 
-    let printed = site.exits(0, APPLY, MAP).await?;
+    let printed = site.drops(MAP).await?;
     has(
         &printed,
         &[" claim: keep", " schema: keep", "/parent: keep"],

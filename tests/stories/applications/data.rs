@@ -68,6 +68,17 @@ impl Site {
         self.bed.exits(code, &line, input).await
     }
 
+    /// Ships a release that the brake holds, and approves it, which is no consent to delete data.
+    /// Returns what the apply has printed.
+    pub(super) async fn drops(&self, input: &str) -> Result<String> {
+        let printed = self.exits(0, "apply SET -f -", input).await?;
+        has(&printed, &["waits for muster rollout approve --removal"])?;
+        let approve = || self.exits(0, "rollout approve SET --removal", "");
+        eventually(LIMIT, "the approval", approve).await?;
+        self.exits(0, "rollout status SET --timeout 2m", "").await?;
+        Ok(printed)
+    }
+
     pub(super) fn live(&self, resource: &str, name: &str) -> Live {
         let collection = format!("/api/v1/namespaces/{}/{resource}", self.name);
         self.bed.live(&collection, name)
@@ -150,7 +161,7 @@ async fn a_script_keeps_data_until_someone_deletes_what_was_kept(
     site.exits(0, APPLY, &whole).await?;
     site.has_kept(&[]).await?;
 
-    let printed = site.exits(0, APPLY, MAP).await?;
+    let printed = site.drops(MAP).await?;
     has(&printed, &["/data", "widgets.", "muster kept delete data-"])?;
     let widgets = "widgets.NAME.example.com ManifestRemoved";
     site.has_kept(&["data ManifestRemoved", widgets]).await?;
@@ -256,7 +267,10 @@ async fn a_piped_terminal_is_asked_about_the_claims_of_a_stateful_set(
         file.display()
     );
     let printed = on_terminal(&site.bed, &line, "n\n").await?.1;
-    has(&printed, &["data-db-0", "[y/N]", "nothing was changed"])?;
+    has(
+        &printed,
+        &["last workload", "data-db-0", "[y/N]", "nothing was changed"],
+    )?;
     uid(&claim).await?;
     on_terminal(&site.bed, &line, "y\n").await?;
     claim.disappears().await

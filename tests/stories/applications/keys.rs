@@ -29,7 +29,7 @@ const ONE: &str = "b25l";
 const TWO: &str = "dHdv";
 
 /// Returns a Deployment that uses the Secret `db` and the claim `data`.
-fn database() -> Value {
+pub(super) fn database() -> Value {
     let mut database = deployment("db", "web:1");
     database["spec"]["replicas"] = 0.into();
     let pod = &mut database["spec"]["template"]["spec"];

@@ -7,8 +7,11 @@ use serde_json::{Value, json};
 
 use super::data::uid;
 use super::fixture::{App, WAIT, has};
+use super::keys::database;
 use crate::support::bed::EDGE;
-use crate::support::manifests::{annotated, claim, config_map, deployment, documents, object};
+use crate::support::manifests::{
+    annotated, claim, config_map, deployment, documents, object, secret,
+};
 use crate::support::ocm_agent::OcmAgent;
 use crate::support::{Servers, Story};
 
@@ -18,6 +21,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_first_release_that_fails_loses_no_namespace,
         a_deletion_that_would_lose_data_needs_a_yes,
         the_object_of_a_stranger_needs_a_takeover,
+        a_key_stays_and_a_new_installation_does_not_replace_it,
     ]
 }
 
@@ -130,4 +134,30 @@ async fn the_object_of_a_stranger_needs_a_takeover(servers: Arc<Servers>) -> Res
     map.has_data(json!({"text": "theirs"})).await?;
     app.apply(&format!("{WAIT} --take-over"), &all).await?;
     map.has_data(json!({"text": "mine"})).await.map(drop)
+}
+
+async fn a_key_stays_and_a_new_installation_does_not_replace_it(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let chart = |password| [secret("db", password), claim("data"), database()];
+    let (key, first) = (app.live(&secret("db", "")), json!({"password": "b25l"}));
+    app.apply(WAIT, &chart("one")).await?;
+    app.bed.exits(0, "delete app", "").await?;
+    app.live(&database()).disappears().await?;
+
+    for flags in ["", " --take-over"] {
+        let line = format!(
+            "apply app -f - --all-clusters --target-namespace {}{flags}",
+            app.namespace
+        );
+        let printed = app.bed.exits(1, &line, &documents(&chart("two"))).await?;
+        has(&printed, &["--keep-values", "--replace-secret"])?;
+    }
+    app.apply(&format!("{WAIT} --keep-values db"), &chart("two"))
+        .await?;
+    key.has_data(first).await?;
+    app.apply(&format!("{WAIT} --replace-secret db"), &chart("two"))
+        .await?;
+    key.has_data(json!({"password": "dHdv"})).await.map(drop)
 }

@@ -121,7 +121,7 @@ async fn the_parts_of_a_set_have_one_diff(servers: Arc<Servers>) -> Result<()> {
         .stdin
         .take()
         .context("no stdin")?
-        .write_all(MAP.as_bytes())
+        .write_all(small.as_bytes())
         .await?;
     let ended = closed.wait_with_output().await?;
     ensure!(

@@ -197,7 +197,11 @@ async fn a_secret_with_kept_values_stays_as_long_as_data_does(servers: Arc<Serve
             &["data ManifestRemoved", "key ManifestRemoved"],
         ),
     ] {
-        has(&site.exits(0, APPLY, &input).await?, &["/key: keep"])?;
+        let printed = match kept.len() {
+            1 => site.exits(0, APPLY, &input).await?,
+            _ => site.drops(&input).await?,
+        };
+        has(&printed, &["/key: keep"])?;
         site.has_kept(kept).await?;
         site.exits(0, &apply, &whole("yellow-canary-2")).await?;
         ensure!(key.get().await?["data"] == before);

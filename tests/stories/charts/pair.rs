@@ -48,6 +48,8 @@ pub(super) struct Pair<'a> {
     input: String,
     /// The UIDs of the hooks that Helm has made on muster's side.
     inherited: BTreeSet<String>,
+    /// Whether Helm has made the last step on muster's side.
+    is_from_helm: bool,
     /// The allowed differences that the steps have met.
     met: BTreeSet<Difference>,
     findings: Vec<String>,
@@ -71,6 +73,7 @@ impl<'a> Pair<'a> {
             history: History::default(),
             input: String::new(),
             inherited: BTreeSet::new(),
+            is_from_helm: false,
             met: BTreeSet::new(),
             findings: Vec::new(),
         };
@@ -98,6 +101,7 @@ impl<'a> Pair<'a> {
     async fn take(&mut self, step: &Step) -> Result<Vec<String>> {
         if let Step::InstallWithHelm(release) = step {
             self.history.take(step);
+            self.is_from_helm = true;
             return self.install_with_helm(release).await.map(|()| Vec::new());
         }
         if *step == Step::Restart {
@@ -121,6 +125,7 @@ impl<'a> Pair<'a> {
             self.run_muster(step, release.is_some())
         );
         helm?;
+        self.is_from_helm = false;
         let mut lines: Vec<_> = muster?.into_iter().collect();
         self.history.take(step);
         lines.extend(self.compare(step, is_same_input, !lines.is_empty()).await?);
@@ -206,7 +211,9 @@ impl<'a> Pair<'a> {
         let namespace = &self.of_muster.namespace;
         let apply = |flags: &str, succeeds| {
             let line = format!("apply app -f - --all-clusters --target-namespace {namespace}");
-            Line::new(&format!("{line} {flags}"), succeeds)
+            let is_from_helm = self.is_from_helm.then_some(" --take-over");
+            let take_over = is_from_helm.unwrap_or_default();
+            Line::new(&format!("{line}{take_over} {flags}"), succeeds)
         };
         let halt = "--on-failure stop --progress-deadline 10m";
         let rollback = "--on-failure rollback --progress-deadline";

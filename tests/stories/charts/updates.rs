@@ -266,14 +266,14 @@ impl Run<'_> {
             self.with_tool(namespace, before).await?;
             self.patch(namespace).await?;
             let old = pods::settled(&rest, Some(namespace)).await?;
-            self.with_muster(namespace, before).await?;
+            self.with_muster(namespace, before, " --take-over").await?;
             let new = pods::settled(&rest, Some(namespace)).await?;
             ensure!(old == new, "the takeover has restarted {old:?}");
         } else {
-            self.with_muster(namespace, before).await?;
+            self.with_muster(namespace, before, "").await?;
             self.patch(namespace).await?;
         }
-        self.with_muster(namespace, after).await?;
+        self.with_muster(namespace, after, "").await?;
         tokio::time::sleep(QUIET).await;
         self.content(namespace).await
     }
@@ -309,9 +309,9 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn with_muster(&self, namespace: &str, objects: &[Value]) -> Result<()> {
+    async fn with_muster(&self, namespace: &str, objects: &[Value], flags: &str) -> Result<()> {
         let line = format!(
-            "apply {} -f - --all-clusters --target-namespace {namespace} --wait --timeout 90s",
+            "apply {} -f - --all-clusters --target-namespace {namespace} --wait --timeout 90s{flags}",
             self.name
         );
         let ended = self.bed.run(&line, &text(namespace, objects)).await?;

@@ -105,25 +105,31 @@ impl Essentials {
     }
 }
 
-impl fmt::Display for Shrinkage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Shrinkage {
+    /// Says what the change does.
+    pub fn effect(&self) -> String {
         match self {
             Self::Drops {
                 first,
                 keeps_workload: false,
-            } => write!(
-                f,
+            } => format!(
                 "this change drops the last workload of the release before it, such as {first}"
-            )?,
+            ),
             Self::Drops { first, .. } => {
-                write!(
-                    f,
-                    "this change drops most of the workloads or the data, such as {first}"
-                )?;
+                format!("this change drops most of the workloads or the data, such as {first}")
             }
-            Self::Unknown => f.write_str("this change may drop workloads or data")?,
+            Self::Unknown => "this change may drop workloads or data".to_owned(),
         }
-        f.write_str(", and waits for muster rollout approve --removal, or muster apply --yes")
+    }
+}
+
+impl fmt::Display for Shrinkage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let effect = self.effect();
+        write!(
+            f,
+            "{effect}, and waits for muster rollout approve --removal, or muster apply --yes"
+        )
     }
 }
 

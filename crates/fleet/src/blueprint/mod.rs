@@ -28,6 +28,7 @@ use muster_api::set_options::{Override, SecretRef};
 use muster_api::work::{ServerSideApplyConfig, UpdateStrategy, UpdateStrategyType};
 use muster_work::apply::{raw_spec_hash, value_hash};
 use muster_work::health::{self, hub_rules};
+use muster_work::keys::Keys;
 use muster_work::kind_rules::KindRules;
 use muster_work::parts::Header;
 use muster_work::safeguard::Safeguard;
@@ -177,6 +178,8 @@ pub struct Blueprint {
     rules_hash: u32,
     essentials: OnceLock<Arc<Essentials>>,
     names: OnceLock<Names>,
+    /// For each work, the positions of the Secrets that may be keys.
+    keys: OnceLock<Vec<Vec<usize>>>,
 }
 
 impl Blueprint {
@@ -199,6 +202,7 @@ impl Blueprint {
             rules_hash: 0,
             essentials: OnceLock::new(),
             names: OnceLock::new(),
+            keys: OnceLock::new(),
         }
     }
 
@@ -217,6 +221,7 @@ impl Blueprint {
             health_rules: self.health_rules.clone(),
             essentials: OnceLock::new(),
             names: OnceLock::new(),
+            keys: OnceLock::new(),
             ..*self
         }
     }
@@ -353,6 +358,17 @@ impl Blueprint {
     /// Returns the objects of all its works.
     pub fn names(&self) -> &Names {
         self.names.get_or_init(|| Names::of(self.manifests()))
+    }
+
+    fn keys_in(&self, part: usize) -> &[usize] {
+        let find = || {
+            let works = [&self.template].into_iter().chain(&self.parts);
+            let works: Vec<_> = works.map(Unrendered::manifests).collect();
+            let keys = Keys::possible(works.iter().flatten());
+            let within = |all: &Vec<_>| (0..all.len()).filter(|at| keys.has(&all[*at])).collect();
+            works.iter().map(within).collect()
+        };
+        &self.keys.get_or_init(find)[part]
     }
 
     /// Returns the hash that identifies its revision.
@@ -512,7 +528,8 @@ impl Blueprint {
             let values = values.ok_or(RenderError::NoCluster)?;
             let mut spec = self.evaluate(part, &source.spec, name, values, patcher)?;
             if safeguard != Some(Safeguard::Label) {
-                stand_ins::add(&mut spec, self.strategy().as_ref(), safeguard.is_some());
+                let keys = safeguard.map(|_| self.keys_in(part));
+                stand_ins::add(&mut spec, self.strategy().as_ref(), keys);
             }
             let encoded = encode(&spec)?;
             if !self.varies() {

@@ -27,15 +27,15 @@ pub(super) async fn check(target: &Target, proposal: &Proposal) -> Result<(), Co
                 }
             }
             for name in keys
-                .taken_over
+                .overwritten
                 .iter()
                 .filter(|_| preview.ignores_protection)
             {
                 if named.insert(name.clone()) {
                     problems.insert(format!(
-                        "cluster {cluster}: Secret {name} is the key to a claim, and this agent cannot \
-                         keep its values; upgrade the agent and use --keep-values {name}, or replace \
-                         them with --replace-secret {name}"
+                        "cluster {cluster}: Secret {name} may be the key to a claim, which this agent \
+                         cannot check; keep its values with --keep-values {name}, or replace them \
+                         with --replace-secret {name}"
                     ));
                 }
             }

@@ -67,7 +67,7 @@ pub struct ApplyArgs {
     #[arg(long, requires = "output")]
     as_annotations: bool,
     /// Delete the data that leaves the set, without asking. Otherwise a script keeps it. Also
-    /// approves a change that drops the last workload, or most objects.
+    /// approves a change that drops most of the workloads or the data, or that leaves clusters.
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -124,15 +124,21 @@ impl ApplyArgs {
         print_objects(all.collect(), format)
     }
 
-    /// Approves a change that drops workloads or data with `--yes`, and otherwise says that it waits.
-    async fn answer_brake(&self, target: &Target, proposal: &mut Proposal, generation: i64) {
+    /// Approves a change that drops workloads or data after a yes, and otherwise says that it waits.
+    async fn answer_brake(
+        &self,
+        target: &Target,
+        proposal: &mut Proposal,
+        generation: i64,
+        yes: bool,
+    ) {
         let old = proposal.existing.as_ref();
         let record = old.and_then(|it| Releases::read(it.metadata.annotations.as_ref()));
         let Some(record) = record else {
             return;
         };
         match record.shrinkage(&proposal.objects.essentials()) {
-            Some(_) if self.yes => {
+            Some(_) if yes => {
                 let (user, time) = (
                     rollout::user(target).await,
                     format!("{:.0}", Timestamp::now()),
@@ -175,8 +181,13 @@ impl ApplyArgs {
                 new: Some(&proposal.objects),
                 yes: self.yes,
                 generation,
+                shrinkage: proposal.shrinkage(),
             };
-            let Answer { consent, may_leave } = Box::pin(question.ask()).await?;
+            let Answer {
+                consent,
+                may_leave,
+                may_shrink,
+            } = Box::pin(question.ask()).await?;
             let placements = |set: &ManifestWorkReplicaSet| -> BTreeSet<String> {
                 set.spec
                     .placement_refs
@@ -192,8 +203,9 @@ impl ApplyArgs {
             } else if is_other {
                 annotations.insert(UNCONFIRMED_ANNOTATION.to_owned(), "true".to_owned());
             }
+            self.answer_brake(&target, &mut proposal, generation, may_shrink)
+                .await;
         }
-        self.answer_brake(&target, &mut proposal, generation).await;
         let Written { verb, set } = interruptible(write::write(&target, &proposal)).await?;
         let (size, works) = (proposal.size, proposal.objects.parts.len() + 1);
         let count = |n: usize, what| format!("{n} {what}{}", if n == 1 { "" } else { "s" });

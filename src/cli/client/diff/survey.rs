@@ -1,6 +1,6 @@
-//! Refuses an apply with which OCM's agent would take over the objects of others.
+//! Refuses an apply with which OCM's agent would take over the objects of others, or replace a kept key.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
@@ -14,7 +14,9 @@ use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_membership::roster::{self, Entry};
 use muster_query::carrier::{self, Purpose};
 use muster_work::consent::key_of;
-use muster_work::{safeguard, survey};
+use muster_work::keys::{Keys, Replacement};
+use muster_work::safeguard;
+use muster_work::survey::{self, Existing};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -39,7 +41,8 @@ fn may_have_other_agent(cluster: &Entry) -> bool {
         && available.is_none_or(|it| it.status == TRUE && it.reason != REASON_AGENT_CONNECTED)
 }
 
-/// Fails if such an agent reports an object that is new to the set in its cluster, and belongs to no work.
+/// Fails if such an agent reports an object that is new to the set in its cluster, and that belongs to no
+/// work or is a key.
 pub(in crate::cli::client) async fn refuse_takeovers(
     target: &Target,
     old: Option<&ManifestWorkReplicaSet>,
@@ -72,40 +75,62 @@ pub(in crate::cli::client) async fn refuse_takeovers(
         return Ok(());
     }
     let plan = Plan::read(target, new, &others).await?;
-    let asked = stream::iter(&plan.clusters)
-        .map(async |(cluster, sides)| (cluster, foreign_objects(target, cluster, sides).await));
-    let answers: BTreeMap<_, _> = asked.buffer_unordered(CONCURRENT_WRITES).collect().await;
-    match answers.into_iter().find(|it| it.1.as_ref().is_none_or(|all| !all.is_empty())) {
+    let asked = stream::iter(&plan.clusters).map(async |(cluster, sides)| {
+        let problem = obstacle(target, cluster, sides, plan.is_protected).await;
+        Some((cluster, problem?))
+    });
+    let answers: BTreeSet<_> = asked.buffer_unordered(CONCURRENT_WRITES).collect().await;
+    match answers.into_iter().flatten().next() {
         None => Ok(()),
-        Some((cluster, None)) => Err(target.refused(format_args!(
-            "nothing was changed: the agent of cluster {cluster} has not said which of the objects exist"
-        ))),
-        Some((cluster, Some(objects))) => Err(target.refused(format_args!(
-            "nothing was changed: muster did not create {} in cluster {cluster}, whose agent would \
-             overwrite that and delete it with the set; if that is meant, use --take-over",
-            objects.join(", ")
+        Some((cluster, problem)) => Err(target.refused(format_args!(
+            "nothing was changed: cluster {cluster}: {problem}"
         ))),
     }
 }
 
-/// Asks a cluster about the objects that are new to it. Returns `None` if its agent stops halfway.
-async fn foreign_objects(target: &Target, cluster: &str, sides: &Sides) -> Option<Vec<String>> {
+/// Asks a cluster about the objects that are new to it, and says what stands in the way of the apply.
+async fn obstacle(
+    target: &Target,
+    cluster: &str,
+    sides: &Sides,
+    is_protected: bool,
+) -> Option<String> {
     let old = manifests(sides.old.iter().map(|it| &it.spec));
-    let (old, new) = (
-        old.iter().map(key_of).collect::<BTreeSet<_>>(),
-        manifests(&sides.new),
-    );
-    let added = new
-        .iter()
-        .filter(|it| survey::includes(it) && !old.contains(&key_of(it)));
+    let old: BTreeSet<_> = old.iter().map(key_of).collect();
+    let new = manifests(&sides.new);
+    let is_added = |it: &&Value| survey::includes(it) && !old.contains(&key_of(it));
+    let added: Vec<_> = new.iter().filter(is_added).collect();
     let mut found = Vec::new();
-    for manifests in added.collect::<Vec<_>>().chunks(OBJECTS_PER_WORK) {
-        found.extend(ask(target, cluster, &survey::spec(manifests)).await?);
+    for manifests in added.chunks(OBJECTS_PER_WORK) {
+        let Some(existing) = ask(target, cluster, &survey::spec(manifests)).await else {
+            return Some("the agent has not said which of the objects exist".to_owned());
+        };
+        found.extend(existing);
     }
-    Some(found)
+    let foreign = found.iter().filter(|it| it.is_foreign);
+    let foreign: Vec<_> = foreign.map(|it| &*it.key).collect();
+    if !foreign.is_empty() {
+        return Some(format!(
+            "muster did not create {}; the agent would overwrite that and delete it with the set; \
+             if that is meant, use --take-over",
+            foreign.join(", ")
+        ));
+    }
+    let keys = Keys::possible(new.iter().filter(|_| is_protected));
+    let key = added.iter().find(|it| {
+        keys.has(it)
+            && Replacement::of(it) != Replacement::Any
+            && found.iter().any(|found| found.key == key_of(it))
+    })?;
+    let name = key["metadata"]["name"].as_str()?;
+    Some(format!(
+        "Secret {name} exists and may be the key to a claim; keep its values with --keep-values \
+         {name}, or replace them with --replace-secret {name}"
+    ))
 }
 
-async fn ask(target: &Target, cluster: &str, spec: &Value) -> Option<Vec<String>> {
+/// Returns `None` if the agent stops halfway.
+async fn ask(target: &Target, cluster: &str, spec: &Value) -> Option<Vec<Existing>> {
     let id = format!("{:016x}", rand::random::<u64>());
     let mut work = carrier::work(Purpose::DryRun(0), &id, spec);
     // muster's own agent says that it follows this label, and needs no survey.
@@ -129,7 +154,7 @@ async fn ask(target: &Target, cluster: &str, spec: &Value) -> Option<Vec<String>
         match generation.map(|it| safeguard::is_ignored(work.labels(), &status.conditions, it)) {
             None if started.elapsed() < FIRST_ANSWER => {}
             None | Some(false) => break Some(Vec::new()),
-            Some(true) => match survey::foreign_objects(&status) {
+            Some(true) => match survey::existing(&status) {
                 None if started.elapsed() < FULL_ANSWER => {}
                 found => break found,
             },

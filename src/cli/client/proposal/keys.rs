@@ -6,6 +6,7 @@ use muster_fleet::application::{
     mark_kept_values, request_replacement,
 };
 use muster_fleet::set::ManifestWorkReplicaSet;
+use muster_work::keys::Keys;
 use muster_work::manifest::Gvk;
 use muster_work::protection::is_custom;
 
@@ -20,8 +21,8 @@ pub(crate) struct KeysAtRisk {
     pub(crate) refusals: Vec<String>,
     /// Whether the clusters may know of others.
     pub(crate) needs_clusters: bool,
-    /// The `namespace/name` of the keys that a takeover reaches.
-    pub(crate) taken_over: Vec<String>,
+    /// The `namespace/name` of the possible keys that get new values, or that a takeover reaches.
+    pub(crate) overwritten: Vec<String>,
 }
 
 impl KeysAtRisk {
@@ -71,7 +72,7 @@ impl KeysAtRisk {
             takes_over: changes.take_over,
             overrides: [&overrides, &patched].map(|it| it.as_deref().unwrap_or_default()),
         };
-        let keys = bundle.keys();
+        let keys = Keys::possible(bundle.all());
         // An operator may run the pods.
         let may_have_keys = !keys.is_empty() || bundle.all().any(|it| is_custom(Gvk::of(it).group));
         for (name, exposure) in guard_values(bundle, earlier, circumstances) {
@@ -81,7 +82,8 @@ impl KeysAtRisk {
                 || is_new_somewhere && may_have_keys;
             let is_key =
                 (name.split_once('/')).is_some_and(|it| !keys.claims(it.0, it.1).is_empty());
-            (found.taken_over).extend((is_key && changes.take_over).then_some(name));
+            let is_overwritten = changes.take_over || exposure == Exposure::Changed;
+            (found.overwritten).extend((is_key && is_overwritten).then_some(name));
         }
         Ok(found)
     }

@@ -11,6 +11,7 @@ use kube::{Resource, ResourceExt};
 use muster_api::constants::EXECUTOR_LABEL;
 use muster_api::placement::Placement;
 use muster_fleet::application::{Bundle, EarlierValues, Objects, runs_hooks, target_namespace};
+use muster_fleet::blueprint::Shrinkage;
 use muster_fleet::release::Releases;
 use muster_fleet::replicaset::Choices;
 use muster_fleet::set::ManifestWorkReplicaSet;
@@ -116,11 +117,14 @@ async fn own_placement(
 impl Proposal {
     /// Says so if the hub would hold the change, because it drops workloads or data.
     pub(super) fn announce_brake(&self) {
+        self.shrinkage().into_iter().for_each(print::note);
+    }
+
+    /// Returns why the brake would hold the change.
+    pub(super) fn shrinkage(&self) -> Option<Shrinkage> {
         let annotations = (self.existing.as_ref()).and_then(|it| it.metadata.annotations.as_ref());
         let record = Releases::read(annotations).filter(|it| Choices::of_release(it).has_brake);
-        if let Some(shrinkage) = record.and_then(|it| it.shrinkage(&self.objects.essentials())) {
-            print::note(shrinkage);
-        }
+        record?.shrinkage(&self.objects.essentials())
     }
 
     /// Makes the manifests the next version of the set on the hub, which need not exist.

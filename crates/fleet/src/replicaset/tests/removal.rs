@@ -384,7 +384,7 @@ fn protected(generation: i64) -> Template {
 proptest! {
     #[test]
     fn a_protected_set_leaves_all_its_former_clusters_only_when_approved(
-        former in 1..=4_usize,
+        former in 2..=4_usize,
         new in 1..=5_usize,
         restarts_after in prop::option::of(0..10_i64),
         ends_protection: bool,
