@@ -169,7 +169,7 @@ impl State {
             let live = self.spoke.get(&path).await?;
             let exists = live.code == 200;
             let writer =
-                live.ok().unwrap_or_default()["metadata"]["managedFields"][0]["manager"].take();
+                live.ok().unwrap_or_default()["metadata"]["managedFields"][0]["manager"].clone();
             let value =
                 json!({"name": "writer", "fieldValue": {"type": "String", "string": writer}});
             let values =

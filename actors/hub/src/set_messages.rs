@@ -88,6 +88,8 @@ pub(super) enum SetUpdate {
     Placement(String, Option<Arc<PlacementFacts>>),
     /// One of the set's works. `None` if it was deleted.
     Work(WorkKey, Option<Box<WorkFacts>>),
+    /// The works are listed again, and a restore may have taken them back to earlier versions.
+    Relisting,
     /// Clusters whose agents are offline, and since when.
     OfflineClusters(Arc<BTreeMap<ClusterName, Timestamp>>),
     /// The clusters that have maintenance windows, and whether those are open.
@@ -111,6 +113,7 @@ pub(super) enum UpdateKey {
     Values(ClusterName),
     Placement(String),
     Work(WorkKey),
+    Relisting,
     OfflineClusters,
     Windows,
     Paused(ClusterName),
@@ -127,6 +130,7 @@ impl SetUpdate {
             Self::Values(cluster) => UpdateKey::Values(cluster.clone()),
             Self::Placement(name, _) => UpdateKey::Placement(name.clone()),
             Self::Work(key, _) => UpdateKey::Work(key.clone()),
+            Self::Relisting => UpdateKey::Relisting,
             Self::OfflineClusters(_) => UpdateKey::OfflineClusters,
             Self::Windows(_) => UpdateKey::Windows,
             Self::Paused(cluster, _) => UpdateKey::Paused(cluster.clone()),

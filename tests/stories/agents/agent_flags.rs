@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::support::muster::run_to_end;
 use crate::support::own_process::{OwnProcess, Unsupported};
+use crate::support::proxy::Proxy;
 use crate::support::{
     Cluster, Servers, Story, World, eventually, install_definitions, unique_name,
 };
@@ -32,6 +33,9 @@ struct Site {
     name: String,
     hub: Cluster,
     spoke: Cluster,
+    /// Gives the hub an address of its own, because a cluster has only one name on each hub.
+    _proxy: Proxy,
+    hub_file: PathBuf,
 }
 
 impl Site {
@@ -48,7 +52,14 @@ impl Site {
                 .await?;
             answer.created()?;
         }
-        Ok(Self { name, hub, spoke })
+        let hub_file = world.dir(&name)?.join("hub.kubeconfig");
+        Ok(Self {
+            _proxy: Proxy::open(hub.kubeconfig(), &hub_file).await?,
+            hub_file,
+            name,
+            hub,
+            spoke,
+        })
     }
 
     /// Returns the flags for the cluster name and these kubeconfigs.
@@ -63,7 +74,7 @@ impl Site {
     }
 
     fn agent(&self, more: &[&str]) -> Result<OwnProcess> {
-        let mut flags = self.flags(self.hub.kubeconfig(), self.spoke.kubeconfig());
+        let mut flags = self.flags(&self.hub_file, self.spoke.kubeconfig());
         flags.extend(more.iter().map(ToString::to_string));
         OwnProcess::agent(&[], &flags, |command| command)
     }
@@ -254,7 +265,7 @@ async fn an_agent_runs_as_nobody_on_a_read_only_file_system(world: World) -> Res
     can_be_nobody().await?;
     let site = Site::new(&world).await?;
     let dir = tempfile::tempdir()?;
-    let hub = public_copy(site.hub.kubeconfig(), dir.path().join("hub"))?;
+    let hub = public_copy(&site.hub_file, dir.path().join("hub"))?;
     let spoke = public_copy(site.spoke.kubeconfig(), dir.path().join("spoke"))?;
     std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o555))?;
     let mut flags = site.flags(&hub, &spoke);

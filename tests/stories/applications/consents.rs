@@ -29,8 +29,13 @@ async fn works_have_consent(site: &Site, expected: bool) -> Result<()> {
     .await
 }
 
-/// Drops a claim with a yes while the agent is away. The commands come before the agent returns.
-async fn the_claim_stays_after(servers: &Servers, commands: &[&str]) -> Result<()> {
+/// Drops a claim with a yes while the agent is away. The commands come before the agent returns, and
+/// `later` after that.
+async fn the_claim_stays_after(
+    servers: &Servers,
+    commands: &[&str],
+    later: Option<&str>,
+) -> Result<()> {
     let mut site = Site::start(servers, Driver::Kube).await?;
     let whole = joined(&[MAP, &site.claim("data").await?]);
     site.exits(0, APPLY, &whole).await?;
@@ -46,6 +51,9 @@ async fn the_claim_stays_after(servers: &Servers, commands: &[&str]) -> Result<(
     }
     works_have_consent(&site, false).await?;
     site.bed.start_agent(EDGE).await?;
+    if let Some(line) = later {
+        eventually(LIMIT, line, || site.exits(0, line, "")).await?;
+    }
     site.has_kept(&["data ManifestRemoved"]).await?;
     ensure!(uid(&claim).await? == before);
     Ok(())
@@ -54,11 +62,12 @@ async fn the_claim_stays_after(servers: &Servers, commands: &[&str]) -> Result<(
 async fn a_work_that_stays_behind_loses_the_consent_of_its_release(
     servers: Arc<Servers>,
 ) -> Result<()> {
-    the_claim_stays_after(&servers, &["rollout pause SET", "apply SET -f -"]).await
+    the_claim_stays_after(&servers, &["rollout pause SET", "apply SET -f -"], None).await
 }
 
 async fn a_restore_revives_no_consent(servers: Arc<Servers>) -> Result<()> {
-    the_claim_stays_after(&servers, &["store new-epoch"]).await
+    let send_back = Some("rollout approve SET --restore");
+    the_claim_stays_after(&servers, &["store new-epoch"], send_back).await
 }
 
 async fn turning_the_protection_off_does_not_cover_what_leaves_with_that(

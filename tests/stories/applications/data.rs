@@ -79,6 +79,12 @@ impl Site {
         Ok(printed)
     }
 
+    /// Returns the cluster to the backup, once it is held.
+    pub(super) async fn sends_back(&self) -> Result<()> {
+        let approve = || self.exits(0, "rollout approve SET --restore", "");
+        eventually(LIMIT, "the hold", approve).await.map(drop)
+    }
+
     pub(super) fn live(&self, resource: &str, name: &str) -> Live {
         let collection = format!("/api/v1/namespaces/{}/{resource}", self.name);
         self.bed.live(&collection, name)
@@ -279,7 +285,6 @@ async fn a_piped_terminal_is_asked_about_the_claims_of_a_stateful_set(
 async fn a_restore_keeps_the_claim_that_the_backup_lacks(servers: Arc<Servers>) -> Result<()> {
     let setup = Setup {
         hub: HubKind::Kubernetes,
-        agent_settings: "agent.eviction_grace = '2s'",
         ..Setup::default()
     };
     let mut site = Site::start(&servers, setup).await?;
@@ -291,8 +296,9 @@ async fn a_restore_keeps_the_claim_that_the_backup_lacks(servers: Arc<Servers>) 
     let before = uid(&claim).await?;
 
     site.bed.restore_etcd().await?;
+    site.sends_back().await?;
     site.live("configmaps", "later").disappears().await?;
-    site.has_kept(&["data Evicted"]).await?;
+    site.has_kept(&["data ManifestRemoved"]).await?;
     ensure!(uid(&claim).await? == before);
     Ok(())
 }

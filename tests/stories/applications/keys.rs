@@ -207,7 +207,7 @@ async fn a_generated_key_outlives_its_owner(servers: Arc<Servers>) -> Result<()>
     let data = site.live(CLAIMS, "data-db-0");
     data.create(&claim("data-db-0")).await?;
 
-    site.exits(0, APPLY, MAP).await?;
+    site.drops(MAP).await?;
     for live in [&widget, &pods, &other] {
         live.disappears().await?;
     }

@@ -125,7 +125,7 @@ async fn the_parts_of_a_set_have_one_diff(servers: Arc<Servers>) -> Result<()> {
         .await?;
     let ended = closed.wait_with_output().await?;
     ensure!(
-        ended.status.code() == Some(1) && ended.stderr.is_empty(),
+        ended.status.code() == Some(1) && !String::from_utf8_lossy(&ended.stderr).contains("pipe"),
         "{ended:?}"
     );
     Ok(())

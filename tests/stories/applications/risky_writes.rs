@@ -173,6 +173,7 @@ async fn a_restore_leaves_a_crd_at_its_newer_schema(servers: Arc<Servers>) -> Re
     site.exits(0, "store new-epoch", "").await?;
     site.bed.start_hub().await?;
     site.bed.start_agent(EDGE).await?;
+    site.sends_back().await?;
     // The CRD has its turn before the ConfigMap.
     let map = site.live("configmaps", "app");
     map.has_data(json!({"a": "1"})).await?;

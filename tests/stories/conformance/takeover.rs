@@ -1,4 +1,4 @@
-//! Taking over a cluster from OCM's agent without any writes.
+//! Taking over a cluster from OCM's agent without a write to its objects.
 //!
 //! The stories build by hand what OCM's agent leaves: works with its finalizer and the status that
 //! it wrote, its records, and the objects with owners, annotations and field managers.
@@ -211,12 +211,22 @@ async fn leave_by_update(agent: &Agent) -> Result<Vec<Left>> {
     Ok(left)
 }
 
+/// Returns whether a record has gained nothing but the note of the spec that its cluster has.
+fn is_only_noted(before: &Value, after: &Value) -> bool {
+    let notes = after["metadata"]["annotations"].as_object();
+    after["kind"] == "AppliedManifestWork"
+        && notes.is_some_and(|it| it.keys().eq(["muster.dev/lineage"]))
+        && ["/metadata/uid", "/spec", "/status"]
+            .iter()
+            .all(|it| before.pointer(it) == after.pointer(it))
+}
+
 /// Asserts that nobody has written to any of these since `before`.
 async fn are_untouched(objects: &[Live], before: &[Value]) -> Result<()> {
     for (object, before) in objects.iter().zip(before) {
         let after = object.get().await?;
         ensure!(
-            state(before) == state(&after),
+            state(before) == state(&after) || is_only_noted(before, &after),
             "was\n{before}\nand is\n{after}"
         );
     }

@@ -63,6 +63,7 @@ pub(super) async fn roll_out(world: World, transport: Transport) -> Result<()> {
         "metadata": {"namespace": "default", "name": "web"},
         "spec": {
             "placementRefs": [{"name": "all"}],
+            "offlinePolicy": "Wait",
             "manifestWorkTemplate": {
                 "workload": {"manifests": [config_map("work-web", "first")]},
                 "manifestConfigs": [{

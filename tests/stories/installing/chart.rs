@@ -235,7 +235,12 @@ async fn compare(servers: &Servers, role: &str, overlay: &Path, charted: Vec<Val
     let overlay = overlay.display().to_string();
     let args = ["kustomize", &overlay];
     let rendered = kubectl_at(&servers.kubectl()?, Path::new("/dev/null"), &args, "").await?;
-    let wanted = objects(&rendered.ok()?)?;
+    let mut wanted = objects(&rendered.ok()?)?;
+    // The kustomization leaves the claim out.
+    let volume = Path::new(&overlay).join("components/hub-embedded/volume.yaml");
+    if volume.exists() {
+        wanted.extend(objects(&std::fs::read_to_string(volume)?)?);
+    }
     for object in wanted.iter().chain(&charted) {
         let label = |key| &object["metadata"]["labels"][format!("app.kubernetes.io/{key}")];
         ensure!(

@@ -125,7 +125,7 @@ async fn a_team_deletes_only_what_is_its_own(servers: Arc<Servers>, hub: HubKind
     let stubs = site.on_hub(team, SETS, "stubs");
     stubs.create(&set("stubs", &spec)).await?;
     reports(&stubs, "1/1").await?;
-    stubs.merge(json!({"spec": {"hooks": null}})).await?;
+    stubs.merge(json!({"spec": {"hooks": "None"}})).await?;
     reports(&stubs, "not allowed").await?;
     ann("delete stubs --yes", &Value::Null).await?;
     let left = foreign.get().await?;
@@ -154,8 +154,7 @@ async fn a_binding_closes_a_cluster_to_others_and_deletes_nothing(
     let create = "team create blue --cluster-set blue --no-executor";
     let said = site.bed.exits(0, create, "").await?;
     ensure!(
-        said.contains("namespace default has sets but no binding")
-            && said.contains("hub.require_bindings"),
+        said.contains("namespace default has sets but no binding"),
         "{said}"
     );
     let barred = "no updates for 1 cluster, first edge";

@@ -123,6 +123,11 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
     ("docs/backup.md", "A hub in a pod", By("manual")),
     ("docs/backup.md", "After a restore", By("store_identity")),
     (
+        "docs/backup.md",
+        "etcd and PostgreSQL",
+        By("store_identity"),
+    ),
+    (
         "docs/deletions.md",
         "What was kept",
         By("applications::data"),

@@ -73,7 +73,9 @@ fn condition(type_: &str, status: &str, reason: &str, message: &str) -> Value {
 async fn a_manifest_that_is_refused_is_the_cause(world: World) -> Result<()> {
     let fleet = Fleet::on(&world, "").await?;
     fleet.create(&placement()).await?;
-    fleet.create(&set(&json!([config_map("app")]))).await?;
+    let mut web = set(&json!([config_map("app")]));
+    (web["spec"]["healthCheck"], web["spec"]["onFailure"]) = ("None".into(), "Wait".into());
+    fleet.create(&web).await?;
     let fine = fleet
         .finds(
             &["mwrs", "web"],

@@ -100,6 +100,7 @@ impl Fleet {
             "metadata": {"namespace": "default", "name": "web"},
             "spec": {
                 "placementRefs": [{"name": "all"}],
+                "healthCheck": "None",
                 "manifestWorkTemplate": {
                     "workload": {"manifests": [deployment]},
                     "manifestConfigs": [{

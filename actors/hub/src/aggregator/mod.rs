@@ -159,7 +159,11 @@ impl Handler<SetUpdate> for ReplicaSetAggregator {
                 self.set.set_placement(&name, facts);
                 self.check_bindings(None);
             }
-            SetUpdate::Work(key, Some(facts)) if self.is_echo(&key, &facts) => return,
+            SetUpdate::Work(key, Some(facts)) if self.is_echo(&key, &facts) => {
+                self.works.relisted.remove(&key);
+                return;
+            }
+            SetUpdate::Relisting => self.works.relisted = self.set.work_keys().collect(),
             SetUpdate::Work(key, facts) => self.work_changed(key, facts.map(|facts| *facts)),
             SetUpdate::OfflineClusters(clusters) => {
                 // The deadline of a cluster that returns counts from now.

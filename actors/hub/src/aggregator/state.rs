@@ -162,6 +162,8 @@ pub(super) struct Works {
     pub(super) in_flight: HashSet<WorkKey>,
     /// The works in `in_flight` that were deleted meanwhile. Their response may be older than that.
     pub(super) gone_in_flight: HashSet<WorkKey>,
+    /// The works whose next version counts even if it is older than the known one.
+    pub(super) relisted: HashSet<WorkKey>,
     /// Works whose deletion was accepted but not yet observed.
     pub(super) deleted: HashSet<WorkKey>,
     pub(super) failing: FailedWrites,

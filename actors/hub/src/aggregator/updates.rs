@@ -325,6 +325,7 @@ impl ReplicaSetAggregator {
         if self.works.listing != Listing::Idle {
             self.works.changed_during_list.insert(key.clone());
         }
+        let may_go_back = self.works.relisted.remove(&key);
         let Some(facts) = facts else {
             let was_requested = self.works.deleted.remove(&key);
             let was_alive = self.set.work(&key).is_some_and(|work| !work.deleting);
@@ -339,7 +340,7 @@ impl ReplicaSetAggregator {
         // Watch events and write responses arrive in any order. An agent's status can even arrive
         // before the response to the create.
         let known = self.set.work(&key);
-        if known.is_none_or(|known| !facts.is_before(known)) {
+        if may_go_back || known.is_none_or(|known| !facts.is_before(known)) {
             let cluster = key.cluster.clone();
             let is_same = known.is_some_and(|it| it.deleting == facts.deleting);
             let is_repaired = known.is_some_and(|it| it.last_repair != facts.last_repair);

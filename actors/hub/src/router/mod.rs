@@ -133,7 +133,12 @@ impl StreamHandler<Event> for ReplicaSets {
             Event::Secret(WatchEvent::Changed(secret)) => self.secret_changed(Some(&secret)),
             Event::Secret(WatchEvent::Listed) => self.secret_changed(None),
             Event::Secret(_) => {}
-            Event::Work(WatchEvent::Listing) => self.owners.begin_list(),
+            Event::Work(WatchEvent::Listing) => {
+                if self.owners.synced {
+                    self.broadcast(&SetUpdate::Relisting);
+                }
+                self.owners.begin_list();
+            }
             Event::Work(WatchEvent::Item(work) | WatchEvent::Changed(work)) => {
                 self.work_changed(work);
             }

@@ -4,8 +4,8 @@ use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use muster_api::constants::{
-    CONSENT_ANNOTATION, MANAGED_CLUSTER_TAINT_UNAVAILABLE, MANAGED_CLUSTER_TAINT_UNREACHABLE,
-    PART_OF_LABEL, UNDONE_ANNOTATION,
+    CONSENT_ANNOTATION, FAILED_ANNOTATION, MANAGED_CLUSTER_TAINT_UNAVAILABLE,
+    MANAGED_CLUSTER_TAINT_UNREACHABLE, PART_OF_LABEL, UNDONE_ANNOTATION,
 };
 use muster_api::placement::Placement;
 use muster_api::replicaset::{CascadeDeletionPolicy, LocalPlacementReference};
@@ -117,6 +117,10 @@ impl Objects {
             set.spec.cascade_deletion_policy = CascadeDeletionPolicy::Foreground;
         }
         options.protect_data = changes.protect_data.or(options.protect_data).or(Some(true));
+        // The flag is the answer to a refusal, so the release that has met it gets another try.
+        if changes.take_over && options.take_over.is_none() {
+            set.annotations_mut().remove(FAILED_ANNOTATION);
+        }
         // A takeover is for the objects of one apply, not for those of a later slip.
         options.take_over = changes.take_over.then_some(true);
         if changes.adopts {

@@ -96,7 +96,7 @@ impl Policy {
     }
 
     /// Keeps a release from starting if it drops the workloads or the data of the last one, until that
-    /// is approved.
+    /// is approved. An undo names a release that the clusters have had, so it is no wrong folder.
     #[must_use]
     pub fn with_brake(mut self, config: &SetConfig, loaded: &Blueprint, set: &ObjectMeta) -> Self {
         self.essentials = loaded.essentials();
@@ -108,7 +108,8 @@ impl Policy {
             let found = record
                 .shrinkage(after)
                 .or(unknown.then_some(Shrinkage::Unknown));
-            found.filter(|_| has_brake && self.invalid.is_none() && !is_shrinkage_approved(set))
+            let is_meant = self.is_undo || is_shrinkage_approved(set);
+            found.filter(|_| has_brake && self.invalid.is_none() && !is_meant)
         });
         if let Some(shrinkage) = shrinkage {
             (self.invalid, self.is_braked) = (Some(shrinkage.to_string()), true);

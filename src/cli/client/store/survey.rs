@@ -1,10 +1,14 @@
 //! Compares a backup with the hub that it is about to replace.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as OWNER_LABEL;
+use muster_api::constants::WORK_APPLIED;
+use muster_api::{Condition, conditions};
 use muster_apiserver::{BackupEntry, RestoreError};
-use muster_work::safeguard::{SAFEGUARD_ANNOTATION, Safeguard};
+use muster_work::safeguard;
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::kinds::{SETS, WORKS};
 use crate::daemon::{Comparison, LastSets};
@@ -39,6 +43,14 @@ pub(super) struct Survey {
     unguarded: BTreeSet<(String, String)>,
 }
 
+/// Returns whether the last report on a work is from an agent that ignores the protection.
+fn has_other_agent(work: &Value) -> bool {
+    let labels = BTreeMap::deserialize(&work["metadata"]["labels"]).unwrap_or_default();
+    let all = Vec::<Condition>::deserialize(&work["status"]["conditions"]).unwrap_or_default();
+    let generation = conditions::find(&all, WORK_APPLIED).and_then(|it| it.observed_generation);
+    generation.is_some_and(|it| safeguard::is_ignored(&labels, &all, it))
+}
+
 impl Survey {
     pub(super) fn take(
         backup: impl Iterator<Item = Result<BackupEntry, RestoreError>>,
@@ -48,13 +60,12 @@ impl Survey {
         for entry in backup {
             let BackupEntry { resource, object } = entry?;
             let metadata = &object["metadata"];
-            let text = |it: &serde_json::Value| it.as_str().map(str::to_owned);
-            let safeguard = &metadata["annotations"][SAFEGUARD_ANNOTATION];
+            let text = |it: &Value| it.as_str().map(str::to_owned);
             match &*resource {
                 "namespaces" if metadata["name"] == "kube-system" => {
                     survey.store = text(&metadata["uid"]);
                 }
-                WORKS if safeguard == Safeguard::DeleteOption.as_str() => {
+                WORKS if has_other_agent(&object) => {
                     let set = text(&metadata["labels"][OWNER_LABEL]);
                     survey
                         .unguarded
@@ -83,14 +94,16 @@ impl Survey {
         }
     }
 
-    /// Fails if a set is known to have changed, and has a cluster with OCM's agent.
+    /// Fails if a set is known to have changed, and has a cluster with OCM's agent. A set that the backup
+    /// lacks may be in any cluster.
     pub(super) fn check_agents(&self) -> Result<(), Refusal> {
         let label = |set: &String| {
             let (namespace, name) = set.split_once('/')?;
             Some(muster_fleet::replicaset::owner_label(namespace, name))
         };
         let changed: BTreeSet<_> = self.changed.iter().filter_map(label).collect();
-        let affected = self.unguarded.iter().filter(|it| changed.contains(&it.1));
+        let lacks_sets = self.missing.as_ref().is_some_and(|it| !it.is_empty());
+        let affected = (self.unguarded.iter()).filter(|it| lacks_sets || changed.contains(&it.1));
         let mut clusters: Vec<_> = affected.map(|it| it.0.clone()).collect();
         clusters.dedup();
         if clusters.is_empty() {
@@ -132,6 +145,9 @@ impl Survey {
 
 #[cfg(test)]
 mod tests {
+    use muster_api::constants::PROTECT_DATA_LABEL;
+    use muster_work::conditions::notes::EXTENSIONS;
+    use muster_work::conditions::{Status, new};
     use serde_json::json;
 
     use super::*;
@@ -149,17 +165,27 @@ mod tests {
             Ok(BackupEntry { resource, object })
         };
         let set = |name| entry(SETS, json!({"namespace": "a", "name": name}));
-        let work = |cluster, set, safeguard: Safeguard| {
-            let metadata = json!({"namespace": cluster, "labels": {OWNER_LABEL: set},
-                "annotations": {SAFEGUARD_ANNOTATION: safeguard.as_str()}});
-            entry(WORKS, metadata)
+        let work = |cluster, set, is_ours: bool| {
+            let labels = BTreeMap::from([(OWNER_LABEL, set), (PROTECT_DATA_LABEL, "true")]);
+            let now = jiff::Timestamp::UNIX_EPOCH;
+            let mut all = vec![new(WORK_APPLIED, Status::True, "R", "", Some(1), now)];
+            EXTENSIONS.set(
+                &mut all,
+                if is_ours { PROTECT_DATA_LABEL } else { "" },
+                1,
+                now,
+            );
+            let object = json!({"metadata": {"namespace": cluster, "labels": labels},
+                "status": {"conditions": all}});
+            let resource = WORKS.to_owned();
+            Ok(BackupEntry { resource, object })
         };
         let backup = [
             set("web"),
             set("db"),
-            work("ocm", "a.web", Safeguard::DeleteOption),
-            work("ours", "a.web", Safeguard::Label),
-            work("unchanged", "a.db", Safeguard::DeleteOption),
+            work("ocm", "a.web", false),
+            work("ours", "a.web", true),
+            work("unchanged", "a.db", false),
         ];
         let survey = Survey::take(backup.into_iter(), LastSets::read(dir.path())).unwrap();
         let refusal = survey.check_agents();

@@ -57,7 +57,12 @@ async fn each_failure_stops_at_the_first_cluster_and_is_rolled_back(world: World
         (never_ready, "ProgressDeadlineExceeded"),
         (job, "Job default/migrate: BackoffLimitExceeded"),
     ] {
+        let drops_workload = manifest["kind"] == "Job";
         fleet.roll_to(manifest).await?;
+        if drops_workload {
+            let approve = || fleet.exits(0, "rollout approve web --removal");
+            eventually(LIMIT, "the brake", approve).await?;
+        }
         let set = fleet.reaches("Stalled", "RolledBack", cause).await?;
         let message = set["status"]["message"].as_str().unwrap_or_default();
         ensure!(

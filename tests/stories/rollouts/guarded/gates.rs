@@ -107,7 +107,8 @@ async fn a_condition_over_feedback_holds_until_it_is_true(world: World) -> Resul
 
 async fn a_soak_ends_and_a_closed_window_runs_into_its_deadline(world: World) -> Result<()> {
     let fleet = fleet(&world, "").await?;
-    let soak = json!({"gates": [{"type": "Soak", "after": "canary", "duration": "1h"}]});
+    let soak = json!({"onFailure": "Wait",
+        "gates": [{"type": "Soak", "after": "canary", "duration": "1h"}]});
     fleet.create(&guarded(&config_map("app"), &soak)).await?;
     let set = fleet
         .reaches("Progressing", "Paused", "the soak after group canary")

@@ -35,7 +35,9 @@ async fn a_diff_is_summed_over_clusters_and_changes_nothing(world: World) -> Res
 
     let file = tempfile::NamedTempFile::new()?;
     let diff = async |code, manifests: Value, flags: &str| {
-        std::fs::write(&file, set(&manifests).to_string())?;
+        let mut web = set(&manifests);
+        web["spec"]["adoptionPolicy"] = "Always".into();
+        std::fs::write(&file, web.to_string())?;
         fleet
             .exits(
                 code,

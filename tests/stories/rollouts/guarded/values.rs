@@ -22,6 +22,7 @@ async fn each_cluster_gets_its_values_and_undo_restores_them(world: World) -> Re
         |it| json!({"matchLabels": {"region": it}}),
     );
     set["spec"]["substitute"] = true.into();
+    set["spec"]["onFailure"] = "Wait".into();
     set["spec"]["overrides"] = json!([
         {"clusterSelector": region("eu"), "target": target,
             "jsonPatch": [{"op": "replace", "path": "/spec/replicas", "value": 3}]},

@@ -102,7 +102,11 @@ async fn make_mistakes(servers: &Servers, mut setup: Setup<'_>) -> Result<()> {
     let manifests = [json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "metadata": {"namespace": namespace, "name": "data"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})];
-    let web = |placement, options| set("web", placement, &manifests, options);
+    // The claim has no volume.
+    let web = |placement, mut options: Value| {
+        options["healthCheck"] = "None".into();
+        set("web", placement, &manifests, options)
+    };
     let apply = "apply -n team -f -";
     bed.kubectl("create namespace team", "").await?;
     bed.kubectl(apply, &everywhere("all")).await?;

@@ -238,7 +238,7 @@ async fn only_a_user_with_the_right_reads_the_kept_log(desk: &Desk) -> Result<()
 
 async fn a_failing_revision_is_read_and_undone(desk: &Desk) -> Result<()> {
     let browser = &desk.browser;
-    desk.ship("crash:3", None).await?;
+    desk.ship("crash:3", Some("Wait")).await?;
     is(browser, ".revisions", &["crash:3"]).await?;
     // Revision 2 lies between them.
     submit(browser, "form.compare", &[]).await?;
