@@ -158,7 +158,10 @@ async fn step(env: &Env, name: &str) -> Result<Next, ApiError> {
     if record.metadata.deletion_timestamp.is_none() {
         if applied_work::other_name(&record, &env.cluster).is_some() {
             return Ok(Next::Stays);
-        } else if is_superseded(env, &record).await? {
+        }
+        let has_successor = is_superseded(env, &record).await?;
+        let holder = env.claims.hold(applied_work::recorded(&record));
+        if has_successor && holder.is_none() {
             return next(deletion::give_up(env, &record).await?);
         }
         let began = applied_work::eviction_start(&record);
@@ -178,7 +181,10 @@ async fn step(env: &Env, name: &str) -> Result<Next, ApiError> {
                 applied_work::set_eviction_start(&env.writer, &record, None).await?;
                 return Ok(Next::Stays);
             }
-            Plan::Stays => return Ok(Next::Stays),
+            Plan::Stays => {
+                let awaited = holder.filter(|_| has_successor);
+                return Ok(awaited.map_or(Next::Stays, Next::Pending));
+            }
             Plan::Begin(due) => {
                 warn!(
                     cluster = env.cluster.as_str(),
@@ -194,7 +200,7 @@ async fn step(env: &Env, name: &str) -> Result<Next, ApiError> {
             Plan::Wait(left) => return Ok(Next::Due(left)),
             Plan::Evict => {}
         }
-        if let Some(holder) = env.claims.hold(applied_work::recorded(&record)) {
+        if let Some(holder) = holder {
             return Ok(Next::Pending(holder));
         }
     }

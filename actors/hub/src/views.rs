@@ -240,8 +240,14 @@ impl OwnedWork {
             .cloned()
             .unwrap_or_default();
         let spec = work.spec.as_deref().map_or("", RawValue::get);
-        let ignored = extensions::ignored(spec, &labels, &work.status.conditions, generation);
         let safeguard = Safeguard::read(&annotations);
+        let ignored = extensions::ignored(
+            spec,
+            &labels,
+            safeguard,
+            &work.status.conditions,
+            generation,
+        );
         let manifests = work.status.resource_status.manifests.iter();
         let manifests = manifests.map(|it| &it.resource_meta);
         let facts = WorkFacts {

@@ -18,6 +18,7 @@ use crate::conditions::notes::EXTENSIONS;
 use crate::health::hub_rules;
 use crate::parts::Header;
 use crate::protection::{ARGO_KEEPS, ARGO_OPTIONS, FLUX_PRUNE, HELM_POLICY_ANNOTATION, Policy};
+use crate::safeguard::Safeguard;
 
 const SEPARATOR: &str = ", ";
 /// An agent that treats each work of a large set by itself runs the wrong hooks.
@@ -26,6 +27,15 @@ const PARTS: &str = "the order of hooks across parts";
 const HEALTH_RULES: &str = "the hub's health rules";
 /// An agent that says so stops at the marker of the [stand-ins](crate::stand_ins).
 pub(crate) const STAND_INS: &str = "stand-ins";
+/// Those for which there are stand-ins.
+const KEEPING: [&str; 6] = [
+    PROTECT_DATA_LABEL,
+    KEEP_ANNOTATION,
+    KEEP_VALUES_ANNOTATION,
+    HELM_POLICY_ANNOTATION,
+    FLUX_PRUNE,
+    ARGO_OPTIONS,
+];
 
 /// Returns those that are keys in a spec, which is compact JSON, and the label that protects data.
 fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
@@ -58,10 +68,12 @@ pub fn followed(spec: &str, labels: &BTreeMap<String, String>) -> String {
     all.join(SEPARATOR)
 }
 
-/// Names the annotations that a work's agent has ignored when it applied this generation.
+/// Names the annotations that a work's agent has ignored when it applied this generation, and for which
+/// its `safeguard` does not make up.
 pub fn ignored(
     spec: &str,
     labels: &BTreeMap<String, String>,
+    safeguard: Option<Safeguard>,
     conditions: &[Condition],
     generation: i64,
 ) -> Option<String> {
@@ -69,7 +81,8 @@ pub fn ignored(
         return None;
     }
     let mut ignored = used(spec, labels);
-    ignored.retain(|key| !follows(key, conditions, generation));
+    let is_replaced = |key| safeguard == Some(Safeguard::DeleteOption) && KEEPING.contains(&key);
+    ignored.retain(|key| !follows(key, conditions, generation) && !is_replaced(*key));
     (!ignored.is_empty()).then(|| ignored.join(SEPARATOR))
 }
 
@@ -95,12 +108,21 @@ mod tests {
         let spec =
             json!({KEEP_ANNOTATION: "true", "helm.sh/hook": "test", "data": text}).to_string();
         let mut all = vec![new(WORK_APPLIED, Status::True, "R", "", Some(2), now)];
-        assert_eq!(ignored(&spec, &none, &all, 3), None, "not applied yet");
+        assert_eq!(
+            ignored(&spec, &none, None, &all, 3),
+            None,
+            "not applied yet"
+        );
+        let safeguard = Some(Safeguard::DeleteOption);
+        assert_eq!(ignored(&spec, &none, safeguard, &all, 2), None);
         for (generation, expected) in [(1, Some(KEEP_ANNOTATION)), (2, None)] {
             EXTENSIONS.set(&mut all, &followed(&spec, &none), generation, now);
-            assert_eq!(ignored(&spec, &none, &all, 2).as_deref(), expected);
+            assert_eq!(ignored(&spec, &none, None, &all, 2).as_deref(), expected);
         }
         let hooks = [(HOOKS_LABEL.to_owned(), "Helm".to_owned())].into();
-        assert_eq!(ignored(&spec, &hooks, &all, 2).unwrap(), "helm.sh/hook");
+        assert_eq!(
+            ignored(&spec, &hooks, None, &all, 2).unwrap(),
+            "helm.sh/hook"
+        );
     }
 }

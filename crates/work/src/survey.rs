@@ -41,7 +41,7 @@ pub fn spec(manifests: &[&Value]) -> Value {
             "feedbackRules": [{"type": "JSONPaths", "jsonPaths": [path]}]})
         });
     json!({"workload": {"manifests": manifests.iter().map(stub).collect::<Value>()},
-        "manifestConfigs": configs.collect::<Value>(), "deleteOption": {"propagationPolicy": "Orphan"}})
+        "manifestConfigs": configs.collect::<Value>()})
 }
 
 /// An object that exists.

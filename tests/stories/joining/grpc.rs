@@ -89,7 +89,7 @@ async fn a_cluster_joins_and_works_over_one_port(servers: Arc<Servers>) -> Resul
     let hub = hub.restart().await?;
     hub.deliver("edge-1", "second").await?;
     hub.shows("edge-1", AVAILABLE, "True").await?;
-    hub.run("detach edge-1", 0, "").await?;
+    hub.run("detach edge-1 --yes", 0, "").await?;
     agent
         .says("the client certificate is revoked")
         .await

@@ -81,7 +81,7 @@ async fn a_cluster_joins_goes_silent_returns_and_is_detached(servers: Arc<Server
     hub.shows("edge-1", AVAILABLE, "True").await?;
 
     let own = hub.as_agent("edge-1").await?;
-    hub.run("detach edge-1", 0, "cluster edge-1 detached")
+    hub.run("detach edge-1 --yes", 0, "cluster edge-1 detached")
         .await?;
     ensure!(hub.rest.get(&works("edge-1")).await?.ok()?["items"] == json!([]));
     ensure!(
@@ -310,7 +310,7 @@ async fn the_certificate_is_the_login_at_the_broker_until_it_is_revoked(
     })
     .await?;
     let old = hub.as_agent("edge-1").await?;
-    hub.run("detach edge-1 --revoke --timeout 2m", 0, "detached")
+    hub.run("detach edge-1 --revoke --yes --timeout 2m", 0, "detached")
         .await?;
     // The agent can only have come back because the broker closed its connection.
     hub.process.says("revoked certificate").await?;
@@ -449,7 +449,9 @@ async fn a_set_names_a_silent_cluster_and_keeps_its_work(servers: Arc<Servers>) 
     hub.has_taints("edge-1", &["unreachable"]).await?;
     shows(1, "edge-1").await?;
     hub.run("status", 0, "offline").await?;
-    hub.run("detach edge-1", 0, "detached").await.map(drop)
+    hub.run("detach edge-1 --yes", 0, "detached")
+        .await
+        .map(drop)
 }
 
 async fn a_protected_set_outlasts_its_work_its_namespace_and_its_cluster(
@@ -496,7 +498,8 @@ async fn a_protected_set_outlasts_its_work_its_namespace_and_its_cluster(
         held["name"] == name && held["deletionTimestamp"].is_null(),
         "{held}"
     );
-    hub.run("detach edge-1 --timeout 2m", 0, "detached").await?;
+    hub.run("detach edge-1 --yes --timeout 2m", 0, "detached")
+        .await?;
     ensure!(work().await?.is_null());
     Ok(())
 }

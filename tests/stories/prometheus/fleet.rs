@@ -51,6 +51,7 @@ pub(super) struct Fleet {
     /// Where the works of `edge` are.
     bus_api: EmbeddedApiServer,
     spoke: EmbeddedApiServer,
+    _strict: EmbeddedApiServer,
     _away: Proxy,
     standby_address: String,
     dir: PathBuf,
@@ -60,12 +61,12 @@ impl Fleet {
     pub(super) async fn start(servers: &Servers) -> Result<Self> {
         let dir = servers.new_dir(&unique_name("fleet"))?;
         let own = || servers.own_embedded();
-        let (hub_api, bus_api, spoke) = tokio::try_join!(own(), own(), own())?;
-        let apis = [&hub_api, &bus_api, &spoke].map(EmbeddedApiServer::cluster);
+        let (hub_api, bus_api, spoke, strict) = tokio::try_join!(own(), own(), own(), own())?;
+        let apis = [&hub_api, &bus_api, &spoke, &strict].map(EmbeddedApiServer::cluster);
         for api in apis {
             install_definitions(api).await?;
         }
-        let [hub_at, bus_at, spoke_at] = apis;
+        let [hub_at, bus_at, spoke_at, strict_at] = apis;
         prepare_hub(hub_at).await?;
         let hub = Muster::start(&dir.join("hub"), "hub", &{
             let file = hub_at.kubeconfig_as("hub", &dir)?;
@@ -80,7 +81,7 @@ impl Fleet {
         let closed = dir.join("away.kubeconfig");
         let away = Proxy::open(spoke_at.kubeconfig(), &closed).await?;
         away.close();
-        let agents = start_agents(&dir, hub_at, spoke_at, &closed).await?;
+        let agents = start_agents(&dir, hub_at, [spoke_at, strict_at], &closed).await?;
         let rules = start_rules(&dir, spoke_at).await?;
         let (bus, edge) = start_bus(servers, &dir, bus_at).await?;
         Ok(Self {
@@ -95,6 +96,7 @@ impl Fleet {
             hub_api,
             bus_api,
             spoke,
+            _strict: strict,
             _away: away,
             dir,
         })
@@ -360,11 +362,16 @@ async fn may_in(cluster: &Cluster, namespace: &str, user: &str, resources: &str)
     create(cluster, &binding).await
 }
 
-/// Agents of three clusters in one process: of the spoke with all permissions, of the spoke without the
+/// Agents of three clusters in one process: of the spoke with all permissions, of a strict one without the
 /// right to watch, and of one that does not answer.
-async fn start_agents(dir: &Path, hub: &Cluster, spoke: &Cluster, away: &Path) -> Result<Muster> {
+async fn start_agents(
+    dir: &Path,
+    hub: &Cluster,
+    [spoke, strict]: [&Cluster; 2],
+    away: &Path,
+) -> Result<Muster> {
     may(
-        spoke,
+        strict,
         "refused",
         &[
             (WORK, &["*"], "*"),
@@ -372,7 +379,7 @@ async fn start_agents(dir: &Path, hub: &Cluster, spoke: &Cluster, away: &Path) -
         ],
     )
     .await?;
-    let refused = spoke.kubeconfig_as("refused", dir)?;
+    let refused = strict.kubeconfig_as("refused", dir)?;
     // On the hub they may write the statuses of one cluster only.
     may(hub, "agents", &[(WORK, &["manifestworks"], "*")]).await?;
     may_in(hub, "works", "agents", "manifestworks/status").await?;

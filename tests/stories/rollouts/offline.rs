@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::support::bed::{Bed, EDGE, Setup};
 use crate::support::docs::{Shell, section};
 use crate::support::live::LIMIT;
-use crate::support::manifests::{claim, config_map, documents};
+use crate::support::manifests::{claim, documents};
 use crate::support::{Driver, Servers, Story, eventually};
 
 pub(crate) fn stories() -> Vec<Story> {
@@ -219,7 +219,7 @@ async fn the_hub_counts_the_clusters_that_have_kept_data(servers: Arc<Servers>) 
     let bed = Bed::start(&servers, Driver::Kube).await?;
     let namespace = bed.cluster().namespace().await?;
     let apply = format!("{APPLY} --wait --all-clusters --target-namespace {namespace}");
-    let objects = [config_map("settings", ""), claim("data")];
+    let objects = [claim("cache"), claim("data")];
     bed.exits(0, &apply, &documents(&objects)).await?;
     bed.exits(0, &apply, &documents(&objects[..1])).await?;
     bed.hub()?

@@ -63,7 +63,9 @@ async fn what_fails_on_every_cluster_is_reported_in_one_line_and_in_events(
     fleet.create(&placement()).await?;
     let widget = json!({"apiVersion": "example.io/v1", "kind": "Widget",
         "metadata": {"namespace": "default", "name": "w"}});
-    fleet.create(&set(&json!([widget]))).await?;
+    let mut web = set(&json!([widget]));
+    web["spec"]["onFailure"] = "Wait".into();
+    fleet.create(&web).await?;
     let failed = "Failed to apply manifest work: 1 of 1 failed, first: ";
     let line = format!("web AsExpected True NotAsExpected False Failed {failed}");
     let line = fleet.line(&line).await?;
@@ -104,6 +106,14 @@ async fn what_fails_on_every_cluster_is_reported_in_one_line_and_in_events(
     let manifests = "/spec/manifestWorkTemplate/workload/manifests";
     let repair = json!([{"op": "replace", "path": manifests, "value": [config_map("app")]}]);
     fleet.patch("web", &repair).await?;
+    eventually(LIMIT, "the brake to be released", || async {
+        let ended = fleet
+            .run(&["rollout", "approve", "web", "--removal"])
+            .await?;
+        ensure!(ended.code == Some(0), "{ended:?}");
+        Ok(())
+    })
+    .await?;
     fleet
         .line("web AsExpected True AsExpected True Ready ManifestWorks available in 2/2 clusters")
         .await?;
@@ -165,7 +175,9 @@ async fn a_cluster_of_two_placements_is_one_cluster(world: World) -> Result<()> 
 async fn a_cluster_whose_agent_is_away_is_unknown(world: World) -> Result<()> {
     let fleet = Fleet::on(&world, ANOTHER).await?;
     fleet.create(&placement()).await?;
-    fleet.create(&set(&json!([config_map("app")]))).await?;
+    let mut web = set(&json!([config_map("app")]));
+    web["spec"]["offlinePolicy"] = "Wait".into();
+    fleet.create(&web).await?;
     let ready = "web AsExpected True AsExpected True Ready ManifestWorks available in 2/2 clusters";
     fleet.line(ready).await?;
     let agent_is = async |status: &str| {

@@ -168,7 +168,9 @@ async fn two_clusters_go_through_the_steps_of_the_design(world: World) -> Result
 async fn a_paused_set_and_a_paused_cluster_get_nothing(world: World) -> Result<()> {
     let fleet = Fleet::on(&world, ANOTHER).await?;
     fleet.create(&placement()).await?;
-    fleet.create(&progressive(&json!({}))).await?;
+    let mut web = progressive(&json!({}));
+    (web["spec"]["offlinePolicy"], web["spec"]["onFailure"]) = ("Wait".into(), "Wait".into());
+    fleet.create(&web).await?;
     let ready = ["wait", "mwrs/web", "--for=condition=Ready", "--timeout=60s"];
     fleet.kubectl(&ready).await?;
     let line = async |expected: &str| {

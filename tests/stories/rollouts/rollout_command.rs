@@ -446,7 +446,9 @@ async fn a_paused_set_is_neither_updated_nor_rolled_back(world: World) -> Result
 async fn a_paused_cluster_waits_until_it_is_resumed(world: World) -> Result<()> {
     let fleet = Fleet::on(&world, ANOTHER).await?;
     fleet.create(&placement()).await?;
-    fleet.create(&a_set()).await?;
+    let mut web = a_set();
+    web["spec"]["offlinePolicy"] = "Wait".into();
+    fleet.create(&web).await?;
     fleet.is_done().await?;
     fleet
         .ends(

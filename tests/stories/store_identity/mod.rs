@@ -290,7 +290,11 @@ async fn a_restore_changes_no_cluster_until_a_user_decides(
     }
     eventually(LIMIT, "the objects to be listed", || async {
         let listed = site.bed.exits(0, "kept", "").await?;
-        ensure!(listed.matches("WorkMissing").count() == 2, "{listed}");
+        let own = listed.lines().filter(|it| it.contains(&site.namespace));
+        ensure!(
+            own.filter(|it| it.contains("WorkMissing")).count() == 2,
+            "{listed}"
+        );
         Ok(())
     })
     .await?;
@@ -306,7 +310,8 @@ async fn a_restore_changes_no_cluster_until_a_user_decides(
     site.map("added").disappears().await?;
     site.roll_out(&["gone"], "three").await?;
     let listed = site.bed.exits(0, "kept", "").await?;
-    ensure!(listed.contains("nothing is kept"), "{listed}");
+    // Other stories share the cluster's list.
+    ensure!(!listed.contains(&site.namespace), "{listed}");
     Ok(())
 }
 

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
+use serde_json::Value;
 
 use super::fixture::{
-    Edge, Hub, WORKS, change, embedded, muster, on_kubernetes, reports, roll_out, shared, until,
+    Edge, Hub, SETS, WORKS, change, embedded, muster, on_kubernetes, reports, roll_out, shared,
+    until,
 };
 use crate::support::muster::with_hub_address;
 use crate::support::works::values;
@@ -14,7 +16,7 @@ use crate::support::{Servers, Story};
 pub(super) fn stories() -> Vec<Story> {
     once![
         a_fleet_moves_through_every_store_and_its_cluster_notices_nothing,
-        a_hub_that_is_put_back_to_a_backup_heals_its_agents,
+        a_hub_that_is_put_back_to_a_backup_holds_its_agents_until_a_release,
     ]
 }
 
@@ -114,7 +116,9 @@ async fn a_fleet_moves_through_every_store_and_its_cluster_notices_nothing(
     server.stop().await
 }
 
-async fn a_hub_that_is_put_back_to_a_backup_heals_its_agents(servers: Arc<Servers>) -> Result<()> {
+async fn a_hub_that_is_put_back_to_a_backup_holds_its_agents_until_a_release(
+    servers: Arc<Servers>,
+) -> Result<()> {
     for dialect in ["sdk-go", "enhancement"] {
         let edge = Edge::start(
             &servers,
@@ -134,9 +138,12 @@ async fn a_hub_that_is_put_back_to_a_backup_heals_its_agents(servers: Arc<Server
 
         import(&edge, &settings("restored")).await?;
         let hub = Hub::start(edge.dir.join("after"), &settings("restored")).await?;
-        ensure!(edge.has("one").await? == uid);
+        let is_held = |set: &Value| set["status"].to_string().contains("held after a restore");
+        until(&hub.rest().await?, &format!("{SETS}/web"), is_held).await?;
+        ensure!(edge.has("four").await? == uid);
         // Its generation is still lower than the one that the agent had.
         change(&hub.rest().await?, "five").await?;
+        ensure!(edge.has("five").await? == uid);
     }
     Ok(())
 }

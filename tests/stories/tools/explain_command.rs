@@ -74,7 +74,7 @@ async fn a_manifest_that_is_refused_is_the_cause(world: World) -> Result<()> {
     let fleet = Fleet::on(&world, "").await?;
     fleet.create(&placement()).await?;
     let mut web = set(&json!([config_map("app")]));
-    (web["spec"]["healthCheck"], web["spec"]["onFailure"]) = ("None".into(), "Wait".into());
+    (web["spec"]["healthCheck"], web["spec"]["onFailure"]) = ("Applied".into(), "Wait".into());
     fleet.create(&web).await?;
     let fine = fleet
         .finds(
@@ -83,7 +83,7 @@ async fn a_manifest_that_is_refused_is_the_cause(world: World) -> Result<()> {
              available\n",
         )
         .await?;
-    let end = "\n└─ 1 placement is fine\n\nnote: the set lacks healthCheck: WellKnown, ";
+    let end = "\n└─ 1 placement is fine\n";
     ensure!(fine.contains(end), "{fine}");
 
     let widget = json!({"apiVersion": "example.io/v1", "kind": "Widget",

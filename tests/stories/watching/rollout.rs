@@ -100,7 +100,7 @@ impl Fleet {
             "metadata": {"namespace": "default", "name": "web"},
             "spec": {
                 "placementRefs": [{"name": "all"}],
-                "healthCheck": "None",
+                "healthCheck": "Applied",
                 "manifestWorkTemplate": {
                     "workload": {"manifests": [deployment]},
                     "manifestConfigs": [{

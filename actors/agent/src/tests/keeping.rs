@@ -122,7 +122,7 @@ async fn adopted_and_annotated_objects_outlive_their_work_and_so_does_their_name
         world.settled("w").await;
         world.delete_work("w").await;
         world.work_gone("w").await;
-        world.is_gone(pvc("ours")).await;
+        world.is_released(pvc("ours")).await;
         world.is_gone(cm("plain")).await;
         world.is_released(pvc("theirs")).await;
         world.is_released(SHOP).await;

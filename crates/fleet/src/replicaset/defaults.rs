@@ -129,8 +129,14 @@ impl Defaults {
     /// Takes the status of a set, which an earlier hub may have rolled out.
     #[must_use]
     pub fn with_status(self, status: &SetStatus, generation: Option<i64>) -> Self {
+        // OCM's status names a generation only in its conditions, if at all.
+        let of_conditions = status.conditions.iter().map(|it| it.observed_generation);
+        let observed = status
+            .observed_generation
+            .max(of_conditions.max().flatten());
         Self {
-            is_rolled_out: status.summary.total > 0 && status.observed_generation == generation,
+            is_rolled_out: status.summary.total > 0
+                && (observed.is_none() || observed == generation),
             ..self
         }
     }
@@ -186,6 +192,18 @@ mod tests {
             label(muster_work::adoption::GUARD_LABEL).is_some(),
             spec.get().contains("ServerSideApply"),
         ]
+    }
+
+    #[test]
+    fn a_status_without_a_generation_of_its_own_shows_what_another_hub_has_rolled_out() {
+        for (observed, expected) in [(Some(2), true), (None, true), (Some(1), false)] {
+            let condition = json!({"type": "PlacementVerified", "status": "True", "reason": "R",
+                "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z", "observedGeneration": observed});
+            let status = json!({"conditions": [condition], "summary": {"total": 1}});
+            let status = serde_json::from_value(status).unwrap();
+            let defaults = Defaults::default().with_status(&status, Some(2));
+            assert_eq!(defaults.is_rolled_out, expected, "{observed:?}");
+        }
     }
 
     proptest! {

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use kube::api::{DeleteParams, PostParams};
+use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::{Api, ResourceExt};
 use muster_api::conditions::{TRUE, find};
-use muster_api::constants::{PROTECT_DATA_LABEL, REASON_AGENT_CONNECTED, WORK_APPLIED};
+use muster_api::constants::{PROTECT_DATA_LABEL, WORK_APPLIED};
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_fleet::application::Objects;
 use muster_fleet::set::ManifestWorkReplicaSet;
@@ -37,8 +37,7 @@ const OBJECTS_PER_WORK: usize = 200;
 /// Returns whether a cluster may be online with an agent that is not muster's.
 fn may_have_other_agent(cluster: &Entry) -> bool {
     let available = cluster.available.as_ref();
-    cluster.agent_version.is_none()
-        && available.is_none_or(|it| it.status == TRUE && it.reason != REASON_AGENT_CONNECTED)
+    cluster.agent_version.is_none() && available.is_none_or(|it| it.status == TRUE)
 }
 
 /// Fails if such an agent reports an object that is new to the set in its cluster, and that belongs to no
@@ -100,6 +99,9 @@ async fn obstacle(
     let new = manifests(&sides.new);
     let is_added = |it: &&Value| survey::includes(it) && !old.contains(&key_of(it));
     let added: Vec<_> = new.iter().filter(is_added).collect();
+    if added.is_empty() || has_own_agent(target, cluster).await {
+        return None;
+    }
     let mut found = Vec::new();
     for manifests in added.chunks(OBJECTS_PER_WORK) {
         let Some(existing) = ask(target, cluster, &survey::spec(manifests)).await else {
@@ -129,6 +131,27 @@ async fn obstacle(
     ))
 }
 
+/// Returns whether the agent that has reported on a protected work ignores the protection.
+fn is_from_other_agent(work: &RawManifestWork, status: &ManifestWorkStatus) -> Option<bool> {
+    let generation = find(&status.conditions, WORK_APPLIED)?.observed_generation?;
+    Some(safeguard::is_ignored(
+        work.labels(),
+        &status.conditions,
+        generation,
+    ))
+}
+
+/// Returns whether a work of the cluster shows muster's agent, which needs no survey.
+async fn has_own_agent(target: &Target, cluster: &str) -> bool {
+    let api = Api::<RawManifestWork>::namespaced(target.access.client.clone(), cluster);
+    let protected = format!("{PROTECT_DATA_LABEL}=true");
+    let works = api
+        .list(&ListParams::default().labels(&protected).limit(1))
+        .await;
+    let mut works = works.into_iter().flatten();
+    works.any(|it| is_from_other_agent(&it, &parse(it.status.as_deref())) == Some(false))
+}
+
 /// Returns `None` if the agent stops halfway.
 async fn ask(target: &Target, cluster: &str, spec: &Value) -> Option<Vec<Existing>> {
     let id = format!("{:016x}", rand::random::<u64>());
@@ -147,11 +170,9 @@ async fn ask(target: &Target, cluster: &str, spec: &Value) -> Option<Vec<Existin
     let api = Api::<RawManifestWork>::namespaced(client.clone(), cluster);
     let (name, started) = (work.name_any(), Instant::now());
     let found = loop {
-        let status = api.get(&name).await.ok().and_then(|it| it.status);
-        let status: ManifestWorkStatus = parse(status.as_deref());
-        let generation =
-            find(&status.conditions, WORK_APPLIED).and_then(|it| it.observed_generation);
-        match generation.map(|it| safeguard::is_ignored(work.labels(), &status.conditions, it)) {
+        let read = api.get(&name).await.ok();
+        let status: ManifestWorkStatus = parse(read.as_ref().and_then(|it| it.status.as_deref()));
+        match read.and_then(|it| is_from_other_agent(&it, &status)) {
             None if started.elapsed() < FIRST_ANSWER => {}
             None | Some(false) => break Some(Vec::new()),
             Some(true) => match survey::existing(&status) {

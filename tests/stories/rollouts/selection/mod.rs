@@ -104,7 +104,7 @@ async fn make_mistakes(servers: &Servers, mut setup: Setup<'_>) -> Result<()> {
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})];
     // The claim has no volume.
     let web = |placement, mut options: Value| {
-        options["healthCheck"] = "None".into();
+        options["healthCheck"] = "Applied".into();
         set("web", placement, &manifests, options)
     };
     let apply = "apply -n team -f -";
@@ -175,7 +175,8 @@ async fn make_mistakes(servers: &Servers, mut setup: Setup<'_>) -> Result<()> {
     says(&bed, "will be removed from 3 of 3 clusters").await?;
     bed.exits(0, "rollout approve web -n team --removal", "")
         .await?;
-    claim.disappears().await?;
+    let is_kept = |it: &Value| it["metadata"]["ownerReferences"].is_null();
+    claim.is("be kept", is_kept).await?;
     let deletions = "muster_mwrs_work_deletions_total";
     bed.hub()?
         .metric_is(deletions, "cause=\"ClusterDeselected\"", 3.0)
