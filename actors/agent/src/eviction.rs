@@ -1,4 +1,4 @@
-//! `Eviction`: looks after a record whose work is missing from the hub.
+//! `Eviction`: handles a record whose work is missing from the hub.
 //!
 //! The [`ClusterAgent`](crate::ClusterAgent) starts one for each of its AppliedManifestWorks
 //! without a work, including those of a previous hub, and stops it if the work returns. It marks the

@@ -241,10 +241,11 @@ impl OwnedWork {
             .unwrap_or_default();
         let spec = work.spec.as_deref().map_or("", RawValue::get);
         let safeguard = Safeguard::read(&annotations);
+        let has_stand_ins = safeguard == Some(Safeguard::DeleteOption);
         let ignored = extensions::ignored(
             spec,
             &labels,
-            safeguard,
+            has_stand_ins,
             &work.status.conditions,
             generation,
         );

@@ -19,3 +19,6 @@ pub const MIN_SUCCESS_ANNOTATION: &str = "muster.dev/min-success-seconds";
 /// On a work: when the hub last wrote it only because a health rule or its safeguard had changed.
 /// That restarts the rollout's deadline, and is no release.
 pub const RULES_CHANGED_ANNOTATION: &str = "muster.dev/health-rules-changed";
+
+/// The group and the resource of the entry in a work after which the stand-ins for OCM's agent follow.
+pub(crate) const STAND_INS_MARKER: (&str, &str) = ("muster.dev", "standins");

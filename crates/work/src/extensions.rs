@@ -18,7 +18,6 @@ use crate::conditions::notes::EXTENSIONS;
 use crate::health::hub_rules;
 use crate::parts::Header;
 use crate::protection::{ARGO_KEEPS, ARGO_OPTIONS, FLUX_PRUNE, HELM_POLICY_ANNOTATION, Policy};
-use crate::safeguard::Safeguard;
 
 const SEPARATOR: &str = ", ";
 /// An agent that treats each work of a large set by itself runs the wrong hooks.
@@ -69,11 +68,11 @@ pub fn followed(spec: &str, labels: &BTreeMap<String, String>) -> String {
 }
 
 /// Names the annotations that a work's agent has ignored when it applied this generation, and for which
-/// its `safeguard` does not make up.
+/// the work has no stand-ins.
 pub fn ignored(
     spec: &str,
     labels: &BTreeMap<String, String>,
-    safeguard: Option<Safeguard>,
+    has_stand_ins: bool,
     conditions: &[Condition],
     generation: i64,
 ) -> Option<String> {
@@ -81,7 +80,7 @@ pub fn ignored(
         return None;
     }
     let mut ignored = used(spec, labels);
-    let is_replaced = |key| safeguard == Some(Safeguard::DeleteOption) && KEEPING.contains(&key);
+    let is_replaced = |key| has_stand_ins && KEEPING.contains(&key);
     ignored.retain(|key| !follows(key, conditions, generation) && !is_replaced(*key));
     (!ignored.is_empty()).then(|| ignored.join(SEPARATOR))
 }
@@ -109,19 +108,18 @@ mod tests {
             json!({KEEP_ANNOTATION: "true", "helm.sh/hook": "test", "data": text}).to_string();
         let mut all = vec![new(WORK_APPLIED, Status::True, "R", "", Some(2), now)];
         assert_eq!(
-            ignored(&spec, &none, None, &all, 3),
+            ignored(&spec, &none, false, &all, 3),
             None,
             "not applied yet"
         );
-        let safeguard = Some(Safeguard::DeleteOption);
-        assert_eq!(ignored(&spec, &none, safeguard, &all, 2), None);
+        assert_eq!(ignored(&spec, &none, true, &all, 2), None);
         for (generation, expected) in [(1, Some(KEEP_ANNOTATION)), (2, None)] {
             EXTENSIONS.set(&mut all, &followed(&spec, &none), generation, now);
-            assert_eq!(ignored(&spec, &none, None, &all, 2).as_deref(), expected);
+            assert_eq!(ignored(&spec, &none, false, &all, 2).as_deref(), expected);
         }
         let hooks = [(HOOKS_LABEL.to_owned(), "Helm".to_owned())].into();
         assert_eq!(
-            ignored(&spec, &hooks, None, &all, 2).unwrap(),
+            ignored(&spec, &hooks, false, &all, 2).unwrap(),
             "helm.sh/hook"
         );
     }

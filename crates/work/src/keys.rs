@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::manifest::Gvk;
-use crate::protection::is_custom;
+use crate::protection::{PROTECTED_ANNOTATION, Policy, is_custom};
 use crate::secrets::is_secret;
 
 /// Annotation on a Secret: the claims that pods have mounted together with it. `*` stands for the
@@ -81,6 +81,21 @@ impl Claims {
         let all = marked.clone().and(self);
         (all != marked).then(|| all.to_string())
     }
+
+    /// Returns the annotations that a Secret lacks as the key to these claims.
+    pub fn marks(&self, policy: Policy<'_>, secret: &Value) -> Map<String, Value> {
+        let mut marks = Map::new();
+        if self.is_empty() || !policy.is_on() && !policy.is_plain() {
+            return marks;
+        }
+        if let Some(mark) = self.mark_for(secret) {
+            marks.insert(KEY_ANNOTATION.into(), mark.into());
+        }
+        if policy.is_on() && secret["metadata"]["annotations"][PROTECTED_ANNOTATION].is_null() {
+            marks.insert(PROTECTED_ANNOTATION.into(), policy.mark().into());
+        }
+        marks
+    }
 }
 
 impl fmt::Display for Claims {
@@ -137,19 +152,33 @@ fn texts<'a>(value: &'a Value, found: &mut Vec<&'a str>) {
 }
 
 impl Keys {
-    /// Also counts the Secrets that a custom resource names, for an agent that does not look at the
-    /// pods of operators.
+    /// Also counts the Secrets that a custom resource names, and those beside a claim that no pod uses
+    /// at the moment. This is for an agent that neither looks at pods nor remembers keys.
     pub fn possible<'a>(manifests: impl IntoIterator<Item = &'a Value>) -> Self {
-        let mut keys = Self::default();
-        for manifest in manifests {
-            keys.add(manifest);
-            let mut names = Vec::new();
+        let all: Vec<_> = manifests.into_iter().collect();
+        let (mut keys, mut named) = (Self::of(all.iter().copied()), Vec::new());
+        let (mut used, mut with_claims) = (BTreeSet::new(), BTreeSet::new());
+        for manifest in &all {
+            let (namespace, mut names, mut pods) = (text(manifest, "namespace"), vec![], vec![]);
             if is_custom(Gvk::of(manifest).group) {
                 texts(&manifest["spec"], &mut names);
             }
-            for name in names.into_iter().filter(|it| !it.contains(' ')) {
-                let id = (text(manifest, "namespace").to_owned(), name.to_owned());
-                keys.0.entry(id).or_default().insert(ANY_CLAIM);
+            named.extend(names.into_iter().map(|it| (namespace, it)));
+            pod_specs(&manifest["spec"], 0, &mut pods);
+            used.extend(
+                pods.into_iter()
+                    .flat_map(secrets_of)
+                    .map(|it| (namespace, it)),
+            );
+            with_claims.extend((manifest["kind"] == "PersistentVolumeClaim").then_some(namespace));
+        }
+        for secret in all.iter().filter(|it| is_secret(Gvk::of(it))) {
+            let id = (text(secret, "namespace"), text(secret, "name"));
+            let is_opaque = secret["type"].as_str().is_none_or(|it| it == "Opaque");
+            let is_idle = is_opaque && with_claims.contains(id.0) && !used.contains(&id);
+            if is_idle || named.contains(&id) {
+                let claims = keys.0.entry((id.0.to_owned(), id.1.to_owned()));
+                claims.or_default().insert(ANY_CLAIM);
             }
         }
         keys
@@ -220,7 +249,7 @@ pub struct Key {
 pub enum Replacement {
     /// All, because a user has asked for that.
     Any,
-    /// Those that its own work has written. Whoever edits a set or a referenced Secret means that.
+    /// Those that its own work has written. A user who edits a set or a referenced Secret means that.
     Own,
     /// None. An unknown value of the annotation counts as this.
     Nothing,

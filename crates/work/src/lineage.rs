@@ -7,9 +7,13 @@
 //! Differs from upstream, whose agent applies whatever its hub has.
 
 use jiff::Timestamp;
+use muster_api::work::AppliedManifestResourceMeta;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::apply::Digest;
+use crate::manifest::Gvk;
+use crate::ownership::ObjectId;
 
 /// Annotation on a record: which spec of its work the cluster has, as JSON.
 pub const LINEAGE_ANNOTATION: &str = "muster.dev/lineage";
@@ -22,6 +26,9 @@ pub const SET_GENERATION_ANNOTATION: &str = "muster.dev/set-generation";
 /// Annotation on a work: the generation that its agent may apply although a restore has brought it
 /// back. Any text may follow after `@`. Each value counts once.
 pub const SEND_BACK_ANNOTATION: &str = "muster.dev/send-back";
+
+/// After this many releases, the hub's last good one is taken to be newer than the backup.
+const MAX_WAY_BACK: usize = 8;
 
 /// The value of [`EPOCH_ANNOTATION`](muster_api::constants::EPOCH_ANNOTATION).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +83,10 @@ pub struct Lineage {
     /// The digest of the manifests that the hub has, while the cluster is held.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held: Option<Digest>,
+    /// After a release has ended a hold, the manifests that the cluster has had since the restore. The
+    /// hub knows no better than to roll such a release back to the backup.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub way_back: Vec<Digest>,
     /// Whether version 0.5 has applied a backup, and the cluster still has objects that it lacks.
     #[serde(skip)]
     pub is_ahead: bool,
@@ -134,7 +145,13 @@ impl Offer {
         // The sets of a hub on Kubernetes can be restored without its works.
         let has_earlier_set = spec.released <= applied.released
             && (spec.set_generation).is_some_and(|it| Some(it) < applied.set_generation);
-        if applied.held.is_some() || applied.is_ahead || has_earlier_set {
+        let goes_too_far = self.author == Author::Rollback
+            && !applied.way_back.is_empty()
+            && !spec
+                .manifests
+                .iter()
+                .any(|it| applied.way_back.contains(it));
+        if applied.held.is_some() || applied.is_ahead || has_earlier_set || goes_too_far {
             return true;
         } else if spec.uid != applied.uid {
             return restore.is_some()
@@ -170,6 +187,14 @@ impl Offer {
         }
     }
 
+    /// Returns whether the hub's brake has not known what the cluster runs, and nobody has approved the
+    /// spec either.
+    pub fn is_blind(&self, applied: &Lineage, was_missing: bool) -> bool {
+        self.author != Author::User
+            && !self.is_approved()
+            && (was_missing || self.has_lost(applied))
+    }
+
     /// Decides for a cluster that has the `applied` spec.
     pub fn admit(&self, applied: &Lineage) -> Admission {
         if !self.has_lost(applied) {
@@ -198,11 +223,37 @@ impl Offer {
                 ..applied.clone()
             };
         }
+        let ends_hold = admission == Admission::Apply && self.has_lost(applied);
+        let mut way_back = applied.way_back.clone();
+        if ends_hold || !way_back.is_empty() {
+            for digest in applied.manifests.iter().chain(&self.spec.manifests) {
+                way_back.extend((!way_back.contains(digest)).then(|| digest.clone()));
+            }
+        }
+        if way_back.len() > MAX_WAY_BACK || ends_hold && self.is_approved() {
+            way_back.clear();
+        }
         Lineage {
+            way_back,
             released: self.spec.released.max(applied.released),
             ..self.spec.clone()
         }
     }
+}
+
+/// Returns whether some manifests lack most of the workloads on a record.
+pub fn drops_most_workloads(recorded: &[AppliedManifestResourceMeta], manifests: &[Value]) -> bool {
+    let workloads = recorded.iter().map(ObjectId::from);
+    let workloads = workloads.filter(|it| it.group == "apps" || it.resource == "cronjobs");
+    let (staying, dropped): (Vec<_>, Vec<_>) = workloads.partition(|id| {
+        manifests.iter().any(|it| {
+            let namespace = it["metadata"]["namespace"].as_str();
+            ["apps", "batch"].contains(&Gvk::of(it).group)
+                && it["metadata"]["name"] == id.name
+                && namespace.is_none_or(|it| it == id.namespace)
+        })
+    });
+    dropped.len() > staying.len()
 }
 
 #[cfg(test)]
@@ -348,5 +399,26 @@ mod tests {
         ] {
             assert_eq!(offer.restored_at(), expected, "{offer:?}");
         }
+    }
+
+    #[test]
+    fn a_release_that_ends_a_hold_is_not_rolled_back_to_the_backup() {
+        let mut applied = of_set(5, 20).spec;
+        let mut offer = |offer: Offer| {
+            let admission = offer.admit(&applied);
+            applied = offer.note(&applied, admission);
+            admission
+        };
+        let back_to = |generation, release| {
+            let mut offer = of_set(generation, release);
+            (offer.author, offer.spec.released) = (Author::Rollback, None);
+            offer
+        };
+        assert_eq!(offer(of_set(1, 10)), Hold);
+        assert_eq!(offer(of_set(2, 30)), Apply);
+        assert_eq!(offer(back_to(3, 10)), Hold);
+        assert_eq!(offer(of_set(4, 40)), Apply);
+        assert_eq!(offer(of_set(5, 50)), Apply);
+        assert_eq!(offer(back_to(6, 40)), Apply);
     }
 }

@@ -9,8 +9,8 @@ use muster_api::work::{
 
 use thiserror::Error;
 
+use crate::annotations::STAND_INS_MARKER;
 use crate::ownership::ObjectId;
-use crate::stand_ins;
 
 /// The options for one object, merged from all matching entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl<'a> ManifestConfigs<'a> {
     pub fn new(entries: &'a [ManifestConfigOption]) -> Self {
         let mut own = entries.split(|it| {
             let id = &it.resource_identifier;
-            stand_ins::is_marker(&id.group, &id.resource)
+            (&*id.group, &*id.resource) == STAND_INS_MARKER
         });
         let entries = own.next().unwrap_or_default();
         let mut exact: HashMap<_, Vec<_>> = HashMap::new();

@@ -7,7 +7,7 @@ use muster_api::constants::WORK_GROUP_NAME;
 use muster_api::work::{AppliedManifestResourceMeta, DeleteOption, DeletePropagationPolicyType};
 use serde_json::{Map, Value};
 
-use crate::stand_ins;
+use crate::annotations::STAND_INS_MARKER;
 
 const OWNER_API_VERSION: &str = "work.open-cluster-management.io/v1";
 const OWNER_KIND: &str = "AppliedManifestWork";
@@ -186,6 +186,12 @@ impl<'a> Orphans<'a> {
     /// Reads a work's delete option. Orphaning rules do not support wildcards. An unknown or
     /// missing policy orphans nothing.
     pub fn new(option: Option<&'a DeleteOption>) -> Self {
+        Self::read(option, false)
+    }
+
+    /// Like [`Self::new`]. A work that `has_policy` needs no [stand-ins](crate::stand_ins) for it. In
+    /// the dialect of the enhancement proposal, a work arrives without that label.
+    pub fn read(option: Option<&'a DeleteOption>, has_policy: bool) -> Self {
         let rules = match option {
             None => return Self::Only(HashSet::new()),
             Some(option) => match option.propagation_policy {
@@ -198,7 +204,7 @@ impl<'a> Orphans<'a> {
         let rules = rules
             .iter()
             .flat_map(|selective| &selective.orphaning_rules)
-            .take_while(|rule| !stand_ins::is_marker(&rule.group, &rule.resource));
+            .take_while(|rule| !has_policy || (&*rule.group, &*rule.resource) != STAND_INS_MARKER);
         let objects = rules.map(|rule| ObjectId {
             group: &rule.group,
             resource: &rule.resource,

@@ -13,7 +13,6 @@ use muster_api::work::{DeleteOption, DeletePropagationPolicyType};
 use serde_json::{Map, Value};
 
 use crate::annotations::KEEP_VALUES_ANNOTATION;
-use crate::keys::{Claims, KEY_ANNOTATION};
 use crate::ownership::{ObjectId, is_anchor, is_record, references_of};
 
 /// Annotation on an object: whether muster has created it, taken it over, adopted it or released it.
@@ -205,7 +204,7 @@ impl<'a> Policy<'a> {
         new.map(Origin::parse).or(Origin::marked(live))
     }
 
-    fn mark(self) -> &'a str {
+    pub(crate) fn mark(self) -> &'a str {
         self.set.unwrap_or_default()
     }
 
@@ -250,21 +249,6 @@ impl<'a> Policy<'a> {
             && (may_hold_data(id) || has_kept_values(live) || origin == Some(Origin::Adopted))
             && mark.is_none_or(|mark| !is_owned && mark != self.mark())
         {
-            marks.insert(PROTECTED_ANNOTATION.into(), self.mark().into());
-        }
-        marks
-    }
-
-    /// Returns the annotations that a Secret lacks as the [key](crate::keys) to these claims.
-    pub fn key_marks(self, live: &Value, claims: &Claims) -> Map<String, Value> {
-        let mut marks = Map::new();
-        if claims.is_empty() || !self.is_on() && !self.is_plain() {
-            return marks;
-        }
-        if let Some(mark) = claims.mark_for(live) {
-            marks.insert(KEY_ANNOTATION.into(), mark.into());
-        }
-        if self.is_on() && annotation(live, PROTECTED_ANNOTATION).is_none() {
             marks.insert(PROTECTED_ANNOTATION.into(), self.mark().into());
         }
         marks

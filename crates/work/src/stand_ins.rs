@@ -9,20 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_api::work::UpdateStrategy;
 use serde_json::{Value, json};
 
+use crate::annotations::STAND_INS_MARKER;
 use crate::keys::{Keys, Replacement};
 use crate::manifest::Gvk;
 use crate::protection::{deletes_its_claims, has_kept_values, is_custom, keep_annotation};
 
-const GROUP: &str = "muster.dev";
-const RESOURCE: &str = "standins";
-
-/// Returns whether an entry or a rule is the marker.
-pub(crate) fn is_marker(group: &str, resource: &str) -> bool {
-    (group, resource) == (GROUP, RESOURCE)
-}
-
 fn marker() -> Value {
-    json!({"group": GROUP, "resource": RESOURCE, "name": "for-other-agents"})
+    let (group, resource) = STAND_INS_MARKER;
+    json!({"group": group, "resource": resource, "name": "for-other-agents"})
 }
 
 /// Returns the names that the resource of a manifest may have. The hub cannot ask the cluster.

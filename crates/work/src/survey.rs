@@ -4,25 +4,27 @@
 //! dry run, but it reports on objects that a work only reads.
 
 use muster_api::conditions::{TRUE, find};
-use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_AVAILABLE};
+use muster_api::constants::{DEFAULT_FIELD_MANAGER, MANIFEST_APPLIED, MANIFEST_AVAILABLE};
 use muster_api::work::{ManifestCondition, ManifestWorkStatus};
 use serde_json::{Value, json};
 
 use crate::consent::object_key;
 use crate::manifest::Gvk;
-use crate::protection::{has_kept_values, is_custom};
+use crate::protection::has_kept_values;
 use crate::stand_ins::identifiers;
 
 /// The name of the value that has the first field manager of an object.
 const WRITER: &str = "writer";
-/// The field managers of every work agent start with this.
-const WORK_MANAGERS: &str = "work";
 
-/// Returns whether a work could harm an existing object with this manifest, and a survey can read that.
-/// Under a resource name that the hub has guessed wrongly, the agent would write instead.
+/// Returns whether a field manager is that of a work agent. OCM's updates have the name of its program.
+fn is_of_a_work(manager: &str) -> bool {
+    manager.starts_with(DEFAULT_FIELD_MANAGER)
+        || ["work", "registration-operator"].contains(&manager)
+}
+
+/// Returns whether a work could harm an existing object with this manifest.
 pub fn includes(manifest: &Value) -> bool {
-    let Gvk { group, kind, .. } = Gvk::of(manifest);
-    !is_custom(group) && kind != "Namespace" && !has_kept_values(manifest)
+    Gvk::of(manifest).kind != "Namespace" && !has_kept_values(manifest)
 }
 
 /// Returns the spec of a work that reads the objects of these manifests.
@@ -30,6 +32,11 @@ pub fn spec(manifests: &[&Value]) -> Value {
     let stub = |it: &&Value| {
         let mut metadata = it["metadata"].as_object().cloned().unwrap_or_default();
         metadata.retain(|field, _| field == "name" || field == "namespace");
+        // Under a resource name that the hub has guessed wrongly, the agent writes. That must fail.
+        metadata.insert(
+            "labels".to_owned(),
+            json!({"muster.dev/survey": "not to be written"}),
+        );
         json!({"apiVersion": it["apiVersion"], "kind": it["kind"], "metadata": metadata})
     };
     let path = json!({"name": WRITER, "path": ".metadata.managedFields[0].manager"});
@@ -77,7 +84,7 @@ pub fn existing(status: &ManifestWorkStatus) -> Option<Vec<Existing>> {
         };
         Existing {
             key: object_key(gvk, &meta.namespace, &meta.name),
-            is_foreign: !writers.any(|it| it.starts_with(WORK_MANAGERS)),
+            is_foreign: !writers.any(|it| is_of_a_work(it)),
         }
     });
     Some(all.collect())

@@ -166,10 +166,16 @@ impl Question<'_> {
             answer.consent = consent;
         } else if let Some(left) = left {
             let Target { access, name } = target;
-            print::note(format_args!(
-                "{left}\nwithout --yes, a removal by another selection waits for: muster rollout approve {name} -n {} --removal",
-                access.namespace
-            ));
+            let namespace = &access.namespace;
+            if plan.is_move() {
+                print::note(format_args!(
+                    "{left}\nit leaves once a new cluster has succeeded"
+                ));
+            } else {
+                print::note(format_args!(
+                    "{left}\nwithout --yes, a removal by another selection waits for: muster rollout approve {name} -n {namespace} --removal"
+                ));
+            }
         }
         if is_protected {
             self.name_kept(previews, answer.consent.is_some())?;

@@ -223,7 +223,9 @@ impl Plan {
         let (clusters, set_share) = (dice.pick(&[1, 1, CLUSTERS]), dice.pick(&[0.0, 0.2, 0.7]));
         let (fault_share, mut at) = (dice.pick(&[0.1, 0.3, 0.5]), 0);
         let works = dice.pick(&[1, 1, WORKS]);
-        let (makes_mistakes, has_mishaps) = (dice.0.random(), seed % 4 == 1);
+        // That dialect carries no annotation, so no user could send a held cluster back.
+        let may_restore = !matches!(settings.transport, EnhancementEvents);
+        let (makes_mistakes, has_mishaps) = (dice.0.random(), seed % 4 == 1 && may_restore);
         let steps = (0..STEPS).map(|_| {
             at += 1 + dice.duration(&[50, 150, 150, 500, 3_000, 10_000]);
             let cluster = dice.0.random_range(0..clusters);

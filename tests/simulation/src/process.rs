@@ -142,7 +142,11 @@ impl Process {
             notifications: None,
             health_rules: [].into(),
             agents: source.as_ref().map(SourceSession::agents),
-            settings: HubSettings::default(),
+            // The clocks jump by an hour, and a soak would end by them.
+            settings: HubSettings {
+                min_success_time: Duration::ZERO,
+                ..HubSettings::default()
+            },
         };
         let sets = ReplicaSets::start(deps.clone());
         let finished = FinishedWorks::start(deps.clone());

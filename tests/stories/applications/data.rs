@@ -20,6 +20,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_piped_terminal_is_asked_about_the_claims_of_a_stateful_set,
         a_restore_keeps_the_claim_that_the_backup_lacks,
         a_smaller_stateful_set_keeps_its_claims,
+        a_claim_stays_in_the_dialect_that_carries_no_label,
         a_kept_namespace_stays_with_what_stays_in_it,
         a_takeover_leaves_the_namespace_and_a_detach_names_the_data,
     ]);
@@ -376,4 +377,21 @@ async fn a_kept_namespace_stays_with_what_stays_in_it(servers: Arc<Servers>) -> 
         .await?;
     site.exits(0, "kept delete SET --yes --adopted", "").await?;
     theirs.disappears().await
+}
+
+async fn a_claim_stays_in_the_dialect_that_carries_no_label(servers: Arc<Servers>) -> Result<()> {
+    let dialect = "mqtt.dialect = 'enhancement'";
+    let setup = Setup {
+        hub_settings: dialect,
+        agent_settings: dialect,
+        ..Driver::Mqtt.into()
+    };
+    let site = Site::start(&servers, setup).await?;
+    let whole = joined(&[MAP, &site.claim("data").await?]);
+    site.exits(0, APPLY, &whole).await?;
+    site.exits(0, "delete SET --timeout 2m", "").await?;
+    site.live("configmaps", "app").disappears().await?;
+    uid(&site.live("persistentvolumeclaims", "data"))
+        .await
+        .map(drop)
 }

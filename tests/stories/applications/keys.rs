@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::data::{APPLY, DEFINITIONS, MAP, Site, joined, uid};
 use super::fixture::has;
-use crate::support::bed::EDGE;
+use crate::support::bed::{EDGE, HubKind, Setup};
 use crate::support::live::{LIMIT, Live};
 use crate::support::manifests::{annotated, claim, deployment, documents, object, secret};
 use crate::support::{Driver, Servers, Story, eventually};
@@ -17,6 +17,8 @@ pub(super) fn stories() -> Vec<Story> {
         a_new_password_needs_its_own_flag,
         a_takeover_replaces_no_password_even_if_the_cluster_was_not_asked,
         a_referenced_key_rotates,
+        a_printed_set_replaces_no_password,
+        a_release_after_a_restore_is_compared_with_the_cluster,
         a_key_stays_until_its_claim_goes,
         a_generated_key_outlives_its_owner,
     ]
@@ -222,4 +224,62 @@ async fn a_generated_key_outlives_its_owner(servers: Arc<Servers>) -> Result<()>
     site.exits(0, "kept delete SET --yes", "").await?;
     key.disappears().await?;
     data.disappears().await
+}
+
+async fn a_printed_set_replaces_no_password(servers: Arc<Servers>) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    let print = "apply printed -f - --all-clusters --target-namespace SET -o yaml";
+    for (password, code) in [("one", 0), ("two", 3)] {
+        let line = print.replace("SET", &site.name);
+        let objects = site.bed.run(&line, &chart(password)).await?.stdout;
+        site.bed
+            .kubectl("apply --server-side -f -", &objects)
+            .await?;
+        let status = || site.exits(code, "rollout status printed --timeout 2m", "");
+        eventually(LIMIT, "the rollout to end", status).await?;
+        has_password(&site, ONE).await?;
+    }
+    Ok(())
+}
+
+async fn a_release_after_a_restore_is_compared_with_the_cluster(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let setup = Setup {
+        hub: HubKind::Kubernetes,
+        ..Setup::default()
+    };
+    let mut site = Site::start(&servers, setup).await?;
+    site.exits(0, APPLY, &chart("one")).await?;
+    site.bed.back_up_etcd().await?;
+    let added = documents(&[deployment("a", "web:1"), deployment("b", "web:1")]);
+    let replace = format!("{APPLY} --replace-secret db");
+    site.exits(0, &replace, &joined(&[&chart("two"), &added]))
+        .await?;
+    site.bed.stop_hub().await?;
+    site.bed.stop_agent(EDGE).await?;
+    site.bed.restore_etcd().await?;
+    site.exits(0, "store new-epoch", "").await?;
+    site.bed.start_hub().await?;
+    site.bed.start_agent(EDGE).await?;
+    let is_held_at = async |generation: u8| {
+        let line = "get manifestworks -n edge -o jsonpath={.items[0].status.conditions[?(@.reason==\"HeldAfterRestore\")].observedGeneration}";
+        eventually(LIMIT, "the hold", || async {
+            let observed = site.bed.kubectl(line, "").await?;
+            ensure!(observed.parse::<u8>()? >= generation, "{observed}");
+            let set = site.bed.kubectl("get mwrs", "").await?;
+            has(&set, &["held after a restore"])
+        })
+        .await
+    };
+    is_held_at(2).await?;
+
+    is_refused(&site, "", &joined(&[&chart("one"), &added])).await?;
+    site.exits(0, "apply SET -f -", &chart("two")).await?;
+    is_held_at(3).await?;
+    let collection = format!("/apis/apps/v1/namespaces/{}/deployments", site.name);
+    uid(&site.bed.live(&collection, "a")).await?;
+    site.exits(0, APPLY, &joined(&[&chart("two"), &added]))
+        .await?;
+    has_password(&site, TWO).await
 }

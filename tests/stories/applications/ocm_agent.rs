@@ -21,6 +21,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_first_release_that_fails_loses_no_namespace,
         a_deletion_that_would_lose_data_needs_a_yes,
         the_object_of_a_stranger_needs_a_takeover,
+        what_the_agent_cannot_check_or_run_is_refused,
         a_key_stays_and_a_new_installation_does_not_replace_it,
     ]
 }
@@ -69,7 +70,6 @@ async fn an_update_keeps_what_others_have_written_and_a_deletion_keeps_data(
 
     app.bed.exits(0, "delete app", "").await?;
     web.disappears().await?;
-    app.live(&secret).disappears().await?;
     uid(&app.live(&data)).await?;
     uid(&app.live(&marked)).await.map(drop)
 }
@@ -123,7 +123,7 @@ async fn the_object_of_a_stranger_needs_a_takeover(servers: Arc<Servers>) -> Res
     let (app, _agent) = start(&servers).await?;
     let (theirs, mine) = (config_map("shared", "theirs"), config_map("shared", "mine"));
     let map = app.live(&theirs);
-    map.create_as("someone", &theirs).await?;
+    map.create_as("workflow-controller", &theirs).await?;
     app.apply(WAIT, &[config_map("own", "")]).await?;
     let all = [config_map("own", ""), mine];
     let printed = app.bed.exits(1, "apply app -f -", &documents(&all)).await?;
@@ -143,6 +143,8 @@ async fn a_key_stays_and_a_new_installation_does_not_replace_it(
     let chart = |password| [secret("db", password), claim("data"), database()];
     let (key, first) = (app.live(&secret("db", "")), json!({"password": "b25l"}));
     app.apply(WAIT, &chart("one")).await?;
+    app.apply(&format!("{WAIT} --yes"), &chart("one")[..2])
+        .await?;
     app.bed.exits(0, "delete app", "").await?;
     app.live(&database()).disappears().await?;
 
@@ -160,4 +162,27 @@ async fn a_key_stays_and_a_new_installation_does_not_replace_it(
     app.apply(&format!("{WAIT} --replace-secret db"), &chart("two"))
         .await?;
     key.has_data(json!({"password": "dHdv"})).await.map(drop)
+}
+
+async fn what_the_agent_cannot_check_or_run_is_refused(servers: Arc<Servers>) -> Result<()> {
+    let (app, agent) = start(&servers).await?;
+    let own = config_map("own", "");
+    app.apply(WAIT, std::slice::from_ref(&own)).await?;
+    let mut job = annotated(
+        object("batch/v1", "Job", "migrate"),
+        "helm.sh/hook",
+        "pre-upgrade",
+    );
+    job["spec"] = json!({"template": {"spec": {"restartPolicy": "Never",
+        "containers": [{"name": "main", "image": "task:1"}]}}});
+    let apply = async |added: Value| {
+        let input = documents(&[own.clone(), added]);
+        app.bed.exits(1, "apply app -f -", &input).await
+    };
+    has(&apply(job).await?, &["cannot run the hook", "--no-hooks"])?;
+    drop(agent);
+    has(
+        &apply(config_map("added", "")).await?,
+        &["does not say which exist"],
+    )
 }

@@ -447,7 +447,7 @@ async fn a_paused_cluster_waits_until_it_is_resumed(world: World) -> Result<()> 
     let fleet = Fleet::on(&world, ANOTHER).await?;
     fleet.create(&placement()).await?;
     let mut web = a_set();
-    web["spec"]["offlinePolicy"] = "Wait".into();
+    (web["spec"]["offlinePolicy"], web["spec"]["onFailure"]) = ("Wait".into(), "Wait".into());
     fleet.create(&web).await?;
     fleet.is_done().await?;
     fleet

@@ -5,7 +5,9 @@ use muster_api::constants::{REASON_CLUSTER_HAS_ANOTHER_NAME, REASON_HELD_AFTER_R
 use muster_api::work::AppliedManifestWork;
 use muster_work::apply::ledger::LEDGER_ANNOTATION;
 use muster_work::conditions::Status;
-use muster_work::lineage::{Admission, LINEAGE_ANNOTATION, Lineage, Offer, SEND_BACK_ANNOTATION};
+use muster_work::lineage::{
+    Admission, LINEAGE_ANNOTATION, Lineage, Offer, SEND_BACK_ANNOTATION, drops_most_workloads,
+};
 use muster_work::removal::{CAUSE_ANNOTATION, Cause};
 use serde_json::{Map, Value, json};
 
@@ -30,7 +32,10 @@ impl Hold {
         match self {
             Self::Restored => {
                 let ways = match work.set() {
-                    Some(_) => "ship a release, or run muster rollout approve --restore".to_owned(),
+                    Some(_) => {
+                        "ship its present manifests, or run muster rollout approve --restore"
+                            .to_owned()
+                    }
                     None => format!(
                         "change its manifests, or annotate the work with {SEND_BACK_ANNOTATION}={}",
                         work.generation
@@ -100,13 +105,24 @@ async fn cluster_created(env: &Env) -> Result<Option<Timestamp>, ApiError> {
 /// Decides about a work, and notes the result on its record.
 pub(super) async fn admit(
     env: &Env,
+    work: &Work,
     offer: &Offer,
     record: &mut AppliedManifestWork,
+    was_missing: bool,
 ) -> Result<Option<Hold>, ApiError> {
     let applied = applied_work::lineage(record);
-    let admission = applied
-        .as_ref()
-        .map_or(Admission::Apply, |it| offer.admit(it));
+    let admission = applied.as_ref().map_or(Admission::Apply, |applied| {
+        let is_slip = || {
+            let manifests: Vec<_> = work.manifests().map(|it| it.object).collect();
+            drops_most_workloads(applied_work::recorded(record), &manifests)
+        };
+        match offer.admit(applied) {
+            Admission::Apply if offer.is_blind(applied, was_missing) && is_slip() => {
+                Admission::Hold
+            }
+            admission => admission,
+        }
+    });
     let noted = offer.note(&applied.clone().unwrap_or_default(), admission);
     let mut changes = Map::new();
     if applied.as_ref() != Some(&noted) {

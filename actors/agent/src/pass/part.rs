@@ -80,7 +80,10 @@ impl<'a> Part<'a> {
                 work: &member.work,
                 spec,
                 before,
-                orphans: Orphans::new(spec.delete_option.as_ref()),
+                orphans: Orphans::read(
+                    spec.delete_option.as_ref(),
+                    member.work.policy().protects_data.is_some(),
+                ),
                 known: entries
                     .map(|it| (object_of(&it.resource_meta), it))
                     .collect(),

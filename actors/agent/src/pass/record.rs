@@ -73,10 +73,11 @@ impl Record {
         } else if let Some(other) = applied_work::other_name(&record, &env.cluster) {
             return Ok(Err(Hold::OtherName(other)));
         }
+        let was_missing = applied_work::missing_since(&record).is_some();
         let updated = applied_work::update(&env.writer, &env.identity, work, record);
         let mut record = Box::pin(updated).await?;
         if !work.deleting
-            && let Some(hold) = Box::pin(admit(env, &offer, &mut record)).await?
+            && let Some(hold) = Box::pin(admit(env, work, &offer, &mut record, was_missing)).await?
         {
             return Ok(Err(hold));
         }

@@ -77,7 +77,8 @@ async fn a_late_response_does_not_overwrite_a_newer_watch_event() {
 async fn a_late_response_to_a_deletion_does_not_protect_the_next_work() {
     let hub = Hub::start(1).await;
     hub.create_placement("all", json!({})).await;
-    hub.create_set("web", &["all"], json!({})).await;
+    hub.create_set("web", &["all"], json!({"protectData": false}))
+        .await;
     hub.wait_for_works(&["c1"]).await;
     let select = async |clusters: u32| {
         let patch = Patch::Merge(json!({"spec": {"numberOfClusters": clusters}}));

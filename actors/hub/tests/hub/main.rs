@@ -40,6 +40,11 @@ use muster_runtime::supervision::stop;
 use muster_testing::{Fault, Gate, World, eventually};
 use serde_json::{Value, json};
 
+/// The options of a set that waits for each cluster, and takes a work as its agent reports it.
+fn waiting() -> Value {
+    json!({"onFailure": "Wait", "offlinePolicy": "Wait", "healthCheck": "Applied"})
+}
+
 /// The hub's controllers and their API server.
 struct Hub {
     world: World,
@@ -387,7 +392,7 @@ async fn template_changes_are_applied_and_manual_edits_reverted() {
 async fn status_follows_what_works_report() {
     let hub = Hub::start(1).await;
     hub.create_placement("all", json!({})).await;
-    hub.create_set("web", &["all"], json!({})).await;
+    hub.create_set("web", &["all"], waiting()).await;
     let work = hub.wait_for_works(&["c1"]).await.remove(0);
     let until = async |what: &str, expected: [i64; 4]| {
         eventually(what, || async {
@@ -484,7 +489,7 @@ async fn set_availability(hub: &Hub, cluster: &str, status: &str) {
 async fn an_unavailable_cluster_counts_as_unknown() {
     let hub = Hub::start(2).await;
     hub.create_placement("all", json!({})).await;
-    hub.create_set("web", &["all"], json!({})).await;
+    hub.create_set("web", &["all"], waiting()).await;
     for work in hub.wait_for_works(&["c1", "c2"]).await {
         hub.report(&work, &[("Applied", "True"), ("Available", "True")], 1)
             .await;

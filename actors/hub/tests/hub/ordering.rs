@@ -77,7 +77,7 @@ async fn an_object_that_moves_between_parts_always_has_a_work() {
     let hub = Hub::start(1).await;
     let spec = |first: &[&str], part| {
         let manifests: Vec<_> = first.iter().map(|it| config_map(it)).collect();
-        json!({"parts": [part], "manifestWorkTemplate": {"workload": {"manifests": manifests}}})
+        json!({"onFailure": "Wait", "healthCheck": "Applied", "parts": [part], "manifestWorkTemplate": {"workload": {"manifests": manifests}}})
     };
     hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], spec(&["a", "b"], "one"))

@@ -130,7 +130,7 @@ async fn a_mass_removal_waits_across_a_restart_until_it_is_undone_or_approved() 
 #[actix::test]
 async fn a_mass_removal_goes_ahead_after_its_delay() {
     let hub = Hub::rolled_out().await;
-    hub.patch_set("web", json!({"spec": {"massRemoval": {"delay": "1s"}}}))
+    hub.patch_set("web", json!({"spec": {"massRemoval": {"delay": "1s", "requireApproval": false}, "protectData": false}}))
         .await;
     hub.select("prdo").await;
     hub.wait_for_works(&[]).await;
@@ -229,7 +229,7 @@ async fn data_is_orphaned_for_as_long_as_an_agent_ignores_the_protection() {
     let manifest = |kind: &str, name: &str| json!({"apiVersion": "v1", "kind": kind, "metadata": {"namespace": "a", "name": name}});
     let with_claim = |claim| {
         let manifests = [
-            manifest("ConfigMap", "cm"),
+            manifest("PersistentVolumeClaim", "staying"),
             manifest("PersistentVolumeClaim", claim),
         ];
         json!({"protectData": true, "manifestWorkTemplate": {"workload": {"manifests": manifests}}})
@@ -244,7 +244,8 @@ async fn data_is_orphaned_for_as_long_as_an_agent_ignores_the_protection() {
         .await
     };
     let marker = json!({"group": "muster.dev", "resource": "standins", "namespace": "", "name": "for-other-agents"});
-    let rule = |name| json!([marker, {"group": "", "resource": "persistentvolumeclaims", "namespace": "a", "name": name}]);
+    let one = |name| json!({"group": "", "resource": "persistentvolumeclaims", "namespace": "a", "name": name});
+    let rule = |name| json!([marker, one("staying"), one(name)]);
     hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], with_claim("first")).await;
     let applied = [("Applied", "True"), ("Available", "True")];

@@ -8,8 +8,12 @@ impl Hub {
         let hub = Self::start(clusters).await;
         hub.create_placement("all", json!({})).await;
         let refs = json!([{"name": "all", "rolloutStrategy": strategy}]);
-        hub.create_set("web", &[], json!({"placementRefs": refs}))
-            .await;
+        hub.create_set(
+            "web",
+            &[],
+            json!({"placementRefs": refs, "onFailure": "Wait"}),
+        )
+        .await;
         hub
     }
 
@@ -294,8 +298,12 @@ async fn a_pause_stops_work_writes_but_not_status_updates() {
 async fn a_paused_cluster_is_skipped_while_the_others_continue() {
     let hub = Hub::start(3).await;
     hub.create_placement("all", json!({})).await;
-    hub.create_set("web", &[], json!({"placementRefs": [{"name": "none"}]}))
-        .await;
+    hub.create_set(
+        "web",
+        &[],
+        json!({"onFailure": "Wait", "offlinePolicy": "Wait", "placementRefs": [{"name": "none"}]}),
+    )
+    .await;
     let annotations = json!({names::PAUSED_CLUSTERS_ANNOTATION: " c2, c9"});
     hub.patch_set(
         "web",
@@ -325,7 +333,7 @@ async fn a_paused_cluster_gets_no_work_when_it_is_deleted() {
     let (pause, params) = (Patch::Merge(pause), PatchParams::default());
     clusters.patch("c1", &params, &pause).await.unwrap();
     hub.create_placement("all", json!({})).await;
-    hub.create_set("web", &["all"], json!({})).await;
+    hub.create_set("web", &["all"], waiting()).await;
     hub.says("web", "paused in 1 cluster").await;
     assert!(stop(&hub.resolver, Duration::from_secs(10)).await);
     let deleted = clusters.delete("c1", &DeleteParams::default()).await;
@@ -356,7 +364,7 @@ async fn a_cluster_that_is_paused_for_all_sets_is_left_alone() {
     };
     pause(json!("true")).await;
     hub.create_placement("all", json!({})).await;
-    hub.create_set("web", &["all"], json!({})).await;
+    hub.create_set("web", &["all"], waiting()).await;
     hub.wait_for_works(&["c2"]).await;
     eventually("the pause is reported", || async {
         let status = hub.status("web").await;

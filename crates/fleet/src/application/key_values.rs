@@ -100,7 +100,7 @@ pub fn guard_values(
     earlier: &EarlierValues,
     circumstances: Circumstances<'_>,
 ) -> Vec<(String, Exposure)> {
-    let mut exposed = Vec::new();
+    let (mut exposed, keys) = (Vec::new(), bundle.keys());
     for secret in secrets(bundle).map(|it| &mut it.object) {
         if has_kept_values(secret) || Replacement::of(secret) == Replacement::Any {
             continue;
@@ -109,6 +109,10 @@ pub fn guard_values(
         // Its values change on the hub, and that is a request.
         let is_referenced = secret["metadata"]["annotations"][DATA_FROM_ANNOTATION].is_string();
         let values = values_of(secret).filter(|_| !is_referenced && !is_only_installed(secret));
+        // No later apply can compare these, and a label of a cluster may change a variable.
+        let has_variable = values.is_some() && secret["stringData"].to_string().contains("${");
+        let may_drift =
+            (earlier.are_doubtful && !is_referenced || has_variable) && keys.has(secret);
         let (exposure, annotation) = match earlier.of(&name) {
             None => {
                 // A cluster may have missed the release that dropped it.
@@ -122,7 +126,7 @@ pub fn guard_values(
                 (Exposure::Changed, Some(REFUSED))
             }
             Some(old) => match old.replacement.as_deref() {
-                Some(REQUESTED) if !circumstances.takes_over => {
+                Some(REQUESTED) if !circumstances.takes_over && !earlier.are_doubtful => {
                     annotate(secret, REPLACE_ANNOTATION, Some(REQUESTED));
                     continue;
                 }
@@ -130,6 +134,7 @@ pub fn guard_values(
                 _ => (Exposure::Unchanged, None),
             },
         };
+        let annotation = annotation.or(may_drift.then_some(REFUSED));
         if annotation.is_some() {
             annotate(secret, REPLACE_ANNOTATION, annotation);
         }

@@ -40,11 +40,15 @@ pub(super) struct Earlier {
 
 /// The values that a set has, by the `namespace/name` of their Secret on the clusters.
 #[derive(Default)]
-pub struct EarlierValues(BTreeMap<String, Earlier>);
+pub struct EarlierValues {
+    secrets: BTreeMap<String, Earlier>,
+    /// Whether the clusters may have other values, because the set is only printed or was restored.
+    pub are_doubtful: bool,
+}
 
 impl fmt::Debug for EarlierValues {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.keys()).finish()
+        f.debug_set().entries(self.secrets.keys()).finish()
     }
 }
 
@@ -111,7 +115,7 @@ impl EarlierValues {
     /// later counts.
     pub fn add_manifest(&mut self, manifest: &Value) {
         if is_secret(Gvk::of(manifest)) {
-            let earlier = self.0.entry(full_name(manifest)).or_default();
+            let earlier = self.secrets.entry(full_name(manifest)).or_default();
             let replacement = manifest["metadata"]["annotations"][REPLACE_ANNOTATION].as_str();
             earlier.replacement = replacement.map(str::to_owned);
             (earlier.values).extend(values_of(manifest).unwrap_or_default());
@@ -120,22 +124,22 @@ impl EarlierValues {
 
     /// Takes the Secrets of the revision that a rollback has restored, in place of their namesakes.
     pub fn supersede(&mut self, restored: Self) {
-        self.0.extend(restored.0);
+        self.secrets.extend(restored.secrets);
     }
 
     /// Returns whether the set has a Secret with this name, in any namespace.
     pub fn has(&self, name: &str) -> bool {
-        (self.0.keys()).any(|it| it.split_once('/').is_some_and(|it| it.1 == name))
+        (self.secrets.keys()).any(|it| it.split_once('/').is_some_and(|it| it.1 == name))
     }
 
     pub(super) fn of(&self, name: &str) -> Option<&Earlier> {
-        self.0.get(name)
+        self.secrets.get(name)
     }
 
     /// Adds the values that the set refers to.
     pub fn add_reference(&mut self, target: &SecretTarget, values: Values) {
         let name = full_name(&json!({"metadata": target}));
-        self.0.entry(name).or_default().values.extend(values);
+        self.secrets.entry(name).or_default().values.extend(values);
     }
 
     /// Gives the Secrets that keep their values the earlier ones, so that the set stays as it is.
@@ -145,7 +149,7 @@ impl EarlierValues {
         let (mut changed, keys) = (Vec::new(), bundle.keys());
         for Document { object, .. } in secrets(bundle) {
             let name = full_name(object);
-            let (Some(earlier), Some(new)) = (self.0.get(&name), values_of(object)) else {
+            let (Some(earlier), Some(new)) = (self.secrets.get(&name), values_of(object)) else {
                 continue;
             };
             let is_key = keys.has(object)

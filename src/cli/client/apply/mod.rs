@@ -94,6 +94,8 @@ impl ApplyArgs {
     }
 
     fn print(&self, documents: Vec<Document>, format: Format) -> Result<(), CommandError> {
+        let mut earlier = EarlierValues::default();
+        earlier.are_doubtful = true;
         let proposal = Proposal::new(
             self.set.without_hub(),
             None,
@@ -101,7 +103,7 @@ impl ApplyArgs {
             documents,
             &self.flags,
             None,
-            &EarlierValues::default(),
+            &earlier,
         )?;
         let mut objects = proposal.objects;
         objects.mark_for_git_ops();
@@ -165,14 +167,18 @@ impl ApplyArgs {
         proposal.message = self.message.take().filter(|it| !it.is_empty());
         let generation = write::check(&target, &mut proposal).await?;
         Box::pin(keys::check(&target, &proposal)).await?;
+        let (old, takes_over) = (proposal.existing.as_ref(), self.flags.changes().take_over);
+        Box::pin(diff::refuse_takeovers(
+            &target,
+            old,
+            &proposal.objects,
+            takes_over,
+        ))
+        .await?;
         if self.dry_run {
             proposal.announce_brake();
             let plan = Plan::read(&target, &proposal.objects, &[]).await?;
             return diff::show(&target, &plan, self.timeout).await;
-        }
-        if !self.flags.changes().take_over {
-            let old = proposal.existing.as_ref();
-            Box::pin(diff::refuse_takeovers(&target, old, &proposal.objects)).await?;
         }
         if let Some(old) = &proposal.existing {
             let question = Question {

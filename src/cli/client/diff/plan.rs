@@ -208,6 +208,12 @@ impl Plan {
         left.map(|it| it.0.as_str()).collect()
     }
 
+    /// Returns whether the set leaves its only cluster for others.
+    pub(crate) fn is_move(&self) -> bool {
+        let old = self.clusters.values().filter(|it| !it.old.is_empty());
+        old.count() == 1 && self.left().len() == 1 && self.clusters.len() > 1
+    }
+
     /// Returns the plan in which the set leaves every cluster.
     pub(crate) async fn of_deletion(target: &Target) -> Result<Self, CommandError> {
         let known = known(target, None).await.unwrap_or_default();

@@ -15,8 +15,8 @@ use muster_membership::roster::{self, Entry};
 use muster_query::carrier::{self, Purpose};
 use muster_work::consent::key_of;
 use muster_work::keys::{Keys, Replacement};
-use muster_work::safeguard;
 use muster_work::survey::{self, Existing};
+use muster_work::{hook_events, safeguard};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -26,7 +26,7 @@ use super::sides::{Sides, manifests, parse};
 use crate::cli::client::set::{CONCURRENT_WRITES, Target};
 use muster_ctl::error::CommandError;
 
-/// A cluster whose agent has not reacted in this time counts as offline.
+/// A cluster counts as having no agent if none has ever reported, and none reacts in this time.
 const FIRST_ANSWER: Duration = Duration::from_secs(3);
 /// OCM's agent looks at objects every ten seconds.
 const FULL_ANSWER: Duration = Duration::from_secs(30);
@@ -34,22 +34,31 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Keeps a survey and its answer well within the size of a work.
 const OBJECTS_PER_WORK: usize = 200;
 
-/// Returns whether a cluster may be online with an agent that is not muster's.
+/// Returns whether a cluster may have an agent that is not muster's.
 fn may_have_other_agent(cluster: &Entry) -> bool {
     let available = cluster.available.as_ref();
-    cluster.agent_version.is_none() && available.is_none_or(|it| it.status == TRUE)
+    cluster.agent_version.is_none()
+        && (cluster.joined || available.is_none_or(|it| it.status == TRUE))
+}
+
+fn is_upgrade_hook(manifest: &Value) -> bool {
+    hook_events::events(manifest)
+        .iter()
+        .any(|it| it.ends_with("-upgrade"))
 }
 
 /// Fails if such an agent reports an object that is new to the set in its cluster, and that belongs to no
-/// work or is a key.
+/// work or is a key. Also fails if such an agent would have to run a hook for an upgrade.
 pub(in crate::cli::client) async fn refuse_takeovers(
     target: &Target,
     old: Option<&ManifestWorkReplicaSet>,
     new: &Objects,
+    takes_over: bool,
 ) -> Result<(), CommandError> {
     if let Some(old) = old.filter(|it| it.spec.placement_refs == new.set.spec.placement_refs) {
         let keys = async |objects| {
             let all = manifests(&unrendered(target, objects).await.ok()?);
+            let all = Some(all).filter(|it| !it.iter().any(is_upgrade_hook))?;
             Some(all.iter().map(key_of).collect::<BTreeSet<_>>())
         };
         let old = Objects::from(old.clone());
@@ -75,7 +84,7 @@ pub(in crate::cli::client) async fn refuse_takeovers(
     }
     let plan = Plan::read(target, new, &others).await?;
     let asked = stream::iter(&plan.clusters).map(async |(cluster, sides)| {
-        let problem = obstacle(target, cluster, sides, plan.is_protected).await;
+        let problem = blocker(target, cluster, sides, plan.is_protected, takes_over).await;
         Some((cluster, problem?))
     });
     let answers: BTreeSet<_> = asked.buffer_unordered(CONCURRENT_WRITES).collect().await;
@@ -88,28 +97,70 @@ pub(in crate::cli::client) async fn refuse_takeovers(
 }
 
 /// Asks a cluster about the objects that are new to it, and says what stands in the way of the apply.
-async fn obstacle(
+async fn blocker(
     target: &Target,
     cluster: &str,
     sides: &Sides,
     is_protected: bool,
+    takes_over: bool,
 ) -> Option<String> {
     let old = manifests(sides.old.iter().map(|it| &it.spec));
     let old: BTreeSet<_> = old.iter().map(key_of).collect();
     let new = manifests(&sides.new);
     let is_added = |it: &&Value| survey::includes(it) && !old.contains(&key_of(it));
     let added: Vec<_> = new.iter().filter(is_added).collect();
-    if added.is_empty() || has_own_agent(target, cluster).await {
+    let is_changed =
+        sides.orphaned.is_some() && !sides.contents().new.equals(&sides.contents().old);
+    let mut hooks = new
+        .iter()
+        .filter(|it| is_upgrade_hook(it) && it["kind"] == "Job");
+    if let Some(hook) = hooks.next().filter(|_| is_changed && sides.runs_hooks) {
+        return Some(format!(
+            "the agent cannot run the hook {}; replace the agent with muster's, or render the chart \
+             with --no-hooks",
+            key_of(hook)
+        ));
+    }
+    if added.is_empty() {
         return None;
     }
+    let is_other = match has_other_agent(target, cluster).await {
+        Some(false) => return None,
+        known => known.is_some(),
+    };
+    let keys = Keys::possible(new.iter().filter(|_| is_protected));
+    let is_key = |it: &&&Value| keys.has(it) && Replacement::of(it) != Replacement::Any;
+    let refuse_key = |key: &Value, state: &str| {
+        let name = key["metadata"]["name"].as_str().unwrap_or_default();
+        format!(
+            "Secret {name} may be the key to a claim, and {state}; keep its values with \
+             --keep-values {name}, or replace them with --replace-secret {name}"
+        )
+    };
+    let timeout = if is_other {
+        FULL_ANSWER / 2
+    } else {
+        FIRST_ANSWER
+    };
     let mut found = Vec::new();
     for manifests in added.chunks(OBJECTS_PER_WORK) {
-        let Some(existing) = ask(target, cluster, &survey::spec(manifests)).await else {
-            return Some("the agent has not said which of the objects exist".to_owned());
-        };
-        found.extend(existing);
+        match ask(target, cluster, &survey::spec(manifests), timeout).await {
+            Answer::Existing(all) => found.extend(all),
+            Answer::Silence if !is_other => return None,
+            Answer::Silence | Answer::Unfinished if takes_over => {
+                let key = added.iter().find(is_key)?;
+                return Some(refuse_key(key, "the agent does not say whether it exists"));
+            }
+            Answer::Silence | Answer::Unfinished => {
+                return Some(
+                    "its agent would overwrite any object with the name of a manifest, and does not say \
+                     which exist; bring it back, leave the cluster out, or use --take-over"
+                        .to_owned(),
+                );
+            }
+        }
     }
-    let foreign = found.iter().filter(|it| it.is_foreign);
+    let foreign = found.iter().filter(|it| it.is_foreign && !takes_over);
     let foreign: Vec<_> = foreign.map(|it| &*it.key).collect();
     if !foreign.is_empty() {
         return Some(format!(
@@ -118,17 +169,9 @@ async fn obstacle(
             foreign.join(", ")
         ));
     }
-    let keys = Keys::possible(new.iter().filter(|_| is_protected));
-    let key = added.iter().find(|it| {
-        keys.has(it)
-            && Replacement::of(it) != Replacement::Any
-            && found.iter().any(|found| found.key == key_of(it))
-    })?;
-    let name = key["metadata"]["name"].as_str()?;
-    Some(format!(
-        "Secret {name} exists and may be the key to a claim; keep its values with --keep-values \
-         {name}, or replace them with --replace-secret {name}"
-    ))
+    let mut at_risk = added.iter().filter(is_key);
+    let key = at_risk.find(|key| found.iter().any(|it| it.key == key_of(key)))?;
+    Some(refuse_key(key, "it exists"))
 }
 
 /// Returns whether the agent that has reported on a protected work ignores the protection.
@@ -141,19 +184,26 @@ fn is_from_other_agent(work: &RawManifestWork, status: &ManifestWorkStatus) -> O
     ))
 }
 
-/// Returns whether a work of the cluster shows muster's agent, which needs no survey.
-async fn has_own_agent(target: &Target, cluster: &str) -> bool {
+/// Returns whether the cluster has another agent than muster's, if one of its works shows that.
+async fn has_other_agent(target: &Target, cluster: &str) -> Option<bool> {
     let api = Api::<RawManifestWork>::namespaced(target.access.client.clone(), cluster);
     let protected = format!("{PROTECT_DATA_LABEL}=true");
     let works = api
         .list(&ListParams::default().labels(&protected).limit(1))
         .await;
     let mut works = works.into_iter().flatten();
-    works.any(|it| is_from_other_agent(&it, &parse(it.status.as_deref())) == Some(false))
+    works.find_map(|it| is_from_other_agent(&it, &parse(it.status.as_deref())))
 }
 
-/// Returns `None` if the agent stops halfway.
-async fn ask(target: &Target, cluster: &str, spec: &Value) -> Option<Vec<Existing>> {
+enum Answer {
+    Existing(Vec<Existing>),
+    /// The agent is offline, or muster's own.
+    Silence,
+    /// The agent has stopped halfway.
+    Unfinished,
+}
+
+async fn ask(target: &Target, cluster: &str, spec: &Value, timeout: Duration) -> Answer {
     let id = format!("{:016x}", rand::random::<u64>());
     let mut work = carrier::work(Purpose::DryRun(0), &id, spec);
     // muster's own agent says that it follows this label, and needs no survey.
@@ -165,7 +215,7 @@ async fn ask(target: &Target, cluster: &str, spec: &Value) -> Option<Vec<Existin
         .await
         .is_err()
     {
-        return Some(Vec::new());
+        return Answer::Silence;
     }
     let api = Api::<RawManifestWork>::namespaced(client.clone(), cluster);
     let (name, started) = (work.name_any(), Instant::now());
@@ -173,11 +223,11 @@ async fn ask(target: &Target, cluster: &str, spec: &Value) -> Option<Vec<Existin
         let read = api.get(&name).await.ok();
         let status: ManifestWorkStatus = parse(read.as_ref().and_then(|it| it.status.as_deref()));
         match read.and_then(|it| is_from_other_agent(&it, &status)) {
-            None if started.elapsed() < FIRST_ANSWER => {}
-            None | Some(false) => break Some(Vec::new()),
+            None if started.elapsed() < timeout => {}
+            None | Some(false) => break Answer::Silence,
             Some(true) => match survey::existing(&status) {
                 None if started.elapsed() < FULL_ANSWER => {}
-                found => break found,
+                found => break found.map_or(Answer::Unfinished, Answer::Existing),
             },
         }
         sleep(POLL_INTERVAL).await;

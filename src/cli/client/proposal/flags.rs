@@ -293,7 +293,8 @@ fn secret(text: &str) -> Result<Edit<String>, ValueError> {
 }
 
 fn secret_name(text: &str) -> Result<String, ValueError> {
-    name(text, |it| it.splitn(2, '/').all(is_dns_subdomain), "Secret")
+    let is_name = |it: &str| it.contains("${") || it.splitn(2, '/').all(is_dns_subdomain);
+    name(text, is_name, "Secret")
 }
 
 /// An unset shell variable must not select the whole fleet.

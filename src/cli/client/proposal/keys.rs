@@ -51,7 +51,7 @@ impl KeysAtRisk {
         let mut found = Self::default();
         for ChangedSecret { name, keys, is_key } in earlier.restore_in(bundle) {
             let keys = keys.join(", ");
-            if is_key && is_protected {
+            if is_key && is_protected && !earlier.are_doubtful {
                 found.refusals.push(format!(
                     "Secret {name} is the key to a claim, and would lose its values for {keys}; keep \
                      them with --keep-values {name}, or replace them with --replace-secret {name}"
@@ -79,6 +79,7 @@ impl KeysAtRisk {
             let is_new_somewhere = exposure == Exposure::New || changes.clusters.is_some();
             found.needs_clusters |= exposure == Exposure::Changed
                 || changes.take_over
+                || earlier.are_doubtful && may_have_keys
                 || is_new_somewhere && may_have_keys;
             let is_key =
                 (name.split_once('/')).is_some_and(|it| !keys.claims(it.0, it.1).is_empty());

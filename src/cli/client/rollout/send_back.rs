@@ -11,6 +11,7 @@ use muster_fleet::rollout::WorkConditions;
 use muster_inspect::explain::FetchedWork;
 use muster_work::annotations::RULES_CHANGED_ANNOTATION;
 use muster_work::lineage::SEND_BACK_ANNOTATION;
+use muster_work::safeguard::is_ignored;
 use serde_json::json;
 
 use crate::cli::client::set::{CONCURRENT_WRITES, Target};
@@ -20,17 +21,30 @@ use muster_ctl::error::{CommandError, failed_to};
 pub(super) async fn run(target: &Target, clusters: &[String]) -> Result<String, CommandError> {
     target.get().await?;
     let (mut works, mut held) = (Vec::new(), BTreeSet::new());
+    let mut unreachable = None;
     let each = |work| {
         let work = FetchedWork::read(work);
         let is_meant = clusters.is_empty() || clusters.iter().any(|it| it == work.cluster());
         if is_meant && WorkConditions::read(&work.status.conditions).is_held {
             held.insert(work.cluster().to_owned());
+            let (labels, generation) = (work.metadata.labels.as_ref(), work.metadata.generation);
+            let conditions = &work.status.conditions;
+            if labels
+                .zip(generation)
+                .is_some_and(|it| is_ignored(it.0, conditions, it.1))
+            {
+                unreachable = Some(work.cluster().to_owned());
+            }
         }
         works.push((work.cluster().to_owned(), work.metadata));
     };
     target.works(each).await?;
     if let Some(other) = clusters.iter().find(|it| !held.contains(*it)) {
         return Err(target.refused(format_args!("cluster {other} is not held after a restore")));
+    } else if let Some(cluster) = unreachable {
+        return Err(target.refused(format_args!(
+            "the transport of cluster {cluster} carries no approval; ship a release instead"
+        )));
     } else if held.is_empty() {
         return Err(target.refused("no cluster is held after a restore"));
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use muster_api::constants::{CONSENT_ANNOTATION, EPOCH_ANNOTATION, EXECUTOR_LABEL};
 use muster_apiserver::{BackupEntry, RestoreError, Storage};
+use muster_fleet::release::OUTDATED_ANNOTATION;
 use muster_work::lineage::SEND_BACK_ANNOTATION;
 
 use super::epoch::Epoch;
@@ -169,17 +170,22 @@ async fn into_own_store(
 /// Marks a work as restored to a generation, and ends consents and approvals: what they were given for
 /// may have been undone since the backup.
 fn restored(mut entry: BackupEntry, epoch: Epoch, generation: Option<i64>) -> BackupEntry {
-    let is_work = entry.resource == WORKS;
+    let (is_work, is_set) = (entry.resource == WORKS, entry.resource == SETS);
     let Some(metadata) = entry.object.get_mut("metadata").filter(|it| it.is_object()) else {
         return entry;
     };
-    if is_work && (metadata["annotations"].is_object() || metadata["annotations"].is_null()) {
+    let has_room = metadata["annotations"].is_object() || metadata["annotations"].is_null();
+    if is_work && has_room {
         metadata["annotations"][EPOCH_ANNOTATION] = epoch.mark(generation).into();
+    }
+    // A restart or a rotated Secret would otherwise count as an order to go back.
+    if is_set && has_room {
+        metadata["annotations"][OUTDATED_ANNOTATION] = generation.unwrap_or(1).to_string().into();
     }
     if let Some(annotations) = metadata
         .get_mut("annotations")
         .and_then(|it| it.as_object_mut())
-        && (is_work || entry.resource == SETS)
+        && (is_work || is_set)
     {
         annotations.remove(CONSENT_ANNOTATION);
         annotations.remove(SEND_BACK_ANNOTATION);

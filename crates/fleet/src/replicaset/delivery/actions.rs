@@ -148,12 +148,6 @@ impl ReplicaSet {
         })
     }
 
-    /// Has the consents of all works checked again.
-    pub(crate) fn doubt_consents(&mut self) {
-        let works = self.all_works().filter(|(_, work)| work.has_consent);
-        self.unchecked_consents = works.map(|(key, _)| key).collect();
-    }
-
     /// Adds the writes for a cluster. Returns whether a change of a status there may cause more.
     fn reconcile_cluster(&self, cluster: &ClusterName, actions: &mut Vec<WorkAction>) -> bool {
         let Some(template) = &self.template else {

@@ -124,6 +124,12 @@ impl ReplicaSet {
         }
     }
 
+    /// Has the consents of all works checked again.
+    pub(crate) fn doubt_consents(&mut self) {
+        let works = self.all_works().filter(|(_, work)| work.has_consent);
+        self.unchecked_consents = works.map(|(key, _)| key).collect();
+    }
+
     /// Ends the consent if a cluster that it lets the set leave is selected again.
     pub fn check_consent(&mut self) {
         let unchecked = std::mem::take(&mut self.consent_watch.unchecked);

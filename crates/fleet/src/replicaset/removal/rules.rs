@@ -287,7 +287,7 @@ impl Removal {
         }
     }
 
-    /// Takes whether the last change of placements lacks a yes. After one, the wait is judged anew.
+    /// Takes whether the last change of placements lacks a yes. After one, the wait is judged again.
     pub(crate) fn set_unconfirmed(&mut self, is_unconfirmed: bool) {
         if self.lacks_yes() && !is_unconfirmed && self.out_of != Some(1) {
             (self.announced, self.was_awaiting_approval) = (None, false);

@@ -194,7 +194,7 @@ impl ObjectPlan {
         }
         let policy = Policy::of(&self.goal.labels);
         let mut marks = policy.marks(self.goal.id(), live, is_new);
-        marks.extend(policy.key_marks(live, &self.goal.key.claims));
+        marks.extend(self.goal.key.claims.marks(policy, live));
         self.patch(
             Some(marks)
                 .filter(|it| !it.is_empty())
