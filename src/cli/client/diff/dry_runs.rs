@@ -146,7 +146,9 @@ impl<'a> DryRuns<'a> {
         let (is_revised, evidence) = (!new.equals(&old), serde_json::json!(new.evidence()));
         let wrap = |spec: &Value| {
             let own = Manifests::of(spec);
-            let mut question = DryRun::wrap(spec, &own.unchanged(&old));
+            // A cluster that a restore holds has other values than its work.
+            let unchanged = (self.scope != Scope::Keys).then(|| own.unchanged(&old));
+            let mut question = DryRun::wrap(spec, &unchanged.unwrap_or_default());
             let dry_run = &mut question["workload"]["manifests"][0];
             dry_run["evidence"] = evidence.clone();
             dry_run["known"] = own.known_secrets(&old).into();
