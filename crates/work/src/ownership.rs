@@ -189,9 +189,9 @@ impl<'a> Orphans<'a> {
         Self::read(option, false)
     }
 
-    /// Like [`Self::new`]. A work that `has_policy` needs no [stand-ins](crate::stand_ins) for it. In
-    /// the dialect of the enhancement proposal, a work arrives without that label.
-    pub fn read(option: Option<&'a DeleteOption>, has_policy: bool) -> Self {
+    /// Like [`Self::new`], without the [stand-ins](crate::stand_ins) for a label if the work
+    /// `has_labels`. In the dialect of the enhancement proposal, a work arrives without any.
+    pub fn read(option: Option<&'a DeleteOption>, has_labels: bool) -> Self {
         let rules = match option {
             None => return Self::Only(HashSet::new()),
             Some(option) => match option.propagation_policy {
@@ -204,7 +204,7 @@ impl<'a> Orphans<'a> {
         let rules = rules
             .iter()
             .flat_map(|selective| &selective.orphaning_rules)
-            .take_while(|rule| !has_policy || (&*rule.group, &*rule.resource) != STAND_INS_MARKER);
+            .take_while(|rule| !has_labels || (&*rule.group, &*rule.resource) != STAND_INS_MARKER);
         let objects = rules.map(|rule| ObjectId {
             group: &rule.group,
             resource: &rule.resource,

@@ -80,10 +80,7 @@ impl<'a> Part<'a> {
                 work: &member.work,
                 spec,
                 before,
-                orphans: Orphans::read(
-                    spec.delete_option.as_ref(),
-                    member.work.policy().protects_data.is_some(),
-                ),
+                orphans: Orphans::read(spec.delete_option.as_ref(), !member.work.labels.is_empty()),
                 known: entries
                     .map(|it| (object_of(&it.resource_meta), it))
                     .collect(),
