@@ -54,7 +54,11 @@ pub fn deps(client: Client) -> HubDeps {
         notifications: None,
         health_rules: [].into(),
         events: None,
-        settings: HubSettings::default(),
+        // A soak would be most of the time that is measured.
+        settings: HubSettings {
+            min_success_time: Duration::ZERO,
+            ..HubSettings::default()
+        },
     }
 }
 

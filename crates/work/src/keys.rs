@@ -156,14 +156,14 @@ impl Keys {
     /// at the moment. This is for an agent that neither looks at pods nor remembers keys.
     pub fn possible<'a>(manifests: impl IntoIterator<Item = &'a Value>) -> Self {
         let all: Vec<_> = manifests.into_iter().collect();
-        let (mut keys, mut named) = (Self::of(all.iter().copied()), Vec::new());
+        let (mut keys, mut mentioned) = (Self::of(all.iter().copied()), Vec::new());
         let (mut used, mut with_claims) = (BTreeSet::new(), BTreeSet::new());
         for manifest in &all {
             let (namespace, mut names, mut pods) = (text(manifest, "namespace"), vec![], vec![]);
             if is_custom(Gvk::of(manifest).group) {
                 texts(&manifest["spec"], &mut names);
             }
-            named.extend(names.into_iter().map(|it| (namespace, it)));
+            mentioned.extend(names.into_iter().map(|it| (namespace, it)));
             pod_specs(&manifest["spec"], 0, &mut pods);
             used.extend(
                 pods.into_iter()
@@ -176,7 +176,7 @@ impl Keys {
             let id = (text(secret, "namespace"), text(secret, "name"));
             let is_opaque = secret["type"].as_str().is_none_or(|it| it == "Opaque");
             let is_idle = is_opaque && with_claims.contains(id.0) && !used.contains(&id);
-            if is_idle || named.contains(&id) {
+            if is_idle || mentioned.contains(&id) {
                 let claims = keys.0.entry((id.0.to_owned(), id.1.to_owned()));
                 claims.or_default().insert(ANY_CLAIM);
             }

@@ -4,11 +4,14 @@ use std::fmt::Display;
 
 use clap::Args;
 use k8s_openapi::NamespaceResourceScope;
-use kube::Resource;
 use kube::api::Api;
+use kube::{Resource, ResourceExt};
 use muster_api::work::RawManifestWork;
+use muster_fleet::release::OUTDATED_ANNOTATION;
 use muster_fleet::replicaset::revision_hash;
+use muster_fleet::rollout::WorkConditions;
 use muster_fleet::set::ManifestWorkReplicaSet;
+use muster_inspect::explain::FetchedWork;
 
 use super::completion;
 use muster_ctl::access::{Access, AccessArgs, is_missing};
@@ -89,6 +92,24 @@ impl Target {
     ) -> Result<(), CommandError> {
         let Access { client, namespace } = &self.access;
         Ok(fetch::works(client, namespace, &self.name, each).await?)
+    }
+
+    /// Returns whether a restore holds one of the set's clusters, which then has other values than the hub.
+    pub(super) async fn is_held(&self, set: &ManifestWorkReplicaSet) -> bool {
+        let summary = set.status.as_ref().map(|it| &it.summary);
+        let mut is_held = false;
+        if summary.is_some_and(|it| it.applied < it.total) {
+            let each = |work| {
+                let conditions = FetchedWork::read(work).status.conditions;
+                is_held |= WorkConditions::read(&conditions).is_held;
+            };
+            if self.works(each).await.is_err() {
+                // A member of a team may read no works.
+                let outdated = set.annotations().get(OUTDATED_ANNOTATION);
+                return outdated.and_then(|it| it.parse().ok()) == set.metadata.generation;
+            }
+        }
+        is_held
     }
 
     /// Returns a request to the hub, for a user who may not read works.

@@ -142,7 +142,16 @@ async fn a_referenced_key_rotates(servers: Arc<Servers>) -> Result<()> {
     has_password(&site, ONE).await?;
     rotate("two").await?;
     let key = site.live("secrets", "db");
-    key.has_data(json!({"password": TWO})).await.map(drop)
+    key.has_data(json!({"password": TWO})).await?;
+
+    let other = secret("mistyped", "three").to_string();
+    site.bed.kubectl("apply -f -", &other).await?;
+    is_refused(
+        &site,
+        "",
+        &joined(&[MAP, &input.replace("login", "mistyped")]),
+    )
+    .await
 }
 
 async fn a_key_stays_until_its_claim_goes(servers: Arc<Servers>) -> Result<()> {
@@ -273,6 +282,10 @@ async fn a_release_after_a_restore_is_compared_with_the_cluster(
         .await
     };
     is_held_at(2).await?;
+    has(
+        &site.exits(1, "rollout undo SET", "").await?,
+        &["--restore"],
+    )?;
 
     is_refused(&site, "", &joined(&[&chart("one"), &added])).await?;
     site.exits(0, "apply SET -f -", &chart("two")).await?;

@@ -33,7 +33,7 @@ impl Hold {
             Self::Restored => {
                 let ways = match work.set() {
                     Some(_) => {
-                        "ship its present manifests, or run muster rollout approve --restore"
+                        "ship a release that keeps its workloads, or run muster rollout approve --restore"
                             .to_owned()
                     }
                     None => format!(

@@ -3,7 +3,6 @@
 //! Only a cluster knows all the pods that use a Secret, and it may be offline. So the manifest of each
 //! Secret says whether its last change was requested, until its values change again.
 
-use muster_api::constants::DATA_FROM_ANNOTATION;
 use muster_api::set_options::Override;
 use muster_work::annotations::KEEP_VALUES_ANNOTATION;
 use muster_work::keys::{REPLACE_ANNOTATION, REQUESTED, Replacement};
@@ -12,7 +11,9 @@ use serde_json::Value;
 
 use super::bundle::Bundle;
 use super::error::ApplicationError;
-use super::secret_values::{EarlierValues, full_name, is_named, is_only_installed, secrets};
+use super::secret_values::{
+    EarlierValues, full_name, is_named, is_only_installed, secrets, source_of,
+};
 use super::secrets::values_of;
 
 const REFUSED: &str = "false";
@@ -107,7 +108,7 @@ pub fn guard_values(
         }
         let name = full_name(secret);
         // Its values change on the hub, and that is a request.
-        let is_referenced = secret["metadata"]["annotations"][DATA_FROM_ANNOTATION].is_string();
+        let is_referenced = source_of(secret).is_some();
         let values = values_of(secret).filter(|_| !is_referenced && !is_only_installed(secret));
         // No later apply can compare these, and a label of a cluster may change a variable.
         let has_variable = values.is_some() && secret["stringData"].to_string().contains("${");
@@ -122,6 +123,13 @@ pub fn guard_values(
             Some(old)
                 if values.is_some_and(|it| it != old.values)
                     || circumstances.changes_patches_of(secret) =>
+            {
+                (Exposure::Changed, Some(REFUSED))
+            }
+            Some(old)
+                if is_referenced
+                    && keys.has(secret)
+                    && (earlier.are_doubtful || old.source.as_deref() != source_of(secret)) =>
             {
                 (Exposure::Changed, Some(REFUSED))
             }

@@ -36,6 +36,8 @@ pub(super) struct Earlier {
     pub(super) values: Values,
     /// The [`REPLACE_ANNOTATION`] of its manifest.
     pub(super) replacement: Option<String>,
+    /// The Secret on the hub that its manifest names for its values.
+    pub(super) source: Option<String>,
 }
 
 /// The values that a set has, by the `namespace/name` of their Secret on the clusters.
@@ -66,6 +68,10 @@ pub struct ChangedSecret {
 pub(super) fn full_name(secret: &Value) -> String {
     let text = |field| secret["metadata"][field].as_str().unwrap_or_default();
     format!("{}/{}", text("namespace"), text("name"))
+}
+
+pub(super) fn source_of(secret: &Value) -> Option<&str> {
+    secret["metadata"]["annotations"][DATA_FROM_ANNOTATION].as_str()
 }
 
 /// Returns whether a flag's `NAME` or `NAMESPACE/NAME` means a Secret.
@@ -118,6 +124,7 @@ impl EarlierValues {
             let earlier = self.secrets.entry(full_name(manifest)).or_default();
             let replacement = manifest["metadata"]["annotations"][REPLACE_ANNOTATION].as_str();
             earlier.replacement = replacement.map(str::to_owned);
+            earlier.source = source_of(manifest).map(str::to_owned);
             (earlier.values).extend(values_of(manifest).unwrap_or_default());
         }
     }

@@ -12,11 +12,9 @@ use muster_api::constants::EXECUTOR_LABEL;
 use muster_api::placement::Placement;
 use muster_fleet::application::{Bundle, EarlierValues, Objects, runs_hooks, target_namespace};
 use muster_fleet::blueprint::Shrinkage;
-use muster_fleet::release::{OUTDATED_ANNOTATION, Releases};
+use muster_fleet::release::Releases;
 use muster_fleet::replicaset::Choices;
-use muster_fleet::rollout::WorkConditions;
 use muster_fleet::set::ManifestWorkReplicaSet;
-use muster_inspect::explain::FetchedWork;
 use muster_yaml::documents::Document;
 use serde::de::DeserializeOwned;
 
@@ -96,24 +94,6 @@ pub(super) fn of_set(
     })
 }
 
-/// Returns whether a restore holds one of the set's clusters, which then has other values than the hub.
-async fn is_held(target: &Target, set: &ManifestWorkReplicaSet) -> bool {
-    let summary = set.status.as_ref().map(|it| &it.summary);
-    let mut is_held = false;
-    if summary.is_some_and(|it| it.applied < it.total) {
-        let each = |work| {
-            let conditions = FetchedWork::read(work).status.conditions;
-            is_held |= WorkConditions::read(&conditions).is_held;
-        };
-        if target.works(each).await.is_err() {
-            // A member of a team may read no works.
-            let outdated = set.annotations().get(OUTDATED_ANNOTATION);
-            return outdated.and_then(|it| it.parse().ok()) == set.metadata.generation;
-        }
-    }
-    is_held
-}
-
 /// Returns the placement that a set uses and owns, or else the one with the set's name.
 async fn own_placement(
     target: &Target,
@@ -165,7 +145,7 @@ impl Proposal {
         let mut earlier = EarlierValues::default();
         if let Some(set) = &existing {
             earlier = Box::pin(earlier_values(target, set, &documents)).await?;
-            earlier.are_doubtful = is_held(target, set).await;
+            earlier.are_doubtful = target.is_held(set).await;
         }
         let mut proposal = Self::new(
             (namespace, &target.name),

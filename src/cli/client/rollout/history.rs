@@ -293,6 +293,13 @@ pub(super) async fn roll_back(
 ) -> Result<String, CommandError> {
     update_set(target, async |set: &ManifestWorkReplicaSet| {
         let refused = |reason: String| CommandError::Refused(format!("{target}: {reason}"));
+        if target.is_held(set).await {
+            return Err(refused(format!(
+                "a restore holds some of its clusters, and the history is that of the backup; apply \
+                 the manifests that they should run, or run muster rollout approve {} --restore",
+                target.name
+            )));
+        }
         if is_paused(set.metadata.annotations.as_ref()) {
             return Err(refused(format!(
                 "cannot roll back a paused set; resume it first with muster rollout resume {}",

@@ -16,7 +16,8 @@ pub(super) async fn variable_in_name(stage: &mut Stage<'_>) -> Result<()> {
         "web-${cluster.labels['name']}",
         "web-edge",
     ];
-    let (old, new) = stage.one_of([(0, 0), (0, 1), (0, 2), (2, 0), (2, 1)]);
+    // The old set has a variable, so that the wanted name exists only where both sets have it.
+    let (old, new) = stage.one_of([(0, 0), (0, 1), (0, 2), (1, 0), (1, 2)]);
     let [old, new] = [old, new].map(|it| {
         let mut server = release::server("web");
         server["metadata"]["name"] = spellings[it].into();

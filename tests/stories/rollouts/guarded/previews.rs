@@ -49,16 +49,14 @@ async fn a_diff_is_summed_over_clusters_and_changes_nothing(world: World) -> Res
     changed["data"]["a"] = "c".into();
     let secret = json!({"apiVersion": "v1", "kind": "Secret",
         "metadata": {"namespace": "default", "name": "key"}, "data": {"key": "aGlkZGVu"}});
-    spoke
-        .kubectl(&[
-            "create",
-            "secret",
-            "generic",
-            "key",
-            "--from-literal=key=other",
-        ])
-        .await?
-        .ok()?;
+    let create = [
+        "create",
+        "secret",
+        "generic",
+        "key",
+        "--from-literal=key=other",
+    ];
+    spoke.kubectl(&create).await?.ok()?;
     let new = json!([changed, secret]);
     let text = diff(1, new.clone(), "").await?;
     let (many, one) = text.split_once("in 1 cluster (a):").unwrap_or_default();
