@@ -263,6 +263,11 @@ impl Work {
         EXTENSIONS.set(&mut status.conditions, &followed, self.generation, now);
     }
 
+    /// Returns whether it is known to have arrived with the labels that it has on the hub.
+    pub(crate) fn has_hub_labels(&self) -> bool {
+        self.set().is_some() || self.labels.contains_key(carrier::LABEL)
+    }
+
     /// Returns the name of the first work and its own position, if it is a further work of a set.
     pub(crate) fn place(&self) -> Option<(&str, usize)> {
         self.labels.get(PART_LABEL).and(self.set())?;

@@ -82,6 +82,11 @@ async fn a_first_release_that_fails_loses_no_namespace(servers: Arc<Servers>) ->
     invalid["data"] = json!({"no key": ""});
     let namespace = object("v1", "Namespace", &app.namespace);
     app.apply("", &[namespace, good.clone(), invalid]).await?;
+    let has_report = |it: &Value| it["status"]["conditions"].is_array();
+    app.works("be reported", |all| {
+        !all.is_empty() && all.iter().all(has_report)
+    })
+    .await?;
     app.live(&good).appears().await?;
 
     app.bed.exits(0, "delete app", "").await?;

@@ -190,7 +190,7 @@ async fn live(
     let rest = bed.cluster().rest();
     let before = pods::settled(&rest, None).await?;
     ensure!(!before.is_empty(), "kubectl has started no pod");
-    bed.exits(0, &line, &first).await?;
+    bed.exits(0, &format!("{line} --take-over"), &first).await?;
     let after = pods::settled(&rest, None).await?;
     let changed: Vec<_> = before.symmetric_difference(&after).collect();
     ensure!(changed.is_empty(), "the takeover has changed {changed:#?}");

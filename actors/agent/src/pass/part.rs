@@ -80,7 +80,7 @@ impl<'a> Part<'a> {
                 work: &member.work,
                 spec,
                 before,
-                orphans: Orphans::read(spec.delete_option.as_ref(), !member.work.labels.is_empty()),
+                orphans: Orphans::read(spec.delete_option.as_ref(), member.work.has_hub_labels()),
                 known: entries
                     .map(|it| (object_of(&it.resource_meta), it))
                     .collect(),
