@@ -171,6 +171,8 @@ pub(crate) fn set(version: u64, healthy: bool, placement_refs: &Value) -> Value 
         "spec": {
             "healthCheck": "WellKnown",
             "placementRefs": placement_refs,
+            // The invariants count an offline cluster as one that is in progress.
+            "offlinePolicy": "Wait",
             "manifestWorkTemplate": {
                 "workload": {"manifests": [with(manifest("apps/v1", "Deployment", SET, version), "spec", spec)]},
                 "manifestConfigs": [{
