@@ -80,7 +80,7 @@ pub struct Circumstances<'a> {
     pub is_update: bool,
     /// Whether it takes the objects of others over, for whose values no earlier request was meant.
     pub takes_over: bool,
-    /// The overrides of the set, before and after.
+    /// The old and the new overrides of the set.
     pub overrides: [&'a [Override]; 2],
 }
 
