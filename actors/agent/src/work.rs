@@ -320,6 +320,11 @@ impl Work {
         mark.is_some_and(|it| it.0.parse() == Ok(self.generation))
     }
 
+    /// Returns whether a user has sent the cluster back to this spec after a restore.
+    pub(crate) fn is_sent_back(&self) -> bool {
+        muster_work::lineage::approves(self.approval.as_deref(), self.generation)
+    }
+
     /// Describes its spec and where that comes from. This decodes all manifests.
     pub(crate) fn offer(&self, cluster: &str) -> Offer {
         let manifests: Vec<_> = self.manifests().map(|it| it.object).collect();

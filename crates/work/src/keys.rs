@@ -244,6 +244,11 @@ pub struct Key {
     pub rescue: Option<String>,
 }
 
+/// Returns whether the author of a Secret has allowed any replacement of its values.
+pub fn may_always_change(secret: &Value) -> bool {
+    secret["metadata"]["annotations"][REPLACE_ANNOTATION] == "true"
+}
+
 /// Which values of a key its manifest may replace; see [`REPLACE_ANNOTATION`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Replacement {

@@ -92,6 +92,11 @@ pub struct Lineage {
     pub is_ahead: bool,
 }
 
+/// Returns whether a value of [`SEND_BACK_ANNOTATION`] is for a generation.
+pub fn approves(approval: Option<&str>, generation: i64) -> bool {
+    approval.and_then(|it| it.split('@').next()?.parse().ok()) == Some(generation)
+}
+
 /// Who has written a spec.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Author {
@@ -134,8 +139,7 @@ impl Offer {
     }
 
     fn is_approved(&self) -> bool {
-        let approval = self.spec.approval.as_deref();
-        approval.and_then(|it| it.split('@').next()?.parse().ok()) == Some(self.spec.generation)
+        approves(self.spec.approval.as_deref(), self.spec.generation)
     }
 
     /// Returns whether the hub has lost the spec that the cluster has.

@@ -19,6 +19,8 @@ pub(super) fn stories() -> Vec<Story> {
         a_referenced_key_rotates,
         a_printed_set_replaces_no_password,
         a_release_after_a_restore_is_compared_with_the_cluster,
+        the_way_back_to_a_backup_replaces_no_password,
+        a_variable_in_a_key_does_not_follow_its_label,
         a_key_stays_until_its_claim_goes,
         a_generated_key_outlives_its_owner,
     ]
@@ -251,6 +253,50 @@ async fn a_printed_set_replaces_no_password(servers: Arc<Servers>) -> Result<()>
     Ok(())
 }
 
+/// Waits until the agent has refused to write the Secret.
+async fn is_protected(site: &Site) -> Result<()> {
+    eventually(LIMIT, "the agent's refusal", || async {
+        let works = site.bed.kubectl("get manifestworks -n edge -o json", "");
+        has(&works.await?, &["KeyProtected"])
+    })
+    .await
+}
+
+async fn a_variable_in_a_key_does_not_follow_its_label(servers: Arc<Servers>) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    let label = async |value| {
+        let line = format!("label managedcluster {EDGE} password={value} --overwrite");
+        site.bed.kubectl(&line, "").await
+    };
+    label("one").await?;
+    let chart = chart("${cluster.labels['password']}");
+    site.exits(0, &format!("{APPLY} --substitute"), &chart)
+        .await?;
+    label("two").await?;
+    is_protected(&site).await?;
+    has_password(&site, ONE).await
+}
+
+async fn the_way_back_to_a_backup_replaces_no_password(servers: Arc<Servers>) -> Result<()> {
+    let setup = Setup {
+        hub: HubKind::Kubernetes,
+        ..Setup::default()
+    };
+    let mut site = Site::start(&servers, setup).await?;
+    site.exits(0, APPLY, &chart("one")).await?;
+    site.bed.back_up_etcd().await?;
+    site.exits(0, &format!("{APPLY} --replace-secret db"), &chart("two"))
+        .await?;
+    site.bed.stop_hub().await?;
+    site.bed.restore_etcd().await?;
+    site.exits(0, "store new-epoch", "").await?;
+    site.bed.start_hub().await?;
+    let approve = || site.exits(0, "rollout approve SET --restore", "");
+    eventually(LIMIT, "the hold", approve).await?;
+    is_protected(&site).await?;
+    has_password(&site, TWO).await
+}
+
 async fn a_release_after_a_restore_is_compared_with_the_cluster(
     servers: Arc<Servers>,
 ) -> Result<()> {
@@ -287,9 +333,14 @@ async fn a_release_after_a_restore_is_compared_with_the_cluster(
         &["--restore"],
     )?;
 
+    let preview = site.exits(0, "delete SET --dry-run", "").await?;
+    has(&preview, &[&format!("Deployment.apps {}/a", site.name)])?;
+
+    site.exits(0, "rollout restart SET", "").await?;
+    is_held_at(3).await?;
     is_refused(&site, "", &joined(&[&chart("one"), &added])).await?;
     site.exits(0, "apply SET -f -", &chart("two")).await?;
-    is_held_at(3).await?;
+    is_held_at(4).await?;
     let collection = format!("/apis/apps/v1/namespaces/{}/deployments", site.name);
     uid(&site.bed.live(&collection, "a")).await?;
     site.exits(0, APPLY, &joined(&[&chart("two"), &added]))

@@ -11,8 +11,8 @@ use crate::client::spoke::{Detail, Spoke, Target};
 use crate::gate::writer::Writer;
 
 /// Adds an entry, or replaces the one of the same object.
-pub(crate) async fn add(spoke: &Writer, kept: &Kept) -> Result<(), ApiError> {
-    let (name, record) = (kept.record_name(), kept.record());
+pub(crate) async fn add(spoke: &Writer, agent_id: &str, kept: &Kept) -> Result<(), ApiError> {
+    let (name, record) = (kept.record_name(), kept.record(agent_id));
     match spoke.create_record::<IgnoredAny>(&record).await {
         Err(error) if error.is_already_exists() => {
             let patch = json!({"metadata": {"annotations": record.metadata.annotations}});

@@ -82,7 +82,7 @@ impl Gate<'_> {
                 since: Timestamp::now(),
                 adopted: false,
             };
-            kept::add(&env.writer, &entry).await?;
+            kept::add(&env.writer, &env.identity.agent_id, &entry).await?;
         }
         Ok(())
     }

@@ -94,7 +94,7 @@ impl Gate<'_> {
             admitted => admitted?,
         };
         if is_kept {
-            kept::add(spoke, &entry).await?;
+            kept::add(spoke, &env.identity.agent_id, &entry).await?;
             let (cluster, object) = (env.cluster.as_str(), gate.target);
             info!(cluster, %object, why = entry.reason, "kept object");
         } else {

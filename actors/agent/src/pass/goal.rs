@@ -164,6 +164,7 @@ fn key_facts(pass: &Pass<'_>, subject: &Subject<'_>) -> KeyFacts {
     KeyFacts {
         claims: pass.tally.keys.claims(id.namespace, id.name),
         is_known: (pass.dry_run).is_some_and(|it| it.known.contains(&subject.at)),
+        is_from_backup: subject.part.work.is_sent_back(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use muster_api::constants::{REASON_CLUSTER_HAS_ANOTHER_NAME, REASON_HELD_AFTER_RESTORE};
-use muster_api::work::AppliedManifestWork;
+use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_work::apply::ledger::LEDGER_ANNOTATION;
 use muster_work::conditions::Status;
 use muster_work::lineage::{
@@ -15,6 +15,7 @@ use crate::client::applied_work::{self, FORMER_ANNOTATIONS};
 use crate::client::calls::ApiError;
 use crate::client::spoke::{Detail, Target};
 use crate::env::Env;
+use crate::pass::part::Part;
 use crate::work::Work;
 
 /// Why a work is not applied at all.
@@ -55,6 +56,29 @@ impl Hold {
             }
         }
     }
+}
+
+/// Returns the recorded objects of a held application that its specs may lack.
+pub(super) async fn objects_ahead(
+    env: &Env,
+    parts: &[Part<'_>],
+) -> Vec<AppliedManifestResourceMeta> {
+    let manifests: Vec<_> = parts.iter().flat_map(|it| it.work.manifests()).collect();
+    let is_in_spec = |object: &AppliedManifestResourceMeta| {
+        manifests.iter().any(|it| {
+            it.object["metadata"]["name"] == object.name
+                && object.resource.starts_with(&it.gvk().kind.to_lowercase())
+        })
+    };
+    let mut ahead = Vec::new();
+    for part in parts {
+        let name = applied_work::name_of(&env.identity, &part.work.name);
+        if let Ok(Some(record)) = applied_work::get(&env.spoke, &name).await {
+            let recorded = applied_work::recorded(&record).iter();
+            ahead.extend(recorded.filter(|it| !is_in_spec(it)).cloned());
+        }
+    }
+    ahead
 }
 
 /// Returns whether the deletion of a work is no order for this record. A restored hub may repeat the

@@ -19,6 +19,7 @@ use crate::cache::records::KnownRecord;
 use crate::client::applied_work;
 use crate::client::calls::ApiError;
 use crate::client::spoke::Target;
+use crate::env::Env;
 use crate::object_key::key_of_id;
 use crate::pass::judge::Terms;
 use crate::pass::memory::Pruning;
@@ -133,11 +134,7 @@ pub(super) async fn clean_up(
 }
 
 /// Takes note of the objects that have left, and stay for now.
-async fn defer(
-    pass: &mut Pass<'_>,
-    mut objects: Vec<AppliedManifestResourceMeta>,
-    standing: Standing,
-) {
+async fn defer(pass: &mut Pass<'_>, objects: Vec<AppliedManifestResourceMeta>, standing: Standing) {
     if standing == Standing::Unsettled && !objects.is_empty() {
         pass.wait();
         let names: Vec<_> = objects
@@ -147,14 +144,23 @@ async fn defer(
         let names = shorten(&names.join(", "));
         pass.memory.pruning.deferred = format!("removed once the work is healthy: {names}");
     }
+    name_leaving(pass.env, &mut pass.memory.pruning, objects).await;
+}
+
+/// Notes objects that the cluster has and the spec lacks, for [`report`].
+pub(super) async fn name_leaving(
+    env: &Env,
+    pruning: &mut Pruning,
+    mut objects: Vec<AppliedManifestResourceMeta>,
+) {
     objects.sort_by_key(|it| !may_hold_data(it.into()));
     objects.truncate(MAX_LEAVING);
-    let known = &mut pass.memory.pruning.leaving;
+    let known = &mut pruning.leaving;
     known.retain(|(uid, _)| objects.iter().any(|it| it.uid == *uid));
     for object in objects {
         // Only the object knows its kind.
         if !known.iter().any(|(uid, _)| *uid == object.uid)
-            && let Ok(Some(live)) = pass.env.spoke.get(Target::from(&object)).await
+            && let Ok(Some(live)) = env.spoke.get(Target::from(&object)).await
         {
             known.push((object.uid, Item::of(&live)));
         }

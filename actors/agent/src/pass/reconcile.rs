@@ -35,7 +35,7 @@ use crate::env::Env;
 use crate::metrics::ReconcileResult;
 use crate::object_key::key_of;
 use crate::pass::deletion::{self, Progress};
-use crate::pass::lineage::Hold;
+use crate::pass::lineage::{self, Hold};
 use crate::pass::memory::Memory;
 use crate::pass::observation::Observer;
 use crate::pass::outcome::Outcome;
@@ -262,8 +262,12 @@ impl Job<'_> {
             );
         }
         let applied = conditions::new(WORK_APPLIED, status, reason, message, generation, now);
+        let ahead = Box::pin(lineage::objects_ahead(env, self.parts)).await;
+        Box::pin(prune::name_leaving(env, &mut outcome.memory.pruning, ahead)).await;
+        let pruning = std::mem::take(&mut outcome.memory.pruning);
         let compose = |before: &_| {
             let mut status = work_status::held(before, applied.clone());
+            prune::report(&pruning, &mut status, first.work.generation);
             first.work.report_extensions(&mut status, now);
             status
         };

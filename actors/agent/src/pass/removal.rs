@@ -192,7 +192,12 @@ impl Sweep<'_> {
             && verdict.is_protected
             && why.is_unasked()
         {
-            kept::add(&env.writer, &self.entry(&served, &live, why, holder)).await?;
+            kept::add(
+                &env.writer,
+                &env.identity.agent_id,
+                &self.entry(&served, &live, why, holder),
+            )
+            .await?;
         }
         let departure = Departure {
             id: target.id(),

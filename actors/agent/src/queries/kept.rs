@@ -41,7 +41,7 @@ pub(super) async fn answer(
         env.spoke.list(Target::record(""), Detail::Full).await?;
     let (mut all, mut holders) = (Vec::new(), HashMap::new());
     for record in records {
-        all.extend(Kept::read(&record));
+        all.extend(Kept::read_for(&record, &env.identity.agent_id));
         let Some(missing) = Box::pin(Missing::of(env, record, request)).await? else {
             continue;
         };

@@ -71,7 +71,7 @@ impl Missing {
     pub(super) async fn release(&self, env: &Env) -> Result<(), ApiError> {
         Box::pin(deletion::give_up(env, &self.record)).await?;
         for entry in &self.entries {
-            kept::add(&env.writer, entry).await?;
+            kept::add(&env.writer, &env.identity.agent_id, entry).await?;
         }
         Ok(())
     }

@@ -126,6 +126,8 @@ pub struct KeyFacts {
     pub claims: Claims,
     /// Whether the set has it already. Only a dry run needs that, because its record owns nothing.
     pub is_known: bool,
+    /// Whether its manifest is that of a backup, which may lack the only copy of the present values.
+    pub is_from_backup: bool,
 }
 
 /// When an object may be deleted although its manifest stays.

@@ -124,10 +124,8 @@ async fn blocker(
     if added.is_empty() {
         return None;
     }
-    let is_other = match has_other_agent(target, cluster).await {
-        Some(false) => return None,
-        known => known.is_some(),
-    };
+    // A status of muster's agent proves nothing, because OCM's may have taken its place since.
+    let is_other = has_other_agent(target, cluster).await == Some(true);
     let keys = Keys::possible(new.iter().filter(|_| is_protected));
     let is_key = |it: &&&Value| keys.has(it) && Replacement::of(it) != Replacement::Any;
     let refuse_key = |key: &Value, state: &str| {

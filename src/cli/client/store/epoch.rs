@@ -1,27 +1,27 @@
-//! Marks works as restored. An agent then knows that the generations after the mark may not be those
-//! that it has seen, however high they get. The consents of sets and works end, because their releases
-//! may have been undone since the backup.
+//! Marks sets and works as restored. An agent then knows that the generations after the mark may not be
+//! those that it has seen, however high they get.
 
 use std::process::ExitCode;
 
 use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
-use kube::api::{ListParams, PartialObjectMeta, Patch, PatchParams};
+use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use muster_api::constants::{CONSENT_ANNOTATION, EPOCH_ANNOTATION};
 use muster_api::work::ManifestWork;
+use muster_fleet::release::OUTDATED_ANNOTATION;
 use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_query::carrier::OTHER_WORKS;
 use muster_work::lineage::{Restore, SEND_BACK_ANNOTATION};
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::kinds::{SETS, WORKS, resource};
 use crate::cli::client::set::CONCURRENT_WRITES;
 use crate::daemon;
 use muster_ctl::access::HubArgs;
 use muster_ctl::error::{CommandError, failed_to, finish};
 use muster_ctl::output::print_line;
-use muster_kubeclient::list_each;
 
 /// One restore.
 #[derive(Debug, Clone, Copy)]
@@ -32,9 +32,55 @@ impl Epoch {
         Self(Timestamp::now())
     }
 
-    /// Returns the value of [`EPOCH_ANNOTATION`] for a work that was restored to a generation.
-    pub(super) fn mark(self, generation: Option<i64>) -> String {
-        Restore::new(generation.unwrap_or_default(), self.0).0
+    /// Returns the merge patch for the annotations of an object that was restored to a generation.
+    /// Consents and approvals end: what they were given for may have been undone since the backup.
+    pub(super) fn marks(self, resource: &str, generation: Option<i64>) -> Option<Value> {
+        let (key, mark) = match resource {
+            WORKS => (
+                EPOCH_ANNOTATION,
+                Restore::new(generation.unwrap_or_default(), self.0).0,
+            ),
+            // A restart or a rotated Secret would otherwise count as an order to go back.
+            SETS => (OUTDATED_ANNOTATION, generation.unwrap_or(1).to_string()),
+            _ => return None,
+        };
+        Some(json!({key: mark, CONSENT_ANNOTATION: null, SEND_BACK_ANNOTATION: null}))
+    }
+
+    /// Marks the objects of one kind, and returns their number.
+    async fn mark_all(self, client: &Client, kind: &ApiResource) -> Result<usize, CommandError> {
+        let all = Api::<DynamicObject>::all_with(client.clone(), kind);
+        let objects = match all
+            .list_metadata(&ListParams::default().labels(OTHER_WORKS))
+            .await
+        {
+            // A store may hold only works.
+            Err(kube::Error::Api(status)) if status.code == 404 => return Ok(0),
+            listed => {
+                listed
+                    .map_err(failed_to(format!("list {}", kind.plural)))?
+                    .items
+            }
+        };
+        let writes = stream::iter(&objects).map(async |object| {
+            let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+            let api = Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, kind);
+            let marks = self.marks(&resource(kind), object.metadata.generation);
+            let patch = Patch::Merge(json!({"metadata": {"annotations": marks}}));
+            match api
+                .patch_metadata(&name, &PatchParams::default(), &patch)
+                .await
+            {
+                Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
+                patched => (patched.map(drop))
+                    .map_err(failed_to(format!("mark {} {namespace}/{name}", kind.kind))),
+            }
+        });
+        writes
+            .buffer_unordered(CONCURRENT_WRITES)
+            .try_collect::<()>()
+            .await?;
+        Ok(objects.len())
     }
 }
 
@@ -46,65 +92,13 @@ pub(in crate::cli) struct NewEpochArgs {
 
 impl NewEpochArgs {
     pub(in crate::cli) fn run(self) -> ExitCode {
-        finish(daemon::block_on(Box::pin(self.mark_all())))
+        finish(daemon::block_on(Box::pin(async {
+            let (client, epoch) = (self.hub.client().await?, Epoch::new());
+            let sets = ApiResource::erase::<ManifestWorkReplicaSet>(&());
+            epoch.mark_all(&client, &sets).await?;
+            let works = ApiResource::erase::<ManifestWork>(&());
+            let works = epoch.mark_all(&client, &works).await?;
+            print_line(format_args!("marked {works} works as restored"))
+        })))
     }
-
-    async fn mark_all(self) -> Result<(), CommandError> {
-        let (client, epoch, mut works) = (self.hub.client().await?, Epoch::new(), Vec::new());
-        end_consents(&client).await?;
-        let api = Api::<PartialObjectMeta<ManifestWork>>::all(client.clone());
-        let each = |it: PartialObjectMeta<_>| {
-            works.push((it.namespace(), it.name_any(), it.metadata.generation));
-        };
-        list_each(&api, &ListParams::default().labels(OTHER_WORKS), each)
-            .await
-            .map_err(failed_to("list ManifestWorks"))?;
-        let writes = stream::iter(&works).map(async |(cluster, name, generation)| {
-            let cluster = cluster.as_deref().unwrap_or_default();
-            let api = Api::<ManifestWork>::namespaced(client.clone(), cluster);
-            let patch = Patch::Merge(json!({"metadata": {"annotations":
-                {EPOCH_ANNOTATION: epoch.mark(*generation), CONSENT_ANNOTATION: null,
-                 SEND_BACK_ANNOTATION: null}}}));
-            match api
-                .patch_metadata(name, &PatchParams::default(), &patch)
-                .await
-            {
-                Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
-                patched => patched
-                    .map(drop)
-                    .map_err(failed_to(format!("mark work {cluster}/{name}"))),
-            }
-        });
-        writes
-            .buffer_unordered(CONCURRENT_WRITES)
-            .try_collect::<()>()
-            .await?;
-        print_line(format_args!("marked {} works as restored", works.len()))
-    }
-}
-
-async fn end_consents(client: &Client) -> Result<(), CommandError> {
-    let api = Api::<PartialObjectMeta<ManifestWorkReplicaSet>>::all(client.clone());
-    let mut sets = Vec::new();
-    let each = |it: PartialObjectMeta<_>| {
-        if it.annotations().contains_key(CONSENT_ANNOTATION) {
-            sets.push((it.namespace().unwrap_or_default(), it.name_any()));
-        }
-    };
-    match list_each(&api, &ListParams::default(), each).await {
-        // A store may hold only works.
-        Err(kube::Error::Api(status)) if status.code == 404 => {}
-        listed => listed.map_err(failed_to("list ManifestWorkReplicaSets"))?,
-    }
-    let patch = Patch::Merge(json!({"metadata": {"annotations": {CONSENT_ANNOTATION: null}}}));
-    for (namespace, name) in sets {
-        let api = Api::<ManifestWorkReplicaSet>::namespaced(client.clone(), &namespace);
-        let patched = api
-            .patch_metadata(&name, &PatchParams::default(), &patch)
-            .await;
-        patched.map_err(failed_to(format!(
-            "end the consent of mwrs {namespace}/{name}"
-        )))?;
-    }
-    Ok(())
 }

@@ -4,14 +4,13 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use muster_api::constants::{CONSENT_ANNOTATION, EPOCH_ANNOTATION, EXECUTOR_LABEL};
+use muster_api::constants::EXECUTOR_LABEL;
 use muster_apiserver::{BackupEntry, RestoreError, Storage};
-use muster_fleet::release::OUTDATED_ANNOTATION;
-use muster_work::lineage::SEND_BACK_ANNOTATION;
+use serde_json::json;
 
 use super::epoch::Epoch;
 use super::input::{Error, Input};
-use super::kinds::{SETS, WORKS, kinds, resource};
+use super::kinds::{WORKS, kinds, resource};
 use super::recreate::Recreation;
 use super::survey::Survey;
 use crate::daemon::{self, LastSets, crds, keys, staged_restore};
@@ -167,28 +166,13 @@ async fn into_own_store(
     Ok(report)
 }
 
-/// Marks a work as restored to a generation, and ends consents and approvals: what they were given for
-/// may have been undone since the backup.
+/// Marks a set or a work as restored to a generation.
 fn restored(mut entry: BackupEntry, epoch: Epoch, generation: Option<i64>) -> BackupEntry {
-    let (is_work, is_set) = (entry.resource == WORKS, entry.resource == SETS);
-    let Some(metadata) = entry.object.get_mut("metadata").filter(|it| it.is_object()) else {
-        return entry;
-    };
-    let has_room = metadata["annotations"].is_object() || metadata["annotations"].is_null();
-    if is_work && has_room {
-        metadata["annotations"][EPOCH_ANNOTATION] = epoch.mark(generation).into();
-    }
-    // A restart or a rotated Secret would otherwise count as an order to go back.
-    if is_set && has_room {
-        metadata["annotations"][OUTDATED_ANNOTATION] = generation.unwrap_or(1).to_string().into();
-    }
-    if let Some(annotations) = metadata
-        .get_mut("annotations")
-        .and_then(|it| it.as_object_mut())
-        && (is_work || is_set)
-    {
-        annotations.remove(CONSENT_ANNOTATION);
-        annotations.remove(SEND_BACK_ANNOTATION);
+    if let Some(marks) = epoch.marks(&entry.resource, generation) {
+        json_patch::merge(
+            &mut entry.object,
+            &json!({"metadata": {"annotations": marks}}),
+        );
     }
     entry
 }

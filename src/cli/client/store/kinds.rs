@@ -15,10 +15,8 @@ use muster_api::work::ManifestWork;
 use muster_fleet::set::ManifestWorkReplicaSet;
 
 /// The name of works in a backup.
-#[cfg(feature = "hub")]
 pub(super) const WORKS: &str = "manifestworks.work.open-cluster-management.io";
 /// The name of sets in a backup.
-#[cfg(feature = "hub")]
 pub(super) const SETS: &str = "manifestworkreplicasets.work.open-cluster-management.io";
 
 /// Returns the kinds, each after those that can own it.

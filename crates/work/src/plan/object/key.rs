@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::state::{Failure, Next, ObjectPlan};
 use crate::adoption::Refusal;
-use crate::keys::Replacement;
+use crate::keys::{Replacement, may_always_change};
 use crate::plan::step::{Step, Write};
 use crate::protection::{Policy, has_kept_values, is_of_a_work, is_secret, writers};
 
@@ -64,6 +64,7 @@ impl ObjectPlan {
             || self.goal.disposal.to_restore && Replacement::of(live) == Replacement::Any;
         match Replacement::of(new) {
             _ if has_kept_values(new) => true,
+            _ if self.goal.key.is_from_backup && !may_always_change(new) => false,
             Replacement::Any => true,
             // Kept values may never have been in a manifest.
             _ if !is_ours || has_kept_values(live) => false,
