@@ -8,6 +8,7 @@
 //! | `demo` | `muster demo` |
 //! | [`features`] | the optional components of this build |
 //! | [`http`], [`telemetry`] | metrics, probes, logs |
+//! | [`provider`] | requests to an identity provider |
 //! | [`reference`](mod@reference) | generated reference pages |
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))] // see `muster_ctl::print`
@@ -18,6 +19,7 @@ pub mod daemon;
 pub mod demo;
 pub mod features;
 pub mod http;
+pub mod provider;
 pub mod reference;
 pub mod telemetry;
 

@@ -1,5 +1,5 @@
-# What hub.restrict_approvals enforces in the embedded hub, for a hub on Kubernetes 1.30 or later.
-# See docs/teams.md.
+# What hub.restrict_approvals enforces. With that setting, the embedded hub has these policies built in,
+# and a hub on Kubernetes 1.30 or later installs them. See docs/stages.md.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -11,6 +11,9 @@ spec:
         apiVersions: ["*"]
         operations: [CREATE, UPDATE]
         resources: [manifestworkreplicasets]
+  matchConditions:
+    - name: is-no-administrator
+      expression: "!('system:masters' in request.userInfo.groups)"
   variables:
     - name: notes
       expression: object.metadata.?annotations.orValue({})
@@ -48,7 +51,21 @@ spec:
         the user cannot change the placements or the strategy that have the gates of this set
         without the verb approve on it
     - expression: >-
-        oldObject == null || variables.notes[?'muster.dev/release'] == variables.oldNotes[?'muster.dev/release']
+        object.?spec.?massRemoval == (oldObject == null ? optional.none() : oldObject.?spec.?massRemoval)
+        && variables.notes[?'muster.dev/massRemoval'] == variables.oldNotes[?'muster.dev/massRemoval']
+        || variables.mayApprove
+      reason: Forbidden
+      message: the user cannot change massRemoval of this set without the verb approve on it
+    - expression: >-
+        !('muster.dev/unconfirmed-selection' in variables.oldNotes)
+        || variables.notes[?'muster.dev/unconfirmed-selection'] == variables.oldNotes[?'muster.dev/unconfirmed-selection']
+        || !oldObject.?status.?conditions.orValue([]).exists(it, it.type == 'RemovalPending' && it.status == 'True')
+        || variables.sets.subresource('status').check('patch').allowed() || variables.mayApprove
+      reason: Forbidden
+      message: the user cannot confirm the pending removal of this set without the verb approve on it
+    - expression: >-
+        oldObject == null || ['muster.dev/release', 'muster.dev/peak-clusters']
+        .all(key, variables.notes[?key] == variables.oldNotes[?key])
         || variables.sets.subresource('status').check('patch').allowed() || variables.mayApprove
       reason: Forbidden
       message: the user cannot change the record of the releases of this set without the verb approve on it
@@ -60,3 +77,76 @@ metadata:
 spec:
   policyName: muster-approvals
   validationActions: [Deny]
+---
+# A set that is created again would have no gates.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: muster-gated-deletions
+spec:
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [work.open-cluster-management.io]
+        apiVersions: ["*"]
+        operations: [DELETE]
+        resources: [manifestworkreplicasets]
+  matchConditions:
+    - name: is-no-administrator
+      expression: "!('system:masters' in request.userInfo.groups)"
+    - name: is-no-controller-of-kubernetes
+      expression: >-
+        !('system:serviceaccounts:kube-system' in request.userInfo.groups)
+        && request.userInfo.username != 'system:kube-controller-manager'
+  validations:
+    - expression: >-
+        size(oldObject.?spec.?gates.orValue([])) == 0 && !oldObject.metadata.?annotations[?'muster.dev/gates'].hasValue()
+        || authorizer.group('work.open-cluster-management.io').resource('manifestworkreplicasets')
+        .namespace(request.namespace).name(oldObject.metadata.name).check('approve').allowed()
+      reason: Forbidden
+      message: the user cannot delete a set that has gates without the verb approve on it
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: muster-gated-deletions
+spec:
+  policyName: muster-gated-deletions
+  validationActions: [Deny]
+---
+# A placement decides which clusters are before a gate. This is evaluated for each set of its namespace.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: muster-gated-placements
+spec:
+  paramKind: {apiVersion: work.open-cluster-management.io/v1alpha1, kind: ManifestWorkReplicaSet}
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [cluster.open-cluster-management.io]
+        apiVersions: ["*"]
+        operations: [CREATE, UPDATE]
+        resources: [placements]
+  matchConditions:
+    - name: is-no-administrator
+      expression: "!('system:masters' in request.userInfo.groups)"
+    - name: changes-the-spec
+      expression: oldObject == null || object.?spec != oldObject.?spec
+  validations:
+    - expression: >-
+        !params.spec.placementRefs.exists(it, it.name == object.metadata.name)
+        || size(params.?spec.?gates.orValue([])) == 0 && !params.metadata.?annotations[?'muster.dev/gates'].hasValue()
+        || authorizer.group('work.open-cluster-management.io').resource('manifestworkreplicasets')
+        .namespace(request.namespace).name(params.metadata.name).check('approve').allowed()
+      reason: Forbidden
+      messageExpression: >-
+        'the user cannot change the placement of set ' + params.metadata.name
+        + ', which has gates, without the verb approve on it'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: muster-gated-placements
+spec:
+  policyName: muster-gated-placements
+  validationActions: [Deny]
+  paramRef: {selector: {}, parameterNotFoundAction: Allow}

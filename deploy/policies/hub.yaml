@@ -1,5 +1,5 @@
-# What the embedded hub enforces by itself, for a hub on Kubernetes 1.30 or later. See docs/teams.md.
-# `muster team create` creates these objects if they are missing.
+# Who may write what on a hub. The embedded hub has these policies built in. A hub on Kubernetes 1.30 or
+# later installs them, and ships no referenced Secret without them. See docs/teams.md.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -12,6 +12,8 @@ spec:
         operations: [CREATE, UPDATE]
         resources: [managedclustersetbindings]
   matchConditions:
+    - name: is-no-administrator
+      expression: "!('system:masters' in request.userInfo.groups)"
     - name: names-a-new-set
       expression: oldObject == null || object.spec.clusterSet != oldObject.spec.clusterSet
   validations:
@@ -32,7 +34,7 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
-  name: muster-clusters
+  name: muster-cluster-writes
 spec:
   matchConstraints:
     resourceRules:
@@ -40,8 +42,11 @@ spec:
         apiVersions: ["*"]
         operations: [CREATE, UPDATE]
         resources: [managedclusters]
+  matchConditions:
+    - name: is-no-administrator
+      expression: "!('system:masters' in request.userInfo.groups)"
   variables:
-    # The labels that a cluster cannot give itself. A trailing * stands for any rest.
+    # The labels that a cluster cannot ask for. The hub fills in registration.reserved_labels.
     - name: reserved
       expression: "[]"
     - name: labels
@@ -58,9 +63,19 @@ spec:
         .map(all, all[?'cluster.open-cluster-management.io/clusterset'].orValue(''))
         .map(name, name == '' ? 'default' : name)
     - name: isAgent
-      expression: oldObject != null && request.userInfo.username.startsWith('system:open-cluster-management:')
-    - name: isJoining
-      expression: oldObject == null && request.userInfo.username.startsWith('system:bootstrap:')
+      expression: >-
+        oldObject != null && ([request.userInfo.username] + request.userInfo.groups)
+        .exists(it, it.startsWith('system:open-cluster-management:'))
+    - name: mayAccept
+      expression: >-
+        authorizer.group('register.open-cluster-management.io').resource('managedclusters')
+        .subresource('accept').name(request.name).check('update').allowed()
+    - name: barredLabels
+      expression: >-
+        (variables.labels.map(key, key) + variables.oldLabels.map(key, key))
+        .filter(key, variables.labels[?key] != variables.oldLabels[?key])
+        .filter(key, variables.isAgent || oldObject == null && variables.reserved
+        .exists(it, it == key || it.endsWith('*') && key.startsWith(it.substring(0, size(it) - 1))))
   validations:
     - expression: >-
         variables.sets[0] == variables.sets[1] || (oldObject == null ? [variables.sets[1]] : variables.sets)
@@ -73,19 +88,13 @@ spec:
       reason: Forbidden
       message: a cluster cannot change spec.taints
     - expression: >-
-        !variables.isAgent || !object.spec.?hubAcceptsClient.orValue(false)
-        || oldObject.spec.?hubAcceptsClient.orValue(false)
+        !object.?spec.?hubAcceptsClient.orValue(false)
+        || oldObject != null && oldObject.?spec.?hubAcceptsClient.orValue(false) || variables.mayAccept
       reason: Forbidden
-      message: a cluster cannot change spec.hubAcceptsClient
-    - expression: >-
-        !variables.isAgent || variables.oldLabels.all(key, variables.labels[?key] == variables.oldLabels[?key])
+      message: the user cannot update the HubAcceptsClient field
+    - expression: size(variables.barredLabels) == 0 || oldObject == null && variables.mayAccept
       reason: Forbidden
-      message: a cluster cannot change the labels that it has
-    - expression: >-
-        !variables.isAgent && !variables.isJoining || variables.labels.all(key, key in variables.oldLabels
-        || !variables.reserved.exists(it, it == key || it.endsWith('*') && key.startsWith(it.substring(0, size(it) - 1))))
-      reason: Forbidden
-      message: a cluster cannot change the labels that are reserved
+      messageExpression: "'a cluster cannot change the label ' + variables.barredLabels[0]"
     - expression: >-
         !variables.isAgent || [variables.notes, variables.oldNotes].all(all, all.all(key,
         !key.startsWith('muster.dev/') || variables.notes[?key] == variables.oldNotes[?key]))
@@ -95,9 +104,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
-  name: muster-clusters
+  name: muster-cluster-writes
 spec:
-  policyName: muster-clusters
+  policyName: muster-cluster-writes
   validationActions: [Deny]
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -111,6 +120,9 @@ spec:
         apiVersions: ["*"]
         operations: [CREATE, UPDATE]
         resources: [manifestworkreplicasets]
+  matchConditions:
+    - name: is-no-administrator
+      expression: "!('system:masters' in request.userInfo.groups)"
   variables:
     - name: accounts
       expression: >-
@@ -126,7 +138,7 @@ spec:
     - name: isChanged
       expression: >-
         oldObject == null || object.?spec != oldObject.?spec
-        || ['overrides', 'parts', 'secretRefs', 'secretSnapshots', 'substitute'].exists(field,
+        || ['overrides', 'parts', 'secretRefs', 'secretSnapshots', 'substitute', 'unguarded'].exists(field,
         object.metadata.?annotations[?('muster.dev/' + field)] != oldObject.metadata.?annotations[?('muster.dev/' + field)])
     - name: references
       expression: object.?spec.?secretRefs.orValue([])
@@ -161,4 +173,89 @@ metadata:
   name: muster-sets
 spec:
   policyName: muster-sets
+  validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: muster-history
+spec:
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [apps]
+        apiVersions: ["*"]
+        operations: [CREATE, UPDATE, DELETE]
+        resources: [controllerrevisions]
+      - apiGroups: [""]
+        apiVersions: ["*"]
+        operations: [CREATE, UPDATE, DELETE]
+        resources: [secrets]
+  matchConditions:
+    - name: is-no-administrator
+      expression: "!('system:masters' in request.userInfo.groups)"
+    - name: is-no-controller-of-kubernetes
+      expression: >-
+        !('system:serviceaccounts:kube-system' in request.userInfo.groups)
+        && request.userInfo.username != 'system:kube-controller-manager'
+  validations:
+    - expression: >-
+        authorizer.group('work.open-cluster-management.io').resource('manifestworkreplicasets')
+        .namespace(request.namespace).subresource('status').check('patch').allowed()
+      reason: Forbidden
+      message: only the hub writes the history of a set
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: muster-history
+spec:
+  policyName: muster-history
+  validationActions: [Deny]
+  matchResources:
+    objectSelector:
+      matchExpressions: [{key: muster.dev/replicaset, operator: Exists}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: muster-snapshots
+spec:
+  policyName: muster-history
+  validationActions: [Deny]
+  matchResources:
+    objectSelector:
+      matchExpressions: [{key: muster.dev/snapshot-of, operator: Exists}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: muster-previews
+spec:
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [apps]
+        apiVersions: ["*"]
+        operations: [CREATE]
+        resources: [controllerrevisions]
+  matchConditions:
+    - name: is-no-administrator
+      expression: "!('system:masters' in request.userInfo.groups)"
+  variables:
+    - name: sets
+      expression: >-
+        authorizer.group('work.open-cluster-management.io').resource('manifestworkreplicasets')
+        .namespace(request.namespace)
+  validations:
+    - expression: >-
+        object.metadata.name.startsWith('muster-preview-')
+        || !variables.sets.check('preview').allowed() || variables.sets.check('patch').allowed()
+      reason: Forbidden
+      message: the user may only ask for previews
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: muster-previews
+spec:
+  policyName: muster-previews
   validationActions: [Deny]

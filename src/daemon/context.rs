@@ -22,6 +22,8 @@ pub(super) struct Context {
         allow(dead_code, reason = "only a hub has one")
     )]
     pub(super) hub_config: Arc<OnceLock<kube::Config>>,
+    /// The HTTPS port of the leading hub, while this one is on standby.
+    pub(super) dashboard_relay: watch::Sender<Option<std::net::SocketAddr>>,
     /// Set when an agent has chosen another hub.
     pub(super) hub_switched: watch::Sender<bool>,
     pub(super) io: Io,
@@ -47,6 +49,7 @@ impl Context {
         Self {
             hub: Arc::default(),
             hub_config: Arc::default(),
+            dashboard_relay: watch::Sender::default(),
             hub_switched: watch::Sender::default(),
             io: Io::current(),
             registry: Registry::new(),

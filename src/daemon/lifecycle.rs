@@ -173,7 +173,7 @@ impl Daemon {
         let lease = lease::configure(roles, settings, lease_client);
         let mut lease = lease.map_err(StartError::Lease)?;
         if let (Some(hub), Some((client, lease))) = (&self.hub, &mut lease) {
-            hub.follow_lease(client, lease, &self.context);
+            hub.follow_lease(settings, client, lease, &self.context);
         }
         match (&mut self.hub, &lease) {
             (Some(_), _) if settings.has_shared_store() => {

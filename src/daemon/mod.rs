@@ -32,7 +32,6 @@ mod lifecycle;
 mod limits;
 #[cfg_attr(not(feature = "dashboard"), path = "no_dashboard.rs")]
 mod overview;
-mod page_login;
 pub(crate) mod policies;
 mod preflight;
 mod probe_thread;

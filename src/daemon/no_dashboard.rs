@@ -7,13 +7,17 @@ use axum::routing::get;
 use super::Roles;
 use super::context::Context;
 use crate::features::Feature;
+use crate::http::{Dashboard, Login};
 use muster_settings::Settings;
 
 /// Returns a route that explains why there is no dashboard.
-pub(super) fn routes(_: &Settings, _: Roles, _: &Context) -> Router {
+pub(super) fn routes(_: &Settings, _: Roles, _: &Context, _: Login) -> Dashboard {
     let explain = || async {
         let error = Feature::Dashboard.missing("this page");
         (StatusCode::NOT_FOUND, format!("{error}\n"))
     };
-    Router::new().route("/", get(explain))
+    Dashboard {
+        open: Router::new().route("/", get(explain)),
+        ..Dashboard::default()
+    }
 }

@@ -11,7 +11,7 @@ use muster_runtime::lease::LeaseSettings;
 use super::context::Context;
 use super::events::Links;
 use crate::features::{Feature, MissingFeature};
-use muster_settings::{Auth, Settings};
+use muster_settings::Settings;
 
 /// Cannot be constructed.
 #[derive(Debug)]
@@ -42,7 +42,13 @@ impl Hub {
         match self.0 {}
     }
 
-    pub(super) fn follow_lease(&self, _: &Client, _: &mut LeaseSettings, _: &Context) {
+    pub(super) fn follow_lease(
+        &self,
+        _: &Settings,
+        _: &Client,
+        _: &mut LeaseSettings,
+        _: &Context,
+    ) {
         match self.0 {}
     }
 
@@ -76,7 +82,7 @@ pub(super) fn hub_config(_: &Settings) -> Ready<Result<Config, MissingFeature>> 
 }
 
 #[allow(clippy::unnecessary_wraps, reason = "the signature of the real module")]
-pub(super) fn read_auth_files(_: &Auth) -> Result<(), super::HubError> {
+pub(super) fn read_auth_files(_: &Settings) -> Result<(), super::HubError> {
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
+use crate::http::{Dashboard, Login};
 use jiff::Timestamp;
 use kube::Client;
 use muster_runtime::supervision::{ActorReport, Health, Registry, StreamReport};
@@ -40,7 +40,12 @@ const SHOWN_ROLES: [&str; 9] = [
 ];
 
 /// Returns the routes of a dashboard that shows this process.
-pub(super) fn routes(settings: &Settings, roles: Roles, context: &Context) -> Router {
+pub(super) fn routes(
+    settings: &Settings,
+    roles: Roles,
+    context: &Context,
+    login: Login,
+) -> Dashboard {
     let collector = Collector {
         roles,
         started_at: Timestamp::now(),
@@ -62,7 +67,7 @@ pub(super) fn routes(settings: &Settings, roles: Roles, context: &Context) -> Ro
         overview,
         checks,
         dashboard::Hub {
-            client: context.hub.clone(),
+            login,
             config: context.hub_config.clone(),
         },
         context.shutdown.clone(),

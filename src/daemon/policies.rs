@@ -1,9 +1,74 @@
-//! Installs the admission policies of `deploy/policies` on Kubernetes.
+//! The admission policies of `deploy/policies`. Kubernetes gets them installed, and the embedded hub has
+//! the same ones built in.
 
-use kube::api::{ApiResource, DynamicObject, GroupVersionKind, PostParams};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
+use muster_settings::Settings;
 use muster_workclient::api_text;
+use serde_json::{Value, json};
 use tracing::info;
+
+/// Returns the policies and bindings of a hub, without those for approvals.
+pub(crate) fn of_hub(reserved_labels: &[String]) -> Vec<Value> {
+    let mut all = objects(include_str!("../../deploy/policies/hub.yaml"));
+    let variables = all
+        .iter_mut()
+        .filter_map(|it| it.pointer_mut("/spec/variables/0"));
+    for variable in variables.filter(|it| it["name"] == "reserved") {
+        variable["expression"] = json!(reserved_labels).to_string().into();
+    }
+    all
+}
+
+/// Returns those that `hub.restrict_approvals` adds.
+pub(crate) fn of_approvals(settings: &Settings) -> Vec<Value> {
+    let yaml = include_str!("../../deploy/policies/approvals.yaml");
+    objects(if settings.hub.restrict_approvals {
+        yaml
+    } else {
+        ""
+    })
+}
+
+/// Parses a file that is part of the program.
+pub(crate) fn objects(yaml: &str) -> Vec<Value> {
+    serde_saphyr::from_multiple(yaml).expect("the file is YAML")
+}
+
+/// Creates or updates policies and bindings, unless the server has them built in.
+pub(crate) async fn apply(client: &Client, objects: &[Value]) -> kube::Result<()> {
+    if objects.is_empty() || is_embedded(client).await? {
+        return Ok(());
+    }
+    let params = PatchParams::apply("muster-hub").force();
+    for object in objects {
+        let object: DynamicObject =
+            serde_json::from_value(object.clone()).map_err(kube::Error::SerdeError)?;
+        let (api, name) = (api_of(client, &object), object.name_any());
+        api.patch(&name, &params, &Patch::Apply(&object)).await?;
+    }
+    Ok(())
+}
+
+/// Names the policies and bindings that Kubernetes lacks.
+pub(crate) async fn missing(client: &Client, objects: &[Value]) -> kube::Result<Vec<String>> {
+    let mut missing = Vec::new();
+    for object in objects {
+        let object: DynamicObject =
+            serde_json::from_value(object.clone()).map_err(kube::Error::SerdeError)?;
+        match api_of(client, &object)
+            .get_metadata(&object.name_any())
+            .await
+        {
+            Err(kube::Error::Api(status)) if status.code == 404 => missing.push(object.name_any()),
+            // The hub's own role shows it only one.
+            Err(kube::Error::Api(status)) if status.code == 403 => {}
+            found => drop(found?),
+        }
+    }
+    missing.dedup();
+    Ok(missing)
+}
 
 /// Returns the API for an object of any kind.
 pub(crate) fn api_of(client: &Client, object: &DynamicObject) -> Api<DynamicObject> {

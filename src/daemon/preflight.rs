@@ -43,7 +43,7 @@ async fn unusable(settings: &Settings, roles: Roles) -> Vec<Unusable> {
         findings.add("hub.kubeconfig", &error);
     }
     if roles.hub()
-        && let Err(error @ HubError::Auth { key, .. }) = read_auth_files(&settings.auth)
+        && let Err(error @ HubError::Auth { key, .. }) = read_auth_files(settings)
     {
         findings.add(key, &error);
     }
@@ -67,6 +67,11 @@ async fn unusable(settings: &Settings, roles: Roles) -> Vec<Unusable> {
         && let Err(error) = Links::check(settings)
     {
         findings.add(setting_key(&error, settings), &error);
+    }
+    if roles.hub()
+        && let Err(error) = Links::check_source(settings)
+    {
+        findings.add("mqtt.username", &error);
     }
     #[cfg(feature = "demo")]
     for rule in &settings.simulator.failures {

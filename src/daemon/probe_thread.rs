@@ -91,7 +91,7 @@ mod tests {
                 held.map(|stall| stall.to_string()).collect()
             }),
             actors: Arc::new(|| Box::pin(std::future::pending())),
-            dashboard: axum::Router::new(),
+            dashboard: http::Dashboard::default(),
             allowed_hosts: Arc::new([]),
             limits: muster_net::http::ConnectionLimits::default(),
         };

@@ -9,7 +9,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::StreamExt;
-use jiff::Timestamp;
 use kube::runtime::watcher::{Config, Event};
 use kube::{Api, Client};
 use muster_api::cluster::ManagedCluster;
@@ -20,7 +19,7 @@ use muster_registration::validity::ClusterRecord;
 use muster_runtime::supervision::StreamHealth;
 use muster_runtime::watching::watch_inline;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// The minimum time between two checks of one connection, however many clusters change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,16 +60,12 @@ impl Revocations {
         self.fails(certificate, ClusterRecord::is_accepted)
     }
 
-    /// Completes when a certificate is barred or expires.
+    /// Completes when a certificate is barred.
     pub(super) async fn barred(self, certificate: Certificate) {
         let mut changes = self.changes.subscribe();
-        let left = Duration::try_from(certificate.not_after.duration_since(Timestamp::now()));
-        let follow = async {
-            while !self.is_barred(&certificate) {
-                let _ = tokio::join!(changes.changed(), sleep(CHECK_INTERVAL));
-            }
-        };
-        let _ = timeout(left.unwrap_or_default(), follow).await;
+        while !self.is_barred(&certificate) {
+            let _ = tokio::join!(changes.changed(), sleep(CHECK_INTERVAL));
+        }
     }
 
     /// Wakes [`Self::barred`] whenever a cluster may have been deleted or denied.

@@ -12,8 +12,9 @@ use tracing::info;
 use super::context::Context;
 use super::limits::connection_limits;
 use super::probe_thread::ProbeThread;
-use super::{Roles, StartError, lease, overview, page_login};
-use crate::http::{self, Probes};
+use super::{Roles, StartError, lease, overview};
+use crate::http::{self, Login, Probes, Sessions};
+use crate::provider::Provider;
 use crate::telemetry::Telemetry;
 use muster_settings::Settings;
 
@@ -53,8 +54,22 @@ impl TelemetryServer {
                 settings.telemetry.tls_min_version,
                 &settings.telemetry.tls_cipher_suites,
             );
-            let tls = http::tls::config(min_version, suites).map_err(StartError::Https)?;
-            let served = http::serve_tls(listen, probes, tls, context.shutdown.clone());
+            let dir = settings.hub.data_dir.as_ref().filter(|_| roles.hub());
+            let file = dir.map(|it| it.join("https.pem"));
+            let tls = http::tls::identity(file.as_deref(), &settings.telemetry.allowed_hosts)
+                .and_then(|it| http::tls::config(&it, min_version, suites))
+                .map_err(|error| match &file {
+                    Some(file) => std::io::Error::other(format!("{}: {error}", file.display())),
+                    None => error,
+                })
+                .map_err(StartError::Https)?;
+            let served = http::serve_tls(
+                listen,
+                probes,
+                tls,
+                context.dashboard_relay.subscribe(),
+                context.shutdown.clone(),
+            );
             let (address, port) = thread.run(served).await.map_err(StartError::Https)?;
             info!(%address, "serving metrics and probes over HTTPS");
             ports.push(port);
@@ -87,6 +102,10 @@ impl TelemetryServer {
 fn probes(settings: &Settings, roles: Roles, telemetry: Telemetry, context: &Context) -> Probes {
     let (health, registry) = (context.health.clone(), context.registry.clone());
     let readiness = context.clone();
+    let login = Login {
+        hub: context.hub.clone(),
+        sessions: Sessions::at(Provider::of_people(settings.all_issuers())),
+    };
     Probes {
         ports: context.ports.clone(),
         allowed_hosts: settings.telemetry.allowed_hosts.clone().into(),
@@ -104,8 +123,8 @@ fn probes(settings: &Settings, roles: Roles, telemetry: Telemetry, context: &Con
             })
         }),
         open_dashboard: settings.telemetry.open_dashboard,
-        login: roles.hub().then(|| page_login::login(context.hub.clone())),
+        login: roles.hub().then(|| login.clone()),
         https_requires_login: settings.telemetry.https_requires_login,
-        dashboard: overview::routes(settings, roles, context),
+        dashboard: overview::routes(settings, roles, context, login),
     }
 }

@@ -1,6 +1,6 @@
 //! Protects the dashboard and `/debug` from other machines.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
@@ -8,13 +8,39 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use futures::future::BoxFuture;
+use kube::Client;
+use serde_json::json;
 
-/// Decides whether the user of a token may get a path. The error is the status of the response.
-pub type Login =
-    Arc<dyn Fn(String, String) -> BoxFuture<'static, Result<(), StatusCode>> + Send + Sync>;
+use super::{Sessions, User};
 
-/// The token with which a request has logged in.
+/// Knows the users.
+#[derive(Clone, Default)]
+#[expect(missing_debug_implementations, reason = "it has secrets")]
+pub struct Login {
+    /// The hub's API once that has started, with the rights of the hub itself.
+    pub hub: Arc<OnceLock<Client>>,
+    /// The logins at the identity provider.
+    pub sessions: Sessions,
+}
+
+impl Login {
+    /// Returns the user of a token or a session. The error is the status of the response.
+    pub(super) async fn user(&self, credential: &str) -> Result<User, StatusCode> {
+        let token = self.sessions.token(credential).await?;
+        User::of(self.hub.get().cloned(), &token).await
+    }
+}
+
+/// Says why a login was not accepted.
+pub(super) fn explain(status: StatusCode) -> (StatusCode, String) {
+    let why = match status {
+        StatusCode::UNAUTHORIZED => "the login is missing, unknown or expired: log in\n",
+        _ => "the hub cannot check logins now; its log has the cause\n",
+    };
+    (status, why.to_owned())
+}
+
+/// The token or the session with which a request has logged in.
 #[derive(Clone)]
 #[cfg_attr(
     not(feature = "dashboard"),
@@ -29,32 +55,37 @@ pub(super) async fn only_local() -> (StatusCode, &'static str) {
     (StatusCode::FORBIDDEN, message)
 }
 
-/// Passes on the requests that `login` allows.
-pub(super) async fn guard(
+/// Passes on the requests of every user. The routes behind it narrow their answers.
+pub(super) async fn users(
     State(login): State<Login>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    let verdict = match token(request.headers()) {
-        Some(token) => {
-            request.extensions_mut().insert(Token(token.clone()));
-            login(token, request.uri().path().to_owned()).await
+    let token = token(request.headers()).unwrap_or_default();
+    if let Err(status) = login.user(&token).await {
+        return explain(status).into_response();
+    }
+    request.extensions_mut().insert(Token(token));
+    next.run(request).await
+}
+
+/// Passes on the requests of users who may get their path.
+pub(super) async fn by_path(State(login): State<Login>, request: Request, next: Next) -> Response {
+    let token = token(request.headers()).unwrap_or_default();
+    let path = request.uri().path().to_owned();
+    let asked = json!({"nonResourceAttributes": {"path": path, "verb": "get"}});
+    match async { login.user(&token).await?.may(asked).await }.await {
+        Ok(true) => next.run(request).await,
+        Ok(false) => {
+            let why = format!("you need a role with the verb get on the nonResourceURL {path}\n");
+            (StatusCode::FORBIDDEN, why).into_response()
         }
-        None => Err(StatusCode::UNAUTHORIZED),
-    };
-    match verdict {
-        Ok(()) => next.run(request).await,
         // Makes a browser ask.
-        Err(StatusCode::UNAUTHORIZED) => {
-            let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"muster\"")];
-            (
-                StatusCode::UNAUTHORIZED,
-                challenge,
-                "log in with a token as the password\n",
-            )
-                .into_response()
-        }
-        Err(status) => status.into_response(),
+        Err(status) => (
+            [(header::WWW_AUTHENTICATE, "Basic realm=\"muster\"")],
+            explain(status),
+        )
+            .into_response(),
     }
 }
 

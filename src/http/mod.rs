@@ -20,6 +20,7 @@ mod login;
 mod metrics;
 mod ports;
 mod probes;
+pub mod sessions;
 pub mod tls;
 mod user;
 
@@ -30,10 +31,11 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::{StatusCode, header};
+use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use muster_net::http::Connections;
+use muster_net::http::{Connections, Route, Target};
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -42,7 +44,8 @@ use tokio_util::sync::CancellationToken;
 pub use login::Login;
 pub use metrics::METRICS;
 pub use ports::Ports;
-pub use probes::{Probes, SnapshotFn};
+pub use probes::{Dashboard, Probes, SnapshotFn};
+pub use sessions::Sessions;
 pub(crate) use user::User;
 
 /// Timeout of `/debug/actors`. The page is used to find stuck actors, so it must not hang on one.
@@ -63,16 +66,24 @@ pub async fn serve(
 ) -> io::Result<(SocketAddr, JoinHandle<io::Result<()>>)> {
     let connections = Connections::new(probes.limits.clone());
     let routes = routes_by_peer(&with_connection_metrics(probes, "telemetry", &connections));
-    start(listen, connections, None, routes, shutdown).await
+    start(
+        listen,
+        connections,
+        || Target::Local(None),
+        routes,
+        shutdown,
+    )
+    .await
 }
 
 /// Returns the routes of the HTTP port for a client's address.
 fn routes_by_peer(probes: &Probes) -> impl Fn(IpAddr) -> Router + Clone + use<> {
     let allowed = probes.allowed_hosts.clone();
-    let guard = axum::middleware::from_fn_with_state(allowed, hosts::guard);
+    let guard = from_fn_with_state(allowed, hosts::guard);
     let [local, remote] = [true, probes.open_dashboard].map(|is_open| {
         let pages = if is_open {
-            private(probes)
+            let Dashboard { open, of_users } = probes.dashboard.clone();
+            debug(probes).merge(open).merge(of_users)
         } else {
             Router::new().fallback(login::only_local)
         };
@@ -108,14 +119,21 @@ fn with_connection_metrics(
 async fn start(
     listen: SocketAddr,
     connections: Connections,
-    tls: Option<Arc<ServerConfig>>,
+    target: impl Fn() -> Target + Send + Sync + 'static,
     routes: impl Fn(IpAddr) -> Router + Clone + Send + Sync + 'static,
     shutdown: CancellationToken,
 ) -> io::Result<(SocketAddr, JoinHandle<io::Result<()>>)> {
     let listener = bind(listen).await?;
     let bound = listener.local_addr()?;
-    let serving = connections.serve(listener, tls, shutdown, move |peer: SocketAddr, _| {
-        routes(peer.ip())
+    let until = shutdown.clone();
+    let serving = connections.serve_routed(listener, shutdown, move |peer: SocketAddr, _| {
+        (
+            Route {
+                target: target(),
+                until: until.clone(),
+            },
+            routes(peer.ip()),
+        )
     });
     let served = tokio::spawn(async move {
         serving.await;
@@ -124,7 +142,8 @@ async fn start(
     Ok((bound, served))
 }
 
-/// Serves the endpoints over HTTPS. Without a login, it omits those that need one.
+/// Serves the endpoints over HTTPS. Without a login, it omits those that need one. While `relay`
+/// has an address, new connections go there.
 ///
 /// # Errors
 ///
@@ -133,23 +152,29 @@ pub async fn serve_tls(
     listen: SocketAddr,
     probes: Probes,
     tls: ServerConfig,
+    relay: tokio::sync::watch::Receiver<Option<SocketAddr>>,
     shutdown: CancellationToken,
 ) -> io::Result<(SocketAddr, JoinHandle<io::Result<()>>)> {
     let connections = Connections::new(probes.limits.clone());
     let probes = with_connection_metrics(probes, "https", &connections);
     let (mut routes, guarded) = if probes.https_requires_login {
-        (Router::new(), private(&probes).merge(public(&probes)))
+        (Router::new(), debug(&probes).merge(public(&probes)))
     } else {
-        (public(&probes), private(&probes))
+        (public(&probes), debug(&probes))
     };
     if let Some(login) = probes.login.clone() {
-        let guard = axum::middleware::from_fn_with_state(login, login::guard);
-        routes = routes.merge(guarded.route_layer(guard));
+        let Dashboard { open, mut of_users } = probes.dashboard.clone();
+        if of_users.has_routes() {
+            of_users = of_users.route_layer(from_fn_with_state(login.clone(), login::users));
+        }
+        let guarded = guarded.route_layer(from_fn_with_state(login, login::by_path));
+        routes = routes.merge(guarded).merge(open).merge(of_users);
     }
+    let local = Target::Local(Some(Arc::new(tls)));
     start(
         listen,
         connections,
-        Some(Arc::new(tls)),
+        move || relay.borrow().map_or_else(|| local.clone(), Target::Relay),
         move |_| routes.clone(),
         shutdown,
     )
@@ -165,12 +190,11 @@ async fn bind(listen: SocketAddr) -> io::Result<TcpListener> {
     })
 }
 
-/// Returns the routes that reveal names and error messages.
-fn private(probes: &Probes) -> Router {
+/// Returns the routes that reveal the names and error messages of all teams.
+fn debug(probes: &Probes) -> Router {
     Router::new()
         .route("/debug/actors", get(actors))
         .with_state(probes.clone())
-        .merge(probes.dashboard.clone())
 }
 
 /// Returns the routes for Prometheus and the kubelet.
@@ -225,7 +249,7 @@ mod tests {
             metrics: Arc::new(|| "muster_up 1\n".to_owned()),
             readiness: Arc::new(|| reasons.iter().map(|reason| (*reason).to_owned()).collect()),
             actors: Arc::new(|| Box::pin(async { json!([{"actor": "WorkSource", "mailbox": 0}]) })),
-            dashboard: Router::new(),
+            dashboard: Dashboard::default(),
             open_dashboard: false,
             login: None,
             https_requires_login: false,

@@ -14,6 +14,15 @@ use super::ports::Ports;
 /// Queries the state of the process as JSON.
 pub type SnapshotFn = Arc<dyn Fn() -> BoxFuture<'static, Value> + Send + Sync>;
 
+/// The routes of the dashboard.
+#[derive(Debug, Clone, Default)]
+pub struct Dashboard {
+    /// The page and its login, which reveal nothing.
+    pub open: Router,
+    /// The data and the actions.
+    pub of_users: Router,
+}
+
 /// The data sources and limits of the endpoints.
 #[derive(Clone)]
 pub struct Probes {
@@ -24,7 +33,7 @@ pub struct Probes {
     /// Asks the actors for their state.
     pub actors: SnapshotFn,
     /// Routes of the dashboard.
-    pub dashboard: Router,
+    pub dashboard: Dashboard,
     /// Whether other machines may see the dashboard and `/debug` over HTTP.
     pub open_dashboard: bool,
     /// Who may see them over HTTPS. `None` omits them there.

@@ -1,36 +1,56 @@
-//! HTTPS for probes, with an in-memory certificate generated at each start.
-//!
-//! Clients cannot verify the certificate, and kubelets do not try. It only protects against passive
-//! eavesdropping.
+//! HTTPS for probes and the dashboard. The certificate is self-signed, unless its file is replaced.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
+use muster_net::pem;
 use rustls::ServerConfig;
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::version::{TLS12, TLS13};
 use tracing::warn;
 
 use muster_settings::TlsVersion;
 
-/// Builds a TLS configuration with a new self-signed certificate.
+/// Returns a key and its certificate as PEM: those in `file`, or else new ones, which it keeps there.
+///
+/// # Errors
+///
+/// Fails if the file cannot be read or written.
+pub fn identity(file: Option<&Path>, hosts: &[String]) -> io::Result<Vec<u8>> {
+    if let Some(file) = file.filter(|it| it.exists()) {
+        return std::fs::read(file);
+    }
+    let key = rcgen::KeyPair::generate().map_err(io::Error::other)?;
+    let names = [&["localhost", "127.0.0.1"].map(str::to_owned), hosts].concat();
+    let mut params = rcgen::CertificateParams::new(names).map_err(io::Error::other)?;
+    params
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, "muster");
+    let certificate = params.self_signed(&key).map_err(io::Error::other)?;
+    let both = (key.serialize_pem() + &certificate.pem()).into_bytes();
+    if let Some(file) = file {
+        muster_privatefiles::create_parents(file)?;
+        muster_privatefiles::replace(file, &both)?;
+    }
+    Ok(both)
+}
+
+/// Builds a TLS configuration for an [`identity`].
 ///
 /// `suites` are IANA names. As in Go, they apply only to TLS 1.2; the TLS 1.3 suites are always
 /// enabled. Unknown names are skipped with a warning. Go supports more suites, all of them weaker.
 ///
 /// # Errors
 ///
-/// Fails if the certificate cannot be generated or rustls rejects the configuration.
-pub fn config(min_version: Option<TlsVersion>, suites: &[String]) -> io::Result<ServerConfig> {
-    let key = rcgen::KeyPair::generate().map_err(io::Error::other)?;
-    let names = vec!["localhost".to_owned()];
-    let mut params = rcgen::CertificateParams::new(names).map_err(io::Error::other)?;
-    params
-        .distinguished_name
-        .push(rcgen::DnType::CommonName, "muster");
-    let certificate = params.self_signed(&key).map_err(io::Error::other)?;
-    let private = PrivatePkcs8KeyDer::from(key.serialize_der());
+/// Fails if the identity is unusable or rustls rejects the configuration.
+pub fn config(
+    identity: &[u8],
+    min_version: Option<TlsVersion>,
+    suites: &[String],
+) -> io::Result<ServerConfig> {
+    let chain = pem::certificates(identity).map_err(io::Error::other)?;
+    let key = pem::private_key(identity).map_err(io::Error::other)?;
     let versions: &[_] = match min_version {
         None | Some(TlsVersion::V12) => &[&TLS12, &TLS13],
         Some(TlsVersion::V13) => &[&TLS13],
@@ -39,7 +59,7 @@ pub fn config(min_version: Option<TlsVersion>, suites: &[String]) -> io::Result<
         .with_protocol_versions(versions)
         .map_err(io::Error::other)?
         .with_no_client_auth()
-        .with_single_cert(vec![certificate.der().clone()], private.into())
+        .with_single_cert(chain, key)
         .map_err(io::Error::other)
 }
 
@@ -90,6 +110,17 @@ mod tests {
 
     use super::super::tests::{any_port, probes};
     use super::*;
+
+    fn config(min_version: Option<TlsVersion>, suites: &[String]) -> io::Result<ServerConfig> {
+        super::config(&identity(None, &[])?, min_version, suites)
+    }
+
+    #[test]
+    fn the_certificate_lasts() {
+        let dir = tempfile::tempdir().unwrap();
+        let load = || identity(Some(&dir.path().join("new/https.pem")), &[]).unwrap();
+        assert_eq!(load(), load());
+    }
 
     /// A verifier that accepts any certificate, as kubelets do.
     #[derive(Debug)]
@@ -173,7 +204,13 @@ mod tests {
 
     async fn serve(config: ServerConfig) -> (SocketAddr, CancellationToken) {
         let shutdown = CancellationToken::new();
-        let served = super::super::serve_tls(any_port(), probes(&[]), config, shutdown.clone());
+        let served = super::super::serve_tls(
+            any_port(),
+            probes(&[]),
+            config,
+            tokio::sync::watch::channel(None).1,
+            shutdown.clone(),
+        );
         let (address, _) = served.await.unwrap();
         (address, shutdown)
     }

@@ -9,7 +9,7 @@ use muster_workclient::api_text::text;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tracing::debug;
+use tracing::warn;
 
 const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
@@ -22,6 +22,9 @@ pub(crate) struct User {
 impl User {
     /// The error is the status of the response.
     pub(crate) async fn of(hub: Option<Client>, token: &str) -> Result<Self, StatusCode> {
+        if token.is_empty() {
+            return Err(StatusCode::UNAUTHORIZED);
+        }
         let hub = hub.ok_or(StatusCode::SERVICE_UNAVAILABLE)?;
         let review: TokenReview = review(&hub, json!({"token": token})).await?;
         let status = review.status.filter(|it| it.authenticated == Some(true));
@@ -34,6 +37,7 @@ impl User {
     /// Reviews the `resourceAttributes` or `nonResourceAttributes` in `spec`.
     pub(crate) async fn may(&self, mut spec: Value) -> Result<bool, StatusCode> {
         (spec["user"], spec["groups"]) = (json!(self.info.username), json!(self.info.groups));
+        (spec["uid"], spec["extra"]) = (json!(self.info.uid), json!(self.info.extra));
         let review: SubjectAccessReview = review(&self.hub, spec).await?;
         Ok(review.status.is_some_and(|it| it.allowed))
     }
@@ -51,7 +55,7 @@ where
             .await
     };
     let answer = tokio::time::timeout(TIMEOUT, Box::pin(create)).await.ok();
-    let log = |error: &kube::Error| debug!(error = text(error), "failed to review a login");
+    let log = |error: &kube::Error| warn!(error = text(error), "failed to review a login");
     let answer = answer.and_then(|it| it.inspect_err(log).ok());
     answer.ok_or(StatusCode::SERVICE_UNAVAILABLE)
 }

@@ -65,6 +65,7 @@ impl Browser {
         let flags = FLAGS.map(str::to_owned).into_iter().chain([profile, size]);
         let wanted = json!({"capabilities": {"alwaysMatch": {
             "browserName": "chrome",
+            "acceptInsecureCerts": true,
             "goog:chromeOptions": {"args": flags.collect::<Vec<_>>()},
             "goog:loggingPrefs": {"browser": "ALL"},
         }}});

@@ -47,6 +47,8 @@ pub(crate) enum Part {
     Postgres,
     Prometheus,
     Promtool,
+    /// A folder: an OpenID Connect provider.
+    Provider,
     /// A folder for `PYTHONPATH`.
     PythonClient,
     Systemd,
@@ -84,6 +86,7 @@ impl Part {
             Self::Postgres => "MUSTER_POSTGRES",
             Self::Prometheus => "MUSTER_PROMETHEUS",
             Self::Promtool => "MUSTER_PROMTOOL",
+            Self::Provider => "MUSTER_PROVIDER",
             Self::PythonClient => "MUSTER_PYTHON_CLIENT",
             Self::Systemd => "MUSTER_SYSTEMD",
             Self::Tinyproxy => "MUSTER_TINYPROXY",

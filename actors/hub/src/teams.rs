@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::runtime::watcher::{self, Event};
 use kube::{Api, Resource, ResourceExt};
 use muster_api::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
-use muster_api::constants::EXECUTOR_LABEL;
+use muster_api::constants::{EXECUTOR_LABEL, TEAM_LABEL};
 use muster_fleet::cluster_sets::Membership;
 use muster_fleet::teams::Bindings;
 use muster_kubeclient::answer_of;
@@ -39,6 +39,7 @@ enum Update {
     Sets(Vec<ManagedClusterSet>),
     Bindings(Vec<(String, String)>),
     Executors(Vec<(String, String)>),
+    Teams(Vec<String>),
 }
 
 /// Yields the rules once all are known, and after each change.
@@ -71,6 +72,12 @@ pub(super) fn watch_teams(
                 .boxed_local(),
         );
     }
+    let confines = teams.bindings && teams.confines_teams;
+    if confines {
+        let (actor, config) = (format!("{actor}/labelled"), all().labels(TEAM_LABEL));
+        let labelled = lists(deps, &actor, config, |it: Namespace| it.name_any());
+        updates.push(labelled.map(Update::Teams).boxed_local());
+    }
     if teams.executors {
         let tied = lists(deps, actor, all().labels(EXECUTOR_LABEL), executor);
         let tied = tied.map(|all| all.into_iter().flatten().collect());
@@ -82,15 +89,18 @@ pub(super) fn watch_teams(
     let mut sets = (!teams.bindings).then(Vec::new);
     let mut bindings = (!teams.bindings).then(Vec::new);
     let mut executors = (!teams.executors).then(Vec::new);
+    let mut labelled = (!confines).then(Vec::new);
     let mut combine = move |update| {
         match update {
             Update::Sets(all) => sets = Some(all),
             Update::Bindings(all) => bindings = Some(all),
             Update::Executors(all) => executors = Some(all),
+            Update::Teams(all) => labelled = Some(all),
         }
         let mut bound = Bindings::new(bindings.clone()?, teams.is_strict);
-        if teams.bindings && teams.confines_teams {
-            bound.confine_teams(executors.iter().flatten().map(|it| it.0.clone()));
+        if confines {
+            let tied = executors.iter().flatten().map(|it| it.0.clone());
+            bound.confine_teams(tied.chain(labelled.clone()?));
         }
         Some(Arc::new(TeamRules {
             membership: Membership::new(sets.as_ref()?),

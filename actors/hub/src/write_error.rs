@@ -44,6 +44,13 @@ pub(super) enum WriteError {
     /// The Secret of the reference at this position has never existed.
     #[error("secretRefs[{0}]: Secret {1} does not exist")]
     NoSecret(usize, String),
+    /// Nobody has checked that the author of the reference at this position may read its Secret.
+    #[error(
+        "secretRefs[{0}]: no admission policy has checked that the set's author may read Secret {1}; \
+         install deploy/policies/hub.yaml, then apply the set again or remove its annotation {key}",
+        key = muster_api::constants::UNGUARDED_ANNOTATION
+    )]
+    Unguarded(usize, String),
     /// The hub's copy of the Secret of the reference at this position is gone.
     #[error("secretRefs[{0}]: the snapshot of Secret {1} is missing")]
     NoSnapshot(usize, String),

@@ -29,7 +29,7 @@ use crate::metrics::{self, Reason};
 use crate::peers::{self, ClientSlot, ConnectionLimits, HalfOpen};
 use crate::revocation::{CertificateCheck, Revocable};
 use crate::stream::{Duplex, Inspected, Refusal, Wire, end};
-use crate::tls::common_name;
+use crate::tls::{common_name, time_left};
 
 /// Timeout for the TLS handshake and the login together.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -137,7 +137,9 @@ async fn serve_client(
         Arc::clone(&seat),
         Arc::clone(&wire),
     ));
-    let stream = Revocable::new(stream, Box::pin(Arc::clone(&client_auth).revoked(revoked)));
+    let left = peer_certificate(&stream).map_or(Duration::MAX, time_left);
+    let ended = tokio::time::timeout(left, Arc::clone(&client_auth).revoked(revoked));
+    let stream = Revocable::new(stream, Box::pin(ended.map(drop)));
     let stream: Box<dyn Duplex> = Box::new(stream);
     let (inspected, comes_back) = Inspected::new(stream, from, Arc::clone(&wire));
     let handler = ClientHandler::new(

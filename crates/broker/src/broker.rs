@@ -12,7 +12,7 @@ use muster_cloudevents::access::Access;
 use muster_watchdog::Task;
 use tokio::sync::{broadcast, watch};
 use tokio::task::JoinHandle;
-use tracing::{error, info, warn};
+use tracing::{error, info};
 
 use crate::accept_loop::{self, BrokerState, Counted};
 use crate::client_auth::Rules;
@@ -71,9 +71,6 @@ impl Broker {
         let listen = |source| BrokerError::Listen { address, source };
         let listener = muster_net::listen(address).map_err(listen)?;
         let address = listener.local_addr().map_err(listen)?;
-        if credentials.tls.is_none() && !address.ip().is_loopback() {
-            warn!(%address, "MQTT broker has no TLS, passwords are sent in plain text");
-        }
         let credentials = watch::Sender::new(Arc::new(credentials));
         let broker_state = BrokerState {
             certificate_check,

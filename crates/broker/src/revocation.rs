@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Completes when a certificate is revoked or expires.
+/// Completes when a certificate is revoked.
 pub type Revoked = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 
 /// Checks a client's certificate, given as DER. Returns `None` if it is already revoked.

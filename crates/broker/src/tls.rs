@@ -112,6 +112,13 @@ pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     names.next().is_none().then_some(name)
 }
 
+/// Returns how long a certificate remains valid.
+pub(crate) fn time_left(certificate: &CertificateDer<'_>) -> std::time::Duration {
+    let parsed = X509Certificate::from_der(certificate).ok();
+    let left = parsed.and_then(|(_, it)| it.validity().time_to_expiration()?.try_into().ok());
+    left.unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;

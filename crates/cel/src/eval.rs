@@ -21,6 +21,15 @@ const LIST: usize = 10;
 /// Cost of a map literal.
 const MAP: usize = 30;
 
+/// Cost of a call to the host.
+const HOST_CALL: usize = 100;
+
+/// Implements functions that only the caller of an evaluation can answer.
+pub trait Host: std::fmt::Debug {
+    /// Returns `None` for a call that is not its own. A receiver is the first argument.
+    fn call(&self, function: &str, arguments: &[Value]) -> Option<Value>;
+}
+
 /// The state of one evaluation.
 #[derive(Debug)]
 pub struct Evaluation<'a> {
@@ -31,6 +40,7 @@ pub struct Evaluation<'a> {
     locals: Vec<Outcome>,
     meter: Meter,
     patterns: Patterns,
+    host: Option<&'a dyn Host>,
 }
 
 impl<'a> Evaluation<'a> {
@@ -42,7 +52,15 @@ impl<'a> Evaluation<'a> {
             locals: Vec::new(),
             meter: Meter::new(limit),
             patterns: Patterns::default(),
+            host: None,
         }
+    }
+
+    /// Has a host answer the further functions of the environment.
+    #[must_use]
+    pub fn with_host(mut self, host: &'a dyn Host) -> Self {
+        self.host = Some(host);
+        self
     }
 
     /// Reuses the patterns of earlier evaluations that draw on the same budget.
@@ -180,7 +198,12 @@ impl<'a> Evaluation<'a> {
                     .map(|argument| self.eval(argument))
                     .collect::<Result<_, _>>()?;
                 match function {
-                    Function::Library(call) => call.run(arguments, &mut self.meter),
+                    Function::Library(call) => {
+                        match self.host.and_then(|it| it.call(&call.name, &arguments)) {
+                            Some(value) => self.meter.charge(HOST_CALL).map(|()| value),
+                            None => call.run(arguments, &mut self.meter),
+                        }
+                    }
                     Function::Builtin(_) => Err(Failure::no_such_overload()),
                 }
             }

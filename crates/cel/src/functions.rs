@@ -159,9 +159,6 @@ const LIBRARY: &[&str] = &[
     "validate",
 ];
 
-/// Available only in CRD validation rules.
-const SETS: &[&str] = &["sets.contains", "sets.equivalent", "sets.intersects"];
-
 /// The library's functions. Cached, because building this is slower than most rules.
 pub(crate) static CONTEXT: LazyLock<Context<'static>> =
     LazyLock::new(|| Context::default().with_all());
@@ -188,8 +185,7 @@ impl Function {
             }
             return Ok(Some(Self::Builtin(*own)));
         }
-        let is_set = SETS.contains(&name) && environment.functions.contains(&name);
-        if !is_set && !LIBRARY.contains(&name) {
+        if !environment.functions.contains(&name) && !LIBRARY.contains(&name) {
             return Ok(None);
         }
         let mut call = Call::of(name, count);

@@ -23,7 +23,7 @@ mod value;
 
 pub use environment::Environment;
 pub use estimate::{Declared, Kind, MAX_REQUEST_BYTES};
-pub use eval::Evaluation;
+pub use eval::{Evaluation, Host};
 pub use failure::Failure;
 pub use functions::{Patterns, with_ascii_classes};
 pub use kube_cel::cel::Value;

@@ -203,7 +203,10 @@ async fn fleet_side(
         if !matches!(&error.source, kube::Error::Api(status) if status.is_forbidden()) {
             return Err(error);
         }
-        let view = match Relay::new(client, namespace, name).view(false, &[]).await {
+        let view = match Relay::new(client, namespace, name, false)
+            .view(false, &[])
+            .await
+        {
             Ok(view) => view.ok_or(error)?,
             Err(source) => return Err(FetchError { source, ..error }),
         };

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
-use kube::api::{DeleteParams, PostParams};
+use kube::api::{DeleteParams, DynamicObject, PostParams};
 use kube::core::Status;
 use kube::{Api, Client, ResourceExt};
 use muster_fleet::application::STAGED_LABEL;
@@ -88,7 +87,7 @@ pub async fn await_pages(
 /// One request about a set.
 pub struct Relay {
     requests: Api<ControllerRevision>,
-    secrets: Api<Secret>,
+    pages: Api<DynamicObject>,
     name: String,
     set: String,
 }
@@ -102,15 +101,22 @@ impl std::fmt::Debug for Relay {
 }
 
 impl Relay {
-    pub fn new(client: &Client, namespace: &str, set: &str) -> Self {
+    /// A preview needs no right to Secrets.
+    pub fn new(client: &Client, namespace: &str, set: &str, is_preview: bool) -> Self {
+        let prefix = if is_preview {
+            relay::PREVIEW_PREFIX
+        } else {
+            "muster-relay-"
+        };
+        let name = format!("{prefix}{:016x}", rand::random::<u64>());
         Self {
             // The hub patches its progress into a request.
             requests: Api::namespaced(
                 muster_kubeclient::with_go_escapes(client.clone()),
                 namespace,
             ),
-            secrets: Api::namespaced(client.clone(), namespace),
-            name: format!("muster-relay-{:016x}", rand::random::<u64>()),
+            pages: Api::namespaced_with(client.clone(), namespace, &relay::page_kind(&name)),
+            name,
             set: set.to_owned(),
         }
     }
@@ -127,13 +133,13 @@ impl Relay {
 
     /// Has the agents try specs with the executor of the set's namespace.
     pub async fn try_all(self, asked: &DryRuns) -> Result<Tried, Unanswered> {
-        let question = relay::pack(asked)?;
+        let question = relay::pack(&self.name, asked)?;
         let pages = question.len();
         for (position, mut page) in question.into_iter().enumerate() {
             page.metadata.name = Some(relay::question_name(&self.name, position));
             // The hub deletes it, also if the request never comes.
             (page.labels_mut()).insert(STAGED_LABEL.to_owned(), "true".to_owned());
-            self.secrets.create(&PostParams::default(), &page).await?;
+            self.pages.create(&PostParams::default(), &page).await?;
         }
         let limit = asked.timeout.min(relay::MAX_TIMEOUT) + HUB_TIMEOUT;
         Box::pin(self.ask(Action::Try { pages }, limit)).await
@@ -154,8 +160,8 @@ impl Relay {
         let mut pages = Vec::new();
         for position in 0..count? {
             let name = page_name(&self.name, position);
-            pages.push(self.secrets.get(&name).await?);
-            let _ = self.secrets.delete(&name, &delete).await;
+            pages.push(self.pages.get(&name).await?);
+            let _ = self.pages.delete(&name, &delete).await;
         }
         Ok(relay::unpack(&pages)?)
     }

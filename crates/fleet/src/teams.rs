@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_api::constants::{DEFAULT_EXECUTOR, EXECUTOR_LABEL, KEEP_ANNOTATION, WORK_GROUP_NAME};
+use muster_api::constants::{
+    DEFAULT_EXECUTOR, EXECUTOR_LABEL, KEEP_ANNOTATION, TEAM_LABEL, WORK_GROUP_NAME,
+};
 use serde_json::{Value, json};
 
 use crate::set::ManifestWorkReplicaSet;
@@ -25,8 +27,8 @@ pub struct Bindings {
     /// The namespaces of each cluster set that has any.
     namespaces: BTreeMap<String, BTreeSet<String>>,
     is_strict: bool,
-    /// The namespaces to which a cluster without a binding is closed in any case.
-    confined: BTreeSet<String>,
+    /// The teams, if a binding confines its own namespace instead of closing its clusters to the others.
+    teams: Option<BTreeSet<String>>,
 }
 
 impl Bindings {
@@ -40,19 +42,20 @@ impl Bindings {
         Self {
             namespaces,
             is_strict,
-            confined: BTreeSet::new(),
+            teams: None,
         }
     }
 
     /// Keeps the namespaces that have a binding, and these, off the clusters that they have not bound.
-    pub fn confine_teams(&mut self, with_executor: impl IntoIterator<Item = String>) {
+    /// The others may use all clusters.
+    pub fn confine_teams(&mut self, labelled: impl IntoIterator<Item = String>) {
         let bound = self.namespaces.values().flatten().cloned();
-        self.confined = bound.chain(with_executor).collect();
+        self.teams = Some(bound.chain(labelled).collect());
     }
 
     /// Returns whether any cluster may be closed to any namespace.
     pub fn restricts(&self) -> bool {
-        self.is_strict || !self.namespaces.is_empty() || !self.confined.is_empty()
+        self.is_strict || !self.namespaces.is_empty() || self.teams.iter().any(|it| !it.is_empty())
     }
 
     /// Returns whether a namespace may use a cluster that is in these sets.
@@ -61,10 +64,11 @@ impl Bindings {
             .iter()
             .filter_map(|set| self.namespaces.get(set))
             .peekable();
-        if bound.peek().is_none() {
-            return !self.is_strict && !self.confined.contains(namespace);
-        }
-        bound.any(|namespaces| namespaces.contains(namespace))
+        let needs_binding = match &self.teams {
+            Some(teams) => teams.contains(namespace),
+            None => bound.peek().is_some(),
+        };
+        !(needs_binding || self.is_strict) || bound.any(|it| it.contains(namespace))
     }
 }
 
@@ -105,12 +109,13 @@ impl Team<'_> {
     /// Returns its objects on the hub. The members get their rights last.
     pub fn objects(&self) -> Vec<Value> {
         let mut own = namespace(self.name);
+        own["metadata"]["labels"] = json!({TEAM_LABEL: "true"});
         let mut all = Vec::new();
         match &self.executor {
             Executor::None => {}
-            Executor::Existing(label) => own["metadata"]["labels"] = json!({EXECUTOR_LABEL: label}),
+            Executor::Existing(label) => own["metadata"]["labels"][EXECUTOR_LABEL] = json!(label),
             Executor::Own => {
-                own["metadata"]["labels"] = json!({EXECUTOR_LABEL: self.name});
+                own["metadata"]["labels"][EXECUTOR_LABEL] = json!(self.name);
                 all.push(namespace(EXECUTORS_NAMESPACE));
                 all.extend(self.bindings(EXECUTORS_NAMESPACE));
                 all.extend(self.executor_set());
@@ -234,6 +239,20 @@ fn namespace(name: &str) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_team_is_confined_and_nobody_else() {
+        let mut bindings = Bindings::new([("shop".to_owned(), "red".to_owned())], false);
+        bindings.confine_teams(["unbound".to_owned()]);
+        for (namespace, expected) in [
+            ("shop", [true, false]),
+            ("unbound", [false; 2]),
+            ("default", [true; 2]),
+        ] {
+            let allows = ["red", "blue"].map(|set| bindings.allows(namespace, &[set.to_owned()]));
+            assert_eq!(allows, expected, "{namespace}");
+        }
+    }
 
     #[test]
     fn a_bound_cluster_is_closed_to_other_namespaces() {

@@ -10,6 +10,7 @@ mod deadline;
 mod event_reader;
 mod go_escapes;
 mod kubeconfig;
+mod kuberc;
 mod list_watch;
 #[cfg(test)]
 mod list_watch_tests;

@@ -52,7 +52,13 @@ pub(crate) enum PluginError {
     Io(std::io::ErrorKind),
     #[error("did not finish within {0:?}")]
     Timeout(Duration),
-    #[error("failed ({0}); run it by hand to see why")]
+    #[error("is forbidden by credentialPluginPolicy in {0}")]
+    Denied(String),
+    #[error("was not run, because {0} is no valid kuberc")]
+    Preferences(String),
+    #[error("needs a terminal as standard input, because its interactiveMode is Always")]
+    NoTerminal,
+    #[error("failed ({0})")]
     Failed(ExitStatus),
     #[error("printed 1 MiB or more")]
     TooLong,

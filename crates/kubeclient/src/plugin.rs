@@ -1,4 +1,5 @@
 //! Runs a credential plugin. Its arguments, environment and output may be secret, so no error has them.
+//! As under kubectl, it has the process's standard error, where it may show a code or a URL.
 
 use std::io::{ErrorKind, IsTerminal};
 use std::path::Path;
@@ -12,10 +13,12 @@ use serde_json::json;
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;
 
+use crate::kuberc;
 use crate::login_error::{LoginError, PluginError};
 
-/// A plugin may have to reach its provider. One on a terminal may wait for a person, without a limit.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// Longer than a device code lasts. An agent must get over a plugin that hangs; one that may ask on a
+/// terminal has no limit.
+const TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 
 /// The `status` of an `ExecCredential`.
@@ -37,8 +40,7 @@ pub(crate) async fn run(plugin: &ExecConfig) -> Result<Issued, LoginError> {
     let program = plugin.command.as_deref().unwrap_or_default();
     let name = Path::new(program).file_name().unwrap_or_default().display();
     let is_interactive = plugin.interactive_mode != Some(ExecInteractiveMode::Never)
-        && std::io::stdin().is_terminal()
-        && std::io::stderr().is_terminal();
+        && std::io::stdin().is_terminal();
     let limit = if is_interactive {
         Duration::MAX
     } else {
@@ -62,6 +64,10 @@ async fn output(
     program: &str,
     is_interactive: bool,
 ) -> Result<Vec<u8>, PluginError> {
+    kuberc::check(program)?;
+    if !is_interactive && plugin.interactive_mode == Some(ExecInteractiveMode::Always) {
+        return Err(PluginError::NoTerminal);
+    }
     let mut info = json!({"apiVersion": plugin.api_version, "kind": "ExecCredential",
         "spec": {"interactive": is_interactive}});
     if plugin.provide_cluster_info {
@@ -79,7 +85,7 @@ async fn output(
         .envs(variables.filter_map(|it| it.get("name").zip(it.get("value"))))
         .env("KUBERNETES_EXEC_INFO", info.to_string())
         .stdin(terminal())
-        .stderr(terminal())
+        .stderr(Stdio::inherit())
         .stdout(Stdio::piped())
         .kill_on_drop(true);
     for name in plugin.drop_env.iter().flatten() {

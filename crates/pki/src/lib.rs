@@ -1,6 +1,6 @@
 //! Client certificates, signing requests and JSON Web Tokens, as Kubernetes uses them.
 //!
-//! Nothing here does I/O or reads a clock.
+//! Nothing here does I/O, and only the check of a token reads the clock.
 //!
 //! ```
 //! use jiff::{SignedDuration, Timestamp};

@@ -8,7 +8,6 @@ use std::time::Duration;
 use k8s_openapi::api::authentication::v1::UserInfo;
 use kube::core::{ApiResource, GroupVersionKind};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::{Answer, Question};
 
@@ -84,49 +83,4 @@ pub struct Batch {
     pub is_last: bool,
     /// Why the query ends early, if it does.
     pub error: String,
-}
-
-/// Returns whether a user may write `spec`, as the admission policy for Kubernetes does.
-pub fn is_own(spec: &Value, old: Option<&Value>, user: &UserInfo) -> bool {
-    let claimed = UserInfo::deserialize(&spec["user"]).unwrap_or_default();
-    let extra = |it: &UserInfo| it.extra.clone().unwrap_or_default();
-    let mut groups = claimed.groups.iter().flatten();
-    claimed.username == user.username
-        && match old {
-            // A renewed token has other extras.
-            Some(old) => old["user"] == spec["user"],
-            None => {
-                groups.all(|group| user.groups.iter().flatten().any(|it| it == group))
-                    && extra(&claimed) == extra(user)
-            }
-        }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_user_can_claim_only_what_they_are() {
-        let ann = json!({"username": "ann", "groups": ["dev"], "extra": {"scopes": ["a"]}});
-        let user = UserInfo::deserialize(&ann).unwrap();
-        let spec = |key: &str, value: Value| {
-            let mut spec = json!({"user": ann});
-            spec["user"][key] = value;
-            spec
-        };
-        let own = spec("uid", Value::Null);
-        assert!(is_own(&own, None, &user) && is_own(&own, Some(&own), &user));
-        for forged in [
-            spec("username", json!("bob")),
-            spec("groups", json!(["dev", "system:masters"])),
-            spec("extra", Value::Null),
-            json!({}),
-        ] {
-            assert!(!is_own(&forged, None, &user), "{forged}");
-            assert!(!is_own(&forged, Some(&own), &user), "{forged}");
-        }
-    }
 }

@@ -7,19 +7,24 @@
 //!
 //! The request and its progress are [those of `muster kept`](crate::kept), so it reaches only the sets
 //! and clusters of its own namespace. Works hold values of Secrets, so their content travels in Secrets.
+//! A *preview* is for a user who may not read those. It has no such values, and travels in
+//! ControllerRevisions.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::Read;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::read::{DeflateDecoder, DeflateEncoder};
-use k8s_openapi::ByteString;
+use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::ObjectMeta;
+use kube::api::{ApiResource, DynamicObject, ObjectMeta};
 use muster_api::cluster::ManagedCluster;
 use muster_api::work::RawManifestWork;
 use muster_work::dry_run::DryRun;
+use muster_work::secrets::mask;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -27,6 +32,8 @@ use serde_json::{Value, json};
 
 /// The key of an [`Order`] in the data of a request.
 pub const KEY: &str = "relay";
+/// How the name of a preview starts. An admission policy lets its user create nothing else.
+pub const PREVIEW_PREFIX: &str = "muster-preview-";
 /// The most JSON in each direction.
 pub const MAX_BYTES: usize = 64 << 20;
 /// The most Secrets in each direction.
@@ -65,7 +72,34 @@ pub enum Action {
     },
 }
 
-/// Returns the name of a Secret that the user writes. The hub's have [`crate::kept::page_name`].
+/// Returns whether a request is a preview.
+pub fn is_preview(request: &str) -> bool {
+    request.starts_with(PREVIEW_PREFIX)
+}
+
+/// Returns the kind of the pages in which the content of a request travels.
+pub fn page_kind(request: &str) -> ApiResource {
+    if is_preview(request) {
+        ApiResource::erase::<ControllerRevision>(&())
+    } else {
+        ApiResource::erase::<Secret>(&())
+    }
+}
+
+/// Keeps the question of a preview from testing guesses about a Secret, and from reading one.
+pub fn blind(asked: &mut Value) {
+    mask(asked);
+    let configs = asked.pointer_mut("/workload/manifests/0/spec/manifestConfigs");
+    for config in configs.and_then(Value::as_array_mut).into_iter().flatten() {
+        let known = ["resourceIdentifier", "updateStrategy"];
+        *config = known
+            .iter()
+            .filter_map(|it| Some((*it, config.get(it)?.clone())))
+            .collect();
+    }
+}
+
+/// Returns the name of a page that the user writes. The hub's have [`crate::kept::page_name`].
 pub fn question_name(request: &str, page: usize) -> String {
     format!("{request}-question-{page}")
 }
@@ -112,6 +146,9 @@ pub struct View {
     pub documents: Documents,
     /// The clusters that are open to the namespace.
     pub clusters: Vec<Cluster>,
+    /// Whether the values of Secrets are hidden.
+    #[serde(default)]
+    pub is_preview: bool,
 }
 
 /// A work in a [`View`].
@@ -191,12 +228,12 @@ pub enum Error {
     #[error("it takes more than {} MiB or {MAX_DRY_RUNS} dry runs; use --cluster", MAX_BYTES >> 20)]
     TooLarge,
     /// The Secrets hold something else.
-    #[error("the Secrets of the request are damaged")]
+    #[error("the pages of the request are damaged")]
     Damaged,
 }
 
-/// Returns the Secrets that hold `content`, without their metadata.
-pub fn pack(content: &impl Serialize) -> Result<Vec<Secret>, Error> {
+/// Returns the pages of a request that hold `content`, without their names.
+pub fn pack(request: &str, content: &impl Serialize) -> Result<Vec<DynamicObject>, Error> {
     let json = serde_json::to_vec(content).map_err(|_| Error::Damaged)?;
     if json.len() > MAX_BYTES {
         return Err(Error::TooLarge);
@@ -206,19 +243,24 @@ pub fn pack(content: &impl Serialize) -> Result<Vec<Secret>, Error> {
     encoder
         .read_to_end(&mut deflated)
         .map_err(|_| Error::Damaged)?;
-    let page = |bytes: &[u8]| Secret {
-        data: Some([(PAGE_KEY.to_owned(), ByteString(bytes.to_vec()))].into()),
-        ..Secret::default()
+    let page = |bytes: &[u8]| {
+        let mut fields = json!({"data": {PAGE_KEY: STANDARD.encode(bytes)}});
+        if is_preview(request) {
+            fields["revision"] = 0.into();
+        }
+        DynamicObject::new("", &page_kind(request)).data(fields)
     };
     Ok(deflated.chunks(PAGE_BYTES).map(page).collect())
 }
 
 /// Undoes [`pack`]. Its error quotes nothing.
-pub fn unpack<T: DeserializeOwned>(pages: &[Secret]) -> Result<T, Error> {
+pub fn unpack<T: DeserializeOwned>(pages: &[DynamicObject]) -> Result<T, Error> {
     let (mut deflated, mut json) = (Vec::new(), Vec::new());
     for page in pages {
-        let bytes = page.data.as_ref().and_then(|it| it.get(PAGE_KEY));
-        deflated.extend_from_slice(&bytes.ok_or(Error::Damaged)?.0);
+        let text = page.data["data"][PAGE_KEY].as_str().ok_or(Error::Damaged)?;
+        STANDARD
+            .decode_vec(text, &mut deflated)
+            .map_err(|_| Error::Damaged)?;
     }
     let mut limited = DeflateDecoder::new(&*deflated).take(MAX_BYTES as u64);
     limited.read_to_end(&mut json).map_err(|_| Error::Damaged)?;
@@ -247,14 +289,32 @@ mod tests {
     }
 
     #[test]
+    fn a_preview_can_neither_guess_nor_read_a_secret() {
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}, "stringData": {"a": "guess"}});
+        let config = json!({"resourceIdentifier": {"name": "a"}, "conditionRules": ["guess"], "feedbackRules": ["guess"]});
+        let mut asked = DryRun::wrap(
+            &json!({"workload": {"manifests": [secret]}, "manifestConfigs": [config]}),
+            &[],
+        );
+        blind(&mut asked);
+        assert!(
+            !asked.to_string().contains("guess")
+                && asked.to_string().contains("resourceIdentifier")
+        );
+    }
+
+    #[test]
     fn relayed_content_comes_back_whole_up_to_its_limit() {
         let numbers: Vec<_> = (0..80_000_u64)
             .map(|n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15))
             .collect();
-        let pages = pack(&numbers).unwrap();
+        let pages = pack("a", &numbers).unwrap();
         assert!(pages.len() > 1);
         assert_eq!(unpack::<Vec<u64>>(&pages).unwrap(), numbers);
         assert!(unpack::<Vec<u64>>(&pages[..1]).is_err());
-        assert!(matches!(pack(&" ".repeat(MAX_BYTES)), Err(Error::TooLarge)));
+        assert!(matches!(
+            pack("a", &" ".repeat(MAX_BYTES)),
+            Err(Error::TooLarge)
+        ));
     }
 }

@@ -20,7 +20,6 @@ pub mod cluster;
 pub mod inventory;
 pub mod liveness;
 pub mod names;
-pub mod own_edits;
 pub mod rbac;
 pub mod request;
 pub mod token;

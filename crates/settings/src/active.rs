@@ -91,6 +91,7 @@ macro_rules! keys {
         &[
             ("clusters", |one, other| one.clusters != other.clusters),
             ("sinks", |one, other| one.sinks != other.sinks),
+            ("issuers", |one, other| one.issuers != other.issuers),
             ("health_rules", |one, other| one.health_rules != other.health_rules),
             $((
                 concat!(stringify!($section), ".", stringify!($key)),

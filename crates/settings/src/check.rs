@@ -9,7 +9,7 @@ use muster_work::data_kinds::{MAX_KINDS, is_entry};
 
 use super::layers::Layer;
 use super::list_entry::Entry;
-use super::{Problem, cluster, duration, health_rule, list, sink};
+use super::{Issuer, Problem, cluster, duration, health_rule, list, sink};
 use crate::log_level;
 
 /// The type of value that a key accepts.
@@ -280,11 +280,27 @@ const HEALTH_RULE_KEYS: &[(&str, ValueType)] = &[
     ("message", ValueType::Text),
 ];
 
+/// The keys of one issuer.
+const ISSUER_KEYS: &[(&str, ValueType)] = &[
+    ("url", ValueType::Text),
+    ("audiences", ValueType::Strings),
+    ("jwks", ValueType::Text),
+    ("ca_file", ValueType::Text),
+    ("prefix", ValueType::Text),
+    ("username_claim", ValueType::Text),
+    ("groups_claim", ValueType::Text),
+    ("required_claims", ValueType::Labels),
+    ("client_id", ValueType::Text),
+    ("client_secret_file", ValueType::Text),
+    ("scopes", ValueType::Strings),
+];
+
+const ISSUERS: &str = "issuers";
 const HEALTH_RULES: &str = "health_rules";
 const CLUSTERS: &str = "clusters";
 const SINKS: &str = "sinks";
 /// Lists of tables, which only a file can have.
-pub(super) const LISTS: [&str; 3] = [CLUSTERS, SINKS, HEALTH_RULES];
+pub(super) const LISTS: [&str; 4] = [CLUSTERS, SINKS, HEALTH_RULES, ISSUERS];
 
 /// Returns the full names of all keys outside lists.
 pub(super) fn keys() -> impl Iterator<Item = &'static str> {
@@ -303,6 +319,7 @@ pub(super) fn list_keys(list: &str) -> impl Iterator<Item = (&'static str, Value
     let keys = match list {
         CLUSTERS => CLUSTER_KEYS,
         SINKS => SINK_KEYS,
+        ISSUERS => ISSUER_KEYS,
         _ => HEALTH_RULE_KEYS,
     };
     keys.iter().copied()
@@ -353,6 +370,8 @@ impl Check {
                 self.list::<sink::Raw>(SINKS, SINK_KEYS, value);
             } else if key.split('.').next() == Some(HEALTH_RULES) {
                 self.list::<health_rule::Raw>(HEALTH_RULES, HEALTH_RULE_KEYS, value);
+            } else if key.split('.').next() == Some(ISSUERS) {
+                self.list::<Issuer>(ISSUERS, ISSUER_KEYS, value);
             } else if sections().any(|section| section == key) {
                 match &value.kind {
                     ValueKind::Table(section) => self.entries(&key, section),

@@ -108,12 +108,13 @@ fn conflict(key: &'static str, found: &dyn std::fmt::Debug, rule: &str) -> Confl
 pub(super) fn conflicts(auth: &Auth, registration: &Registration, driver: Driver) -> Vec<Conflict> {
     let mut conflicts = Vec::new();
     if let Some(issuer) = &auth.oidc_issuer
-        && (auth.oidc_audience.is_none() || auth.oidc_jwks.is_none())
+        && (auth.oidc_audience.is_none()
+            || auth.oidc_jwks.is_none() && !issuer.starts_with("https://"))
     {
         conflicts.push(conflict(
             "auth.oidc_issuer",
             issuer,
-            "needs auth.oidc_audience and auth.oidc_jwks",
+            "needs auth.oidc_audience, and auth.oidc_jwks unless it is an HTTPS URL",
         ));
     }
     if let Some(url) = auth

@@ -27,6 +27,8 @@ pub enum EntryError {
     IncompleteLogin,
     #[error("has an invalid window {0:?} (examples: 1s, 500ms)")]
     InvalidWindow(String),
+    #[error("needs an HTTPS URL, or a file, for its keys")]
+    KeysWithoutTls,
     #[error("has an invalid key {0}")]
     InvalidRule(#[from] muster_work::health::hub_rules::InvalidRule),
 }

@@ -9,6 +9,7 @@ use super::cluster::Cluster;
 use super::grpc::Grpc;
 use super::health_rule::{self, HealthRule};
 use super::identities::{self, Auth, Registration};
+use super::issuer::{self, Issuer};
 use super::lookup::origin_of;
 use super::merged::merge;
 use super::mqtt::{self, Broker, Mqtt};
@@ -39,6 +40,9 @@ pub struct Settings {
     pub proxy: Proxy,
     /// The credentials that the embedded API server accepts.
     pub auth: Auth,
+    /// The identity providers beside the one in [`Self::auth`].
+    #[serde(default)]
+    pub issuers: Vec<Issuer>,
     /// How clusters join the fleet.
     pub registration: Registration,
     /// The transport for works and status.
@@ -73,6 +77,13 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Returns all identity providers. People log in at the first that has a client.
+    pub fn all_issuers(&self) -> Vec<Issuer> {
+        (self.issuers.iter().cloned())
+            .chain(Issuer::of(&self.auth))
+            .collect()
+    }
+
     /// Returns what the hub tells agents about kinds.
     pub fn kind_rules(&self) -> KindRules {
         KindRules {
@@ -170,6 +181,7 @@ impl Settings {
             &settings.registration,
             settings.transport.driver,
         ));
+        conflicts.extend(issuer::conflict(&settings.all_issuers()));
         conflicts.extend(identities::broker_conflict(&settings.broker, &settings.hub));
         let conflict = |conflict: Conflict| {
             let mut keys = std::iter::once(&conflict.key).chain(conflict.others);

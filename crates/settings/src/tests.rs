@@ -58,6 +58,7 @@ fn defaults_match_the_design() {
         settings,
         Settings {
             health_rules: Vec::new(),
+            issuers: Vec::new(),
             auth: Auth {
                 certificate_lifetime: Duration::from_secs(8760 * 3600),
                 token_file: None,

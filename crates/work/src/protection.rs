@@ -208,6 +208,12 @@ impl<'a> Policy<'a> {
         self.set.unwrap_or_default()
     }
 
+    /// Returns whether a mark is that of a set in another namespace of the hub.
+    fn is_of_another_team(self, mark: Option<&str>) -> bool {
+        let [own, other] = [self.set, mark].map(|it| Some(it?.split_once('.')?.0));
+        own.zip(other).is_some_and(|it| it.0 != it.1)
+    }
+
     fn revokes(self, mark: Option<&str>) -> bool {
         self.protects_data == Some(false) && mark == Some(self.mark())
     }
@@ -226,7 +232,7 @@ impl<'a> Policy<'a> {
             _ if holds_data(id) && (!self.protects(live) || self.revokes(mark)) => {
                 Some(Origin::Adopted)
             }
-            _ if has_new_deployer(live) => Some(Origin::Adopted),
+            _ if has_new_deployer(live) || self.is_of_another_team(mark) => Some(Origin::Adopted),
             // A copy of an object has the mark, but not its writer.
             Some(marked) if writers(live).any(|it| it["manager"] == MARK_MANAGER) => Some(marked),
             _ if is_foreign(live) => Some(Origin::Adopted),

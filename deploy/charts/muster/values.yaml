@@ -15,6 +15,8 @@ mqtt:
   broker: ""
   # A Secret with the keys username and password.
   secret: muster-mqtt
+  # A hub's source ID, which it needs with a broker. No other hub there may have it.
+  source: ""
 proxy:
   # A Secret with the key url. Add a port other than 3128 or 8080 to networkPolicy.egressPorts.
   secret: ""

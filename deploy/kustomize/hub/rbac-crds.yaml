@@ -1,5 +1,6 @@
 # With hub.install_crds, the hub creates missing CRDs at startup and waits until they are
-# served (src/daemon/crds.rs, install). components/crds-by-hand removes this role.
+# served (src/daemon/crds.rs, install). It also keeps its admission policies up to date
+# (src/daemon/policies.rs). components/crds-by-hand removes this role.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -21,6 +22,23 @@ rules:
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
     verbs: [create]
+  - apiGroups: [admissionregistration.k8s.io]
+    resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
+    resourceNames:
+      - muster-bindings
+      - muster-cluster-writes
+      - muster-sets
+      - muster-history
+      - muster-snapshots
+      - muster-previews
+      - muster-approvals
+      - muster-gated-deletions
+      - muster-gated-placements
+    verbs: [create, patch]
+  # The author of a policy must be able to read its parameters.
+  - apiGroups: [work.open-cluster-management.io]
+    resources: [manifestworkreplicasets]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

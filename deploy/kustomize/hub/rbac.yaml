@@ -46,6 +46,11 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, list, watch, create, delete]
+  # Whether a policy guards those references: secrets.rs, is_guarded.
+  - apiGroups: [admissionregistration.k8s.io]
+    resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
+    resourceNames: [muster-sets]
+    verbs: [get]
   # The executors of teams: actors/hub/src/teams.rs.
   - apiGroups: [""]
     resources: [namespaces]

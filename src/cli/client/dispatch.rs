@@ -5,7 +5,6 @@ use std::process::ExitCode;
 
 use clap::{Command, Subcommand};
 
-use muster_ctl::config_args::ConfigArgs;
 use muster_ctl::output;
 
 use super::crds::CrdSet;
@@ -48,13 +47,7 @@ pub(in crate::cli) enum ClientCommand {
         set: CrdSet,
     },
     /// Print a kubeconfig for an embedded hub, which must have a data directory or be running.
-    Kubeconfig {
-        /// Print one that can only read the works of a hub with `works.store`.
-        #[arg(long)]
-        works: bool,
-        #[command(flatten)]
-        config: ConfigArgs,
-    },
+    Kubeconfig(kubeconfig::KubeconfigArgs),
     /// Move a hub's objects between a file, PostgreSQL and Kubernetes.
     #[command(subcommand)]
     Store(StoreCommand),
@@ -146,7 +139,7 @@ impl ClientCommand {
             #[cfg(feature = "hub")]
             Self::Store(StoreCommand::Confirm(args)) => args.run(),
             Self::Crds { set } => crds::print(set),
-            Self::Kubeconfig { works, config } => kubeconfig::print(&config.sources(), works),
+            Self::Kubeconfig(args) => args.run(),
             Self::Apply(args) => args.run(),
             Self::Delete(args) => args.run(),
             Self::Kept(args) => args.run(),

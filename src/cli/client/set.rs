@@ -113,8 +113,13 @@ impl Target {
     }
 
     /// Returns a request to the hub, for a user who may not read works.
-    pub(super) fn relay(&self) -> Relay {
-        Relay::new(&self.access.client, &self.access.namespace, &self.name)
+    pub(super) fn relay(&self, is_preview: bool) -> Relay {
+        Relay::new(
+            &self.access.client,
+            &self.access.namespace,
+            &self.name,
+            is_preview,
+        )
     }
 
     /// Returns the hash of the current revision of `set`.

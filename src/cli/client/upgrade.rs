@@ -162,7 +162,7 @@ async fn write_set(
 ) -> Result<Written, CommandError> {
     let (origin, has_image) = ("--deployment".to_owned(), object.pointer(IMAGE).is_some());
     let documents = vec![Document { origin, object }];
-    let mut proposal = Box::pin(Proposal::read(target, documents, flags)).await?;
+    let mut proposal = Box::pin(Proposal::read(target, documents, flags, true)).await?;
     let path = format!(".spec.template.spec.containers[?(@.name==\"{CONTAINER}\")].image");
     let mut configs = json!([{"feedbackScrapeType": "Watch",
         "resourceIdentifier": {"group": "apps", "resource": "deployments", "namespace": "*", "name": "*"},

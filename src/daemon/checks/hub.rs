@@ -14,7 +14,7 @@ use super::connections::check_connections;
 use super::controllers::{check_resolver, check_signer};
 use super::demand::Demand;
 use super::report::{Report, some_of};
-use super::safety::check_safety;
+use super::safety::{check_issuers, check_safety};
 use super::server::{Right, Server};
 use super::teams::check_teams;
 use crate::daemon::crds;
@@ -131,6 +131,9 @@ pub(crate) async fn check_hub(client: Client, settings: Option<&Settings>, repor
     let safety = Box::pin(check_safety(&client, settings, report));
     let result = tokio::time::timeout(ROSTER_TIMEOUT, safety).await;
     report.finished("defaults", result);
+    if let Some(settings) = settings {
+        Box::pin(check_issuers(settings, report)).await;
+    }
     if let Some(demand) = Demand::read(Api::all(client), "works", report).await {
         demand.check_watches("watches", report);
         let embedded = settings

@@ -1,10 +1,11 @@
-//! Names the safe behaviours that are off.
+//! Names the safe behaviours and the guards that are off, and the issuers whose logins would fail.
 
-use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
-use kube::{Api, Client};
+use kube::Client;
 
 use super::report::Report;
-use muster_settings::{Hub, HubApi, HubDefaults, Settings};
+use crate::daemon::policies;
+use crate::provider::Provider;
+use muster_settings::{Hub, HubDefaults, Settings};
 
 const NAME: &str = "defaults";
 
@@ -13,22 +14,46 @@ pub(super) async fn check_safety(
     settings: Option<&Settings>,
     report: &mut Report,
 ) -> kube::Result<()> {
-    let Some(Settings { hub, .. }) = settings else {
+    if let Some(settings) = settings {
+        check_settings(&settings.hub, report);
+    }
+    if policies::is_embedded(client).await? {
         return Ok(());
-    };
-    check_settings(hub, report);
-    let bindings = Api::<ValidatingAdmissionPolicyBinding>::all(client.clone());
-    if hub.restrict_approvals
-        && hub.api == HubApi::Kubeconfig
-        && bindings
-            .get_metadata_opt("muster-approvals")
-            .await?
-            .is_none()
-    {
-        let problem = "hub.restrict_approvals is true, but Kubernetes does not enforce it";
-        report.fail("approvals", problem, "apply deploy/policies/approvals.yaml");
+    }
+    for (name, hint, objects) in [
+        (
+            "policies",
+            "apply deploy/policies/hub.yaml, which needs Kubernetes 1.30",
+            policies::of_hub(&[]),
+        ),
+        (
+            "approvals",
+            "apply deploy/policies/approvals.yaml, which needs Kubernetes 1.30",
+            settings.map(policies::of_approvals).unwrap_or_default(),
+        ),
+    ] {
+        let missing = Box::pin(policies::missing(client, &objects)).await?;
+        if !missing.is_empty() {
+            report.fail(
+                name,
+                format_args!("Kubernetes does not enforce {}", missing.join(", ")),
+                hint,
+            );
+        }
     }
     Ok(())
+}
+
+pub(super) async fn check_issuers(settings: &Settings, report: &mut Report) {
+    for provider in settings.all_issuers().into_iter().map(Provider) {
+        match Box::pin(provider.keys()).await {
+            Ok(_) => report.ok(
+                "issuers",
+                format_args!("got the keys of {}", provider.0.url),
+            ),
+            Err(error) => report.fail("issuers", error, "check the issuer's url, jwks and ca_file"),
+        }
+    }
 }
 
 fn check_settings(hub: &Hub, report: &mut Report) {

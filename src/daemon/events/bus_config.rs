@@ -1,8 +1,9 @@
 //! The bus configuration that broker, hub and agents must agree on.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use muster_cloudevents::bus::mqtt::DriverConfig;
+use muster_cloudevents::bus::mqtt::{BrokerAddress, DriverConfig};
 use muster_cloudevents::client::ClientOptions;
 use muster_cloudevents::work::Form;
 use muster_cloudevents::{Dialect, Topics};
@@ -29,6 +30,40 @@ pub(in crate::daemon) struct BusConfig {
     default_source: String,
 }
 
+/// Fails if a connection over MQTT could leave this machine without TLS, unless `mqtt.tls` is false.
+fn check_tls(settings: &Settings, driver_file: Option<&DriverConfig>) -> Result<(), LinkError> {
+    let Settings { mqtt, broker, .. } = settings;
+    let has_clients = settings.transport.driver == Driver::Mqtt || settings.has_mqtt_sinks();
+    let (key, client) = match driver_file.map(|it| it.options("")) {
+        Some(options) => (
+            "mqtt.config_file",
+            options.tls.is_none().then_some(options.broker),
+        ),
+        None => (
+            "mqtt.broker",
+            mqtt.broker.clone().filter(|_| !mqtt.uses_tls()),
+        ),
+    };
+    let client = client.and_then(|it| it.parse::<BrokerAddress>().ok());
+    let client = client
+        .filter(|it| has_clients && !it.needs_tls)
+        .map(|it| (key, it.to_string()));
+    let server = broker
+        .listen
+        .filter(|_| broker.cert_file.is_none() && !broker.use_hub_ca);
+    let server = server.map(|it| ("broker.listen", it.to_string()));
+    let is_local = |address: &str| {
+        address.starts_with("localhost:")
+            || address
+                .parse()
+                .is_ok_and(|it: SocketAddr| it.ip().is_loopback())
+    };
+    match client.into_iter().chain(server).find(|it| !is_local(&it.1)) {
+        Some((key, address)) if mqtt.tls != Some(false) => Err(LinkError::NoTls { key, address }),
+        _ => Ok(()),
+    }
+}
+
 impl BusConfig {
     pub(super) fn read(settings: &Settings) -> Result<Self, LinkError> {
         let driver_file = match &settings.mqtt.config_file {
@@ -43,6 +78,7 @@ impl BusConfig {
                 Some(config)
             }
         };
+        check_tls(settings, driver_file.as_ref())?;
         Ok(Self {
             settings: settings.clone(),
             driver_file,
@@ -56,13 +92,17 @@ impl BusConfig {
     /// Picks a unique default source ID on an external broker, which other hubs may share. May
     /// write to the hub's data directory.
     pub(super) fn choose_source(&mut self) -> Result<(), LinkError> {
-        if self.settings.transport.driver == Driver::Mqtt
-            && !self.uses_embedded_broker()
-            && self.configured_source().is_none()
-        {
+        if self.needs_source() {
             self.default_source = source_id::resolve(&self.settings)?;
         }
         Ok(())
+    }
+
+    /// Returns whether a hub's source ID has to be chosen.
+    pub(super) fn needs_source(&self) -> bool {
+        self.settings.transport.driver == Driver::Mqtt
+            && !self.uses_embedded_broker()
+            && self.configured_source().is_none()
     }
 
     /// Returns whether this process's clients connect to its embedded broker.

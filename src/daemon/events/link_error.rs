@@ -50,6 +50,23 @@ pub enum LinkError {
     /// The hub's source ID cannot be determined.
     #[error(transparent)]
     SourceId(#[from] source_id::SourceIdError),
+    /// The source ID would be a login, which other hubs may have too.
+    #[error(
+        "mqtt.source is not set, and hubs that share a login would share its ID; set mqtt.source = {0:?} \
+         if no other hub has that ID, and else one of its own"
+    )]
+    SharedSource(String),
+    /// Works would travel in the clear, and nobody has asked for that.
+    #[error(
+        "{key}: {address} has no TLS, so Secrets and passwords would cross the network in the clear; set \
+         up TLS, or allow that with mqtt.tls = false"
+    )]
+    NoTls {
+        /// The setting with the address.
+        key: &'static str,
+        /// The address.
+        address: String,
+    },
     /// The broker cannot start.
     #[cfg(feature = "broker")]
     #[error("broker: {0}")]
@@ -102,7 +119,7 @@ impl LinkError {
     /// Returns the key of the setting at fault.
     pub(in crate::daemon) const fn key(&self) -> &'static str {
         match self {
-            Self::Read { key, .. } | Self::Config { key, .. } => key,
+            Self::Read { key, .. } | Self::Config { key, .. } | Self::NoTls { key, .. } => key,
             #[cfg(feature = "grpc")]
             Self::Grpc(_) => "grpc.url",
             #[cfg(feature = "broker")]
@@ -112,7 +129,7 @@ impl LinkError {
             Self::Feature(_) => "", // the message names the setting
             Self::HubCa(_) => "broker.use_hub_ca",
             Self::Tls(_) => "mqtt.broker",
-            Self::SourceId(_) | Self::Events(_) => "mqtt.source",
+            Self::SourceId(_) | Self::SharedSource(_) | Self::Events(_) => "mqtt.source",
             Self::DataDir { .. } => "mqtt.data_dir",
         }
     }

@@ -8,13 +8,13 @@ use muster_cloudevents::access::Principal;
 use muster_cloudevents::bus::tls::{Pem, Tls};
 use muster_cloudevents::bus::{Bus, MqttOptions};
 use muster_workclient::events::EventsError;
-use tracing::warn;
 
 use super::bus_config::{BusConfig, CERTIFICATE_CHECK_INTERVAL};
 use super::embedded_broker::EmbeddedBroker;
 use super::grpc_client::grpc_bus;
 use super::link_error::{LinkError, read};
 use super::mqtt_client::mqtt_bus;
+use super::source_id;
 use crate::daemon::revocation::Revocations;
 use muster_settings::{Driver, Settings};
 
@@ -74,6 +74,14 @@ impl Links {
         Ok(())
     }
 
+    /// Fails if a hub would take its source ID from a login at a broker that other hubs may use.
+    pub(in crate::daemon) fn check_source(settings: &Settings) -> Result<(), LinkError> {
+        let is_chosen = BusConfig::read(settings).is_ok_and(|it| it.needs_source());
+        let login = source_id::new_from_login(settings)
+            .filter(|_| is_chosen && settings.broker.listen.is_none());
+        login.map_or(Ok(()), |it| Err(LinkError::SharedSource(it.to_owned())))
+    }
+
     /// Creates a bus for one client. `principal` selects its login on the embedded broker.
     pub(in crate::daemon) fn bus(
         &self,
@@ -95,12 +103,6 @@ impl Links {
                 .zip(mqtt.client_key_file.clone())
                 .map(|(certificate, key)| (Pem::File(certificate), Pem::File(key)));
             let ca = mqtt.ca_file.clone().map(Pem::File);
-            if password.is_some() && !mqtt.uses_tls() {
-                warn!(
-                    broker,
-                    "no TLS (mqtt.tls), the password is sent in plain text"
-                );
-            }
             MqttOptions {
                 username: mqtt.username.clone(),
                 password,

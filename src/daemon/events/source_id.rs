@@ -58,8 +58,19 @@ pub(super) fn resolve(settings: &Settings) -> Result<String, SourceIdError> {
     Ok(derive_id(&inputs))
 }
 
+/// Returns the ID that [`resolve`] would take from the login, because the hub has stored none.
+pub(super) fn new_from_login(settings: &Settings) -> Option<&str> {
+    let dir = (settings.hub.data_dir.as_deref()).filter(|_| settings.hub.api == HubApi::Embedded);
+    let has_id = dir.is_some_and(|it| it.join(FILE).exists() || is_legacy(it));
+    from_login(settings.mqtt.username.as_deref().filter(|_| !has_id)?)
+}
+
+fn is_legacy(dir: &Path) -> bool {
+    dir.join(STORE).exists() && !dir.join(MARKER).exists()
+}
+
 /// Returns the source ID implied by a login: the part after `source.`, or else the whole name.
-pub(in crate::daemon) fn from_login(user: &str) -> Option<&str> {
+fn from_login(user: &str) -> Option<&str> {
     let name = user.strip_prefix(LOGIN_PREFIX).unwrap_or(user);
     let is_name = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     (!name.is_empty() && name.bytes().all(is_name)).then_some(name)
@@ -128,7 +139,7 @@ fn load_or_create(dir: &Path, login: Option<&str>) -> Result<String, SourceIdErr
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(failed(error)),
     }
-    let id = if dir.join(STORE).exists() && !dir.join(MARKER).exists() {
+    let id = if is_legacy(dir) {
         NAME.to_owned()
     } else if let Some(login) = login {
         login.to_owned()

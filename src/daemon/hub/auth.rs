@@ -3,25 +3,34 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 use muster_apiserver::{
     AuditLog, AuditPolicy, Handler, Oidc, ServeOptions, UserInfo, parse_token_file,
 };
 use muster_pki::jwt::KeySet;
-use tokio::sync::watch;
+use muster_runtime::supervision::{Backoff, BackoffPolicy};
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use super::{audit_file, oidc_keys};
+use super::audit_file;
 use crate::daemon::HubError;
 use crate::daemon::context::Context;
 use crate::daemon::file_changes::wait_for_change;
-use muster_settings::Auth;
+use crate::provider::Provider;
+use muster_settings::Settings;
+
+const KEYS_INTERVAL: Duration = Duration::from_secs(60);
+/// Anyone can send a token with an unknown key, which asks for a fetch.
+const MIN_KEYS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The contents of the files that the section names.
 #[derive(Default)]
 pub(in crate::daemon) struct AuthFiles {
     tokens: BTreeMap<String, UserInfo>,
-    keys: KeySet,
+    providers: Vec<(Provider, KeySet)>,
     policy: AuditPolicy,
 }
 
@@ -50,7 +59,8 @@ where
 }
 
 /// Reads and validates the files.
-pub(in crate::daemon) fn read_auth_files(auth: &Auth) -> Result<AuthFiles, HubError> {
+pub(in crate::daemon) fn read_auth_files(settings: &Settings) -> Result<AuthFiles, HubError> {
+    let auth = &settings.auth;
     let mut files = AuthFiles {
         policy: super::queries::audit_policy(),
         ..AuthFiles::default()
@@ -58,9 +68,20 @@ pub(in crate::daemon) fn read_auth_files(auth: &Auth) -> Result<AuthFiles, HubEr
     if let Some(path) = &auth.token_file {
         files.tokens = parse("auth.token_file", path, parse_token_file)?;
     }
-    if let Some(source) = &auth.oidc_jwks {
-        files.keys =
-            oidc_keys::initial(source).map_err(unusable("auth.oidc_jwks", Path::new(source)))?;
+    for issuer in settings.all_issuers() {
+        let is_listed = settings.issuers.contains(&issuer);
+        let (key, provider) = (
+            if is_listed {
+                "issuers"
+            } else {
+                "auth.oidc_jwks"
+            },
+            Provider(issuer),
+        );
+        let keys = provider
+            .local_keys()
+            .map_err(unusable(key, Path::new(&provider.0.url)))?;
+        files.providers.push((provider, keys.unwrap_or_default()));
     }
     if let Some(path) = &auth.audit_policy_file {
         files.policy = parse("auth.audit_policy_file", path, AuditPolicy::parse)?;
@@ -84,30 +105,58 @@ pub(super) async fn follow_tokens(
     }
 }
 
+/// Reloads a provider's keys until the future is dropped. After a failure, the old ones stay.
+async fn follow_keys(provider: Provider, keys: watch::Sender<KeySet>, wanted: Arc<Notify>) {
+    let mut backoff = Backoff::new(BackoffPolicy::REQUEST);
+    loop {
+        match Box::pin(provider.keys()).await {
+            Ok(new) => {
+                keys.send_replace(new);
+                backoff.succeeded();
+                sleep(MIN_KEYS_INTERVAL).await;
+                let _ = timeout(KEYS_INTERVAL, wanted.notified()).await;
+            }
+            Err(error) => {
+                warn!(issuer = provider.0.url, %error, "failed to load an issuer's keys, retrying");
+                sleep(backoff.failed()).await;
+            }
+        }
+    }
+}
+
 /// Returns the options, and starts the tasks behind them.
-pub(super) fn serve_options(auth: &Auth, context: &Context) -> Result<ServeOptions, HubError> {
+pub(super) fn serve_options(
+    settings: &Settings,
+    context: &Context,
+) -> Result<ServeOptions, HubError> {
+    let auth = &settings.auth;
     let AuthFiles {
         tokens,
-        keys,
+        providers,
         policy,
-    } = read_auth_files(auth)?;
+    } = read_auth_files(settings)?;
     let mut options = ServeOptions {
         tokens,
         certificate_lifetime: Some(auth.certificate_lifetime),
         ..ServeOptions::default()
     };
-    if let (Some(issuer), Some(audience), Some(source)) =
-        (&auth.oidc_issuer, &auth.oidc_audience, &auth.oidc_jwks)
-    {
-        let (sender, keys) = watch::channel(keys);
-        context.spawn(oidc_keys::follow(source.clone(), sender));
-        options.oidc = Some(Oidc {
-            issuer: issuer.clone(),
-            audience: audience.clone(),
-            username_claim: auth.oidc_username_claim.clone(),
-            groups_claim: auth.oidc_groups_claim.clone(),
-            prefix: auth.oidc_prefix.clone(),
+    for (provider, keys) in providers {
+        let ((sender, keys), issuer) = (watch::channel(keys), provider.0.clone());
+        let wants_keys = Arc::<Notify>::default();
+        context.spawn(follow_keys(provider, sender, Arc::clone(&wants_keys)));
+        options.issuers.push(Oidc {
+            issuer: issuer.url,
+            audiences: issuer
+                .audiences
+                .into_iter()
+                .chain(issuer.client_id)
+                .collect(),
+            username_claim: issuer.username_claim,
+            groups_claim: issuer.groups_claim,
+            prefix: issuer.prefix,
+            required_claims: issuer.required_claims,
             keys,
+            wants_keys,
         });
     }
     if let Some(path) = &auth.audit_log {

@@ -1,48 +1,29 @@
-//! Admission control for ManagedClusters, equivalent to OCM's validating webhook.
+//! What the embedded hub checks of a ManagedCluster beyond its admission policies.
 
 use std::sync::{Arc, OnceLock, Weak};
 
 use k8s_openapi::api::core::v1::Namespace;
 use muster_api::constants::MAINTENANCE_WINDOW_ANNOTATION;
 use muster_apiserver::{Admission, AdmissionRequest, Denial, Forbidden, Mirror, Operation};
-use muster_fleet::cluster_sets::{CLUSTER_SET_LABEL, DEFAULT};
 use muster_fleet::rollout::Maintenance;
-use muster_registration::names::cluster_of;
-use muster_registration::own_edits;
-use muster_registration::rbac::{CLUSTER_GROUP, REGISTER_GROUP};
+use muster_registration::rbac::CLUSTER_GROUP;
 use serde_json::Value;
 
-use super::team_admission::may;
-
-/// Keeps tokens and agents, which may write their ManagedCluster, from accepting it, moving it to
-/// another cluster set, or changing what else decides its works.
+/// Refuses the clusters and the maintenance windows that could not work.
 #[derive(Debug)]
 pub(super) struct ClusterAdmission {
     /// Weak, because a mirror holds the server, which holds this hook.
     namespaces: OnceLock<Weak<Mirror>>,
-    reserved_labels: Vec<String>,
     /// Whether the hub would forget a cluster that joins.
     is_in_memory: bool,
 }
 
 impl ClusterAdmission {
-    pub(super) const fn new(reserved_labels: Vec<String>, is_in_memory: bool) -> Self {
+    pub(super) const fn new(is_in_memory: bool) -> Self {
         Self {
             namespaces: OnceLock::new(),
-            reserved_labels,
             is_in_memory,
         }
-    }
-
-    /// Returns a field that the user must leave to administrators.
-    fn forbidden_field(&self, request: &AdmissionRequest<'_>) -> Option<String> {
-        let (new, reserved) = (request.object, &self.reserved_labels);
-        let Some(old) = request.old else {
-            let key = own_edits::reserved_label(new, reserved)?;
-            return (!may_accept(request)).then(|| format!("the label {key}"));
-        };
-        cluster_of(&request.user.username)?;
-        own_edits::forbidden_field(old, new, reserved)
     }
 
     /// Provides the namespaces of the server that runs this hook.
@@ -78,41 +59,13 @@ impl Admission for ClusterAdmission {
             return Ok(());
         }
         let (new, old) = (request.object, request.old.unwrap_or(&Value::Null));
-        let user = &request.user.username;
         let is_accepted = |cluster: &Value| cluster["spec"]["hubAcceptsClient"] == true;
         let accepts = is_accepted(new) && !is_accepted(old);
         if accepts && self.is_terminating(request.name) {
             let name = request.name;
             return Err(Forbidden(format!("cluster namespace {name:?} is terminating")).into());
         }
-        if accepts && !may_accept(request) {
-            return Err(Forbidden(format!(
-                "user {user:?} cannot update the HubAcceptsClient field"
-            ))
-            .into());
-        }
-        let sets = [old, new].map(|cluster| {
-            let named = cluster["metadata"]["labels"][CLUSTER_SET_LABEL].as_str();
-            (!cluster.is_null()).then(|| named.filter(|name| !name.is_empty()).unwrap_or(DEFAULT))
-        });
-        for set in sets.into_iter().flatten().filter(|_| sets[0] != sets[1]) {
-            if !may(
-                request,
-                "create",
-                (CLUSTER_GROUP, "managedclustersets/join"),
-                None,
-                set,
-            ) {
-                return Err(Forbidden(format!(
-                    "user {user:?} cannot move a cluster into or out of cluster set {set:?}"
-                ))
-                .into());
-            }
-        }
-        match self.forbidden_field(request) {
-            Some(field) => Err(Forbidden(format!("user {user:?} cannot change {field}")).into()),
-            None => check_windows(old, new),
-        }
+        check_windows(old, new)
     }
 
     fn needs_unchanged_fields(&self) -> bool {
@@ -135,14 +88,4 @@ fn check_windows(old: &Value, new: &Value) -> Result<(), Denial> {
     };
     let name = new["metadata"]["name"].as_str().unwrap_or_default();
     Err(Forbidden(format!("cluster {name}: {error}")).into())
-}
-
-fn may_accept(request: &AdmissionRequest<'_>) -> bool {
-    may(
-        request,
-        "update",
-        (REGISTER_GROUP, "managedclusters/accept"),
-        None,
-        request.name,
-    )
 }

@@ -11,9 +11,9 @@ mod controllers;
 mod grpc;
 mod kubeconfig_writer;
 mod last_sets;
+mod leader;
 mod memory;
 mod notifier;
-mod oidc_keys;
 mod own_server;
 mod peers;
 mod queries;
@@ -24,7 +24,6 @@ mod source_link;
 pub mod staged_restore;
 mod storage;
 mod store_guard;
-mod team_admission;
 mod work_reader;
 
 use std::time::Duration;
@@ -146,15 +145,24 @@ impl Hub {
         }
     }
 
-    /// Lets the hubs that compete for a lease find the gRPC port of its holder.
+    /// Lets the hubs that compete for a lease find the ports of its holder.
     pub(super) fn follow_lease(
         &self,
+        settings: &Settings,
         client: &Client,
         lease: &mut LeaseSettings,
         context: &Context,
     ) {
         if let Some(grpc) = &self.grpc {
             grpc.follow_lease(client.clone(), lease, context);
+        }
+        // Otherwise that port has the metrics and probes of each replica.
+        let telemetry = &settings.telemetry;
+        if let Some(listen) = telemetry
+            .https_listen
+            .filter(|_| telemetry.https_requires_login)
+        {
+            leader::relay_dashboard(listen, client.clone(), lease, context);
         }
     }
 

@@ -8,10 +8,9 @@ use k8s_openapi::api::core::v1::Namespace;
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_FINALIZER;
 use muster_apiserver::{
-    ApiServer, ApiServerBuilder, Authorization, GarbageCollection, Keyring, Revocation,
+    ApiServer, ApiServerBuilder, Authorization, GarbageCollection, Keyring, Mirror, Revocation,
     ServeOptions, Serving, Storage, UserInfo,
 };
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_runtime::supervision::Health;
 use muster_workclient::{work_definition, work_store};
 use tracing::{info, warn};
@@ -20,17 +19,15 @@ use super::admission::WorkAdmission;
 use super::cluster_admission::ClusterAdmission;
 use super::kubeconfig_writer::{RuntimeKubeconfig, write_kubeconfig};
 use super::peers::{self, PeerError};
-use super::queries::{self, QueryAdmission};
 use super::release_admission::ReleaseAdmission;
 use super::storage::create_data_dir;
 use super::store_guard::StoreGuard;
-use super::team_admission::{Mirrors, TeamAdmission};
-use super::{auth, ca_bundle, memory, work_reader};
+use super::{auth, ca_bundle, memory, queries, work_reader};
 use crate::daemon::context::Context;
 use crate::daemon::limits::connection_limits;
 use crate::daemon::revocation::Revocations;
 use crate::daemon::{
-    HubError, identity_dir, kubeconfig_file, runtime_kubeconfig, works_kubeconfig_file,
+    HubError, identity_dir, kubeconfig_file, policies, runtime_kubeconfig, works_kubeconfig_file,
 };
 use muster_settings::Settings;
 
@@ -46,7 +43,7 @@ pub(super) struct OwnServer {
     /// The kubeconfig for other commands if there is no data directory.
     _kubeconfig: Option<RuntimeKubeconfig>,
     /// Read by admission. `None` in a store for works.
-    mirrors: Option<Arc<Mirrors>>,
+    namespaces: Option<Arc<Mirror>>,
 }
 
 impl OwnServer {
@@ -58,11 +55,8 @@ impl OwnServer {
         revocations: Revocations,
         context: &Context,
     ) -> Result<Self, HubError> {
-        let auth = auth::serve_options(&settings.auth, context)?;
-        let reserved = settings.registration.reserved_labels.clone();
-        let cluster_admission =
-            Arc::new(ClusterAdmission::new(reserved, settings.hub.is_in_memory()));
-        let team_admission = Arc::new(TeamAdmission::default());
+        let auth = auth::serve_options(settings, context)?;
+        let cluster_admission = Arc::new(ClusterAdmission::new(settings.hub.is_in_memory()));
         let mut builder = configure(
             ApiServer::builder().storage(storage).encryption(keys),
             settings,
@@ -76,13 +70,13 @@ impl OwnServer {
             muster_query::carrier::LABEL,
         )
         .admission(cluster_admission.clone())
-        .admission(team_admission.clone())
-        .admission(Arc::new(ReleaseAdmission {
-            restricts_approvals: settings.hub.restrict_approvals,
-        }))
-        .admission(Arc::new(QueryAdmission));
+        .admission(Arc::new(ReleaseAdmission))
+        .policies(policies::of_hub(&settings.registration.reserved_labels))
+        .policies(policies::of_approvals(settings));
         if settings.hub.serves_queries() {
-            builder = builder.crd(queries::definition());
+            builder = builder
+                .crd(queries::definition())
+                .policies(policies::objects(queries::API));
         }
         let mut crds = muster_api::crds::hub();
         if settings.mqtt.single_manifests {
@@ -97,9 +91,6 @@ impl OwnServer {
         revocations.attach(api.mirror::<ManagedCluster>()?);
         let namespaces = Arc::new(api.mirror::<Namespace>()?);
         cluster_admission.attach(&namespaces);
-        let sets = api.mirror::<ManifestWorkReplicaSet>()?;
-        let mirrors = Arc::new(Mirrors { namespaces, sets });
-        team_admission.attach(&mirrors);
         if settings.broker.use_hub_ca {
             let health = context.health.stream("broker/managedclusters");
             context.spawn(revocations.clone().follow(api.client(), health));
@@ -112,7 +103,7 @@ impl OwnServer {
         };
         let mut server =
             Self::serve(api, guard, options, BTreeMap::new(), settings, context).await?;
-        server.mirrors = Some(mirrors);
+        server.namespaces = Some(namespaces);
         server.prepare_alone(settings).await;
         info!(address = %server.serving.addr(), "serving the embedded hub API");
         Ok(server)
@@ -125,7 +116,7 @@ impl OwnServer {
         settings: &Settings,
         context: &Context,
     ) -> Result<Self, HubError> {
-        let options = auth::serve_options(&settings.auth, context)?;
+        let options = auth::serve_options(settings, context)?;
         let api = configure(work_store(storage).encryption(keys), settings)?
             .build()
             .await?;
@@ -184,14 +175,14 @@ impl OwnServer {
             api,
             serving: Box::new(serving),
             _kubeconfig: runtime_file,
-            mirrors: None,
+            namespaces: None,
         })
     }
 
     /// Writes the objects that the server's clients need.
     async fn prepare(&self) -> kube::Result<()> {
         let client = self.api.uncounted_client();
-        match self.mirrors {
+        match self.namespaces {
             Some(_) => ca_bundle::publish(client, self.serving.ca_bundle()).await,
             None => work_reader::grant(client).await,
         }

@@ -2,16 +2,17 @@
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Client;
-use muster_apiserver::{Admission, AdmissionRequest, AuditPolicy, Denial, Forbidden, Operation};
-use muster_query::fleet_query::{FOREIGN_USER, GROUP, PLURAL, is_own};
+use muster_apiserver::AuditPolicy;
+use muster_query::fleet_query::{GROUP, PLURAL};
 use muster_workclient::api_text;
 use serde_json::json;
 use tracing::info;
 
 use crate::daemon::policies;
 
-/// The CRD, and then the admission policy for Kubernetes.
-const API: &str = include_str!("../../../deploy/kustomize/components/hub-queries/api.yaml");
+/// The CRD, and then the admission policy.
+pub(super) const API: &str =
+    include_str!("../../../deploy/kustomize/components/hub-queries/api.yaml");
 
 pub(super) fn definition() -> CustomResourceDefinition {
     let first = API.split("\n---\n").next().unwrap_or_default();
@@ -34,35 +35,5 @@ pub(super) async fn install(client: Client) {
             error,
             "did not install deploy/kustomize/components/hub-queries/api.yaml"
         );
-    }
-}
-
-/// Does for the embedded hub what the policy does on Kubernetes.
-#[derive(Debug)]
-pub(super) struct QueryAdmission;
-
-impl Admission for QueryAdmission {
-    fn name(&self) -> &'static str {
-        "queries.muster.dev"
-    }
-
-    fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), Denial> {
-        let (spec, old) = (&request.object["spec"], request.old.map(|it| &it["spec"]));
-        if (request.group, request.resource) != (GROUP, PLURAL)
-            || request.operation == Operation::Delete
-            || old == Some(spec)
-            || is_own(spec, old, &serde_json::from_value(json!(request.user))?)
-        {
-            return Ok(());
-        }
-        Err(Forbidden(FOREIGN_USER.to_owned()).into())
-    }
-
-    fn needs_unchanged_fields(&self) -> bool {
-        false
-    }
-
-    fn reviews_status(&self) -> bool {
-        false
     }
 }

@@ -1,15 +1,34 @@
-//! Prepares the hub's API: CRDs and the configured clusters.
+//! Prepares the hub's API: its admission policies, CRDs and the configured clusters.
 
 use kube::Client;
 use muster_api::cluster::ManagedClusterSpec;
 use muster_hub::register_cluster_with;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use muster_workclient::api_text;
+use serde_json::Value;
 use tracing::warn;
 
 use crate::daemon::context::Context;
-use crate::daemon::crds;
+use crate::daemon::{crds, policies};
 use muster_settings::{HubApi, Settings};
+
+/// Retries until Kubernetes has the policies, or has refused them. Nothing that needs them works without.
+async fn install_policies(client: &Client, objects: &[Value]) {
+    let mut backoff = Backoff::new(BackoffPolicy::REQUEST);
+    while let Err(error) = Box::pin(policies::apply(client, objects)).await {
+        let is_final =
+            matches!(&error, kube::Error::Api(it) if matches!(it.code, 400 | 403 | 404 | 422));
+        let error = api_text::text(&error);
+        warn!(
+            error,
+            is_final, "failed to install the admission policies of deploy/policies"
+        );
+        if is_final {
+            return;
+        }
+        tokio::time::sleep(backoff.failed()).await;
+    }
+}
 
 /// Installs CRDs and registers the clusters. Retries, because the API server may be unreachable at
 /// first. The process is not ready from this call until the future completes.
@@ -44,9 +63,22 @@ pub(super) fn prepare(
         context.health.stream("hub/clusters"),
         context.shutdown.clone(),
     );
+    let guards = crds.as_ref().map(|_| {
+        (
+            policies::of_hub(&settings.registration.reserved_labels),
+            policies::of_approvals(settings),
+        )
+    });
     async move {
-        if let Some(crds) = crds {
+        if let Some((crds, (of_hub, of_approvals))) = crds.zip(guards) {
+            // No set can be written before its guards, and those of approvals need the kind of sets.
+            shutdown
+                .run_until_cancelled(install_policies(&client, &of_hub))
+                .await;
             crds::ensure(client.clone(), crds, "hub".to_owned(), shutdown.clone()).await;
+            shutdown
+                .run_until_cancelled(install_policies(&client, &of_approvals))
+                .await;
         }
         let mut backoff = Backoff::new(BackoffPolicy::REQUEST);
         for cluster in clusters {

@@ -1,18 +1,16 @@
-//! Admission of who steers a release: signs each change with its login, and guards the gates. A hub
-//! on Kubernetes gets the guard from `deploy/policies/approvals.yaml`.
+//! Signs each change of a release with its login. A policy cannot, so only the embedded hub does.
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReviewSpec};
 use muster_api::constants::{FAILED_ANNOTATION, WORK_GROUP_NAME};
 use muster_api::set_options::ANNOTATION_PREFIX;
-use muster_apiserver::{Admission, AdmissionRequest, Denial, Forbidden, Operation};
+use muster_apiserver::{Admission, AdmissionRequest, Denial, Operation};
 use muster_fleet::release::{
     Approval, Failure, PROVENANCE_ANNOTATION, Provenance, RELEASE_ANNOTATION,
 };
 use serde::Deserialize;
 use serde_json::Value;
-
-use super::team_admission::may;
 
 const SETS: &str = "manifestworkreplicasets";
 /// The options that belong to a revision, and that a user can write as annotations.
@@ -27,9 +25,7 @@ const REVISION_FIELDS: [&str; 6] = [
 
 /// The hook.
 #[derive(Debug)]
-pub(super) struct ReleaseAdmission {
-    pub(super) restricts_approvals: bool,
-}
+pub(super) struct ReleaseAdmission;
 
 #[derive(Debug, thiserror::Error)]
 #[error("annotation {key}: {user} cannot {act} as {claimed}")]
@@ -66,24 +62,30 @@ impl<'a> Write<'a> {
         self.old.get(key) != self.new.get(key)
     }
 
-    fn may(&self, verb: &str, resource: &str) -> bool {
-        let AdmissionRequest {
-            namespace, name, ..
-        } = self.request;
-        may(
-            self.request,
-            verb,
-            (WORK_GROUP_NAME, resource),
-            *namespace,
-            name,
-        )
+    fn may_write_status(&self) -> bool {
+        let request = self.request;
+        let review = SubjectAccessReviewSpec {
+            user: Some(request.user.username.clone()),
+            groups: Some(request.user.groups.clone()),
+            resource_attributes: Some(ResourceAttributes {
+                verb: Some("patch".to_owned()),
+                group: Some(WORK_GROUP_NAME.to_owned()),
+                resource: Some(SETS.to_owned()),
+                subresource: Some("status".to_owned()),
+                namespace: request.namespace.map(str::to_owned),
+                name: Some(request.name.to_owned()),
+                ..ResourceAttributes::default()
+            }),
+            ..SubjectAccessReviewSpec::default()
+        };
+        request.authorizer.review(&review).allowed
     }
 
     /// Returns whether it stores a record, as the hub and a restore do.
     fn is_record(&self) -> bool {
         self.changes(RELEASE_ANNOTATION)
             && self.new.contains_key(RELEASE_ANNOTATION)
-            && self.may("patch", "manifestworkreplicasets/status")
+            && self.may_write_status()
     }
 
     fn may_start_release(&self) -> bool {
@@ -127,31 +129,6 @@ impl<'a> Write<'a> {
             _ => Ok(()),
         }
     }
-
-    /// Says how it would let a release past a gate, if it would.
-    fn way_past(&self) -> Option<&'static str> {
-        if Approval::all(Some(&self.new_approvals())).next().is_some() {
-            return Some("approve");
-        }
-        let (old, new) = (self.request.old?, self.request.object);
-        let (before, after) = (gates(old, &self.old), gates(new, &self.new));
-        let references = |set: &Value| set["spec"]["placementRefs"].clone();
-        if before.iter().any(|it| !after.contains(it)) {
-            Some("remove or change a gate of")
-        } else if !before.is_empty() && references(old) != references(new) {
-            Some("change the placements or the strategy that have the gates of")
-        } else {
-            (self.changes(RELEASE_ANNOTATION) && !self.is_record())
-                .then_some("change the record of the releases of")
-        }
-    }
-}
-
-fn gates(set: &Value, annotations: &BTreeMap<String, String>) -> Vec<Value> {
-    let annotated =
-        || serde_json::from_str(annotations.get(&format!("{ANNOTATION_PREFIX}gates"))?).ok();
-    let own = set["spec"]["gates"].as_array().cloned();
-    own.or_else(annotated).unwrap_or_default()
 }
 
 impl Admission for ReleaseAdmission {
@@ -172,18 +149,7 @@ impl Admission for ReleaseAdmission {
     }
 
     fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), Denial> {
-        let Some(write) = Write::of(request) else {
-            return Ok(());
-        };
-        write.check_names()?;
-        let act = self.restricts_approvals.then(|| write.way_past()).flatten();
-        match act.filter(|_| !write.may("approve", SETS)) {
-            Some(act) => Err(Box::new(Forbidden(format!(
-                "user {:?} cannot {act} this set without the verb approve on it",
-                request.user.username
-            )))),
-            None => Ok(()),
-        }
+        Ok(Write::of(request).map_or(Ok(()), |it| it.check_names())?)
     }
 
     fn needs_unchanged_fields(&self) -> bool {

@@ -9,9 +9,8 @@ use muster_cloudevents::access::Principal;
 use muster_workclient::Bus;
 use muster_workclient::events::{SourceEvents, SourceSession, Trust};
 use tokio::sync::watch;
-use tracing::warn;
 
-use crate::daemon::events::{LinkError, Links, source_id};
+use crate::daemon::events::{LinkError, Links};
 
 /// The source for the hub's works, and the bus that it will join.
 pub(super) type Source = (SourceSession, Arc<dyn Bus>);
@@ -41,14 +40,6 @@ fn mqtt_bus(links: &Links) -> Result<Arc<dyn Bus>, LinkError> {
     let settings = &links.config.settings;
     let alone = settings.clusters.is_empty();
     let client_id = settings.mqtt.client_id.clone().filter(|_| alone);
-    // With the default client id, the broker exposes a collision by disconnecting one hub.
-    if client_id.is_some() && source_is_login(links) {
-        warn!(
-            source,
-            "the source ID comes from mqtt.username: hubs that share this login delete each \
-             other's works, unnoticed if mqtt.client_id differs; set a unique mqtt.source"
-        );
-    }
     let client_id = client_id.unwrap_or_else(|| format!("{source}-source"));
     links.bus(&client_id, &Principal::Source(source))
 }
@@ -74,13 +65,6 @@ fn source_events(links: &Links, source: String) -> SourceEvents {
     }
 }
 
-/// Returns whether the source ID defaulted to the login, which other hubs may share.
-fn source_is_login(links: &Links) -> bool {
-    let username = links.config.settings.mqtt.username.as_deref();
-    links.config.configured_source().is_none()
-        && username.and_then(source_id::from_login) == Some(links.config.source().as_str())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -101,16 +85,19 @@ mod tests {
         );
     }
 
-    #[tokio::test]
-    async fn a_source_id_taken_from_the_login_is_recognized() {
+    #[test]
+    fn a_source_id_is_not_taken_from_a_login_that_hubs_may_share() {
         let login = ("mqtt.username", "source.east");
         for (set, expected) in [
             (&[MQTT, BROKER, login][..], true),
             (&[MQTT, BROKER, login, ("mqtt.source", "east")][..], false),
             (&[MQTT, BROKER][..], false),
         ] {
-            let links = Links::start(&settings(set)).await.unwrap();
-            assert_eq!(source_is_login(&links), expected, "{set:?}");
+            assert_eq!(
+                Links::check_source(&settings(set)).is_err(),
+                expected,
+                "{set:?}"
+            );
         }
     }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use crate::cli::client::live::{event_cells, events_of};
 use crate::cli::client::rollout::Action;
 use crate::cli::client::set::Target;
-use axum::Json;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use kube::api::PostParams;
 use kube::config::AuthInfo;
@@ -58,10 +58,9 @@ impl<S: Sync> FromRequestParts<S> for AsUser {
         let token = token(&parts.headers).filter(|it| !it.is_empty());
         let token =
             token.ok_or_else(|| Refusal(StatusCode::UNAUTHORIZED, "log in first".to_owned()))?;
-        let config = parts
-            .extensions
-            .get::<Hub>()
-            .and_then(|it| it.config.get().cloned());
+        let hub: Hub = parts.extensions.get().cloned().unwrap_or_default();
+        let token = hub.login.sessions.token(&token).await?;
+        let config = hub.config.get().cloned();
         let mut config = config.ok_or_else(|| Refusal::unavailable("this process has no hub"))?;
         // None of the hub's own credentials may remain.
         config.headers.clear();
@@ -75,8 +74,11 @@ impl<S: Sync> FromRequestParts<S> for AsUser {
     }
 }
 
-/// Says who is logged in. That nobody is, is no error.
-pub(super) async fn user(user: Result<AsUser, Refusal>) -> Json<Value> {
+/// Says who is logged in, and where people log in. That nobody is, is no error.
+pub(super) async fn user(
+    Extension(hub): Extension<Hub>,
+    user: Result<AsUser, Refusal>,
+) -> Json<Value> {
     let name = async {
         let api = Api::all(user?.0);
         let review = api
@@ -85,9 +87,12 @@ pub(super) async fn user(user: Result<AsUser, Refusal>) -> Json<Value> {
         let status = review.map_err(failed_to("log in"))?.status;
         Ok::<_, Refusal>(status.and_then(|it| it.user_info?.username))
     };
+    let provider = hub.login.sessions.provider().map(|it| &it.0.url);
     Json(match Box::pin(name).await {
-        Ok(name) => json!({"name": name}),
-        Err(Refusal(_, why)) => json!({"error": why}),
+        Ok(name) => json!({"name": name, "provider": provider}),
+        Err(Refusal(status, why)) => {
+            json!({"error": why, "status": status.as_u16(), "provider": provider})
+        }
     })
 }
 

@@ -15,6 +15,8 @@ use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
+use crate::http::login::explain;
+
 /// The time for a request, including its wait for others.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -42,7 +44,8 @@ impl IntoResponse for Refusal {
 
 impl From<StatusCode> for Refusal {
     fn from(status: StatusCode) -> Self {
-        Self(status, status.to_string())
+        let (status, why) = explain(status);
+        Self(status, why)
     }
 }
 

@@ -17,6 +17,7 @@ const FILES: &[(&str, &str)] = &[
     ("/dashboard/clusters.js", include_str!("page/clusters.js")),
     ("/dashboard/failure.js", include_str!("page/failure.js")),
     ("/dashboard/libraries.js", include_str!("page/libraries.js")),
+    ("/dashboard/login.js", include_str!("page/login.js")),
     ("/dashboard/model.js", include_str!("page/model.js")),
     ("/dashboard/parts.js", include_str!("page/parts.js")),
     ("/dashboard/plots.js", include_str!("page/plots.js")),

@@ -62,7 +62,12 @@ async fn events(
     let states = WatchStream::new(states).filter(|state| std::future::ready(!state.is_empty()));
     // The stream ends if the login does.
     let events = stream::unfold((states, viewer), |(mut states, mut viewer)| async move {
-        let state = viewer.narrow(states.next().await?).await.ok()?;
+        let state = loop {
+            match tokio::time::timeout(KEEP_ALIVE, states.next()).await {
+                Ok(state) => break viewer.narrow(state?).await.ok()?,
+                Err(_) => viewer.sees_all().await.ok()?,
+            };
+        };
         Some((Ok(Event::default().data(&*state)), (states, viewer)))
     });
     let events = events.take_until(ended);

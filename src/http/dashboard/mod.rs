@@ -10,6 +10,7 @@
 //! | `/dashboard/revisions?set=NAMESPACE/NAME&from=&to=` | a set's revisions, or the diff of two |
 //! | `/dashboard/clusters?name=&labels=&cluster=&offset=` | a page of clusters |
 //! | `/dashboard/user` | who is logged in |
+//! | `POST /dashboard/authorize`, `…/session`, `…/logout` | the steps of a login at the provider |
 //! | `POST /dashboard/steer`, `POST /dashboard/look` | an action; a live query |
 //! | `POST /dashboard/failure-log` | the log lines that an agent has kept of a failure |
 //!
@@ -20,6 +21,7 @@ mod api;
 mod assets;
 mod checks;
 mod clusters;
+mod code_flow;
 mod explain;
 mod feed;
 mod revisions;
@@ -33,10 +35,11 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use tokio_util::sync::CancellationToken;
 
+use self::api::Refusal;
 use self::feed::Feed;
 pub(crate) use self::viewer::Hub;
 use self::viewer::Viewer;
-use super::probes::SnapshotFn;
+use super::probes::{Dashboard, SnapshotFn};
 
 /// Returns the dashboard routes.
 pub(crate) fn router(
@@ -44,9 +47,13 @@ pub(crate) fn router(
     check: SnapshotFn,
     hub: Hub,
     shutdown: CancellationToken,
-) -> Router {
+) -> Dashboard {
     let feed = Feed::new(snapshot, shutdown);
-    Router::new()
+    let open = assets::routes()
+        .route("/dashboard/user", get(actions::user))
+        .merge(code_flow::routes(hub.login.clone()))
+        .layer(Extension(hub.clone()));
+    let of_users = Router::new()
         .route(
             "/dashboard/clusters",
             get(clusters::get).with_state(feed.clone()),
@@ -57,24 +64,22 @@ pub(crate) fn router(
         )
         .route("/dashboard/explain", get(explain::get))
         .route("/dashboard/revisions", get(revisions::get))
-        .route("/dashboard/user", get(actions::user))
         .route("/dashboard/steer", post(actions::steer))
         .route("/dashboard/look", post(actions::look))
         .route("/dashboard/failure-log", post(actions::failure_log))
         .merge(feed.routes())
-        .merge(assets::routes())
-        .layer(Extension(hub))
+        .layer(Extension(hub));
+    Dashboard { open, of_users }
 }
 
 async fn only_with_all_rights(
     mut viewer: Viewer,
     request: Request,
     next: Next,
-) -> Result<Response, StatusCode> {
-    viewer
-        .sees_all()
-        .await?
-        .then_some(())
-        .ok_or(StatusCode::FORBIDDEN)?;
+) -> Result<Response, Refusal> {
+    if !viewer.sees_all().await? {
+        let why = "you need the right to list manifestworkreplicasets and manifestworks in all namespaces";
+        return Err(Refusal(StatusCode::FORBIDDEN, why.to_owned()));
+    }
     Ok(next.run(request).await)
 }

@@ -14,18 +14,17 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::api::Refusal;
-use crate::http::User;
 use crate::http::login::Token;
+use crate::http::{Login, User};
 
 /// How long an open page relies on the answers of RBAC.
-const MAX_AGE: Duration = Duration::from_secs(60);
+const MAX_AGE: Duration = Duration::from_secs(30);
 const SETS: &str = "manifestworkreplicasets";
 
 /// The API that knows the users.
 #[derive(Clone, Default)]
 pub(crate) struct Hub {
-    /// With the rights of the hub itself.
-    pub(crate) client: Arc<OnceLock<Client>>,
+    pub(crate) login: Login,
     /// Where it is.
     pub(crate) config: Arc<OnceLock<kube::Config>>,
 }
@@ -70,7 +69,7 @@ impl Viewer {
         let known = match self.known.take().filter(|it| it.since.elapsed() < MAX_AGE) {
             Some(known) => known,
             None => Known {
-                user: User::of(self.hub.client.get().cloned(), token).await?,
+                user: self.hub.login.user(token).await?,
                 since: Instant::now(),
                 may_list: HashMap::new(),
             },
@@ -92,7 +91,7 @@ impl Viewer {
 
     /// Returns the hub's own client. What it reads has to be narrowed to the user.
     pub(super) fn hub(&self) -> Result<Client, Refusal> {
-        let client = self.hub.client.get().cloned();
+        let client = self.hub.login.hub.get().cloned();
         client.ok_or_else(|| Refusal::unavailable("this process has no hub"))
     }
 
@@ -101,7 +100,7 @@ impl Viewer {
         if !self.sees(namespace).await? {
             return Err(Refusal(
                 StatusCode::FORBIDDEN,
-                "you may not list these sets".to_owned(),
+                format!("you need the right to list {SETS} in the namespace {namespace}"),
             ));
         }
         self.hub()
@@ -130,7 +129,7 @@ impl Viewer {
             }
         }
         let own = json!({"version": all["version"], "parts": all["parts"], "started_at": all["started_at"],
-            "streams": [], "panics": 0, "works": {"results": {}, "troubled": {}}, "actors": {ROLE: sets}});
+            "narrowed": true, "streams": [], "panics": 0, "works": {"results": {}, "troubled": {}}, "actors": {ROLE: sets}});
         Ok(own.to_string().into())
     }
 }

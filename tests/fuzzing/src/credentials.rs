@@ -1,8 +1,7 @@
 //! Certificates, signing requests and tokens, which come from clients that are not yet trusted.
 
-use jiff::Timestamp;
 use muster_fuzz::Corpus;
-use muster_pki::jwt::{Expected, KeySet, Signer};
+use muster_pki::jwt::{KeySet, Signer};
 use muster_pki::{Authority, Certificate, Key, SigningRequest};
 use muster_registration::names::agent_subject;
 use serde_json::json;
@@ -23,17 +22,9 @@ fn fuzz_certificates_and_requests() {
 fn signed() -> (Signer, String) {
     let signer = Signer::new(&Key::generate().unwrap()).unwrap();
     let token = signer
-        .sign(&json!({"iss": "hub", "aud": ["api"], "sub": "a", "exp": 60}))
+        .sign(&json!({"iss": "hub", "aud": ["api"], "sub": "a", "exp": u32::MAX}))
         .unwrap();
     (signer, token)
-}
-
-const fn expected() -> Expected<'static> {
-    Expected {
-        issuer: "hub",
-        audience: "api",
-        now: Timestamp::UNIX_EPOCH,
-    }
 }
 
 /// A token that differs from the signed one is never valid.
@@ -44,7 +35,7 @@ fn fuzz_tokens() {
         .short_run(1_000)
         .fuzz_text(|text| {
             assert_eq!(
-                signer.key_set().verify(text, expected()).is_ok(),
+                signer.key_set().verify(text, "hub", &["api"]).is_ok(),
                 text == token
             );
         });
@@ -54,6 +45,6 @@ fn fuzz_tokens() {
 fn fuzz_key_sets() {
     let (signer, token) = signed();
     Corpus::json([signer.jwks()]).short_run(500).fuzz(|input| {
-        let _ = KeySet::parse(input).map(|keys| keys.verify(&token, expected()));
+        let _ = KeySet::parse(input).map(|keys| keys.verify(&token, "hub", &["api"]));
     });
 }

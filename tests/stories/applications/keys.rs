@@ -239,7 +239,14 @@ async fn a_generated_key_outlives_its_owner(servers: Arc<Servers>) -> Result<()>
 
 async fn a_printed_set_replaces_no_password(servers: Arc<Servers>) -> Result<()> {
     let site = Site::start(&servers, Driver::Kube).await?;
-    let print = "apply printed -f - --all-clusters --target-namespace SET -o yaml";
+    let print = "apply printed -f - --all-clusters --target-namespace SET -o yaml --show-secrets";
+    site.bed
+        .exits(
+            2,
+            "apply printed -f - --all-clusters -o yaml",
+            &chart("one"),
+        )
+        .await?;
     for (password, code) in [("one", 0), ("two", 3)] {
         let line = print.replace("SET", &site.name);
         let objects = site.bed.run(&line, &chart(password)).await?.stdout;

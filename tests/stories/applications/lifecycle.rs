@@ -203,7 +203,8 @@ async fn printed_objects_can_be_applied_by_another_tool(servers: Arc<Servers>) -
     };
     let bed = Bed::start(&servers, setup).await?;
     let name = &unique_name("shop");
-    let line = format!("apply shop -f - --all-clusters --target-namespace {name} -o yaml");
+    let line =
+        format!("apply shop -f - --all-clusters --target-namespace {name} -o yaml --show-secrets");
     let objects = bed
         .run(&line, &shop(name, "v1", "web:1", LARGE))
         .await?

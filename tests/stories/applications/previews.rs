@@ -250,7 +250,7 @@ async fn no_reader_sees_a_dry_run(servers: Arc<Servers>) -> Result<()> {
     diff.kill().await?;
     let dir = tempfile::tempdir()?;
     let backup = dir.path().join("backup");
-    bed.exits(0, &format!("store export {}", backup.display()), "")
+    bed.exits(0, &format!("store export --plain {}", backup.display()), "")
         .await?;
     for seen in [
         bed.exits(0, "get works", "").await?,

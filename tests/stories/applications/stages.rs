@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use super::fixture::{App, WAIT, has};
 use crate::support::bed::{Bed, EDGE, HubKind, Setup};
-use crate::support::docs::root;
 use crate::support::live::LIMIT;
 use crate::support::manifests::{bulk, config_map, deployment, documents, hook, job, secret};
 use crate::support::{Servers, Story, eventually};
@@ -71,10 +70,6 @@ async fn three_stages(servers: &Servers, hub: HubKind) -> Result<String> {
         ..Setup::default()
     };
     let mut bed = Bed::start(servers, setup).await?;
-    if hub == HubKind::Kubernetes {
-        let policy = std::fs::read_to_string(root().join("deploy/policies/approvals.yaml"))?;
-        bed.kubectl("create -f -", &policy).await?;
-    }
     for cluster in ["one", "two"] {
         bed.register(cluster).await?;
         bed.start_agent(cluster).await?;
@@ -105,6 +100,24 @@ async fn three_stages(servers: &Servers, hub: HubKind) -> Result<String> {
     ] {
         let refused = bed.exits_as("ann", 1, line, &input).await?;
         has(&refused, &["verb approve"])?;
+    }
+    for (line, refusal) in [
+        (
+            r#"patch placement app --type merge -p {"spec":{"numberOfClusters":1}}"#,
+            "verb approve",
+        ),
+        (
+            r#"patch mwrs app --type merge -p {"spec":{"massRemoval":{"maxPercent":100}}}"#,
+            "verb approve",
+        ),
+        ("delete mwrs app", "verb approve"),
+        (
+            "annotate controllerrevisions --all --overwrite muster.dev/changed-by=bob",
+            "only the hub",
+        ),
+    ] {
+        let refused = bed.kubectl(&format!("{line} --as ann"), "").await.err();
+        has(&format!("{line}: {refused:?}"), &[refusal])?;
     }
     let said = bed.exits_as("bob", 0, "rollout approve app", "").await?;
     has(&said, &["group dev approved"])?;

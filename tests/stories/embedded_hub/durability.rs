@@ -86,7 +86,14 @@ async fn a_backup_can_be_restored_and_applied(servers: Arc<Servers>) -> Result<(
     let dir = servers.new_dir(&unique_name("backup"))?;
     let file = dir.join("backup.yaml").display().to_string();
     let muster = async |command: &str, hub: &str| {
-        run_to_end(&[command, &file, &flags(&dir.join(hub))[0]]).await
+        let config = flags(&dir.join(hub));
+        run_to_end(
+            &command
+                .split(' ')
+                .chain([&*file, &config[0]])
+                .collect::<Vec<_>>(),
+        )
+        .await
     };
     let (hub, data) = (
         Hub::start(&dir.join("old"), "").await?,
@@ -108,7 +115,7 @@ async fn a_backup_can_be_restored_and_applied(servers: Arc<Servers>) -> Result<(
         json!({"metadata": {"name": "a"}, "revision": 1, "data": {"?\":\\".repeat(275): "? "}});
     hub.cluster.rest().post(revisions, &long).await?.created()?;
 
-    let ended = muster("backup", "old").await?;
+    let ended = muster("backup --plain", "old").await?;
     ensure!(ended.code == Some(0), "{ended:?}");
     let ended = muster("restore", "old").await?;
     ensure!(

@@ -139,10 +139,12 @@ impl Step {
             Self::Apply(version) => apply(version, ""),
             Self::ApplyWith(version, flags) => apply(version, flags),
             Self::Follow(version, flags) => apply(version, flags) + " --wait",
-            Self::Export(version, flags) => apply(version, flags) + " -o yaml | kubectl apply -f -",
+            Self::Export(version, flags) => {
+                apply(version, flags) + " -o yaml --show-secrets | kubectl apply -f -"
+            }
             Self::ExportSet(version, flags) => {
                 apply(version, flags)
-                    + " -o yaml | kubectl apply -f - -l '!muster.dev/placement-of'"
+                    + " -o yaml --show-secrets | kubectl apply -f - -l '!muster.dev/placement-of'"
             }
             Self::CreatePlacement => format!("kubectl apply -f {PLACEMENT_FILE}"),
             Self::Undo => rollout("undo", None),

@@ -24,9 +24,7 @@ async fn a_backup_with_the_ca_replaces_a_lost_data_directory(servers: Arc<Server
         .with("hub.toml", "hub/muster.toml");
     let page = |heading| section("docs/backup.md", heading).map(|it| it.lines());
 
-    let said = shell.run(&["muster backup plain --config hub.toml 2>&1"]);
-    ensure!(said.await?.contains("--with-ca"));
-    let unprotected = shell.run(&["muster backup open --with-ca --config hub.toml"]);
+    let unprotected = shell.run(&["muster backup open --config hub.toml"]);
     ensure!(unprotected.await.is_err() && !bed.dir().join("open").exists());
     shell.run(&page("Take a backup")?).await?;
     let backup = std::fs::read(bed.dir().join("hub.backup"))?;

@@ -128,7 +128,13 @@ async fn a_cluster_cannot_promote_itself(servers: Arc<Servers>) -> Result<()> {
             json!("b"),
             Some("the label team"),
         ),
-        ("/metadata/labels", "model", json!("pi"), None),
+        (
+            "/metadata/labels",
+            "model",
+            json!("pi"),
+            Some("the label model"),
+        ),
+        ("/metadata/annotations", "model", json!("pi"), None),
     ] {
         let answer = eventually(LIMIT, "an update without a conflict", || async {
             let mut cluster = own.get(&path).await?.ok()?;

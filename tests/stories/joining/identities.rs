@@ -282,7 +282,7 @@ async fn the_providers_keys_are_fetched_once_it_is_up(servers: Arc<Servers>) -> 
     let token = provider.sign(&json!({"iss": "https://id", "aud": "muster", "sub": "bob",
         "exp": Timestamp::now().as_second() + 3600}))?;
     drop(within(LIMIT, "the first request", listener.accept()).await??);
-    hub.process.says("failed to load auth.oidc_jwks").await?;
+    hub.process.says("failed to load").await?;
     ensure!(user_of(&hub, &token).await? == 401);
 
     let config = rustls::ServerConfig::builder_with_provider(
@@ -326,7 +326,7 @@ async fn an_unusable_file_is_reported_with_its_setting(servers: Arc<Servers>) ->
         "auth.audit_policy_file",
     ] {
         expect(
-            run(&format!("hub --set {key}={}", file.display())).await?,
+            run(&format!("hub --set auth.oidc_issuer=https://127.0.0.1:1 --set auth.oidc_audience=a --set {key}={}", file.display())).await?,
             2,
             key,
         )?;
@@ -368,8 +368,8 @@ async fn the_dashboard_asks_for_a_login_over_https(servers: Arc<Servers>) -> Res
     ] {
         let rest = browser(token)?;
         for (path, code) in [
-            ("/", code),
-            ("/dashboard/overview", code),
+            ("/", 200),
+            ("/dashboard/overview", if code == 401 { code } else { 200 }),
             ("/debug/actors", code),
             ("/metrics", code),
             // Every user may get this one.

@@ -3,6 +3,7 @@
 mod attack;
 mod brokers;
 mod cluster_sets;
+mod company;
 mod connections;
 mod failover;
 mod fixture;
@@ -12,6 +13,8 @@ mod identities;
 mod lifecycle;
 mod real_hub;
 mod rejoining;
+mod revocation;
+mod rights;
 mod rotation;
 mod setup;
 mod tools;
@@ -23,6 +26,7 @@ pub(crate) fn stories() -> Vec<Story> {
         attack::stories(),
         brokers::stories(),
         cluster_sets::stories(),
+        company::stories(),
         connections::stories(),
         failover::stories(),
         grpc::stories(),
@@ -31,6 +35,8 @@ pub(crate) fn stories() -> Vec<Story> {
         lifecycle::stories(),
         real_hub::stories(),
         rejoining::stories(),
+        revocation::stories(),
+        rights::stories(),
         rotation::stories(),
         setup::stories(),
         tools::stories(),

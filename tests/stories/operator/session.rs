@@ -406,7 +406,7 @@ impl Session {
                     .await
             }
             Step::Backup if self.hub_kind == HubKind::Embedded => {
-                self.must("muster backup backup").await
+                self.must("muster backup backup --plain").await
             }
             Step::Backup => {
                 self.terminal.note("Back up the hub's etcd.")?;

@@ -74,7 +74,7 @@ async fn a_pipeline_diffs_and_applies_with_its_own_tokens(servers: Arc<Servers>)
         ("pull-request", "repo:acme/shop:pull_request"),
         ("other-repository", "repo:acme/other:pull_request"),
     ] {
-        let claims = json!({"iss": ISSUER, "aud": AUDIENCE, "sub": subject,
+        let claims = json!({"iss": ISSUER, "aud": AUDIENCE, "sub": subject, "repository_owner": "acme",
             "exp": Timestamp::now().as_second() + 3600});
         let answer = json!({"value": provider.sign(&claims)?});
         let file = dir.join(format!("tokens/{name}&audience={AUDIENCE}"));
@@ -86,9 +86,9 @@ async fn a_pipeline_diffs_and_applies_with_its_own_tokens(servers: Arc<Servers>)
     std::fs::write(dir.join("shown.txt"), shown)?;
     let trust = page("Let the hub trust the pipeline")?;
     let settings = trust.texts("toml").concat();
-    let url = format!("{ISSUER}/.well-known/jwks");
+    let url = format!("url = \"{ISSUER}\"");
     ensure!(settings.contains(&url), "{settings}");
-    let settings = settings.replace(&url, &keys.display().to_string());
+    let settings = settings.replace(&url, &format!("{url}\njwks = '{}'", keys.display()));
 
     let world = World::new(Backend::Embedded, servers);
     let fleet = Fleet::with(&world, CLUSTERS, &settings).await?;

@@ -241,7 +241,7 @@ async fn a_restore_changes_no_cluster_until_a_user_decides(
     for set in ["old", "same", "gone"] {
         site.roll_out(&[set], "one").await?;
     }
-    site.succeeds(&["backup", &backup]).await?;
+    site.succeeds(&["backup", "--plain", &backup]).await?;
     site.roll_out(&["old", "added"], "two").await?;
     site.run("delete", "gone").await?;
     site.map("gone").disappears().await?;
@@ -323,7 +323,7 @@ async fn a_restored_hub_writes_past_an_offline_cluster_and_changes_nothing(
     let mut site = with_agent_disk(&servers, driver.into(), dir.path()).await?;
     let backup = dir.path().join("backup").display().to_string();
     site.roll_out(&["old"], "one").await?;
-    site.succeeds(&["backup", &backup]).await?;
+    site.succeeds(&["backup", "--plain", &backup]).await?;
     site.roll_out(&["old", "added"], "two").await?;
     let before = [site.state("old").await?, site.state("added").await?];
     site.bed.stop_agent(EDGE).await?;

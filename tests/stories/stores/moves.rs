@@ -25,6 +25,7 @@ async fn export(edge: &Edge, hub: Hub) -> Result<()> {
     hub.muster(&[
         "store",
         "export",
+        "--plain",
         &edge.dir.join("export").to_string_lossy(),
     ])
     .await?;
@@ -128,8 +129,12 @@ async fn a_hub_that_is_put_back_to_a_backup_holds_its_agents_until_a_release(
         let settings = |data: &str| embedded(&edge.dir.join(data)) + &edge.transport;
         let hub = Hub::start(edge.dir.join("before"), &settings("lost")).await?;
         roll_out(hub.client().await?, "one").await?;
-        hub.muster(&["backup", &edge.dir.join("export").to_string_lossy()])
-            .await?;
+        hub.muster(&[
+            "backup",
+            "--plain",
+            &edge.dir.join("export").to_string_lossy(),
+        ])
+        .await?;
         for text in ["two", "three", "four"] {
             change(&hub.rest().await?, text).await?;
         }

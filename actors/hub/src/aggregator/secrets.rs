@@ -3,10 +3,13 @@
 
 use std::sync::Arc;
 
+use k8s_openapi::api::admissionregistration::v1::{
+    ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding,
+};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
-use muster_api::constants::SNAPSHOT_OF_LABEL;
+use muster_api::constants::{SECRET_OF_LABEL, SNAPSHOT_OF_LABEL, UNGUARDED_ANNOTATION};
 use muster_fleet::blueprint::{Blueprint, Variations};
 use muster_fleet::replicaset::{Pins, is_snapshot, owner_label, snapshot};
 use serde_json::{Value, json};
@@ -23,6 +26,63 @@ pub(super) struct Pinning {
     pub(super) lookup: Lookup,
 }
 
+/// The admission policy by which only those who may read a Secret can refer to it.
+const GUARD: &str = "muster-sets";
+
+/// Returns whether the hub's API enforces [`GUARD`]. muster's own has it built in.
+async fn is_guarded(client: &Client) -> kube::Result<bool> {
+    let policies = Api::<ValidatingAdmissionPolicy>::all(client.clone());
+    let bindings = Api::<ValidatingAdmissionPolicyBinding>::all(client.clone());
+    if client
+        .apiserver_version()
+        .await?
+        .git_version
+        .contains("+muster")
+    {
+        return Ok(true);
+    }
+    match tokio::try_join!(policies.get_metadata(GUARD), bindings.get_metadata(GUARD)) {
+        Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(false),
+        found => found.map(|_| true),
+    }
+}
+
+/// Fails if the hub must not take new values from a Secret that `muster apply` did not write for this set.
+async fn check_guard(
+    client: &Client,
+    set: &SetView,
+    index: usize,
+    name: &str,
+) -> Result<(), WriteError> {
+    let refusal = || WriteError::Unguarded(index, name.to_owned());
+    if set.annotations().contains_key(UNGUARDED_ANNOTATION) {
+        return Err(refusal());
+    } else if Box::pin(is_guarded(client)).await? {
+        return Ok(());
+    }
+    // A policy that comes later does not look at what was written before. So a reference that the hub
+    // has never followed gets a mark.
+    let namespace = set.namespace().unwrap_or_default();
+    let mut last = None;
+    if let Some(pinned) = Pins::read(&set.metadata).get(name) {
+        last = Api::<Secret>::namespaced(client.clone(), &namespace)
+            .get_opt(pinned)
+            .await?;
+    }
+    if !last.is_some_and(|it| is_snapshot(&it, &owner_label(&namespace, &set.name_any()), name)) {
+        let mark =
+            json!({"metadata": {"uid": set.uid(), "annotations": {UNGUARDED_ANNOTATION: "true"}}});
+        let sets = Api::<SetView>::namespaced(client.clone(), &namespace);
+        sets.patch_metadata(
+            &set.name_any(),
+            &PatchParams::default(),
+            &Patch::Merge(mark),
+        )
+        .await?;
+    }
+    Err(refusal())
+}
+
 /// Creates the snapshots of changed Secrets, and names them in the set.
 pub(super) async fn pin(
     client: Client,
@@ -33,16 +93,24 @@ pub(super) async fn pin(
     let api: Api<Secret> = Api::namespaced(client.clone(), &namespace);
     let references = &blueprint.variations().secret_refs;
     let old = Pins::read(&set.metadata);
-    let mut present = Vec::new();
+    let (owner, mut present) = (owner_label(&namespace, &set.name_any()), Vec::new());
     for (index, reference) in references.iter().enumerate() {
         let source = api
             .get_opt(&reference.name)
             .await
             .map_err(WriteError::secret(index))?;
-        present.push((
-            &*reference.name,
-            source.map(|it| snapshot(&set.metadata, &it)),
-        ));
+        let copy = source.as_ref().map(|it| snapshot(&set.metadata, it));
+        let is_foreign = source.is_some_and(|it| it.labels().get(SECRET_OF_LABEL) != Some(&owner));
+        if let Some(copy) = copy.as_ref().filter(|_| is_foreign)
+            && api
+                .get_metadata_opt(&copy.name_any())
+                .await
+                .map_err(WriteError::secret(index))?
+                .is_none()
+        {
+            Box::pin(check_guard(&client, &set, index, &reference.name)).await?;
+        }
+        present.push((&*reference.name, copy));
     }
     let new = old.next(
         present

@@ -13,7 +13,7 @@ use kube::api::{ListParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
-use muster_api::constants::EXECUTOR_LABEL;
+use muster_api::constants::{EXECUTOR_LABEL, TEAM_LABEL};
 use muster_fleet::cluster_sets::Membership;
 use muster_fleet::teams::{Bindings, executor};
 use muster_inspect::explain::agent_verdict;
@@ -34,6 +34,7 @@ pub(super) struct Team {
     membership: Membership,
     bindings: Bindings,
     pub(super) executor: Option<Value>,
+    is_labelled: bool,
 }
 
 impl Team {
@@ -58,6 +59,8 @@ impl Team {
             membership: Membership::new(&sets),
             bindings: Bindings::new(bindings, strictness.unwrap_or_default()),
             executor: label.map(|it| executor(it)),
+            is_labelled: label.is_some()
+                || own.iter().any(|it| it.labels().contains_key(TEAM_LABEL)),
         })
     }
 
@@ -70,7 +73,7 @@ impl Team {
         let strictness = teams.bindings.then_some(teams.is_strict);
         let mut team = Self::read(client, namespace, strictness).await?;
         if teams.bindings && teams.confines_teams {
-            let tied = team.executor.as_ref().map(|_| namespace.to_owned());
+            let tied = team.is_labelled.then(|| namespace.to_owned());
             team.bindings.confine_teams(tied);
         }
         Ok(team)

@@ -145,7 +145,8 @@ impl Task {
 
     /// Returns the number of pages.
     async fn serve(&self) -> Result<usize, Error> {
-        if let Some(order) = self.request.data.0.get(muster_query::relay::KEY) {
+        let order = &self.request.data.0[muster_query::relay::KEY];
+        if !order.is_null() || muster_query::relay::is_preview(&self.request.name_any()) {
             let relay = Relay::new(&self.client, self.teams, &self.request);
             return Ok(Box::pin(relay.serve(Deserialize::deserialize(order)?)).await?);
         }

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt, stream};
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use k8s_openapi::api::core::v1::Secret;
-use kube::api::{DeleteParams, ListParams, PostParams};
+use kube::api::{DeleteParams, DynamicObject, ListParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
@@ -22,6 +21,7 @@ use muster_query::carrier::{self, Purpose};
 use muster_query::kept::page_name;
 use muster_query::relay::{self, Action, Cluster, DryRuns, Order, Tried, View, Work};
 use muster_work::apply::raw_spec_hash;
+use muster_work::secrets::mask;
 use serde_json::Value;
 use tokio::time::Instant;
 use tracing::info;
@@ -68,11 +68,16 @@ impl<'a> Relay<'a> {
         }
     }
 
-    fn secrets(&self) -> Api<Secret> {
-        Api::namespaced(self.client.clone(), &self.namespace)
+    fn pages(&self) -> Api<DynamicObject> {
+        let kind = relay::page_kind(&self.request.name_any());
+        Api::namespaced_with(self.client.clone(), &self.namespace, &kind)
     }
 
-    /// Returns the number of Secrets with the answer. Those that stay unread go as leftovers.
+    fn is_preview(&self) -> bool {
+        relay::is_preview(&self.request.name_any())
+    }
+
+    /// Returns the number of pages with the answer. Those that stay unread go as leftovers.
     pub(super) async fn serve(&self, Order { set, action }: Order) -> Result<usize, Error> {
         if !is_dns_subdomain(&set) {
             return Err(Error::Name);
@@ -85,7 +90,7 @@ impl<'a> Relay<'a> {
             Action::View { specs, clusters } => {
                 let mut view = Box::pin(self.works(&owner, specs, &clusters)).await?;
                 view.clusters = open;
-                relay::pack(&view)?
+                relay::pack(&self.request.name_any(), &view)?
             }
             Action::Try { pages } => {
                 let mut asked = Box::pin(self.take_question(pages)).await?;
@@ -94,18 +99,21 @@ impl<'a> Relay<'a> {
                 asked
                     .labels
                     .retain(|key, _| OPTION_LABELS.contains(&key.as_str()));
-                relay::pack(&match &team.executor {
-                    Some(executor) => Box::pin(self.try_all(&asked, &owner, executor)).await,
-                    // With the rights of the agents, a dry run would show any object.
-                    None => Tried::new(),
-                })?
+                relay::pack(
+                    &self.request.name_any(),
+                    &match &team.executor {
+                        Some(executor) => Box::pin(self.try_all(&asked, &owner, executor)).await,
+                        // With the rights of the agents, a dry run would show any object.
+                        None => Tried::new(),
+                    },
+                )?
             }
         };
         let count = pages.len();
         for (position, mut page) in pages.into_iter().enumerate() {
             page.metadata.name = Some(page_name(&self.request.name_any(), position));
             (page.labels_mut()).insert(STAGED_LABEL.to_owned(), "true".to_owned());
-            self.secrets().create(&PostParams::default(), &page).await?;
+            self.pages().create(&PostParams::default(), &page).await?;
         }
         Ok(count)
     }
@@ -145,8 +153,9 @@ impl<'a> Relay<'a> {
         let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
         let own = ListParams::default().labels(&format!("{label}={owner}"));
         let (mut view, only) = (View::default(), only.iter().collect::<BTreeSet<_>>());
+        view.is_preview = self.is_preview();
         let each = |RawManifestWork {
-                        metadata,
+                        mut metadata,
                         spec,
                         status,
                     }| {
@@ -154,11 +163,20 @@ impl<'a> Relay<'a> {
                 only.is_empty() || metadata.namespace.iter().any(|it| only.contains(it));
             if is_wanted && view.documents.bytes() <= relay::MAX_BYTES {
                 let hash = raw_spec_hash(spec.as_deref());
+                let revision = Stamp::origin(metadata.annotations.as_ref(), hash).0;
+                let mut spec = spec.filter(|_| has_specs).map(|it| it.get().to_owned());
+                if view.is_preview {
+                    // The digest of the spec would let its reader test guesses.
+                    metadata.annotations = None;
+                    spec = spec.map(|it| {
+                        let mut spec = it.parse().unwrap_or_default();
+                        mask(&mut spec);
+                        spec.to_string()
+                    });
+                }
                 let work = Work {
-                    revision: Stamp::origin(metadata.annotations.as_ref(), hash).0,
-                    spec: spec
-                        .filter(|_| has_specs)
-                        .map(|it| view.documents.add(it.get())),
+                    revision,
+                    spec: spec.map(|it| view.documents.add(&it)),
                     status: status.map(|it| view.documents.add(it.get())),
                     metadata,
                 };
@@ -181,7 +199,7 @@ impl<'a> Relay<'a> {
         if count > relay::MAX_PAGES {
             return Err(relay::Error::TooLarge.into());
         }
-        let (api, mut pages) = (self.secrets(), Vec::new());
+        let (api, mut pages) = (self.pages(), Vec::new());
         for position in 0..count {
             let name = relay::question_name(&self.request.name_any(), position);
             pages.push(api.get(&name).await?);
@@ -213,7 +231,10 @@ impl<'a> Relay<'a> {
                 return (cluster, None);
             }
             let question = asked.documents.get(document).and_then(|it| it.parse().ok());
-            let spec = relay::confine(&question.unwrap_or_default(), owner, executor);
+            let mut spec = relay::confine(&question.unwrap_or_default(), owner, executor);
+            if self.is_preview() {
+                relay::blind(&mut spec);
+            }
             let id = self.request.uid().unwrap_or_default();
             let mut work = carrier::work(Purpose::DryRun(position), &id, &spec);
             work.labels_mut().extend(asked.labels.clone());

@@ -287,8 +287,8 @@ mod tests {
         let first = Identity::load(Some(dir.path())).unwrap();
         let second = Identity::load(Some(dir.path())).unwrap();
         assert_eq!(
-            (first.ca_bundle(), &first.token, first.signer.key_set()),
-            (second.ca_bundle(), &second.token, second.signer.key_set())
+            (first.ca_bundle(), &first.token, first.signer.jwks()),
+            (second.ca_bundle(), &second.token, second.signer.jwks())
         );
         assert_ne!(Identity::load(None).unwrap().token, first.token);
     }

@@ -7,4 +7,4 @@ pub(crate) mod oidc;
 pub(crate) mod service_account;
 pub(crate) mod static_tokens;
 
-pub(crate) use authenticator::Authenticator;
+pub(crate) use authenticator::{Authenticator, bearer_token};

@@ -1,7 +1,7 @@
 //! The tokens of service accounts, with kube-apiserver's claims.
 
 use jiff::Timestamp;
-use muster_pki::jwt::{Expected, KeySet};
+use muster_pki::jwt::KeySet;
 use serde_json::{Value, json};
 
 use crate::authz::UserInfo;
@@ -31,24 +31,8 @@ pub(crate) fn claims(
 }
 
 /// Returns the user of a token. Deleting its account revokes it, even if the name is used again.
-pub(super) fn user(
-    store: &Store,
-    keys: &KeySet,
-    token: &str,
-    audience: &str,
-    now: Timestamp,
-) -> Option<UserInfo> {
-    let issuer = ISSUER;
-    let claims = keys
-        .verify(
-            token,
-            Expected {
-                issuer,
-                audience,
-                now,
-            },
-        )
-        .ok()?;
+pub(super) fn user(store: &Store, keys: &KeySet, token: &str, audience: &str) -> Option<UserInfo> {
+    let claims = keys.verify(token, ISSUER, &[audience]).ok()?;
     let bound = &claims["kubernetes.io"];
     let (namespace, name) = (
         bound["namespace"].text(),

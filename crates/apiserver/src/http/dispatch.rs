@@ -12,7 +12,7 @@ use crate::model::api_error::{ApiError, ApiResult};
 use crate::resources::builtin::{CRDS, NAMESPACES};
 use crate::resources::strategy::Part;
 use crate::verbs::call::{Answer, Call, NEEDS_THREAD};
-use crate::verbs::policies::{POLICIES, Policies};
+use crate::verbs::policies::POLICIES;
 use crate::verbs::table::Table;
 use crate::verbs::{
     delete, field_manager, patch, read, renewal, scale, token_request, watch, write,
@@ -49,7 +49,7 @@ pub(super) async fn run(request: &request::Parts, call: Call) -> ApiResult<Respo
     let bytes = call.body.len() + stored.map_or(0, |stored| stored.json_len());
     let is_expensive = bytes > MAX_INLINE_BYTES
         || matches!(&*call.def.key, CRDS | POLICIES)
-        || Policies::in_use(&server.store);
+        || call.has_policies();
     if !is_expensive {
         // Few objects have the parts that their type has rules for.
         match dispatch(verb, call.clone()).await {

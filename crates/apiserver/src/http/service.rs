@@ -17,6 +17,7 @@ use muster_watchdog::Task;
 use super::audit::{AuditLog, Record};
 use super::response::error_response;
 use super::{dispatch, non_resource};
+use crate::authn::{Authenticator, bearer_token};
 use crate::authz::attributes::Attributes;
 use crate::authz::{self, UserInfo};
 use crate::model::api_error::{ApiError, ApiResult};
@@ -74,8 +75,16 @@ pub(crate) struct DuringSetup;
 pub(crate) struct Remote {
     pub(crate) address: IpAddr,
     pub(crate) audit: Option<Arc<AuditLog>>,
-    /// Whether its certificate is still valid, if it has one.
-    pub(crate) is_valid: Option<Recheck>,
+    pub(crate) login: Option<Login>,
+}
+
+/// What a client has logged in with.
+#[derive(Clone)]
+pub(crate) enum Login {
+    /// A certificate, and the check that it is still valid.
+    Certificate(Recheck),
+    /// The token in its request, if that has one.
+    Token(Arc<Authenticator>),
 }
 
 impl Remote {
@@ -198,11 +207,34 @@ impl ApiService {
         caught_up.map_err(ApiError::unavailable)
     }
 
-    fn recheck(&self, remote: &Remote, user: Arc<UserInfo>, asked: Attributes) -> Recheck {
-        let (server, is_valid) = (self.server.clone(), remote.is_valid.clone());
+    /// Returns the check that the server would still let a request in: its login, the right to act as
+    /// another user, and the right to what it asks.
+    fn recheck(
+        &self,
+        remote: &Remote,
+        parts: &request::Parts,
+        user: Arc<UserInfo>,
+        asked: Attributes,
+    ) -> Recheck {
+        let (server, login, own) = (self.server.clone(), remote.login.clone(), self.user.clone());
+        let token = bearer_token(&parts.headers).map(Box::<str>::from);
+        let impersonating = (user != own).then(|| Box::new(parts.clone()));
         Arc::new(move || {
-            is_valid.as_ref().is_none_or(|is_valid| is_valid())
-                && server.authorizer.decide(&user, &asked).allowed
+            let is_logged_in = match (&login, &token) {
+                (Some(Login::Certificate(is_valid)), _) => is_valid(),
+                (Some(Login::Token(tokens)), Some(token)) => {
+                    tokens.user(&server.store, token).as_ref() == Some(&own)
+                }
+                _ => true,
+            };
+            let may_act = impersonating.as_ref().is_none_or(|parts| {
+                let (target, query) = (
+                    path::parse(parts.uri.path()),
+                    Query::parse(parts.uri.query()),
+                );
+                authz::authorize_request(&server.authorizer, &own, parts, &target, &query).is_ok()
+            });
+            is_logged_in && may_act && server.authorizer.decide(&user, &asked).allowed
         })
     }
 
@@ -232,7 +264,7 @@ impl ApiService {
         let is_watch = matches!(&target, Target::Resource(path) if path.is_watch(&query));
         let still_allowed = self.remote.as_ref().filter(|_| is_watch).map(|remote| {
             let asked = Attributes::of(&parts.method, parts.uri.path(), &target, &query);
-            self.recheck(remote, user.clone(), asked)
+            self.recheck(remote, parts, user.clone(), asked)
         });
         let path = match target {
             Target::Resource(path) => path,
@@ -420,7 +452,7 @@ mod tests {
             remote: Some(Remote {
                 address: [127, 0, 0, 1].into(),
                 audit: None,
-                is_valid: None,
+                login: None,
             }),
             server: crate::ApiServer::builder().build().await.unwrap().inner,
             counted: false,

@@ -20,6 +20,7 @@ use crate::encryption::Keyring;
 use crate::http::service::ApiService;
 use crate::resources::registry::{Registry, resource_key};
 use crate::store::Limits;
+use crate::verbs::policies::Policies;
 use crate::verbs::state::{ServerState, Transient, WatchQueues};
 use crate::verbs::stats::Stats;
 
@@ -42,6 +43,7 @@ pub struct ApiServerBuilder {
     storage: Storage,
     keys: Keyring,
     admission: Vec<Arc<dyn Admission>>,
+    policies: Vec<serde_json::Value>,
     authorization: Authorization,
     anonymous: bool,
     requires_namespaces: bool,
@@ -71,6 +73,13 @@ impl ApiServerBuilder {
     /// Adds an admission hook. Hooks run in this order until one denies.
     pub fn admission(mut self, admission: Arc<dyn Admission>) -> Self {
         self.admission.push(admission);
+        self
+    }
+
+    /// Enforces the ValidatingAdmissionPolicies and their bindings among these objects, without storing
+    /// them. Such a server also refuses the admission rules that it cannot enforce, such as webhooks.
+    pub fn policies(mut self, objects: impl IntoIterator<Item = serde_json::Value>) -> Self {
+        self.policies.extend(objects);
         self
     }
 
@@ -192,6 +201,7 @@ impl ApiServerBuilder {
         );
         state.requires_namespaces = self.requires_namespaces;
         state.transient = self.transient;
+        state.policies = Policies::new(&self.policies);
         let inner = Arc::new(state);
         let mut setup = Setup {
             crds: self.crds,
@@ -230,6 +240,7 @@ impl ApiServer {
             storage: Storage::Memory,
             keys: Keyring::default(),
             admission: Vec::new(),
+            policies: Vec::new(),
             authorization: Authorization::default(),
             anonymous: true,
             requires_namespaces: true,

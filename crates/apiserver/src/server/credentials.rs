@@ -4,11 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use http::HeaderMap;
-use http::header::AUTHORIZATION;
 use jiff::Timestamp;
 use muster_pki::Certificate;
 
-use crate::authn::Authenticator;
+use crate::authn::{Authenticator, bearer_token};
 use crate::authz::UserInfo;
 use crate::store::Store;
 
@@ -77,9 +76,4 @@ impl Credentials {
             None => self.anonymous.clone().filter(|_| !has_certificate),
         }
     }
-}
-
-pub(super) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
-    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    Some(token.trim()).filter(|token| scheme.eq_ignore_ascii_case("bearer") && !token.is_empty())
 }

@@ -25,16 +25,16 @@ use tokio_util::sync::CancellationToken;
 use tower::{BoxError, Service};
 
 use super::api_server::ApiServer;
-use super::credentials::{ClientCertificate, Credentials, Revocation, bearer_token};
-use crate::authn::Authenticator;
+use super::credentials::{ClientCertificate, Credentials, Revocation};
 use crate::authn::identity::{Identity, IdentityError};
 use crate::authn::oidc::Oidc;
 use crate::authn::static_tokens::Tokens;
+use crate::authn::{Authenticator, bearer_token};
 use crate::authz::UserInfo;
 use crate::controllers::signer::Signer;
 use crate::http::audit::AuditLog;
 use crate::http::response::{error_response, text_response};
-use crate::http::service::{ApiService, Remote};
+use crate::http::service::{ApiService, Login, Remote};
 use crate::model::api_error::ApiError;
 use crate::wire::body::ApiBody;
 use crate::wire::negotiate;
@@ -58,8 +58,8 @@ pub struct ServeOptions {
     pub certificate_lifetime: Option<Duration>,
     /// Rejects client certificates before they expire.
     pub revocation: Option<Revocation>,
-    /// A provider whose ID tokens are accepted.
-    pub oidc: Option<Oidc>,
+    /// The providers whose ID tokens are accepted.
+    pub issuers: Vec<Oidc>,
     /// Records the requests to this listener.
     pub audit: Option<AuditLog>,
 }
@@ -75,7 +75,7 @@ impl Default for ServeOptions {
             names: Vec::new(),
             certificate_lifetime: None,
             revocation: None,
-            oidc: None,
+            issuers: Vec::new(),
             audit: None,
         }
     }
@@ -267,7 +267,8 @@ impl ApiServer {
         let authenticator = Arc::new(Authenticator {
             tokens: Tokens::default(),
             identity: identity.clone(),
-            oidc: options.oidc,
+            issuers: options.issuers,
+            logged: Mutex::default(),
         });
         authenticator.tokens.set(&identity.token, options.tokens);
         self.inner.add_authenticator(&authenticator);
@@ -365,9 +366,10 @@ impl ConnectionService {
         self.visitor.count_unauthorized();
         if let Some(count) = self.shared.auth_failures.record(self.peer.ip()) {
             let peer = self.peer;
-            let oidc = self.shared.credentials.authenticator.oidc.as_ref();
-            let why = oidc.and_then(|oidc| oidc.refusal(bearer_token(request.headers())?));
-            tracing::warn!(%peer, count, why, "refused requests without a valid token or certificate");
+            tracing::warn!(%peer, count, "refused requests without a valid token or certificate");
+        }
+        if let Some(token) = bearer_token(request.headers()) {
+            self.shared.credentials.authenticator.explain_refusal(token);
         }
         let (parts, _) = request.into_parts();
         let mut refused = error_response(
@@ -424,21 +426,22 @@ impl Service<Request<Incoming>> for ConnectionService {
         let mut remote = Remote {
             address: self.peer.ip(),
             audit: audit.clone(),
-            is_valid: None,
+            login: None,
         };
         let user = if let Some(certificate) = self.valid_certificate() {
             let user = certificate.user.clone();
-            remote.is_valid = Some(Arc::new(move || certificate.is_valid()));
+            remote.login = Some(Login::Certificate(Arc::new(move || certificate.is_valid())));
             Some(user)
         } else {
+            remote.login = Some(Login::Token(credentials.authenticator.clone()));
             let has_certificate = self.visitor.certificate().is_some();
             credentials.user(&server.inner.store, request.headers(), has_certificate)
         };
         let Some(user) = user else {
             if request.extensions_mut().insert(HasWaited).is_none()
-                && let Some(oidc) = &credentials.authenticator.oidc
-                && let Some(keys) =
-                    bearer_token(request.headers()).and_then(|it| oidc.next_keys(it))
+                && let Some(token) = bearer_token(request.headers())
+                && let Some(oidc) = credentials.authenticator.issuer(token)
+                && let Some(keys) = oidc.next_keys(token)
             {
                 let mut this = self.clone();
                 return Box::pin(async move {

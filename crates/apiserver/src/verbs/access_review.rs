@@ -71,7 +71,9 @@ fn authenticate(call: &Call, spec: &Value) -> ApiResult<Value> {
             }
         }
     }
-    Ok(json!({"user": {}, "error": "invalid bearer token"}))
+    let listeners = call.server.authenticators();
+    let why = listeners.iter().find_map(|it| it.explain_refusal(token));
+    Ok(json!({"user": {}, "error": why.as_deref().unwrap_or("invalid bearer token")}))
 }
 
 fn set_namespace(call: &Call, review: &mut Value) -> ApiResult<()> {

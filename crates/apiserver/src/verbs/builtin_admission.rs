@@ -95,8 +95,9 @@ fn add_tolerations(spec: &mut Value) {
     }
 }
 
-/// Warns if an object would change kube-apiserver's behaviour, but does not change this server's.
-pub(super) fn warn_if_inert(call: &Call, object: &Value) {
+/// Warns if an object would change kube-apiserver's behaviour, but does not change this server's. A
+/// strict server refuses a new rule of admission instead.
+pub(super) fn check_inert(call: &Call, object: &Value) -> ApiResult<()> {
     let action = match call.builtin_kind() {
         "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => "call webhooks",
         "MutatingAdmissionPolicy" | "MutatingAdmissionPolicyBinding" => "apply mutating policies",
@@ -106,10 +107,19 @@ pub(super) fn warn_if_inert(call: &Call, object: &Value) {
         "CustomResourceDefinition" if object.at("spec.conversion.strategy") == "Webhook" => {
             "call conversion webhooks; versions differ only in apiVersion"
         }
-        _ => return,
+        _ => return Ok(()),
     };
+    let name = object::meta_str(object, "name");
+    if call.server.policies.is_strict()
+        && call.def.group == "admissionregistration.k8s.io"
+        && !object::is_deleting(object)
+    {
+        let why = format!("the embedded API server cannot {action}");
+        return Err(ApiError::forbidden(&call.subject(name), &why));
+    }
     call.warnings.add(&format!(
         "the embedded API server stores this {} but does not {action}",
         call.def.kind
     ));
+    Ok(())
 }

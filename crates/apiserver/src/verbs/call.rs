@@ -347,6 +347,17 @@ impl Call {
         }
     }
 
+    /// Returns whether this write may have to compile or evaluate a policy.
+    pub(crate) fn has_policies(&self) -> bool {
+        let server = &self.server;
+        (server.policies).concern(
+            &server.store,
+            &self.def.plural,
+            self.subresource(),
+            &self.user,
+        )
+    }
+
     /// Evaluates the admission policies, then calls the admission hooks.
     pub(crate) fn admit(
         &self,

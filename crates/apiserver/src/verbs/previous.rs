@@ -5,7 +5,6 @@
 //! kube-apiserver does not reject an unchanged value either (validation ratcheting).
 
 use super::call::Call;
-use super::policies::Policies;
 use crate::model::api_error::ApiResult;
 use crate::model::object::MANAGED_FIELDS;
 use crate::resources::conversion;
@@ -46,5 +45,5 @@ pub(super) fn needs_whole_object(call: &Call) -> bool {
             .admission
             .iter()
             .any(|hook| hook.needs_unchanged_fields())
-        || Policies::in_use(&call.server.store)
+        || call.has_policies()
 }

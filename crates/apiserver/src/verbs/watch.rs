@@ -27,6 +27,9 @@ const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a packed watch may be silent. Balancers commonly end a response after 60 s.
 const MAX_SILENCE: Duration = Duration::from_secs(45);
 
+/// How long a quiet watch may outlast the access that began it.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
+
 /// The minimum default watch timeout (`--min-request-timeout`). The maximum is twice this.
 const MIN_WATCH: Duration = Duration::from_secs(30 * 60);
 
@@ -49,6 +52,7 @@ struct Watch {
     /// Highest revision sent.
     seen: u64,
     deadline: Instant,
+    next_recheck: Instant,
     columns_sent: bool,
     _open: Option<OpenWatch>,
 }
@@ -124,12 +128,13 @@ pub(crate) fn watch(call: Arc<Call>) -> ApiResult<Answer> {
         bookmarks,
         seen: after.unwrap_or_default(),
         deadline: Instant::now() + timeout,
+        next_recheck: Instant::now() + RECHECK_INTERVAL,
         columns_sent: false,
         _open: open,
         call,
     };
     let frames = stream::unfold(Box::new(watch), async |mut watch| {
-        let frame = watch.next().await?;
+        let frame = watch.next().await.filter(|_| watch.is_allowed())?;
         Some((Ok(watch.call.budget.track(frame)), watch))
     });
     Ok(Answer::Stream(ApiBody::stream(0, frames)))
@@ -213,6 +218,10 @@ impl Watch {
                     }
                     return self.bookmarks.take().and_then(|_| self.progress());
                 }
+                () = tokio::time::sleep_until(self.next_recheck), if self.call.remote => {
+                    self.is_allowed().then_some(())?;
+                    continue;
+                }
                 () = tick(&mut self.bookmarks) => match self.progress() {
                     None => continue,
                     bookmark => return bookmark,
@@ -220,20 +229,24 @@ impl Watch {
             }
             self.call.budget.available().await;
             let event = self.subscription.events.pop()?;
-            // Unlike in kube-apiserver, a watch ends with the access that began it.
-            if self
-                .call
-                .still_allowed
-                .as_ref()
-                .is_some_and(|allowed| !allowed())
-            {
-                return None;
-            }
             if let Some(frame) = self.event(&event) {
                 self.seen = event.revision();
                 return Some(frame);
             }
         }
+    }
+
+    /// Unlike in kube-apiserver, a watch ends with the access that began it. No change is sent after that.
+    fn is_allowed(&mut self) -> bool {
+        // The initial objects are older than the request, and there can be very many.
+        if self.subscription.initial.is_some() && Instant::now() < self.next_recheck {
+            return true;
+        }
+        self.next_recheck = Instant::now() + RECHECK_INTERVAL;
+        self.call
+            .still_allowed
+            .as_ref()
+            .is_none_or(|allowed| allowed())
     }
 
     /// Returns a bookmark if the store has moved on, even if only other objects have changed.

@@ -317,7 +317,12 @@ fn validate(call: &Call, object: &Value, old: Option<(Part, &Partial)>) -> ApiRe
         schema::validate_rules(rules, schema, object, old.map(|(_, old)| old), &mut errors);
     }
     if &*call.def.key == policies::POLICIES {
-        policies::validate(object, &call.warnings, &mut errors);
+        policies::validate(
+            object,
+            call.server.policies.is_strict(),
+            &call.warnings,
+            &mut errors,
+        );
     }
     if !errors.is_empty() {
         return Err(ApiError::invalid(
@@ -325,8 +330,7 @@ fn validate(call: &Call, object: &Value, old: Option<(Part, &Partial)>) -> ApiRe
             &errors,
         ));
     }
-    builtin_admission::warn_if_inert(call, object);
-    Ok(())
+    builtin_admission::check_inert(call, object)
 }
 
 /// Updates the managed fields and replaces `current` with `new`.

@@ -124,7 +124,7 @@ async fn objects_that_have_no_effect_come_with_a_warning() {
         ),
         (
             "validatingadmissionpolicies",
-            policy("authorizer != null"),
+            policy("jsonpatch.escapeKey('a') == 'a'"),
             "does not enforce it",
         ),
     ] {

@@ -12,7 +12,7 @@ use hyper::body::Incoming;
 use muster_cloudevents::{Event, Message, Stamp};
 use muster_net::http::Visitor;
 use muster_net::packing::Packer;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::body::Body;
 use tonic::server::Grpc;
 use tonic::{Code, Request, Response, Status};
@@ -268,6 +268,7 @@ impl Peer {
             max_bytes,
             specs: packs.then(|| Specs::new(Arc::clone(&self.services.packer))),
             closing: self.term.ended.clone(),
+            checked: Instant::now(),
         };
         let mut response = Response::new(subscription.into_stream());
         let headers = response.metadata_mut();

@@ -7,7 +7,7 @@ use futures::stream::{self, BoxStream};
 use prost::Message;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::warn;
 
 use super::caller::Caller;
@@ -16,13 +16,16 @@ use super::reviews::Right;
 use crate::packing::hub::Specs;
 use crate::proto::CloudEvent;
 
+/// How long a quiet subscription may outlast its login.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(40);
+
 /// The response stream of `Subscribe`.
 pub(super) type Responses = BoxStream<'static, Result<CloudEvent, Status>>;
 
 pub(super) struct Subscription {
     pub(super) events: BoxStream<'static, CloudEvent>,
     pub(super) caller: Caller,
-    /// Checked again before each event, so that an idle subscription causes no reviews.
+    /// Checked again before each event, so that an idle subscription causes no access reviews.
     pub(super) right: Right,
     pub(super) heartbeat: Option<Duration>,
     /// The client's size limit. A larger event would end the stream after every resync.
@@ -30,6 +33,8 @@ pub(super) struct Subscription {
     /// Set if the client reads packed events.
     pub(super) specs: Option<Specs>,
     pub(super) closing: CancellationToken,
+    /// When the login was last found valid.
+    pub(super) checked: Instant,
 }
 
 impl Subscription {
@@ -62,6 +67,13 @@ impl Subscription {
                     *last_heartbeat = Instant::now();
                     self.caller.check_certificate()?;
                     return Ok(CloudEvent::heartbeat());
+                }
+                () = sleep_until(self.checked + RECHECK_INTERVAL) => {
+                    self.checked = Instant::now();
+                    match self.caller.user().await {
+                        Err(status) if status.code() == Code::Unauthenticated => return Err(status),
+                        _ => continue,
+                    }
                 }
                 event = self.events.next() => event,
             };

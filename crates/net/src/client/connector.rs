@@ -196,8 +196,20 @@ impl Service<Uri> for Connector {
 ///
 /// Fails if the connection does. The error has no part of the URL but its host and port.
 pub async fn fetch(request: Request<Bytes>) -> io::Result<Response<Incoming>> {
+    Box::pin(fetch_trusting(None, request)).await
+}
+
+/// Like [`fetch`], with these CAs in place of the system's.
+///
+/// # Errors
+///
+/// Fails like [`fetch`].
+pub async fn fetch_trusting(
+    roots: Option<RootCertStore>,
+    request: Request<Bytes>,
+) -> io::Result<Response<Incoming>> {
     let (_, _, is_http) = server(request.uri());
-    let tls = (!is_http).then(|| tls_config(pem::system_roots()));
+    let tls = (!is_http).then(|| tls_config(roots.unwrap_or_else(pem::system_roots)));
     let connector = Connector::new(tls.transpose()?);
     let socket = Box::pin(connector.connect_to(request.uri())).await?;
     socket.send(request).await

@@ -13,7 +13,7 @@ mod proxies;
 mod proxy;
 mod socket;
 
-pub use connector::{Connector, fetch, tls_config};
+pub use connector::{Connector, fetch, fetch_trusting, tls_config};
 pub use proxies::Proxies;
 pub use proxy::{Proxy, ProxyError, basic_login};
 pub use socket::Socket;

@@ -450,6 +450,7 @@ components/crds-by-hand/kustomization.yaml: |
   # Removes the permission to write CRDs, for clusters where they are installed separately.
   #
   #   muster crds hub | kubectl apply --server-side -f -      # on the hub
+  #   kubectl apply -f deploy/policies/hub.yaml               # there too
   #   muster crds spoke | kubectl apply --server-side -f -    # on a managed cluster
   #   kubectl apply -f deploy/policies/spoke.yaml             # there too
   apiVersion: kustomize.config.k8s.io/v1alpha1
@@ -599,7 +600,7 @@ components/hub-dashboard/ingress.yaml: |
                   port: {name: https}
 components/hub-dashboard/kustomization.yaml: |
   # Puts the dashboard behind an Ingress. Patch its host, and its TLS Secret. It leads to the HTTPS
-  # port, where users log in with a token of the hub's API. Probes and Prometheus use the other port.
+  # port, where users log in. Probes and Prometheus use the other port.
   apiVersion: kustomize.config.k8s.io/v1alpha1
   kind: Component
   resources:
@@ -623,6 +624,10 @@ components/hub-dashboard/kustomization.yaml: |
                       value: "0.0.0.0:8443"
                     - name: MUSTER__TELEMETRY__HTTPS_REQUIRES_LOGIN
                       value: "true"
+    # A hub on standby relays to the leader.
+    - target: {kind: NetworkPolicy, name: muster-hub}
+      patch: |
+        - {op: add, path: /spec/egress/1/ports/-, value: {port: 8443, protocol: TCP}}
 components/hub-dashboard/rbac.yaml: |
   # Reviews the tokens and the rights of clients.
   apiVersion: rbac.authorization.k8s.io/v1
@@ -1220,7 +1225,7 @@ components/join/rbac.yaml: |
       namespace: muster-agent
 components/mqtt/kustomization.yaml: |
   # Sends works through a broker, with TLS. Set mqtt.broker. The Secret muster-mqtt has the keys
-  # username and password. A hub also needs hub-mqtt.
+  # username and password. A hub also needs hub-mqtt, and mqtt.source.
   apiVersion: kustomize.config.k8s.io/v1alpha1
   kind: Component
   patches:
@@ -1341,6 +1346,9 @@ components/registration/rbac.yaml: |
     - apiGroups: [cluster.open-cluster-management.io]
       resources: [managedclusters/status]
       verbs: [update, patch]
+    - apiGroups: [register.open-cluster-management.io]
+      resources: [managedclusters/accept]
+      verbs: [update]
     # Approval: pass.rs. It allows the hub to obtain a certificate for any user.
     - apiGroups: [certificates.k8s.io]
       resources: [certificatesigningrequests]
@@ -1446,6 +1454,12 @@ components/resolve-placements/rbac.yaml: |
     - apiGroups: [cluster.open-cluster-management.io]
       resources: [managedclusters]
       verbs: [create, patch]
+    - apiGroups: [register.open-cluster-management.io]
+      resources: [managedclusters/accept]
+      verbs: [update]
+    - apiGroups: [cluster.open-cluster-management.io]
+      resources: [managedclustersets/join]
+      verbs: [create]
     - apiGroups: [""]
       resources: [namespaces]
       verbs: [create]
@@ -1823,7 +1837,8 @@ hub/poddisruptionbudget.yaml: |
         app.kubernetes.io/component: hub
 hub/rbac-crds.yaml: |
   # With hub.install_crds, the hub creates missing CRDs at startup and waits until they are
-  # served (src/daemon/crds.rs, install). components/crds-by-hand removes this role.
+  # served (src/daemon/crds.rs, install). It also keeps its admission policies up to date
+  # (src/daemon/policies.rs). components/crds-by-hand removes this role.
   apiVersion: rbac.authorization.k8s.io/v1
   kind: ClusterRole
   metadata:
@@ -1845,6 +1860,23 @@ hub/rbac-crds.yaml: |
     - apiGroups: [apiextensions.k8s.io]
       resources: [customresourcedefinitions]
       verbs: [create]
+    - apiGroups: [admissionregistration.k8s.io]
+      resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
+      resourceNames:
+        - muster-bindings
+        - muster-cluster-writes
+        - muster-sets
+        - muster-history
+        - muster-snapshots
+        - muster-previews
+        - muster-approvals
+        - muster-gated-deletions
+        - muster-gated-placements
+      verbs: [create, patch]
+    # The author of a policy must be able to read its parameters.
+    - apiGroups: [work.open-cluster-management.io]
+      resources: [manifestworkreplicasets]
+      verbs: [get]
   ---
   apiVersion: rbac.authorization.k8s.io/v1
   kind: ClusterRoleBinding
@@ -1907,6 +1939,11 @@ hub/rbac.yaml: |
     - apiGroups: [""]
       resources: [secrets]
       verbs: [get, list, watch, create, delete]
+    # Whether a policy guards those references: secrets.rs, is_guarded.
+    - apiGroups: [admissionregistration.k8s.io]
+      resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
+      resourceNames: [muster-sets]
+      verbs: [get]
     # The executors of teams: actors/hub/src/teams.rs.
     - apiGroups: [""]
       resources: [namespaces]

@@ -9,6 +9,7 @@ openshift: false
 mqtt:
   broker: ""
   secret: muster-mqtt
+  source: ""
 proxy:
   secret: ""
   noProxy: []

@@ -36,6 +36,7 @@ secrets:
 settings:
   hub.defaults: {{ toJson $hub.defaults }}
   hub.install_crds: {{ ternary "" "false" $hub.installCRDs | quote }}
+  mqtt.source: {{ toJson .Values.mqtt.source }}
   hub.names: {{ join "," $hub.names | toJson }}
 peers: [{{ toJson .Values.mqtt.broker }}]
 {{- end }}

@@ -1,6 +1,7 @@
 # Removes the permission to write CRDs, for clusters where they are installed separately.
 #
 #   muster crds hub | kubectl apply --server-side -f -      # on the hub
+#   kubectl apply -f deploy/policies/hub.yaml               # there too
 #   muster crds spoke | kubectl apply --server-side -f -    # on a managed cluster
 #   kubectl apply -f deploy/policies/spoke.yaml             # there too
 apiVersion: kustomize.config.k8s.io/v1alpha1

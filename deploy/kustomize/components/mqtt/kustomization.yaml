@@ -1,5 +1,5 @@
 # Sends works through a broker, with TLS. Set mqtt.broker. The Secret muster-mqtt has the keys
-# username and password. A hub also needs hub-mqtt.
+# username and password. A hub also needs hub-mqtt, and mqtt.source.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

@@ -15,6 +15,9 @@ rules:
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [managedclusters/status]
     verbs: [update, patch]
+  - apiGroups: [register.open-cluster-management.io]
+    resources: [managedclusters/accept]
+    verbs: [update]
   # Approval: pass.rs. It allows the hub to obtain a certificate for any user.
   - apiGroups: [certificates.k8s.io]
     resources: [certificatesigningrequests]

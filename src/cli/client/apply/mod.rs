@@ -19,6 +19,7 @@ use muster_fleet::application::{EarlierValues, conceal_part};
 use muster_fleet::release::{Approval, MAX_MESSAGE_BYTES, Releases, shrinkage_approval};
 use muster_fleet::replicaset::UNCONFIRMED_ANNOTATION;
 use muster_fleet::set::ManifestWorkReplicaSet;
+use muster_work::secrets::mask;
 use muster_yaml::documents::Document;
 use serde_json::json;
 
@@ -66,6 +67,9 @@ pub struct ApplyArgs {
     /// With -o, print muster's fields as annotations, for a hub that has OCM's CRDs.
     #[arg(long, requires = "output")]
     as_annotations: bool,
+    /// With -o, print the values of Secrets. Otherwise manifests with such values are refused.
+    #[arg(long, requires = "output")]
+    show_secrets: bool,
     /// Delete the data that leaves the set, without asking. Otherwise a script keeps it. Also
     /// approves a change that drops most of the workloads or the data, or that leaves clusters.
     #[arg(short, long)]
@@ -116,14 +120,18 @@ impl ApplyArgs {
         let placements = objects.placements.iter().map(|it| json!(it));
         let parts = objects.parts.iter().map(|it| json!(it));
         let secrets = objects.secrets.iter().map(|it| json!(it));
-        if !objects.secrets.is_empty() {
-            print::note("the output has Secrets; encrypt or leave them out before you commit it");
-        }
-        let all = placements
+        let all: Vec<_> = placements
             .chain(parts)
             .chain(secrets)
-            .chain([json!(objects.set)]);
-        print_objects(all.collect(), format)
+            .chain([json!(objects.set)])
+            .collect();
+        if !self.show_secrets && all.iter().any(|it| mask(&mut it.clone())) {
+            return Err(CommandError::usage(
+                "the output would have the values of Secrets; refer to Secrets on the hub with \
+                 muster.dev/data-from, or pass --show-secrets and encrypt the output",
+            ));
+        }
+        print_objects(all, format)
     }
 
     /// Approves a change that drops workloads or data after a yes, and otherwise says that it waits.
@@ -163,7 +171,7 @@ impl ApplyArgs {
             (self.message).get_or_insert_with(|| format!("promoted from {}", promoted.origin));
             documents = promoted.documents;
         }
-        let mut proposal = Proposal::read(&target, documents, &self.flags).await?;
+        let mut proposal = Proposal::read(&target, documents, &self.flags, true).await?;
         proposal.message = self.message.take().filter(|it| !it.is_empty());
         let generation = write::check(&target, &mut proposal).await?;
         Box::pin(keys::check(&target, &proposal)).await?;

@@ -59,7 +59,7 @@ async fn propose(target: &Target, flags: &str) -> Proposal {
         object: json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}}),
     }];
     let flags = Line::parse_from(flags.split_whitespace()).flags;
-    let proposal = Box::pin(Proposal::read(target, documents, &flags)).await;
+    let proposal = Box::pin(Proposal::read(target, documents, &flags, true)).await;
     let mut proposal = proposal.unwrap();
     Box::pin(write::check(target, &mut proposal)).await.unwrap();
     proposal

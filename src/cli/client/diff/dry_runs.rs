@@ -193,7 +193,11 @@ impl<'a> DryRuns<'a> {
                 asked.clusters.insert(cluster.to_owned(), own);
             }
         }
-        let tried = self.target.relay().try_all(&asked).await;
+        let tried = self
+            .target
+            .relay(self.plan.is_preview)
+            .try_all(&asked)
+            .await;
         let mut tried = tried.map_err(|error| self.target.failed("try", error.into()))?;
         for &(cluster, _) in clusters {
             if let Some(all) = tried.remove(cluster) {

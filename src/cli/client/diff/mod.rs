@@ -1,5 +1,6 @@
 //! `muster diff`: what a set would change in each of its clusters.
 
+mod blind;
 mod dry_runs;
 mod plan;
 mod report;
@@ -107,12 +108,17 @@ impl DiffCommand {
 
     async fn diff(&self) -> Result<Report, CommandError> {
         let target = Target::open(&self.args.set).await?;
-        let objects = Box::pin(self.objects(&target)).await?;
-        let plan = Plan::read(&target, &objects, &self.args.clusters).await?;
+        let is_previewer = Box::pin(blind::is_previewer(&target)).await;
+        let objects = Box::pin(self.objects(&target, !is_previewer)).await?;
+        let plan = if is_previewer {
+            Box::pin(blind::plan(&target, &objects, &self.args.clusters)).await?
+        } else {
+            Plan::read(&target, &objects, &self.args.clusters).await?
+        };
         print(&target, &plan, self.args.timeout).await
     }
 
-    async fn objects(&self, target: &Target) -> Result<Objects, CommandError> {
+    async fn objects(&self, target: &Target, reads_secrets: bool) -> Result<Objects, CommandError> {
         let DiffArgs { files, flags, .. } = &self.args;
         let (documents, namespace) = (files.read()?, &target.access.namespace);
         let objects = match proposal::find_set(&documents, namespace, &target.name) {
@@ -130,7 +136,7 @@ impl DiffCommand {
                 )));
             }
             None => {
-                let proposal = Proposal::read(target, documents, flags).await?;
+                let proposal = Proposal::read(target, documents, flags, reads_secrets).await?;
                 proposal.announce_brake();
                 proposal.keys.refusals.iter().for_each(print::note);
                 return Ok(proposal.objects);

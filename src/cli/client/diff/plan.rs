@@ -34,6 +34,7 @@ use muster_ctl::fetch;
 
 /// The two sides of a diff.
 #[derive(Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Plan {
     pub(super) clusters: BTreeMap<String, Sides>,
     /// The labels that change how a work is applied.
@@ -44,6 +45,8 @@ pub(crate) struct Plan {
     pub(super) is_estimate: bool,
     /// Whether the hub asks the agents, because the user has no rights to works.
     pub(super) is_relayed: bool,
+    /// Whether it has no values of Secrets.
+    pub(super) is_preview: bool,
 }
 
 /// What the hub knows of the clusters: their values, and whether they are offline.
@@ -58,7 +61,7 @@ impl Plan {
     ) -> Result<Self, CommandError> {
         match Box::pin(Self::read_from(target, objects, only, None)).await {
             Err(error) if error.is_forbidden() => {
-                let view = target.relay().view(true, only).await;
+                let view = target.relay(false).view(true, only).await;
                 let view = view.map_err(|source| target.failed("read the works of", source))?;
                 let view = view.ok_or(error)?;
                 Box::pin(Self::read_from(target, objects, only, Some(&view))).await
@@ -68,7 +71,7 @@ impl Plan {
     }
 
     /// Takes the works and the clusters from `view`, or else from the hub's API.
-    async fn read_from(
+    pub(super) async fn read_from(
         target: &Target,
         objects: &Objects,
         only: &[String],
@@ -80,8 +83,12 @@ impl Plan {
             .blueprint
             .with_parts(contents(target, objects, parts).await?);
         let blueprint = blueprint.map_err(|error| target.refused(error))?;
-        let blueprint =
-            blueprint.with_secrets(secret_data(target, objects, blueprint.variations()).await?);
+        let is_preview = view.is_some_and(|it| it.is_preview);
+        let mut values = vec![json!({}); blueprint.variations().secret_refs.len()];
+        if !is_preview {
+            values = secret_data(target, objects, blueprint.variations()).await?;
+        }
+        let blueprint = blueprint.with_secrets(values);
         let blueprint = match executor(target).await {
             Some(executor) => blueprint.with_executor(executor),
             None => blueprint,
@@ -120,6 +127,7 @@ impl Plan {
         Ok(Self {
             labels: config.labels,
             is_relayed: view.is_some(),
+            is_preview,
             is_protected: config.protects_data == Some(true) || plan.is_protected,
             ..plan
         })
@@ -192,7 +200,7 @@ impl Plan {
             labels: BTreeMap::new(),
             is_protected: protects_data(old, new.map_or(old, |it| &it.set)) == Some(true),
             is_estimate: true,
-            is_relayed: false,
+            ..Self::default()
         })
     }
 

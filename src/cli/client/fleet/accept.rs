@@ -19,6 +19,7 @@ use muster_ctl::access::HubArgs;
 use muster_ctl::error::{CommandError, failed_to, finish};
 use muster_ctl::names::{cluster_name, request_name};
 use muster_ctl::output::print_line;
+use muster_ctl::print;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct AcceptArgs {
@@ -52,6 +53,16 @@ impl AcceptArgs {
             .patch(name, &PatchParams::default(), &Patch::Merge(patch))
             .await;
         patched.map_err(failed_to("accept the cluster"))?;
+        let labels = cluster
+            .labels()
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"));
+        let labels = labels.collect::<Vec<_>>().join(", ");
+        if !labels.is_empty() {
+            print::note(format_args!(
+                "placements select cluster {name} by these labels: {labels}"
+            ));
+        }
         let Some(request) = request else {
             return print_line(format_args!(
                 "cluster {name} accepted; no request was approved"

@@ -129,6 +129,11 @@ fn steps(role: &str, components: &[&str]) -> Vec<String> {
                 .to_owned(),
         );
     }
+    if components.contains(&"hub-mqtt") {
+        steps.push(
+            "# The hub needs mqtt.source: a name that no other hub at the broker has".to_owned(),
+        );
+    }
     let secrets = SECRETS.iter().filter(|(name, _)| components.contains(name));
     steps.extend(secrets.map(|(_, secret)| format!("{kubectl} create secret {secret}")));
     steps.push(format!("{kubectl} rollout status deployment/muster-{role}"));

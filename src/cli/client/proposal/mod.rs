@@ -132,6 +132,7 @@ impl Proposal {
         target: &Target,
         documents: Vec<Document>,
         flags: &SetFlags,
+        reads_secrets: bool,
     ) -> Result<Self, CommandError> {
         let (client, namespace) = (&target.access.client, &target.access.namespace);
         let existing = fetch::get(&target.sets(), &target.name).await;
@@ -143,7 +144,7 @@ impl Proposal {
             .ok();
         let executor = own.as_ref().and_then(|it| it.labels().get(EXECUTOR_LABEL));
         let mut earlier = EarlierValues::default();
-        if let Some(set) = &existing {
+        if let Some(set) = existing.as_ref().filter(|_| reads_secrets) {
             earlier = Box::pin(earlier_values(target, set, &documents)).await?;
             earlier.are_doubtful = target.is_held(set).await;
         }
@@ -156,7 +157,9 @@ impl Proposal {
             executor.and_then(|it| it.split('.').next()),
             &earlier,
         )?;
-        proposal.name_secrets(target).await?;
+        if reads_secrets {
+            proposal.name_secrets(target).await?;
+        }
         Ok(proposal)
     }
 

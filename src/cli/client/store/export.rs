@@ -8,13 +8,11 @@ use futures::AsyncBufReadExt;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client, ResourceExt};
-use muster_api::constants::EXECUTOR_LABEL;
 use muster_apiserver::{BACKUP_PATH, BackupEntry, BackupWriter, Keyring};
 use serde_json::json;
 
 use super::identity::Identity;
-use super::kinds::{Ours, kinds, resource};
-use crate::daemon::policies;
+use super::kinds::{Ours, kinds, resource, team_labels};
 use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::print;
 use muster_kubeclient::list_each;
@@ -22,13 +20,14 @@ use muster_kubeclient::list_each;
 /// Stands for standard input or output.
 pub(super) const STDIO: &str = "-";
 
-/// Replaces `path` only once the whole backup is on disk. Returns whether the hub is an embedded one.
+/// Replaces `path` only once the whole backup is on disk.
 pub(super) async fn export(
     hub: &Client,
+    is_embedded: bool,
     path: &Path,
     keys: &Keyring,
     identity: Option<Identity>,
-) -> Result<bool, CommandError> {
+) -> Result<(), CommandError> {
     let failed = |source| CommandError::Backup {
         file: path.to_owned(),
         source,
@@ -40,9 +39,6 @@ pub(super) async fn export(
     } else if !is_piped && path.metadata().is_ok_and(|found| !found.is_file()) {
         return Err(failed(io::Error::other("it is not a regular file")));
     }
-    let is_embedded = policies::is_embedded(hub)
-        .await
-        .map_err(failed_to("reach the hub"))?;
     let draft = (!is_piped).then(|| tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path)));
     let draft = draft.transpose().map_err(failed)?;
     let sink: Box<dyn Write> = match &draft {
@@ -65,7 +61,7 @@ pub(super) async fn export(
         draft.as_file().sync_all().map_err(failed)?;
         draft.persist(path).map_err(|error| failed(error.into()))?;
     }
-    Ok(is_embedded)
+    Ok(())
 }
 
 /// Gets all objects of an embedded hub, at one revision.
@@ -132,18 +128,12 @@ async fn collect(
                     kind.plural
                 ));
             }
-            Err(kube::Error::Api(status)) if status.code == 403 && kind.plural == "secrets" => {
-                print::note(
-                    "skipped the Secrets of sets and revisions, which this user may not list",
-                );
-            }
             listed => listed.map_err(failed_to(format!("list {}", kind.plural)))?,
         }
     }
     written.map_err(&failed)?;
-    let tied = ListParams::default().labels(EXECUTOR_LABEL);
     let tied = Api::<Namespace>::all(hub.clone())
-        .list_metadata(&tied)
+        .list_metadata(&ListParams::default())
         .await;
     let tied = tied.map_err(failed_to("list the namespaces of teams"))?;
     for name in namespaces {
@@ -156,7 +146,10 @@ async fn collect(
             "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"},
         });
         if let Some(team) = tied.iter().find(|it| it.name_any() == name) {
-            object["metadata"]["labels"][EXECUTOR_LABEL] = json!(team.labels().get(EXECUTOR_LABEL));
+            json_patch::merge(
+                &mut object["metadata"]["labels"],
+                &json!(team_labels(&json!(team.labels()))),
+            );
         }
         let resource = "namespaces".to_owned();
         backup

@@ -4,14 +4,16 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use muster_api::constants::EXECUTOR_LABEL;
+use jiff::Timestamp;
 use muster_apiserver::{BackupEntry, RestoreError, Storage};
 use serde_json::json;
 
 use super::epoch::Epoch;
 use super::input::{Error, Input};
-use super::kinds::{WORKS, kinds, resource};
+use super::kinds::{WORKS, kinds, resource, team_labels};
+use super::logins::{Logins, Revocations};
 use super::recreate::Recreation;
+use super::replaced;
 use super::survey::Survey;
 use crate::daemon::{self, LastSets, crds, keys, staged_restore};
 use muster_settings::{HubApi, Settings};
@@ -41,25 +43,22 @@ pub(super) async fn import(
             return Err("--replace is for an embedded hub".into());
         }
         // Kubernetes has no transactions, so look for damage first.
-        let (mut total, mut executors) = (0, HashMap::new());
+        let (mut total, mut teams) = (0, HashMap::new());
         for entry in open()? {
             let BackupEntry { resource, object } = entry?;
-            let (name, label) = (
-                &object["metadata"]["name"],
-                &object["metadata"]["labels"][EXECUTOR_LABEL],
-            );
-            let tied = name
+            if let Some(name) = object["metadata"]["name"]
                 .as_str()
-                .zip(label.as_str())
-                .filter(|_| resource == "namespaces");
-            executors.extend(tied.map(|(name, label)| (name.to_owned(), label.to_owned())));
+                .filter(|_| resource == "namespaces")
+            {
+                teams.insert(name.to_owned(), team_labels(&object["metadata"]["labels"]));
+            }
             total += 1;
         }
         let client = muster_kubeclient::client(daemon::hub_config(settings).await?)?;
         if settings.hub.install_crds {
             crds::create_missing(&client, &crds::of_hub(Some(settings))).await?;
         }
-        let (mut recreation, epoch) = (Recreation::new(client, executors), Epoch::new());
+        let (mut recreation, epoch) = (Recreation::new(client, teams), Epoch::new());
         for kind in kinds() {
             let resource = resource(&kind);
             if storage.is_none() || resource != WORKS {
@@ -101,11 +100,6 @@ async fn into_own_store(
     let draft = tempfile::Builder::new()
         .prefix("restoring")
         .tempdir_in(dir)?;
-    let epoch = Epoch::new();
-    let edit = |entry: BackupEntry| {
-        let generation = entry.object["metadata"]["generation"].as_i64();
-        (is_embedded || entry.resource == WORKS).then(|| restored(entry, epoch, generation))
-    };
     // A hub that is running notes the restored sets next.
     let last_sets = LastSets::read(dir);
     let keys = keys::read(settings.encryption.key_file.as_deref())?;
@@ -130,6 +124,20 @@ async fn into_own_store(
     } else if keeps_objects {
         report += "left the objects in the database as they are\n";
     } else {
+        let mut revocations = Revocations::default();
+        if is_embedded {
+            let backed_up = Logins::of(input.open()?)?;
+            let last = Box::pin(replaced::logins(&storage, dir, &keys)).await;
+            revocations = Revocations::new(&backed_up, last.as_ref(), Timestamp::now());
+        }
+        let epoch = Epoch::new();
+        let edit = |entry: BackupEntry| {
+            let generation = entry.object["metadata"]["generation"].as_i64();
+            let entry = revocations
+                .apply(entry)
+                .filter(|it| is_embedded || it.resource == WORKS)?;
+            Some(restored(entry, epoch, generation))
+        };
         let own = replaces.then(|| Storage::Redb(draft.path().join("hub.redb")));
         let count = (own.as_ref().unwrap_or(&storage))
             .restore_with(backup, &keys, edit)
@@ -141,6 +149,7 @@ async fn into_own_store(
         let place = place.as_deref().unwrap_or("the database");
         writeln!(report, "restored {count} objects to {place}")?;
         report.extend(survey.as_ref().map(Survey::report));
+        report += &revocations.report;
     }
     match identity {
         Some(_) if is_same_hub && !keeps_objects => report += "kept the CA that this hub has\n",

@@ -1,6 +1,6 @@
 //! The kinds that move to and from a Kubernetes cluster.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::Secret;
@@ -8,7 +8,9 @@ use kube::ResourceExt;
 use kube::api::{ApiResource, DynamicObject};
 use muster_api::cluster::ManagedCluster;
 use muster_api::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
-use muster_api::constants::{PART_OF_LABEL, REPLICA_SET_REVISION_LABEL, SNAPSHOT_OF_LABEL};
+use muster_api::constants::{
+    EXECUTOR_LABEL, PART_OF_LABEL, REPLICA_SET_REVISION_LABEL, SNAPSHOT_OF_LABEL, TEAM_LABEL,
+};
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::set::SetOptions;
 use muster_api::work::ManifestWork;
@@ -68,6 +70,15 @@ impl Ours {
             _ => true,
         }
     }
+}
+
+/// Returns those labels of a namespace that make it a team's.
+pub(super) fn team_labels(labels: &serde_json::Value) -> BTreeMap<String, String> {
+    let entry = |key: &&str| Some(((*key).to_owned(), labels[key].as_str()?.to_owned()));
+    [EXECUTOR_LABEL, TEAM_LABEL]
+        .iter()
+        .filter_map(entry)
+        .collect()
 }
 
 /// Returns the name of a kind in a backup.

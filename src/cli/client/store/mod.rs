@@ -9,7 +9,11 @@ mod import;
 mod input;
 mod kinds;
 #[cfg(feature = "hub")]
+mod logins;
+#[cfg(feature = "hub")]
 mod recreate;
+#[cfg(feature = "hub")]
+mod replaced;
 #[cfg(feature = "hub")]
 mod survey;
 
@@ -20,11 +24,10 @@ use clap::{Args, Subcommand};
 
 use self::export::STDIO;
 use self::identity::Identity;
-use crate::daemon::{self, keys};
+use crate::daemon::{self, keys, policies};
 use muster_ctl::access::HubArgs;
 use muster_ctl::config_args::ConfigArgs;
-use muster_ctl::error::{CommandError, finish};
-use muster_ctl::print;
+use muster_ctl::error::{CommandError, failed_to, finish};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum StoreCommand {
@@ -40,15 +43,21 @@ pub(in crate::cli) enum StoreCommand {
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ExportArgs {
-    /// File to write, or - for standard output. It can contain Secrets, so only its owner can read it.
+    /// File to write, or - for standard output. Only its owner can read it.
     file: PathBuf,
     /// Encrypt it with the first key in this file, or on standard input with -. Defaults to
     /// encryption.key_file of the hub's settings.
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Include the hub's CA, so that no cluster joins again after the loss of hub.data_dir. This
-    /// needs a key, and the hub's settings.
-    #[arg(long)]
+    /// Write it without a key, with its Secrets in the clear, and without the hub's CA.
+    #[arg(long, conflicts_with_all = ["key_file", "with_ca"])]
+    plain: bool,
+    /// Include the CA of an embedded hub, so that no cluster joins again after the loss of
+    /// hub.data_dir. This needs the hub's settings and files.
+    #[arg(
+        long, default_value_t = true, num_args = 0..=1, require_equals = true,
+        default_missing_value = "true", action = clap::ArgAction::Set, value_name = "true|false"
+    )]
     with_ca: bool,
     #[command(flatten)]
     hub: HubArgs,
@@ -61,47 +70,51 @@ impl ExportArgs {
             let of_hub = settings
                 .as_ref()
                 .and_then(|it| it.encryption.key_file.as_deref());
-            let keys = match self.key_file.as_deref().or(of_hub) {
+            let keys = match self.key_file.as_deref().or(of_hub).filter(|_| !self.plain) {
                 Some(file) if file == Path::new(STDIO) => keys::parse(std::io::stdin().lock()),
                 file => keys::read(file),
             };
             let keys = keys.map_err(CommandError::usage)?;
-            let dir = settings.and_then(|it| it.hub.data_dir);
-            let identity = self
-                .with_ca
-                .then(|| identity(dir.as_deref(), &keys))
-                .transpose()?;
-            let hub = self.hub.client().await?;
-            let is_embedded = Box::pin(export::export(&hub, &self.file, &keys, identity)).await?;
-            if is_embedded && !self.with_ca {
-                print::note(
-                    "the backup lacks the hub's CA, so after the loss of hub.data_dir every cluster \
-                     must join again; --with-ca includes it",
-                );
+            // Only an encrypting writer starts with a header.
+            let mut header = Vec::new();
+            if !self.plain && (keys.encrypt(&mut header).map(drop).is_err() || header.is_empty()) {
+                return Err(CommandError::usage(
+                    "a backup has Secrets, and needs --key-file, such as the output of openssl rand \
+                     -base64 32; --plain writes it in the clear",
+                ));
             }
-            Ok(())
+            let hub = self.hub.client().await?;
+            let is_embedded = policies::is_embedded(&hub)
+                .await
+                .map_err(failed_to("reach the hub"))?;
+            let identity = match settings.map(|it| it.hub.data_dir) {
+                _ if self.plain || !self.with_ca => None,
+                Some(Some(dir)) if is_embedded || daemon::identity_dir(&dir).exists() => {
+                    let failed =
+                        |error| format!("failed to read the CA in {}: {error}", dir.display());
+                    Some(
+                        Identity::read(&dir)
+                            .map_err(|error| CommandError::Refused(failed(error)))?,
+                    )
+                }
+                None if is_embedded => {
+                    return Err(CommandError::usage(
+                        "a backup needs the hub's CA, so run this beside the hub with its --config; with \
+                         --with-ca=false, every cluster must join again after the loss of hub.data_dir",
+                    ));
+                }
+                _ => None,
+            };
+            Box::pin(export::export(
+                &hub,
+                is_embedded,
+                &self.file,
+                &keys,
+                identity,
+            ))
+            .await
         }))
     }
-}
-
-fn identity(
-    dir: Option<&Path>,
-    keys: &muster_apiserver::Keyring,
-) -> Result<Identity, CommandError> {
-    let dir = dir.ok_or_else(|| {
-        CommandError::usage(
-            "--with-ca needs the settings of a hub that has hub.data_dir, and its files",
-        )
-    })?;
-    // Only an encrypting writer starts with a header.
-    let mut header = Vec::new();
-    if keys.encrypt(&mut header).map(drop).is_err() || header.is_empty() {
-        return Err(CommandError::usage(
-            "--with-ca needs --key-file, such as the output of openssl rand -base64 32",
-        ));
-    }
-    let failed = |error| format!("failed to read the CA in {}: {error}", dir.display());
-    Identity::read(dir).map_err(|error| CommandError::Refused(failed(error)))
 }
 
 #[derive(Debug, Args)]

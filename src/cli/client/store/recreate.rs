@@ -1,7 +1,7 @@
 //! Creates the objects of a backup through the Kubernetes API, which gives them new UIDs and
 //! generations. It can be repeated after a failure.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Namespace;
@@ -47,19 +47,19 @@ pub(super) struct Recreation {
     uids: HashMap<String, String>,
     created: usize,
     ours: Ours,
-    /// The executor label of each namespace that has one.
-    executors: HashMap<String, String>,
+    /// The labels of each team's namespace.
+    teams: HashMap<String, BTreeMap<String, String>>,
 }
 
 impl Recreation {
-    pub(super) fn new(client: Client, executors: HashMap<String, String>) -> Self {
+    pub(super) fn new(client: Client, teams: HashMap<String, BTreeMap<String, String>>) -> Self {
         Self {
             client,
             namespaces: HashSet::new(),
             uids: HashMap::new(),
             created: 0,
             ours: Ours::default(),
-            executors,
+            teams,
         }
     }
 
@@ -108,10 +108,7 @@ impl Recreation {
     async fn ensure_namespace(&mut self, name: String) -> Result<(), RecreateError> {
         if self.namespaces.insert(name.clone()) {
             let (mut namespace, what) = (Namespace::default(), format!("namespace {name}"));
-            let executor = self.executors.get(&name).cloned();
-            namespace
-                .labels_mut()
-                .extend(executor.map(|it| (muster_api::constants::EXECUTOR_LABEL.to_owned(), it)));
+            namespace.metadata.labels = self.teams.get(&name).cloned();
             namespace.metadata.name = Some(name);
             let created = create_if_absent(&Api::all(self.client.clone()), &namespace).await;
             created.map_err(failed(what))?;

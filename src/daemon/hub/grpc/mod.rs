@@ -1,7 +1,6 @@
 //! The hub's gRPC port.
 
 mod join_api;
-mod leader;
 mod tls;
 
 use std::net::SocketAddr;
@@ -19,6 +18,7 @@ use tracing::info;
 
 pub(in crate::daemon) use self::tls::check_files;
 use super::api::Api;
+use super::leader;
 use crate::daemon::HubError;
 use crate::daemon::context::Context;
 use crate::daemon::limits::to_usize;
@@ -113,12 +113,11 @@ impl GrpcPort {
         context: &Context,
     ) {
         lease.identity = leader::identity(&lease.identity, self.advertised);
-        context.spawn(leader::follow(
-            self.server.clone(),
-            client,
-            lease.clone(),
-            self.advertised,
-        ));
+        let (follower, server) = (self.server.clone(), self.server.clone());
+        let found = move |leader| follower.follow(leader);
+        context.spawn(leader::follow(client, lease.clone(), found, move || {
+            server.is_leading()
+        }));
     }
 
     pub(super) async fn stop(self) {

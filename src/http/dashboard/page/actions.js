@@ -1,6 +1,6 @@
-// Logging in, and the actions on a set. Without a login, an action only shows its command.
+// The actions on a set. Without a login, an action only shows its command.
 
-import { call, hasToken, setToken, textOf } from "./api.js";
+import { call, textOf } from "./api.js";
 import { html, useState } from "./libraries.js";
 import { condition } from "./model.js";
 import { Dialog, closeButton, command, submitted } from "./parts.js";
@@ -89,33 +89,4 @@ function Confirmation({ set, choice, user, onDone, onClose }) {
     ${error && html`<p class="error" role="alert">${error}</p>`}
     <div class="buttons">${closeButton(user ? "Cancel" : "Close")}${user && html`<button class="primary" id="confirm">${label}</button>`}</div>
   </form><//>`;
-}
-
-/** @param {{user?: string, onChange: (user?: string) => void}} props */
-export function Login({ user, onChange }) {
-  const [isOpen, setOpen] = useState(false);
-  const [error, setError] = useState("");
-  const logIn = async (/** @type {Record<string, string>} */ { token }) => {
-    setToken(token);
-    const answer = await call("user").catch((refusal) => ({ error: textOf(refusal) }));
-    if (!answer.name) setToken("");
-    setError(answer.error ?? "");
-    setOpen(!answer.name);
-    onChange(answer.name);
-  };
-  const logOut = () => {
-    setToken("");
-    location.reload();
-  };
-  if (user) return html`<span id="user">${user} ${hasToken() && html`<button onClick=${logOut}>Log out</button>`}</span>`;
-  // Anyone on the way could read a token.
-  if (!window.isSecureContext) return html`<span id="user" class="faint">read-only</span>`;
-  return html`<button id="login" onClick=${() => setOpen(true)}>Log in</button>
-    ${isOpen && html`<${Dialog} title="Log in" onClose=${() => setOpen(false)}><form onSubmit=${submitted(logIn)}>
-      <p>Actions, pods and logs use your rights on the hub. The token is kept until you close this tab.</p>
-      <label>Token <input name="token" type="password" required autocomplete="off" /></label>
-      <p class="faint">It is the one in your kubeconfig, or one from <code>kubectl create token</code>.</p>
-      ${error && html`<p class="error" role="alert">${error}</p>`}
-      <div class="buttons">${closeButton("Cancel")}<button class="primary">Log in</button></div>
-    </form><//>`}`;
 }

@@ -2,7 +2,7 @@
 
 import { useEffect, useState } from "./libraries.js";
 
-/** The token lasts as long as the tab. No cookie holds it, so no other site can use it. */
+/** The token or session lasts as long as the tab. No cookie holds it, so no other site can use it. */
 const TOKEN = "muster-token";
 const MIN_REFRESH_MS = 2000;
 /** A page that is left open keeps the hub busy for at most one part in this many. */
@@ -13,17 +13,40 @@ export const setToken = (token) => sessionStorage.setItem(TOKEN, token);
 export const hasToken = () => Boolean(sessionStorage.getItem(TOKEN));
 
 /**
- * Sends a request, and throws the text of a refusal.
+ * Sends a request, and throws the text of a refusal. One for want of a login is also the event `unauthorized`.
+ * @param {string} path
+ * @param {RequestInit} options
+ */
+async function send(path, options) {
+  const headers = new Headers({ "x-muster-dashboard": "1", "content-type": "application/json" });
+  if (hasToken()) headers.set("authorization", `Bearer ${sessionStorage.getItem(TOKEN)}`);
+  const response = await fetch(`dashboard/${path}`, { ...options, headers });
+  if (response.status === 401) dispatchEvent(new Event("unauthorized"));
+  if (!response.ok) throw new Error((await response.text()) || `HTTP status ${response.status}`, { cause: response.status });
+  return response;
+}
+
+/**
  * @param {string} path
  * @param {object} [body] Makes it a POST.
  * @returns {Promise<any>}
  */
-export async function call(path, body) {
-  const headers = new Headers({ "x-muster-dashboard": "1", "content-type": "application/json" });
-  if (hasToken()) headers.set("authorization", `Bearer ${sessionStorage.getItem(TOKEN)}`);
-  const response = await fetch(`dashboard/${path}`, body ? { method: "POST", headers, body: JSON.stringify(body) } : { headers });
-  if (!response.ok) throw new Error((await response.text()) || `HTTP status ${response.status}`);
-  return response.json();
+export const call = async (path, body) => (await send(path, body ? { method: "POST", body: JSON.stringify(body) } : {})).json();
+
+/**
+ * Passes on each overview, until the process ends the stream. An `EventSource` could not send the login.
+ * @param {(overview: import("./model.js").Overview) => void} onData
+ * @param {AbortSignal} signal
+ */
+export async function follow(onData, signal) {
+  const body = /** @type {ReadableStream} */ ((await send("events", { signal })).body);
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  for (let begun = "", read; !(read = await reader.read()).done;) {
+    const [first, ...others] = read.value.split("\n");
+    const lines = [begun + first, ...others];
+    begun = lines.pop() ?? "";
+    for (const line of lines) if (line.startsWith("data: ")) onData(JSON.parse(line.slice(6)));
+  }
 }
 
 /** @param {unknown} error */

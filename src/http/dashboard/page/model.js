@@ -25,6 +25,7 @@
  * @property {string} version
  * @property {string} parts
  * @property {string} started_at
+ * @property {boolean} [narrowed] Whether it has only the sets that the user may list.
  * @property {number} panics
  * @property {{name: string, state: string, since: string, error?: string}[]} streams
  * @property {{results: Record<string, number>, troubled: Record<string, string>}} works

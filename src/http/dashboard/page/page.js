@@ -1,9 +1,9 @@
 // Follows the process, and shows the page that the URL's fragment names.
 
-import { Login } from "./actions.js";
-import { call } from "./api.js";
+import { follow } from "./api.js";
 import { ClusterPage, Clusters, Matrix } from "./clusters.js";
 import { html, render, useEffect, useState } from "./libraries.js";
+import { Login, useLogin } from "./login.js";
 import { actors, setsOf } from "./model.js";
 import { Process } from "./process.js";
 import { SetPage } from "./set.js";
@@ -26,25 +26,41 @@ function page(overview, tab, name, user) {
   return set ? html`<${SetPage} key=${name} set=${set} user=${user} />` : html`<p class="error">There is no set ${name}, or you may not see it.</p>`;
 }
 
-function App() {
-  const [overview, setOverview] = useState(/** @type {Overview | undefined} */ (undefined));
-  const [lostAt, setLostAt] = useState("");
-  const [hash, setHash] = useState(location.hash);
-  const [user, setUser] = useState(/** @type {string | undefined} */ (undefined));
+/**
+ * Follows the process with the rights of a login.
+ * @param {import("./login.js").Who} [who]
+ * @returns {{overview?: Overview, lostAt?: string, needsLogin?: boolean}}
+ */
+function useOverview(who) {
+  const [state, setState] = useState(/** @type {ReturnType<typeof useOverview>} */ ({}));
   useEffect(() => {
-    let since = "";
-    const connect = () => {
-      const events = new EventSource("dashboard/events");
-      events.onmessage = (event) => setOverview(JSON.parse(event.data));
-      events.onopen = () => setLostAt((since = ""));
-      events.onerror = () => {
-        setLostAt((since ||= new Date().toLocaleTimeString()));
-        // The browser gives up after an HTTP error, such as that of a proxy.
-        if (events.readyState === EventSource.CLOSED) setTimeout(connect, RECONNECT_MS);
-      };
+    const stop = new AbortController();
+    const connect = async () => {
+      let delay = RECONNECT_MS;
+      try {
+        await follow((overview) => {
+          setState({ overview });
+          // Only the next request tells an expired login from an outage.
+          delay = 0;
+        }, stop.signal);
+      } catch (error) {
+        if (stop.signal.aborted) return;
+        if (error instanceof Error && error.cause === 401) return setState({ needsLogin: true });
+        setState((/** @type {typeof state} */ last) => ({ ...last, lostAt: last.lostAt ?? new Date().toLocaleTimeString() }));
+      }
+      setTimeout(connect, delay);
     };
-    connect();
-    call("user").then((it) => setUser(it.name), () => undefined);
+    if (who) connect();
+    return () => stop.abort();
+  }, [who]);
+  return state;
+}
+
+function App() {
+  const [who, setWho] = useLogin();
+  const { overview, lostAt, needsLogin } = useOverview(who);
+  const [hash, setHash] = useState(location.hash);
+  useEffect(() => {
     addEventListener("hashchange", () => {
       setHash(location.hash);
       document.querySelector("main")?.focus({ preventScroll: true });
@@ -58,10 +74,13 @@ function App() {
   return html`<header>
       <h1>muster</h1>
       ${hasHub && html`<nav>${Object.entries(TABS).map(([key, label]) => html`<a href="#/${key}" aria-current=${key === tab ? "page" : undefined}>${label}</a>`)}</nav>`}
-      <span id="connection" role="status" class=${lostAt ? "lost" : undefined}>${lostAt ? `disconnected since ${lostAt}` : overview ? "live" : "connecting …"}</span>
-      ${hasHub && html`<${Login} user=${user} onChange=${setUser} />`}
+      <span id="connection" role="status" class=${lostAt ? "lost" : undefined}>${lostAt ? `disconnected since ${lostAt}` : overview ? "live" : needsLogin ? "logged out" : "connecting …"}</span>
+      ${who && (hasHub || needsLogin) && html`<${Login} who=${who} onChange=${setWho} />`}
     </header>
-    <main tabindex="-1" class=${lostAt ? "lost" : undefined}>${overview ? page(overview, tab, name, user) : html`<p class="faint">Waiting for data …</p>`}</main>`;
+    <main tabindex="-1" class=${lostAt ? "lost" : undefined}>
+      ${who?.notice && html`<p id="notice" class="error" role="alert">${who.notice}</p>`}
+      ${overview ? page(overview, tab, name, who?.name) : html`<p class="faint">${needsLogin ? "Log in to see your sets." : "Waiting for data …"}</p>`}
+    </main>`;
 }
 
 render(html`<${App} />`, /** @type {Element} */ (document.getElementById("app")));

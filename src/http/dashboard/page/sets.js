@@ -26,6 +26,6 @@ export function Sets({ overview }) {
       <div class="title"><h2>Sets</h2><input id="filter" type="search" placeholder="Filter by name" aria-label="Filter by name"
         onInput=${(/** @type {Event} */ event) => setFilter(/** @type {HTMLInputElement} */ (event.target).value.trim())} /></div>
       ${rows.length ? table("sets", ["Set", "State", "Since", "Clusters", "Cause, or progress"], rows)
-        : html`<p class="faint">${sets.length ? "No set matches the filter." : html`There are no sets yet. <code>muster apply</code> creates one.`}</p>`}
+        : html`<p class="faint">${sets.length ? "No set matches the filter." : overview.narrowed ? "You may list no set. That takes a team's role, or the verb list on manifestworkreplicasets, and a set in that namespace." : html`There are no sets yet. <code>muster apply</code> creates one.`}</p>`}
     </section>`;
 }

@@ -342,7 +342,7 @@ async fn parts_are_restarted_undone_and_exported(servers: Arc<Servers>) -> Resul
     live.is("be back", |it| !is_stamped(it)).await?;
 
     let file = bed.dir().join("export.yaml");
-    bed.exits(0, &format!("store export {}", file.display()), "")
+    bed.exits(0, &format!("store export --plain {}", file.display()), "")
         .await?;
     let exported = std::fs::read_to_string(file)?;
     ensure!(exported.contains("muster.dev/part-of"), "{exported}");

@@ -10,7 +10,7 @@ pub(super) fn count(selector: &str) -> String {
 }
 
 /// Waits until the first element of a selector has these texts, and returns all of its text.
-pub(super) async fn is(browser: &Browser, selector: &str, wanted: &[&str]) -> Result<String> {
+pub(crate) async fn is(browser: &Browser, selector: &str, wanted: &[&str]) -> Result<String> {
     let script = format!("return document.querySelector({selector:?})?.innerText ?? null");
     let seen = |text: &str| wanted.iter().all(|part| text.contains(part));
     let what = format!("{wanted:?} at {selector}");
@@ -25,12 +25,12 @@ pub(super) async fn with(browser: &Browser, selector: &str, script: &str) -> Res
     browser.shows(selector, &script, |_| true).await.map(drop)
 }
 
-pub(super) async fn click(browser: &Browser, selector: &str) -> Result<()> {
+pub(crate) async fn click(browser: &Browser, selector: &str) -> Result<()> {
     with(browser, selector, "it.focus(); it.click()").await
 }
 
 /// Fills in a form, and submits it.
-pub(super) async fn submit(browser: &Browser, form: &str, fields: &[(&str, &str)]) -> Result<()> {
+pub(crate) async fn submit(browser: &Browser, form: &str, fields: &[(&str, &str)]) -> Result<()> {
     let set = |(name, value): &(&str, &str)| format!("it.elements[{name:?}].value = {value:?};");
     let script: String = fields.iter().map(set).collect();
     with(browser, form, &(script + "it.requestSubmit()")).await

@@ -1,6 +1,6 @@
 //! The dashboard, in a real browser.
 
-mod fixture;
+pub(crate) mod fixture;
 mod showing;
 mod steering;
 

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use muster_cel::{Environment, Evaluation, Failure, Program, from_json};
 use serde_json::{Value, json};
 
+use super::authorizer::{self, Library};
 use super::matching::operation_name;
 use crate::authz::admission::AdmissionRequest;
 use crate::model::field_error::FieldError;
@@ -20,12 +21,32 @@ const ENVIRONMENT: Environment = Environment {
         "oldObject",
         "request",
         "namespaceObject",
+        "authorizer",
     ],
-    functions: &["sets.contains", "sets.equivalent", "sets.intersects"],
+    functions: &[
+        "sets.contains",
+        "sets.equivalent",
+        "sets.intersects",
+        "allowed",
+        "check",
+        "error",
+        "errored",
+        "fieldSelector",
+        "group",
+        "labelSelector",
+        "name",
+        "namespace",
+        "path",
+        "reason",
+        "resource",
+        "serviceAccount",
+        "subresource",
+    ],
     max_characters: MAX_CHARACTERS,
 };
 const PARAMS: usize = 0;
 const VARIABLES: usize = 1;
+const AUTHORIZER: usize = 6;
 
 /// The length of a policy's expressions together.
 const MAX_CHARACTERS: usize = 100_000;
@@ -42,6 +63,8 @@ pub(super) struct Policy {
     pub(super) spec: Value,
     /// Programs by their source.
     programs: HashMap<String, Program>,
+    /// Why it has no programs, so that every evaluation fails.
+    error: Option<String>,
 }
 
 /// A failed validation.
@@ -51,13 +74,14 @@ pub(super) struct Violation {
 }
 
 /// The variables of one request, and its remaining budget.
-pub(super) struct Input {
-    values: [muster_cel::Value; 6],
+pub(super) struct Input<'a> {
+    values: [muster_cel::Value; 7],
+    library: Library<'a>,
     budget: u64,
 }
 
-impl Input {
-    pub(super) fn new(request: &AdmissionRequest<'_>, dry_run: bool, namespace: &Value) -> Self {
+impl<'a> Input<'a> {
+    pub(super) fn new(request: &'a AdmissionRequest<'a>, dry_run: bool, namespace: &Value) -> Self {
         let (group, version, null) = (request.group, request.version, &Value::Null);
         let kind = json!({"group": group, "version": version,
             "kind": request.old.unwrap_or(request.object)["kind"]});
@@ -76,9 +100,13 @@ impl Input {
             request.old.unwrap_or(null),
             &attributes,
             namespace,
+            null,
         ];
+        let mut values = values.map(from_json);
+        values[AUTHORIZER] = authorizer::variable(request);
         Self {
-            values: values.map(from_json),
+            values,
+            library: Library(request),
             budget: REQUEST_BUDGET,
         }
     }
@@ -91,20 +119,29 @@ impl Input {
             .budget
             .checked_sub(MIN_COST)
             .ok_or(Failure::TooExpensive)?;
-        let mut evaluation = Evaluation::new(&self.values, self.budget.min(CALL_BUDGET));
+        let mut evaluation =
+            Evaluation::new(&self.values, self.budget.min(CALL_BUDGET)).with_host(&self.library);
         let outcome = evaluate(&mut evaluation);
         self.budget = self.budget.saturating_sub(evaluation.used());
         outcome
     }
 }
 
-/// Rejects invalid expressions. A name that only kube-apiserver knows yields a warning instead.
-pub(crate) fn validate(policy: &Value, warnings: &Warnings, errors: &mut Vec<FieldError>) {
+/// Rejects invalid expressions. Unless `is_strict`, a name that only kube-apiserver knows yields a warning
+/// instead.
+pub(crate) fn validate(
+    policy: &Value,
+    is_strict: bool,
+    warnings: &Warnings,
+    errors: &mut Vec<FieldError>,
+) {
     match Policy::compile(policy) {
-        Err(error) if error.message.contains("undeclared reference") => warnings.add(&format!(
-            "the embedded API server stores this policy but does not enforce it: {}",
-            error.to_string().replace('\n', " ")
-        )),
+        Err(error) if !is_strict && error.message.contains("undeclared reference") => {
+            warnings.add(&format!(
+                "the embedded API server stores this policy but does not enforce it: {}",
+                error.to_string().replace('\n', " ")
+            ))
+        }
         result => errors.extend(result.err()),
     }
 }
@@ -143,6 +180,16 @@ impl Policy {
         Ok(Self {
             spec: spec.clone(),
             programs,
+            error: None,
+        })
+    }
+
+    /// Like [`Self::compile`], but an invalid policy fails as its `failurePolicy` says.
+    pub(super) fn compile_or_fail(policy: &Value) -> Self {
+        Self::compile(policy).unwrap_or_else(|error| Self {
+            spec: policy["spec"].clone(),
+            programs: HashMap::new(),
+            error: Some(error.to_string()),
         })
     }
 
@@ -154,8 +201,14 @@ impl Policy {
         })
     }
 
-    pub(super) fn evaluate(&self, input: &mut Input, params: Option<&Stored>) -> Vec<Violation> {
-        if input.budget < MIN_COST {
+    pub(super) fn evaluate(
+        &self,
+        input: &mut Input<'_>,
+        params: Option<&Stored>,
+    ) -> Vec<Violation> {
+        if let Some(error) = &self.error {
+            return Vec::from_iter(self.failure(error.clone()));
+        } else if input.budget < MIN_COST {
             return Vec::from_iter(self.failure(Failure::TooExpensive.to_string()));
         }
         input.values[PARAMS] = from_json(&params.map(Stored::value).unwrap_or_default());
@@ -197,7 +250,7 @@ impl Policy {
         ))
     }
 
-    fn check(&self, validation: &Value, input: &mut Input) -> Option<Violation> {
+    fn check(&self, validation: &Value, input: &mut Input<'_>) -> Option<Violation> {
         match input.run(|e| e.truth(self.program(validation))) {
             Ok(true) => return None,
             Ok(false) => {}

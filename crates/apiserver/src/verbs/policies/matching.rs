@@ -68,7 +68,7 @@ fn rule_matches(rule: &Value, request: &AdmissionRequest<'_>, exact_version: boo
         && rule["resources"].items().iter().any(names_resource)
         && (rule["resourceNames"].is_null() || lists("resourceNames", request.name))
         && fits(
-            rule["scope"].text(),
+            rule["scope"].as_str().unwrap_or("*"),
             request.namespace.map_or("Cluster", |_| "Namespaced"),
         )
 }

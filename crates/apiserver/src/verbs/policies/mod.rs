@@ -1,5 +1,7 @@
 //! Enforces ValidatingAdmissionPolicies.
 
+mod authorizer;
+mod built_in;
 mod expressions;
 mod matching;
 
@@ -9,6 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use http::StatusCode;
 use serde_json::{Value, json};
 
+use crate::authz::UserInfo;
 use crate::authz::admission::AdmissionRequest;
 use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::object::{self, Json};
@@ -16,6 +19,7 @@ use crate::model::warnings::Warnings;
 use crate::resources::builtin::NAMESPACES;
 use crate::resources::registry::Types;
 use crate::store::{ObjectKey, Scope, Store, Stored};
+use built_in::BuiltIn;
 use expressions::{Input, Policy, Violation};
 
 pub(crate) use expressions::validate;
@@ -25,7 +29,10 @@ pub(super) const BINDINGS: &str = "validatingadmissionpolicybindings.admissionre
 
 /// The compiled policies and their bindings.
 #[derive(Default)]
-pub(crate) struct Policies(Mutex<Compiled>);
+pub(crate) struct Policies {
+    stored: Mutex<Compiled>,
+    built_in: Vec<BuiltIn>,
+}
 
 #[derive(Default)]
 struct Compiled {
@@ -33,18 +40,38 @@ struct Compiled {
     changes: [u64; 2],
     /// Policies by revision. `None` if one cannot be evaluated, which its author was warned about.
     policies: HashMap<u64, Option<Arc<Policy>>>,
-    bindings: Arc<[(Value, Arc<Policy>)]>,
+    bindings: Arc<[(Arc<Value>, Arc<Policy>)]>,
 }
 
 impl Policies {
-    /// Returns whether a write may have to compile or evaluate a policy.
-    pub(crate) fn in_use(store: &Store) -> bool {
-        !store.list(BINDINGS, &Scope::All).0.is_empty()
+    /// Takes the policies and bindings that are built in.
+    pub(crate) fn new(built_in: &[Value]) -> Self {
+        Self {
+            built_in: BuiltIn::all(built_in),
+            ..Self::default()
+        }
     }
 
-    fn bindings(&self, store: &Store) -> Arc<[(Value, Arc<Policy>)]> {
+    /// Returns whether users rely on this server's admission, so that it must ignore no rule of theirs.
+    pub(crate) fn is_strict(&self) -> bool {
+        !self.built_in.is_empty()
+    }
+
+    /// Returns whether a write may have to compile or evaluate a policy.
+    pub(crate) fn concern(
+        &self,
+        store: &Store,
+        resource: &str,
+        subresource: Option<&str>,
+        user: &UserInfo,
+    ) -> bool {
+        subresource.is_none() && self.built_in.iter().any(|it| it.is_about(resource, user))
+            || !store.list(BINDINGS, &Scope::All).0.is_empty()
+    }
+
+    fn bindings(&self, store: &Store) -> Arc<[(Arc<Value>, Arc<Policy>)]> {
         let changes = store.changes([POLICIES, BINDINGS]);
-        let mut compiled = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut compiled = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
         if compiled.changes != changes {
             let mut policies = HashMap::new();
             let bindings = store
@@ -61,9 +88,16 @@ impl Policies {
                         compiled
                             .policies
                             .remove(&stored.revision)
-                            .unwrap_or_else(|| Policy::compile(&stored.value()).ok().map(Arc::new))
+                            .unwrap_or_else(|| {
+                                let strictly = self
+                                    .is_strict()
+                                    .then(|| Policy::compile_or_fail(&stored.value()));
+                                strictly
+                                    .or_else(|| Policy::compile(&stored.value()).ok())
+                                    .map(Arc::new)
+                            })
                     });
-                    Some((binding, policy.clone()?))
+                    Some((Arc::new(binding), policy.clone()?))
                 });
             *compiled = Compiled {
                 bindings: bindings.collect(),
@@ -86,7 +120,7 @@ impl Policies {
         // A policy must not be able to prevent its own removal.
         let is_policy = request.group == "admissionregistration.k8s.io"
             && request.resource.contains("admissionpolic");
-        if is_policy || !Self::in_use(store) {
+        if is_policy || !self.concern(store, request.resource, request.subresource, request.user) {
             return Ok(());
         }
         let namespace = request
@@ -94,7 +128,15 @@ impl Policies {
             .and_then(|name| store.get(NAMESPACES, &ObjectKey::new("", name)));
         let namespace = namespace.map(|stored| stored.value()).unwrap_or_default();
         let mut input = None;
-        for (binding, policy) in self.bindings(store).iter() {
+        let own = self
+            .built_in
+            .iter()
+            .filter(|it| it.is_about(request.resource, request.user));
+        let stored = self.bindings(store);
+        for (binding, policy) in own
+            .flat_map(BuiltIn::bindings)
+            .chain(stored.iter().cloned())
+        {
             let spec = &binding["spec"];
             if ![&policy.spec["matchConstraints"], &spec["matchResources"]]
                 .iter()
@@ -102,7 +144,10 @@ impl Policies {
             {
                 continue;
             }
-            let names = (spec["policyName"].text(), object::meta_str(binding, "name"));
+            let names = (
+                spec["policyName"].text(),
+                object::meta_str(&binding, "name"),
+            );
             let input = input.get_or_insert_with(|| Input::new(request, dry_run, &namespace));
             let Some(params) = parameters(
                 store,

@@ -1,6 +1,7 @@
 //! Derives rollout progress from the ManifestWorkReplicaSet alone, for clients outside the hub.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use muster_api::blockers::BlockerReason;
 use muster_api::replicaset::ReplicaSetPhase;
 use muster_api::{conditions, constants as names};
 
@@ -58,6 +59,12 @@ impl Progress {
         let is_released = Self::is_braked(set) && is_shrinkage_approved(&set.metadata);
         if is_released || !is_of_current_release(set, verdict) {
             Self::Unseen
+        } else if verdict == Verdict::Ready
+            && BlockerReason::NotBound
+                .find_in(&legacy::blockers_of(set))
+                .is_some()
+        {
+            Self::Failed
         } else if verdict == Verdict::Ready {
             Self::Ready
         } else if is_final {

@@ -351,6 +351,7 @@ impl Connections {
             .http2()
             .timer(TokioTimer::new())
             .initial_connection_window_size(BUFFER_BYTES)
+            .max_header_list_size(BUFFER_BYTES)
             .keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT);
         let serving = builder.serve_connection(TokioIo::new(stream), counted);

@@ -17,8 +17,10 @@ use muster_fleet::teams::{
     pod_security,
 };
 
-use super::executors;
 use super::write::write;
+use super::{executors, occupants};
+use crate::cli::client::confirm::{CANCELLED, Terminal};
+use crate::cli::client::orphan::some_of;
 use crate::daemon::{self, crds, policies};
 use muster_ctl::access::HubArgs;
 use muster_ctl::error::{CommandError, failed_to};
@@ -50,6 +52,9 @@ pub(in crate::cli) struct CreateArgs {
     /// The level of Pod Security that its namespace on the clusters enforces. A new team gets baseline.
     #[arg(long, value_name = "LEVEL", value_parser = POD_SECURITY_LEVELS, conflicts_with_all = ["executor", "no_executor"])]
     pod_security: Option<String>,
+    /// Give it its namespace although others have sets there, whose Secrets its members can then read.
+    #[arg(short, long)]
+    yes: bool,
     /// How long to wait for the clusters to create its executor.
     #[arg(long, default_value = "30s", value_parser = duration, value_name = "DURATION")]
     timeout: Duration,
@@ -104,7 +109,11 @@ impl CreateArgs {
         let Some(format) = self.output else {
             return daemon::block_on(Box::pin(self.create()));
         };
-        let team = self.team(&self.cluster_sets, None, Some(DEFAULT_POD_SECURITY));
+        let team = self.team(
+            &self.cluster_sets,
+            Executor::Own,
+            Some(DEFAULT_POD_SECURITY),
+        );
         print_objects(team.objects(), format)
     }
 
@@ -112,7 +121,7 @@ impl CreateArgs {
     fn team<'a>(
         &'a self,
         cluster_sets: &'a [String],
-        executor: Option<String>,
+        executor: Executor,
         level: Option<&'a str>,
     ) -> Team<'a> {
         let groups = self.groups.iter().map(|name| ("Group", name.clone()));
@@ -125,13 +134,66 @@ impl CreateArgs {
             name: &self.name,
             cluster_sets,
             members,
-            executor: match self.executor.clone().or(executor) {
+            executor: match &self.executor {
                 _ if self.no_executor => Executor::None,
-                Some(label) if label != self.name => Executor::Existing(label),
-                _ => Executor::Own,
+                Some(label) => self.executor_of(label.clone()),
+                None => executor,
             },
             pod_security: self.pod_security.as_deref().or(level),
         }
+    }
+
+    fn executor_of(&self, label: String) -> Executor {
+        if label == self.name {
+            Executor::Own
+        } else {
+            Executor::Existing(label)
+        }
+    }
+
+    /// Fails without a yes if the members would get at what others run.
+    async fn check_namespaces(
+        &self,
+        client: &Client,
+        team: &Team<'_>,
+        is_new: bool,
+    ) -> Result<(), CommandError> {
+        let home = match &team.executor {
+            Executor::None => None,
+            Executor::Own => Some(team.name),
+            Executor::Existing(label) => label.split('.').next(),
+        };
+        let has_members = !self.groups.is_empty() || !self.users.is_empty();
+        let (mut others, failed) = (BTreeSet::new(), || failed_to("look for the sets of others"));
+        if is_new && (home.is_some() || has_members) {
+            others = occupants::on_hub(client, team.name)
+                .await
+                .map_err(failed())?;
+        }
+        if let Some(home) = home {
+            others.extend(
+                Box::pin(occupants::in_clusters(client, team.name, home))
+                    .await
+                    .map_err(failed())?,
+            );
+        }
+        if others.is_empty() {
+            return Ok(());
+        }
+        let problem = format!(
+            "team {} would get a namespace that others use, with their Secrets and data: {}",
+            team.name,
+            some_of(&others)
+        );
+        let Some(terminal) = Terminal::open(false) else {
+            let refusal =
+                format!("{problem}; nothing was changed. Choose another name, or pass --yes");
+            return Err(CommandError::Refused(refusal));
+        };
+        if terminal.agrees_to(&problem, "Give it to the team?").await? {
+            return Ok(());
+        }
+        Err(CommandError::Refused(CANCELLED.to_owned()))
     }
 
     async fn create(&self) -> Result<(), CommandError> {
@@ -150,6 +212,7 @@ impl CreateArgs {
         }
         let existing = Box::pin(Existing::read(&client, name)).await;
         let mut existing = existing.map_err(failed_to(format!("read team {name}")))?;
+        let (is_new, had) = (existing.members.is_none(), existing.cluster_sets.len());
         existing
             .cluster_sets
             .extend(self.cluster_sets.iter().cloned());
@@ -157,11 +220,19 @@ impl CreateArgs {
         // A level that the team has not had could keep its pods from starting again.
         let level = (existing.set.as_ref())
             .map_or_else(|| Some(DEFAULT_POD_SECURITY.to_owned()), pod_security);
-        let team = self.team(&cluster_sets, existing.executor, level.as_deref());
+        let executor = match existing.executor {
+            Some(label) => self.executor_of(label),
+            None if is_new => Executor::Own,
+            None => Executor::None,
+        };
+        let team = self.team(&cluster_sets, executor.clone(), level.as_deref());
         if self.pod_security.is_some() && team.executor != Executor::Own {
             return Err(CommandError::usage(format_args!(
                 "--pod-security: team {name} has an executor of the clusters; label its namespaces there"
             )));
+        }
+        if !self.yes && (is_new || cluster_sets.len() > had || team.executor != executor) {
+            Box::pin(self.check_namespaces(&client, &team, is_new)).await?;
         }
         let keeps_members =
             existing.members.is_some() && self.groups.is_empty() && self.users.is_empty();
@@ -180,8 +251,6 @@ impl CreateArgs {
                 print::note(format_args!("{kind} {name} is no longer a member"));
             }
         }
-        // The team exists by now, so a user who may not list the others gets no error.
-        let _ = Box::pin(warn_about_bindings(&client, &cluster_sets)).await;
         if team.executor != Executor::Own || self.timeout.is_zero() {
             return Ok(());
         }
@@ -195,28 +264,6 @@ impl CreateArgs {
         ))
         .await
     }
-}
-
-/// Says which sets the bindings have cut off, and which clusters they leave open.
-async fn warn_about_bindings(client: &Client, cluster_sets: &[String]) -> kube::Result<()> {
-    let all = ListParams::default();
-    let sets = Api::<ManifestWorkReplicaSet>::all(client.clone())
-        .list_metadata(&all)
-        .await?;
-    let bindings = Api::<ManagedClusterSetBinding>::all(client.clone())
-        .list_metadata(&all)
-        .await?;
-    let bound: BTreeSet<_> = bindings.iter().filter_map(ResourceExt::namespace).collect();
-    let used: BTreeSet<_> = sets.iter().filter_map(ResourceExt::namespace).collect();
-    for namespace in used.difference(&bound) {
-        print::note(format_args!(
-            "namespace {namespace} has sets but no binding, so they get no updates in this \
-             team's clusters; to allow that, run muster team create {namespace} \
-             --cluster-set {} --no-executor",
-            cluster_sets.join(" --cluster-set ")
-        ));
-    }
-    Ok(())
 }
 
 /// Returns whether a namespace holds the works of a cluster, unless a team has it already.
@@ -235,8 +282,13 @@ async fn prepare(client: &Client) -> Result<(), CommandError> {
             "failed to install the CRDs of cluster sets: {error}"
         ))
     })?;
-    let yaml = include_str!("../../../../../deploy/policies/hub.yaml");
-    match policies::create_missing(client, yaml).await {
+    let mut objects = policies::of_hub(&[]);
+    let install = async {
+        let missing = policies::missing(client, &objects).await?;
+        objects.retain(|it| missing.iter().any(|name| it["metadata"]["name"] == *name));
+        policies::apply(client, &objects).await
+    };
+    match Box::pin(install).await {
         Err(kube::Error::Api(status)) if status.code == 404 => Err(CommandError::Refused(
             "teams need admission policies, which a hub on Kubernetes has from version 1.30".into(),
         )),

@@ -8,7 +8,7 @@ use clap::Args;
 use k8s_openapi::api::rbac::v1::Role;
 use kube::api::PostParams;
 use kube::core::Request;
-use kube::{Api, Client, Config};
+use kube::{Api, Client};
 use muster_ctl::access::HubArgs;
 use muster_ctl::error::{AccessError, CommandError, failed_to};
 use muster_ctl::names::{member_name, team_name};
@@ -16,11 +16,10 @@ use muster_ctl::output::{Output, document, print_line};
 use muster_ctl::print;
 use muster_ctl::value_parsers::{duration, https_url};
 use muster_fleet::teams::{EXECUTORS_NAMESPACE, MEMBER_ROLE, member_account, member_objects};
-use muster_settings::HubApi;
 use serde_json::{Value, json};
 
 use super::write::write;
-use crate::cli::join::bootstrap;
+use crate::cli::client::kubeconfig::for_user;
 
 /// Kubernetes issues no shorter token.
 const MIN_TTL: Duration = Duration::from_secs(600);
@@ -49,10 +48,11 @@ impl KubeconfigArgs {
             return Err(CommandError::usage("--ttl: it is less than 10m"));
         }
         let (team, config) = (&self.team, self.hub.client_config().await?);
-        let server = self.server(&config)?;
-        let authorities = config.root_cert.iter().flatten();
-        let authorities = authorities.map(|der| pem::Pem::new("CERTIFICATE", der.clone()));
-        let authorities = pem::encode_many(&authorities.collect::<Vec<_>>());
+        let mut kubeconfig = for_user(
+            &config,
+            self.hub.settings()?.as_ref(),
+            self.server.as_deref(),
+        );
         let client = muster_kubeclient::client(config).map_err(AccessError::from)?;
         let role = Api::<Role>::namespaced(client.clone(), team)
             .get_metadata_opt(MEMBER_ROLE)
@@ -66,8 +66,7 @@ impl KubeconfigArgs {
         let issued = Box::pin(self.issue(&client, &account)).await;
         let issued = issued.map_err(failed_to("create a token"))?;
         let field = |name: &str| issued["status"][name].as_str().unwrap_or_default();
-        let mut kubeconfig = bootstrap::kubeconfig(&server, &authorities, field("token"));
-        kubeconfig["users"][0]["name"] = json!(account);
+        kubeconfig["users"] = json!([{"name": account, "user": {"token": field("token")}}]);
         kubeconfig["current-context"] = json!(team);
         kubeconfig["contexts"] = json!([{"name": team, "context": {"cluster": "hub", "user": account, "namespace": team}}]);
         print::note(format_args!(
@@ -75,27 +74,6 @@ impl KubeconfigArgs {
             field("expirationTimestamp")
         ));
         print_line(document(&kubeconfig, "the kubeconfig", Output::Yaml)?)
-    }
-
-    fn server(&self, config: &Config) -> Result<String, CommandError> {
-        let settings = self
-            .hub
-            .settings()?
-            .filter(|it| it.hub.api == HubApi::Embedded);
-        let (url, port) = (
-            &config.cluster_url,
-            config.cluster_url.port_u16().unwrap_or(443),
-        );
-        let server = match (
-            &self.server,
-            settings.as_ref().and_then(|it| it.hub.names.first()),
-        ) {
-            (Some(server), _) => server.clone(),
-            (None, Some(name)) if name.contains(':') => format!("https://[{name}]:{port}"),
-            (None, Some(name)) => format!("https://{name}:{port}"),
-            (None, None) => url.to_string(),
-        };
-        Ok(server.trim_end_matches('/').to_owned())
     }
 
     async fn issue(&self, client: &Client, account: &str) -> kube::Result<Value> {

@@ -3,6 +3,7 @@
 mod create;
 mod executors;
 mod kubeconfig;
+mod occupants;
 mod write;
 
 use std::process::ExitCode;
