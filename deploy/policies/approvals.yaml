@@ -23,6 +23,8 @@ spec:
       expression: "oldObject == null ? [] : oldObject.?spec.?gates.orValue([])"
     - name: hadAnnotatedGates
       expression: "'muster.dev/gates' in variables.oldNotes"
+    - name: oldBrake
+      expression: "oldObject == null ? dyn({}) : dyn(oldObject.?spec.?massRemoval.orValue({}))"
     - name: sets
       expression: >-
         authorizer.group('work.open-cluster-management.io').resource('manifestworkreplicasets')
@@ -50,9 +52,13 @@ spec:
       message: >-
         the user cannot change the placements or the strategy that have the gates of this set
         without the verb approve on it
+    # `muster apply` gives a set without a brake the strictest one.
     - expression: >-
-        object.?spec.?massRemoval == (oldObject == null ? optional.none() : oldObject.?spec.?massRemoval)
-        && variables.notes[?'muster.dev/massRemoval'] == variables.oldNotes[?'muster.dev/massRemoval']
+        (object.?spec.?massRemoval.orValue({}) == variables.oldBrake || size(variables.oldBrake) == 0
+        && !('muster.dev/massRemoval' in variables.oldNotes) && dyn(object.spec.massRemoval) == {'requireApproval': true})
+        && (variables.notes[?'muster.dev/massRemoval'] == variables.oldNotes[?'muster.dev/massRemoval']
+        || size(variables.oldBrake) == 0 && !('muster.dev/massRemoval' in variables.oldNotes)
+        && variables.notes['muster.dev/massRemoval'] == '{"requireApproval":true}')
         || variables.mayApprove
       reason: Forbidden
       message: the user cannot change massRemoval of this set without the verb approve on it

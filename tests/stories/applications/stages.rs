@@ -107,7 +107,7 @@ async fn three_stages(servers: &Servers, hub: HubKind) -> Result<String> {
             "verb approve",
         ),
         (
-            r#"patch mwrs app --type merge -p {"spec":{"massRemoval":{"maxPercent":100}}}"#,
+            r#"patch mwrs app --type merge -p {"spec":{"massRemoval":{"percent":100}}}"#,
             "verb approve",
         ),
         ("delete mwrs app", "verb approve"),

@@ -23,7 +23,7 @@ use serde_json::json;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::fixture::{CLUSTERS, Hub, LIMIT, answers, words, works};
+use super::fixture::{CLUSTERS, Hub, LIMIT, words, works};
 use crate::support::{Servers, Story, eventually, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
@@ -357,7 +357,7 @@ async fn on(servers: &Servers, transport: Transport) -> Result<()> {
         let object = json!({"apiVersion": "cluster.open-cluster-management.io/v1", "kind": "ManagedCluster",
             "metadata": {"name": cluster}, "spec": {"hubAcceptsClient": true}});
         hub.rest.post(CLUSTERS, &object).await?.created()?;
-        answers(&hub.rest, &format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{cluster}/rolebindings/open-cluster-management:managedcluster:{cluster}:work"), 200).await?;
+        hub.shows(cluster, "HubAcceptedManagedCluster", "True").await?;
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "db", "namespace": "default"}});
         let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
             "metadata": {"name": "db"}, "spec": {"workload": {"manifests": [map]}}});
