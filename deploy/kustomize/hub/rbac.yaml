@@ -22,7 +22,7 @@ rules:
     verbs: [get, list, watch, create, patch, delete]
   # Reports deletions blocked by an offline agent: actors/hub/src/departures/round.rs,
   # set_condition. Also relays statuses from MQTT:
-  # crates/workclient/src/events/source/status_patch.rs, write_status.
+  # transports/workclient/src/events/source/status_patch.rs, write_status.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks/status]
     verbs: [patch]

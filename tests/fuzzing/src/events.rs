@@ -75,7 +75,7 @@ fn message(document: &Value) -> Option<Message> {
 #[test]
 fn fuzz_work_events() {
     let (receivers, mut messages) = (Receivers::new("hub-one", "edge-a"), Vec::new());
-    for capture in files("crates/cloudevents/tests/wire", "json") {
+    for capture in files("transports/cloudevents/tests/wire", "json") {
         let capture: Value = serde_json::from_str(&capture).unwrap();
         let properties = capture["mqtt"]["user_properties_in_order"].clone();
         let Ok(properties) = serde_json::from_value(properties) else {
@@ -110,7 +110,7 @@ fn fuzz_work_events() {
 fn fuzz_protobuf_events() {
     let (receivers, captures) = (
         Receivers::new("kube", "cluster1"),
-        files("crates/grpc/tests/wire", "jsonl").concat(),
+        files("transports/grpc/tests/wire", "jsonl").concat(),
     );
     let frames = captures
         .lines()

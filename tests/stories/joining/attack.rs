@@ -205,7 +205,7 @@ fn head(token: &str) -> String {
 
 /// Returns conversations of HTTP clients that have a bootstrap token.
 fn http_corpus(token: &str) -> Result<Corpus> {
-    let capture = include_str!("../../../crates/grpc/tests/wire/registration.jsonl");
+    let capture = include_str!("../../../transports/grpc/tests/wire/registration.jsonl");
     let is_event = |line: &&str| line.contains("\"Publish\"") && line.contains("\"client\"");
     let frame: Value = serde_json::from_str(capture.lines().find(is_event).context("no event")?)?;
     let event = STANDARD.decode(frame["message"].as_str().context("no message")?)?;
@@ -226,9 +226,9 @@ fn http_corpus(token: &str) -> Result<Corpus> {
 fn mqtt_corpus() -> Result<Corpus> {
     let mut packets = Vec::new();
     for capture in [
-        include_str!("../../../crates/cloudevents/tests/wire/mqtt-connect-agent.json"),
-        include_str!("../../../crates/cloudevents/tests/wire/mqtt-subscribe-agent.json"),
-        include_str!("../../../crates/cloudevents/tests/wire/specresync-request.json"),
+        include_str!("../../../transports/cloudevents/tests/wire/mqtt-connect-agent.json"),
+        include_str!("../../../transports/cloudevents/tests/wire/mqtt-subscribe-agent.json"),
+        include_str!("../../../transports/cloudevents/tests/wire/specresync-request.json"),
     ] {
         let capture: Value = serde_json::from_str(capture)?;
         for digits in capture["packet_hex"]

@@ -8,8 +8,8 @@ use std::{fs, io};
 const VERBATIM: &[&str] = &[
     "Cargo.lock",
     "LICENSE",
-    "crates/cloudevents/tests/design/",
-    "crates/cloudevents/tests/wire/",
+    "transports/cloudevents/tests/design/",
+    "transports/cloudevents/tests/wire/",
     "deploy/crds/",
     "tests/golden/",
     "tests/stories/installing/crds/go-objects.json",

@@ -1330,7 +1330,7 @@ components/registration/kustomization.yaml: |
                       value: "true"
 components/registration/rbac.yaml: |
   # The code is in actors/membership/src/registrar. The hub holds every permission that it grants to
-  # agents (crates/registration/src/rbac.rs), so it needs neither `escalate` nor `bind`.
+  # agents (logic/registration/src/rbac.rs), so it needs neither `escalate` nor `bind`.
   apiVersion: rbac.authorization.k8s.io/v1
   kind: ClusterRole
   metadata:
@@ -1915,7 +1915,7 @@ hub/rbac.yaml: |
       verbs: [get, list, watch, create, patch, delete]
     # Reports deletions blocked by an offline agent: actors/hub/src/departures/round.rs,
     # set_condition. Also relays statuses from MQTT:
-    # crates/workclient/src/events/source/status_patch.rs, write_status.
+    # transports/workclient/src/events/source/status_patch.rs, write_status.
     - apiGroups: [work.open-cluster-management.io]
       resources: [manifestworks/status]
       verbs: [patch]

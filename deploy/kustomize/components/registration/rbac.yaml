@@ -1,5 +1,5 @@
 # The code is in actors/membership/src/registrar. The hub holds every permission that it grants to
-# agents (crates/registration/src/rbac.rs), so it needs neither `escalate` nor `bind`.
+# agents (logic/registration/src/rbac.rs), so it needs neither `escalate` nor `bind`.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

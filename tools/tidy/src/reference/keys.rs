@@ -9,7 +9,7 @@ use crate::finding::Result;
 use crate::repo::{Repo, file_name};
 use crate::rust::{is_test_file, syntax};
 
-const SOURCES: [&str; 3] = ["actors/", "crates/", "src/"];
+const SOURCES: [&str; 5] = ["actors/", "libs/", "logic/", "src/", "transports/"];
 const MUSTER: &str = "muster.dev";
 const OCM: &str = "open-cluster-management.io";
 
