@@ -68,7 +68,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: [book, deny, features, msrv, package, semver, simulate]
+        script: [book, deny, features, msrv, package, simulate]
         include:
           - script: deny
             args: --require-advisories
@@ -78,12 +78,11 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-          fetch-depth: 0 # semver reads the releases
       - run: rustup toolchain install --no-self-update
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.script }}
-      - if: contains(fromJSON('["book", "deny", "semver"]'), matrix.script)
+      - if: contains(fromJSON('["book", "deny"]'), matrix.script)
         uses: actions/cache@v4
         with:
           path: ~/.cache/muster/parts

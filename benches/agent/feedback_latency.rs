@@ -200,7 +200,7 @@ fn reported(work: &ManifestWork) -> Option<i64> {
 /// Tracks what the hub shows. The set sums the works' values in event order, so a change is visible
 /// there once the sum reaches the total at the time of that change.
 #[derive(Default)]
-struct Progress {
+struct Shown {
     values: HashMap<usize, u64>,
     total: u64,
     /// Changes that works show, with the total at that time, and the replica set may not.
@@ -209,7 +209,7 @@ struct Progress {
     sums: VecDeque<(u64, Instant)>,
 }
 
-impl Progress {
+impl Shown {
     fn work(&mut self, key: usize, number: u64) -> bool {
         let before = self.values.insert(key, number).unwrap_or_default();
         if number <= before {
@@ -266,7 +266,7 @@ async fn observe(hub: &Client) -> Result<UnboundedReceiver<Seen>> {
     let mut events = select(works.boxed(), sets.boxed());
     let (sender, receiver) = unbounded_channel();
     tokio::spawn(async move {
-        let mut progress = Progress::default();
+        let mut progress = Shown::default();
         while let Some(Ok(event)) = events.next().await {
             match event {
                 Event::Work(key, number) => {

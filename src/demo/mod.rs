@@ -13,8 +13,8 @@ use futures::{Stream, StreamExt, stream};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client};
 use muster_api::constants as names;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
-use muster_fleet::set::ManifestWorkReplicaSet;
 use tempfile::NamedTempFile;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 

@@ -10,9 +10,9 @@ use kube::ResourceExt;
 use muster_api::conditions;
 use muster_api::constants as names;
 use muster_api::replicaset::ReplicaSetPhase;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::{FieldValue, ManifestWork};
 use muster_fleet::replicaset::Progress as SetProgress;
-use muster_fleet::set::ManifestWorkReplicaSet;
 use serde_json::Value;
 
 /// Width of a progress bar in characters.
@@ -51,7 +51,7 @@ struct Work {
     cluster: String,
     /// The label of its set.
     owner: Option<String>,
-    progress: Progress,
+    progress: WorkProgress,
     /// Ready replicas that it reports.
     ready: i64,
     values: String,
@@ -70,14 +70,14 @@ const READY_REPLICAS: &str = "ReadyReplicas";
 
 /// The progress of one work.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Progress {
+pub(super) struct WorkProgress {
     /// Ready and desired replicas, summed over the workloads that report them.
     replicas: Option<(i64, i64)>,
     applied: bool,
     available: bool,
 }
 
-impl Progress {
+impl WorkProgress {
     fn new(work: &ManifestWork) -> Self {
         let generation = work.metadata.generation.unwrap_or_default();
         let status = work.status.clone().unwrap_or_default();
@@ -220,7 +220,7 @@ impl Work {
         Self {
             cluster: work.namespace().unwrap_or_default(),
             owner: work.labels().get(owner).cloned(),
-            progress: Progress::new(work),
+            progress: WorkProgress::new(work),
             ready: values()
                 .filter(|value| value.name == READY_REPLICAS)
                 .filter_map(|value| value.value.integer)

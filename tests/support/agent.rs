@@ -187,7 +187,7 @@ impl Agent {
 
     /// The hub hash in the names of records.
     pub(crate) fn hub_hash(&self) -> String {
-        muster_work::applied_work::hub_hash(self.hub_proxy.url())
+        muster_contract::applied_work::hub_hash(self.hub_proxy.url())
     }
 
     /// The name of the record of a work.

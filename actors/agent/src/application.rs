@@ -2,7 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use muster_work::parts::{Header, INFIX};
+use muster_contract::parts::{Header, INFIX};
 
 use crate::client::applied_work::name_of;
 use crate::env::Env;

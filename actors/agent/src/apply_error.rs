@@ -1,10 +1,10 @@
 //! The reasons for which a manifest is not applied.
 
+use muster_contract::manifest::DuplicateManifest;
 use muster_work::adoption::Refusal;
 use muster_work::apply::server_side::IntentError;
 use muster_work::conditions::ApplyFailure;
 use muster_work::executor::ExecutorError;
-use muster_work::manifest::DuplicateManifest;
 use muster_work::plan::object::Failure;
 
 use crate::client::calls::ApiError;

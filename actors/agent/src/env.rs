@@ -84,7 +84,7 @@ impl Current {
 
 impl Env {
     pub(crate) fn new(deps: &AgentDeps) -> Self {
-        let hub_hash = muster_work::applied_work::hub_hash(&deps.hub_id);
+        let hub_hash = muster_contract::applied_work::hub_hash(&deps.hub_id);
         let liveness = match deps.hub_link {
             None => HubLiveness::Always,
             Some(_) => HubLiveness::Unknown,

@@ -3,9 +3,9 @@
 use std::sync::OnceLock;
 
 use k8s_openapi::api::core::v1::ObjectReference;
+use muster_contract::event_draft::EventDraft;
 use muster_runtime::events::{AGENT_COMPONENT, Recorder, Reporter};
 use muster_runtime::supervision::Io;
-use muster_work::event_draft::EventDraft;
 use muster_work::ownership::Owner;
 use serde_json::Value;
 

@@ -33,7 +33,7 @@ use crate::client::applied_work;
 use crate::client::calls::ApiError;
 use crate::client::spoke::Target;
 use crate::env::{Env, HubLiveness};
-use crate::pass::deletion::{self, Progress};
+use crate::pass::deletion::{self, RecordRemoval};
 use crate::requeue::PENDING;
 use crate::workers::Urgency;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Io, IoError, Snapshot, Stop, Timer};
@@ -233,11 +233,11 @@ fn describe(record: &AppliedManifestWork) -> String {
     names.join(", ")
 }
 
-fn next(progress: Progress) -> Result<Next, ApiError> {
+fn next(progress: RecordRemoval) -> Result<Next, ApiError> {
     match progress {
-        Progress::Gone => Ok(Next::Gone),
-        Progress::Waits { what, error: None } => Ok(Next::Pending(what)),
-        Progress::Waits {
+        RecordRemoval::Gone => Ok(Next::Gone),
+        RecordRemoval::Waits { what, error: None } => Ok(Next::Pending(what)),
+        RecordRemoval::Waits {
             error: Some(error), ..
         } => Err(error),
     }

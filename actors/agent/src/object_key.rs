@@ -1,9 +1,9 @@
 //! The key that identifies an object within a work.
 
 use muster_api::work::ManifestResourceMeta;
+use muster_contract::manifest::Gvk;
 use muster_informers::ObjectPath;
 use muster_watchrules::watch_plan::Resource;
-use muster_work::manifest::Gvk;
 use muster_work::ownership::ObjectId;
 
 /// Returns a key for the object that does not depend on its API version.

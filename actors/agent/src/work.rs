@@ -19,22 +19,22 @@ use muster_api::constants::{
 };
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
-use muster_query::{carrier, kept};
-use muster_work::annotations::{
+use muster_contract::annotations::{
     MIN_SUCCESS_ANNOTATION, NO_HOOKS_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION,
 };
+use muster_contract::conditions::notes::EXTENSIONS;
+use muster_contract::consent::Consent;
+use muster_contract::freeze::FROZEN_UNTIL_ANNOTATION;
+use muster_contract::manifest::ParsedManifest;
+use muster_contract::parts::{Header, split_name};
+use muster_query::{carrier, kept};
 use muster_work::apply::Digest;
-use muster_work::conditions::notes::EXTENSIONS;
-use muster_work::consent::Consent;
 use muster_work::executor::Rights;
 use muster_work::extensions;
-use muster_work::freeze::FROZEN_UNTIL_ANNOTATION;
 use muster_work::lineage::{
     Author, Lineage, Offer, RELEASED_ANNOTATION, Restore, SEND_BACK_ANNOTATION,
     SET_GENERATION_ANNOTATION,
 };
-use muster_work::manifest::ParsedManifest;
-use muster_work::parts::{Header, split_name};
 use muster_work::protection::Policy;
 use muster_work::wanted::{WANTED_ANNOTATION, Wanted};
 use serde_json::value::RawValue;

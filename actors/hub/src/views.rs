@@ -11,23 +11,24 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::constants as names;
 use muster_api::metadata::without_managed_fields;
 use muster_api::null_as_default;
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::replicaset::{CascadeDeletionPolicy, LocalPlacementReference};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set::SetOptions;
 use muster_api::work::{
     FieldValue, ManifestResourceMeta, ManifestWork, ManifestWorkSpec, RawManifestWork,
     StatusFeedbackResult,
 };
 use muster_apimachinery::interner::Interner;
+use muster_contract::annotations::{MIN_SUCCESS_ANNOTATION, RULES_CHANGED_ANNOTATION};
+use muster_contract::consent::{Consent, Scope};
 use muster_fleet::blueprint::Stamp;
 use muster_fleet::departures::is_unanswered;
 use muster_fleet::release::{Failure, Mark};
 use muster_fleet::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
 use muster_fleet::rollout::WorkConditions;
-use muster_fleet::set::{ManifestWorkReplicaSet, SetStatus};
 use muster_inspect::explain::{work_problem, work_unjudged, work_unsupported, work_wait};
-use muster_work::annotations::{MIN_SUCCESS_ANNOTATION, RULES_CHANGED_ANNOTATION};
 use muster_work::apply::raw_spec_hash;
-use muster_work::consent::{Consent, Scope};
 use muster_work::extensions;
 use muster_work::feedback::is_truncated;
 use muster_work::safeguard::Safeguard;
@@ -146,7 +147,7 @@ pub(super) struct SetView {
     #[serde(default)]
     pub(super) spec: SetViewSpec,
     #[serde(default)]
-    pub(super) status: SetStatus,
+    pub(super) status: ManifestWorkReplicaSetStatus,
 }
 view_of!(SetView, ManifestWorkReplicaSet);
 
@@ -278,7 +279,7 @@ impl OwnedWork {
             waits_for: deleting
                 .then(|| deletion_blocker(&work.status.conditions))
                 .flatten(),
-            last_repair: (muster_work::conditions::notes::DRIFT_REPAIRED
+            last_repair: (muster_contract::conditions::notes::DRIFT_REPAIRED
                 .find(&work.status.conditions))
             .map(|it| it.message.as_str().into()),
             conditions: WorkConditions {

@@ -10,8 +10,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use kube::core::Resource;
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as SET_LABEL;
 use muster_api::work::ManifestWork;
+use muster_contract::event_draft::EventDraft;
 use muster_inspect::events::{WorkFingerprint, removed_work_event, work_event};
-use muster_work::event_draft::EventDraft;
 use muster_workqueue::TokenBucket;
 use tokio::time::Instant;
 

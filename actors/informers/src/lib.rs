@@ -45,7 +45,7 @@ pub use client::{SubscriptionClient, SubscriptionGuard};
 pub use coverage::{Coverage, Denial, Unwatched};
 pub use detector::{
     ChangeDetector, ChangeDetectorState, Concern, DetectorClient, DetectorSettings, Judged,
-    ObjectRead, Reads, Stamp, Verdict,
+    ObjectRead, Reads, Staleness, Stamp,
 };
 pub use informer::{ObjectRouter, WatchedResource, WatchedResourceState};
 pub use metrics::METRICS;

@@ -32,11 +32,11 @@ struct Read {
     id: u64,
     route: Arc<Route>,
     is_list: bool,
-    progress: Progress,
+    progress: ListState,
 }
 
 #[derive(Debug)]
-enum Progress {
+enum ListState {
     Fetching,
     /// Holds the rest of a page, and the query for the next one.
     Applying(VecDeque<Observation>, Option<Query>),
@@ -71,9 +71,9 @@ impl CatchUp {
                 continue;
             }
             match &mut read.progress {
-                Progress::Fetching => return None,
-                Progress::Failed => self.abort(buffer),
-                Progress::Applying(page, next) => {
+                ListState::Fetching => return None,
+                ListState::Failed => self.abort(buffer),
+                ListState::Applying(page, next) => {
                     while !page.is_empty() {
                         if is_list && !buffer.pending().has_headroom() {
                             return None;
@@ -81,7 +81,7 @@ impl CatchUp {
                         buffer.apply(&route, id, page.pop_front()?);
                     }
                     if let Some(query) = next.take() {
-                        read.progress = Progress::Fetching;
+                        read.progress = ListState::Fetching;
                         return Some(Action::Fetch { id, route, query });
                     }
                     self.current = None;
@@ -100,10 +100,10 @@ impl CatchUp {
             return;
         };
         read.progress = match result {
-            Ok(page) => Progress::Applying(page.observations.into(), page.next),
+            Ok(page) => ListState::Applying(page.observations.into(), page.next),
             Err(error) => {
                 debug!(area = %read.route.area, %error, "failed to read objects, will relist");
-                Progress::Failed
+                ListState::Failed
             }
         };
     }
@@ -139,7 +139,7 @@ impl CatchUp {
             id,
             route: Arc::clone(route),
             is_list,
-            progress: Progress::Applying(VecDeque::new(), Some(query)),
+            progress: ListState::Applying(VecDeque::new(), Some(query)),
         })
     }
 }

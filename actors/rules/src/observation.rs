@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use muster_contract::manifest::Gvk;
 use muster_informers::{Area, Listed, WatchedObject, api_version};
 use muster_watchrules::rule_events::{ObjectKey, Operation, State};
 use muster_watchrules::watch_rules::{Audience, Interest, Ordered, content_hash, sanitize};
-use muster_work::manifest::Gvk;
 use serde_json::Value;
 use tracing::warn;
 

@@ -6,8 +6,8 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use muster_api::rules::{UnresolvedResource, WatchCounts, WatchRuleStatus};
 use muster_api::{conditions, constants as names};
+use muster_contract::conditions::{self as set_conditions, Status};
 use muster_watchrules::watch_rules::{RulePart, StreamKey};
-use muster_work::conditions::{self as set_conditions, Status};
 
 use crate::rule_slot::ObservedRule;
 use muster_informers::{Area, Coverage, Denial, Unwatched};

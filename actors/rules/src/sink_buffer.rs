@@ -9,7 +9,8 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use muster_informers::{Area, Listed};
 use muster_watchrules::rule_events::{
-    Event, Mirror, ObjectKey, Operation, Pending, QueueCapacity, Record, RuleNames, State, Verdict,
+    Event, Mirror, ObjectKey, Operation, Pending, QueueCapacity, Record, RuleNames, SinkEffect,
+    State,
 };
 use muster_watchrules::watch_plan::Resource;
 use muster_watchrules::watch_rules::Catalog;
@@ -197,14 +198,14 @@ impl SinkBuffer {
         let fits = self.pending.has_room(&key, json.len());
         let verdict = mirror.wanted(source, &key.namespace, &key.name, state.clone(), fits);
         let since = mirror.count();
-        if !matches!(verdict, Verdict::Missed | Verdict::Uncertain)
+        if !matches!(verdict, SinkEffect::Missed | SinkEffect::Uncertain)
             && let Some(old) = self.replaced.remove(&key)
         {
             let rules = intersection(&old.on_delete, interest.of(Operation::Delete));
             self.delete(route, old.key, 0, &rules);
         }
         match verdict {
-            Verdict::Emit(operation) => self.push(Event {
+            SinkEffect::Emit(operation) => self.push(Event {
                 sequence: 0,
                 key,
                 kind: Arc::clone(&route.kind),
@@ -216,13 +217,13 @@ impl SinkBuffer {
                 has: Some(state),
                 seen: Timestamp::now(),
             }),
-            Verdict::Known => self.metrics.event(None, "known"),
-            Verdict::OtherRules => {
+            SinkEffect::Known => self.metrics.event(None, "known"),
+            SinkEffect::OtherRules => {
                 self.metrics.event(None, "known");
                 self.record(key, Some(state));
             }
-            Verdict::Uncertain => self.uncertain.push((route.area.clone(), key), since),
-            Verdict::Missed => {
+            SinkEffect::Uncertain => self.uncertain.push((route.area.clone(), key), since),
+            SinkEffect::Missed => {
                 self.metrics.event(None, "missed");
                 self.request_relist(&route.area);
             }

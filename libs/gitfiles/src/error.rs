@@ -33,12 +33,6 @@ impl GitError {
             _ => Retry::Never,
         }
     }
-
-    /// See [`Self::retry`].
-    #[deprecated(note = "use `retry`")]
-    pub const fn is_transient(&self) -> bool {
-        !matches!(self.retry(), Retry::Never)
-    }
 }
 
 /// The cause of a [`GitError`].

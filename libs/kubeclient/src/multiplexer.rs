@@ -112,15 +112,8 @@ impl Multiplexer {
                     if accepts || is_compressed {
                         stream.0.accepts_gzip.store(accepts, Ordering::Relaxed);
                     }
-                    // A balancer may have chosen a server of an earlier release.
-                    let is_misread =
-                        is_compressed && !accepts && response.status().is_client_error();
-                    let Some(plain) = copy.filter(|_| is_misread && repeats.next().is_some())
-                    else {
-                        response.extensions_mut().insert(stream);
-                        return Ok(response);
-                    };
-                    request = plain;
+                    response.extensions_mut().insert(stream);
+                    return Ok(response);
                 }
                 // A balancer or a stopping server has closed the connection for new requests.
                 Err(mut error) => {

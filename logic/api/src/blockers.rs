@@ -1,32 +1,10 @@
 //! `status.blockers` of a ManifestWorkReplicaSet: what its message says, as fields.
-//!
-//! A new field in [`ManifestWorkReplicaSetStatus`](crate::replicaset::ManifestWorkReplicaSetStatus)
-//! would break the programs that construct one, so [`StatusBlockers`] reads this one separately.
-//!
-//! ```
-//! use muster_api::blockers::{BlockerReason, StatusBlockers};
-//!
-//! let status = r#"{"blockers": [{"reason": "AgentOffline", "name": "edge-7", "count": 2}]}"#;
-//! let status: StatusBlockers = serde_json::from_str(status)?;
-//! assert_eq!(status.blockers.unwrap()[0].reason, BlockerReason::AgentOffline);
-//! # Ok::<(), serde_json::Error>(())
-//! ```
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::schema;
-
-/// The status of a set, reduced to its blockers.
-#[derive(JsonSchema, Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[non_exhaustive]
-pub struct StatusBlockers {
-    /// What holds the set up and does not show in its works, with one entry for each reason. Hubs
-    /// before release 0.4 do not write it. Not in upstream.
-    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
-    pub blockers: Option<Vec<Blocker>>,
-}
 
 /// Something that holds a set up.
 #[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

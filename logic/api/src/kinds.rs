@@ -7,7 +7,6 @@ use kube::core::crd::CustomResourceExt;
 use schemars::JsonSchema;
 use serde_json::{Value, json};
 
-use crate::blockers::StatusBlockers;
 use crate::schema::structural;
 use crate::{cluster, cluster_set, placement, replicaset, rules, set, work};
 
@@ -54,13 +53,6 @@ impl Kind for work::AppliedManifestWork {
     }
 }
 
-#[allow(deprecated, reason = "its CRD must not prune the newer options")]
-impl Kind for replicaset::ManifestWorkReplicaSet {
-    fn schema() -> Value {
-        set::ManifestWorkReplicaSet::schema()
-    }
-}
-
 impl Kind for set::ManifestWorkReplicaSet {
     fn schema() -> Value {
         let mut root = with_spec::<
@@ -71,8 +63,6 @@ impl Kind for set::ManifestWorkReplicaSet {
              keeps these works up to date as template and placements change, and sums up their \
              status.",
         );
-        root["properties"]["status"]["properties"]["blockers"] =
-            structural::<StatusBlockers>()["properties"]["blockers"].take();
         // kstatus, and so Flux, takes an object without a status for healthy.
         root["properties"]["status"]["default"] = json!({"observedGeneration": -1});
         root

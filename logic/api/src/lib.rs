@@ -43,8 +43,6 @@
 )]
 
 #[macro_use]
-mod set_kind;
-#[macro_use]
 mod string_enum;
 
 pub mod agent_user;

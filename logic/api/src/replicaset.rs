@@ -5,21 +5,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::blockers::Blocker;
 use crate::rollout::RolloutStrategy;
 use crate::set_options::GateType;
 use crate::{null_as_default, schema};
-
-#[allow(deprecated, reason = "the derived code uses these types")]
-mod released {
-    use crate::set_options::SetOptions;
-
-    replica_set!(
-        #[kube(attr = "deprecated(note = \"use muster_api::set::ManifestWorkReplicaSet\")")]
-        #[deprecated(note = "use muster_api::set::ManifestWorkReplicaSetSpec")]
-    );
-}
-#[allow(deprecated, reason = "kept at their released path")]
-pub use released::{ManifestWorkReplicaSet, ManifestWorkReplicaSetSpec};
 
 string_enum! {
     /// Whether deletion waits for the works.
@@ -98,6 +87,12 @@ pub struct ManifestWorkReplicaSetStatus {
     /// Where the rollout is. Absent if all clusters have started in one wave. Not in upstream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutStatus>,
+
+    /// What holds the set up and does not show in its works, with one entry for each reason. Not in
+    /// upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
+    pub blockers: Option<Vec<Blocker>>,
 }
 
 /// The position of a rollout. Absent fields are written as null, for the sake of merge patches.

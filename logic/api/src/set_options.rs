@@ -3,11 +3,6 @@
 //! OCM's CRD prunes them. So each can also be given as the annotation `muster.dev/<field>`, with
 //! JSON for lists and objects. [`crate::set::SetOptions`] has them all.
 
-#![allow(
-    deprecated,
-    reason = "this module implements the deprecated `SetOptions`"
-)]
-
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -20,43 +15,6 @@ use crate::schema;
 
 /// Precedes the name of a field in the key of its annotation.
 pub const ANNOTATION_PREFIX: &str = "muster.dev/";
-
-/// The first seven options of a set. A set that is read with this type and written back loses the
-/// others.
-#[deprecated(note = "use muster_api::set::SetOptions")]
-#[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct SetOptions {
-    /// See [`crate::set::SetOptions::health_check`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub health_check: Option<HealthCheck>,
-
-    /// See [`crate::set::SetOptions::on_failure`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub on_failure: Option<OnFailure>,
-
-    /// See [`crate::set::SetOptions::rollback_order`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rollback_order: Option<RollbackOrder>,
-
-    /// See [`crate::set::SetOptions::adoption_policy`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub adoption_policy: Option<AdoptionPolicy>,
-
-    /// See [`crate::set::SetOptions::gates`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
-    pub gates: Option<Vec<Gate>>,
-
-    /// See [`crate::set::SetOptions::substitute`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub substitute: Option<bool>,
-
-    /// See [`crate::set::SetOptions::overrides`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
-    pub overrides: Option<Vec<Override>>,
-}
 
 /// Gives a Secret among the manifests the data of a Secret on the hub.
 #[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,31 +78,6 @@ string_enum! {
 pub struct AnnotationError {
     field: &'static str,
     source: serde_json::Error,
-}
-
-impl SetOptions {
-    /// Fills the absent fields from a set's annotations.
-    ///
-    /// # Errors
-    ///
-    /// Fails if one of these annotations has the wrong type.
-    pub fn with_annotations(
-        self,
-        annotations: Option<&BTreeMap<String, String>>,
-    ) -> Result<Self, AnnotationError> {
-        let Some(all) = annotations else {
-            return Ok(self);
-        };
-        Ok(Self {
-            health_check: or_annotation(self.health_check, "healthCheck", all)?,
-            on_failure: or_annotation(self.on_failure, "onFailure", all)?,
-            rollback_order: or_annotation(self.rollback_order, "rollbackOrder", all)?,
-            adoption_policy: or_annotation(self.adoption_policy, "adoptionPolicy", all)?,
-            gates: or_annotation(self.gates, "gates", all)?,
-            substitute: or_annotation(self.substitute, "substitute", all)?,
-            overrides: or_annotation(self.overrides, "overrides", all)?,
-        })
-    }
 }
 
 pub(crate) fn or_annotation<T: DeserializeOwned>(

@@ -238,12 +238,3 @@ fn feedback_counts_are_bounded() {
     let bound = crd.pointer("/spec/versions/0/schema/openAPIV3Schema/properties/status/properties/feedback/items/properties/values/items/properties/counts/maxItems");
     assert_eq!(bound, Some(&Value::from(AggregatedValue::MAX_COUNTS)));
 }
-
-#[test]
-#[allow(deprecated, reason = "the subject")]
-fn the_deprecated_set_has_the_current_definition() {
-    assert_eq!(
-        crds::definition::<muster_api::replicaset::ManifestWorkReplicaSet>(),
-        crds::definition::<ManifestWorkReplicaSet>()
-    );
-}

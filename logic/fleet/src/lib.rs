@@ -10,6 +10,5 @@ pub mod placement;
 pub mod release;
 pub mod replicaset;
 pub mod rollout;
-pub mod set;
 pub mod stable_text;
 pub mod teams;

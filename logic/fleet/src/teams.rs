@@ -7,7 +7,7 @@ use muster_api::constants::{
 };
 use serde_json::{Value, json};
 
-use crate::set::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 
 /// The namespace of the sets that create the teams' executors on their clusters.
 pub const EXECUTORS_NAMESPACE: &str = "muster-teams";

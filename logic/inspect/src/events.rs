@@ -6,10 +6,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::blockers::{Blocker, BlockerReason};
 use muster_api::conditions;
 use muster_api::constants as names;
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::replicaset::ReplicaSetPhase;
+use muster_contract::event_draft::EventDraft;
 use muster_fleet::replicaset::{ProblemKind, Verdict, is_stopped, pending_removal};
-use muster_fleet::set::SetStatus;
-use muster_work::event_draft::EventDraft;
 
 use crate::explain::work_problem;
 
@@ -61,9 +61,13 @@ pub mod reasons {
 }
 
 /// Returns the Events for a change in a replica set's status.
-pub fn set_events(before: &SetStatus, now: &SetStatus) -> Vec<EventDraft> {
-    let find =
-        |status: &SetStatus, type_: &str| conditions::find(&status.conditions, type_).cloned();
+pub fn set_events(
+    before: &ManifestWorkReplicaSetStatus,
+    now: &ManifestWorkReplicaSetStatus,
+) -> Vec<EventDraft> {
+    let find = |status: &ManifestWorkReplicaSetStatus, type_: &str| {
+        conditions::find(&status.conditions, type_).cloned()
+    };
     let progressing = names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING;
     let verified = names::MANIFEST_WORK_REPLICA_SET_CONDITION_PLACEMENT_VERIFIED;
     let is_new = |type_: &str, reason: &str| {
@@ -98,7 +102,8 @@ pub fn set_events(before: &SetStatus, now: &SetStatus) -> Vec<EventDraft> {
         );
         all.push(EventDraft::normal(reasons::ROLLING_OUT, note));
     }
-    let failed = |status: &SetStatus| status.phase == Some(ReplicaSetPhase::Failed);
+    let failed =
+        |status: &ManifestWorkReplicaSetStatus| status.phase == Some(ReplicaSetPhase::Failed);
     if failed(now) && (!failed(before) || counts.degraded > earlier.degraded) {
         all.push(EventDraft::warning(reasons::CLUSTERS_FAILED, &*now.message));
     }
@@ -217,7 +222,12 @@ mod tests {
 
     use super::*;
 
-    fn status(phase: &str, reason: &str, updated: i64, message: &str) -> SetStatus {
+    fn status(
+        phase: &str,
+        reason: &str,
+        updated: i64,
+        message: &str,
+    ) -> ManifestWorkReplicaSetStatus {
         let condition = json!({"type": "Progressing", "status": "True", "reason": reason,
             "message": message, "lastTransitionTime": "2026-01-01T00:00:00Z"});
         let mut all = vec![condition];
@@ -243,7 +253,7 @@ mod tests {
     #[test]
     fn each_rollout_step_is_reported_once() {
         let history = [
-            SetStatus::default(),
+            ManifestWorkReplicaSetStatus::default(),
             status("Progressing", "RollingOutToClusters", 0, "0/3"),
             status("Progressing", "RollingOutToClusters", 1, "0/3"),
             status("Progressing", "Paused", 1, "paused until T"),
@@ -339,7 +349,10 @@ mod tests {
         verified.message = "placement p: maxConcurrency: must be more than 0".to_owned();
         refused.conditions.push(verified);
         assert_eq!(
-            lines(&set_events(&SetStatus::default(), &refused)),
+            lines(&set_events(
+                &ManifestWorkReplicaSetStatus::default(),
+                &refused
+            )),
             ["Warning InvalidPlacement: placement p: maxConcurrency: must be more than 0"]
         );
     }

@@ -7,15 +7,16 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::ClusterName;
 use muster_api::conditions;
 use muster_api::constants as names;
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::replicaset::ReplicaSetPhase;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
+use muster_contract::conditions::notes::PRUNING_DEFERRED;
+use muster_contract::freeze::Freeze;
 use muster_fleet::replicaset::{self, Progress, owner_label, pending_removal};
-use muster_fleet::set::{ManifestWorkReplicaSet, SetStatus};
-use muster_work::conditions::notes::PRUNING_DEFERRED;
-use muster_work::freeze::Freeze;
 use serde::{Deserialize, Serialize};
 
-use crate::explain::{State, Verdict, reasons, work_verdict};
+use crate::explain::{NodeState, State, reasons, work_verdict};
 
 /// Namespace and name of an object; the namespace of a work is its cluster.
 pub type Id = (String, String);
@@ -26,7 +27,7 @@ pub struct WorkLine {
     /// The owner label. Empty if no set owns the work.
     pub owner: String,
     /// Its state, and the reason for it.
-    pub verdict: Verdict,
+    pub verdict: NodeState,
     /// Whether its current generation is applied.
     pub applied: bool,
     /// Whether its current generation is available.
@@ -69,7 +70,7 @@ impl WorkLine {
                 let message = format!("failed to parse its status: {error}");
                 Self {
                     owner,
-                    verdict: Verdict::new(State::Unknown, reasons::NOT_READ, message),
+                    verdict: NodeState::new(State::Unknown, reasons::NOT_READ, message),
                     applied: false,
                     available: false,
                     surplus: None,
@@ -112,7 +113,7 @@ impl SetLine {
 }
 
 /// OCM's CRD prunes the message, and keeps the conditions.
-fn message(status: &SetStatus) -> String {
+fn message(status: &ManifestWorkReplicaSetStatus) -> String {
     if !status.message.is_empty() {
         return status.message.clone();
     }
@@ -136,7 +137,7 @@ pub struct Fleet {
     /// The works.
     pub works: BTreeMap<Id, WorkLine>,
     /// The [`agent_verdict`](crate::explain::agent_verdict) of each cluster, by name.
-    pub clusters: BTreeMap<String, Verdict>,
+    pub clusters: BTreeMap<String, NodeState>,
 }
 
 /// A serializable status report for a fleet.
@@ -248,8 +249,8 @@ impl ClusterRow {
     }
 
     /// Merges the verdict on a work or agent into the row.
-    fn merge(&mut self, prefix: &str, verdict: &Verdict) {
-        let Verdict {
+    fn merge(&mut self, prefix: &str, verdict: &NodeState) {
+        let NodeState {
             state,
             message,
             since,
@@ -464,7 +465,7 @@ mod tests {
                 work("c2", "own", None, &failed("2026-01-01T00:01:00Z")),
                 work("c3", "web-1", Some("default.web"), &json!(null)),
             ]),
-            clusters: BTreeMap::from([("c4".to_owned(), Verdict::default())]),
+            clusters: BTreeMap::from([("c4".to_owned(), NodeState::default())]),
         }
     }
 

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::api::{ApiResource, DynamicObject, ObjectMeta};
 use muster_api::work::ManifestWork;
-use muster_work::conditions::{self, Status};
+use muster_contract::conditions::{self, Status};
 use muster_work::health::hub_rules::HubRule;
 use serde::Deserialize;
 use serde_json::{Value, json};

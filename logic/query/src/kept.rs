@@ -11,7 +11,7 @@
 use std::fmt::Display;
 
 use jiff::Timestamp;
-use muster_work::kept::Kept;
+use muster_contract::kept::Kept;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -79,7 +79,7 @@ pub struct Order {
 /// How far the hub is with a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Progress {
+pub enum RequestState {
     /// It is asking the clusters.
     Asking,
     /// It has written this many [pages](page_name).

@@ -9,7 +9,7 @@ use muster_api::constants::{
     MANAGED_CLUSTER_TAINT_UNREACHABLE, PROTECT_DATA_LABEL, REMOVAL_ANNOTATION,
 };
 use muster_api::{Condition, Time, conditions as read};
-use muster_work::conditions::{Status, new};
+use muster_contract::conditions::{Status, new};
 
 use crate::names::{AUTO_ACCEPTED_ON, annotation};
 

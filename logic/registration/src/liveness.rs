@@ -12,7 +12,7 @@ use muster_api::constants::{
     MANAGED_CLUSTER_CONDITION_AVAILABLE as AVAILABLE, MANAGED_CLUSTER_CONDITION_CLOCK_SYNCED,
     MANAGED_CLUSTER_CONDITION_JOINED,
 };
-use muster_work::conditions::{Status, new};
+use muster_contract::conditions::{Status, new};
 
 use crate::names;
 

@@ -6,9 +6,9 @@ use muster_api::constants::{ADOPTION_POLICY_LABEL, DEFAULT_FIELD_MANAGER};
 use muster_api::set_options::AdoptionPolicy;
 use serde_json::Value;
 
-use crate::annotations::KEEP_VALUES_ANNOTATION;
 use crate::apply::Desired;
 use crate::keys::REPLACE_ANNOTATION;
+use muster_contract::annotations::KEEP_VALUES_ANNOTATION;
 
 /// Label on a work of a set with safe defaults: it replaces no value of another writer in an object
 /// that muster did not create.
@@ -104,7 +104,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::manifest::ParsedManifest;
+    use muster_contract::manifest::ParsedManifest;
 
     #[test]
     fn only_objects_of_others_are_protected() {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::manifest::ParsedManifest;
+use muster_contract::manifest::ParsedManifest;
 
 /// The autoscalers of an application.
 #[derive(Debug, Default)]

@@ -11,13 +11,13 @@ use muster_api::constants::{
     HOOKS_LABEL, KEEP_ANNOTATION, PROTECT_DATA_LABEL, RECREATE_ANNOTATION, WORK_APPLIED,
 };
 
-use crate::annotations::{
+use crate::health::hub_rules;
+use crate::protection::{ARGO_KEEPS, ARGO_OPTIONS, FLUX_PRUNE, HELM_POLICY_ANNOTATION, Policy};
+use muster_contract::annotations::{
     DEFERRED_HOOK_ANNOTATION, HOOK_VARIANTS_ANNOTATION, KEEP_VALUES_ANNOTATION,
 };
-use crate::conditions::notes::EXTENSIONS;
-use crate::health::hub_rules;
-use crate::parts::Header;
-use crate::protection::{ARGO_KEEPS, ARGO_OPTIONS, FLUX_PRUNE, HELM_POLICY_ANNOTATION, Policy};
+use muster_contract::conditions::notes::EXTENSIONS;
+use muster_contract::parts::Header;
 
 const SEPARATOR: &str = ", ";
 /// An agent that treats each work of a large set by itself runs the wrong hooks.

@@ -9,9 +9,9 @@ use std::fmt;
 
 use serde_json::{Map, Value};
 
-use crate::manifest::Gvk;
 use crate::protection::{PROTECTED_ANNOTATION, Policy, is_custom};
-use crate::secrets::is_secret;
+use muster_contract::manifest::Gvk;
+use muster_contract::secrets::is_secret;
 
 /// Annotation on a Secret: the claims that pods have mounted together with it. `*` stands for the
 /// ordinal of a StatefulSet's pod.

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::apply::Digest;
-use crate::manifest::Gvk;
 use crate::ownership::ObjectId;
+use muster_contract::manifest::Gvk;
 
 /// Annotation on a record: which spec of its work the cluster has, as JSON.
 pub const LINEAGE_ANNOTATION: &str = "muster.dev/lineage";

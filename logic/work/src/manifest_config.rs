@@ -9,8 +9,8 @@ use muster_api::work::{
 
 use thiserror::Error;
 
-use crate::annotations::STAND_INS_MARKER;
 use crate::ownership::ObjectId;
+use muster_contract::annotations::STAND_INS_MARKER;
 
 /// The options for one object, merged from all matching entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

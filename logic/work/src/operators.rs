@@ -5,9 +5,9 @@
 
 use serde_json::Value;
 
-use crate::consent::key_of;
-use crate::manifest::Gvk;
 use crate::protection::is_custom;
+use muster_contract::consent::key_of;
+use muster_contract::manifest::Gvk;
 
 const WORKLOADS: [&str; 3] = ["Deployment", "StatefulSet", "DaemonSet"];
 

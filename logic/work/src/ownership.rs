@@ -7,7 +7,7 @@ use muster_api::constants::WORK_GROUP_NAME;
 use muster_api::work::{AppliedManifestResourceMeta, DeleteOption, DeletePropagationPolicyType};
 use serde_json::{Map, Value};
 
-use crate::annotations::STAND_INS_MARKER;
+use muster_contract::annotations::STAND_INS_MARKER;
 
 const OWNER_API_VERSION: &str = "work.open-cluster-management.io/v1";
 const OWNER_KIND: &str = "AppliedManifestWork";

@@ -9,19 +9,19 @@ use muster_api::work::{FieldValue, ManifestCondition, ManifestWorkSpec, Manifest
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-use crate::conditions::notes::{WARNING, WITHHELD};
-use crate::consent::{key_of, object_key};
-use crate::diff::Diff;
-use crate::dry_run::{Effect, Removals, Stake};
-use crate::hook_events::{DELETE_EVENTS, RELEASE_EVENTS, events, variants};
-use crate::inventory::Item;
 use crate::keys::Keys;
-use crate::manifest::{Gvk, defined_types};
 use crate::manifest_config::wildcard_match;
 use crate::operators::leaving_operators;
 use crate::protection::{deletes_its_claims, has_kept_values, is_custom, keep_annotation};
 use crate::removal::Keep;
 use crate::scaling::Scaling;
+use muster_contract::conditions::notes::{WARNING, WITHHELD};
+use muster_contract::consent::{key_of, object_key};
+use muster_contract::diff::Diff;
+use muster_contract::dry_run::{Effect, Removals, Stake};
+use muster_contract::hook_events::{DELETE_EVENTS, RELEASE_EVENTS, events, variants};
+use muster_contract::inventory::Item;
+use muster_contract::manifest::{Gvk, defined_types};
 
 /// What goes with a claim whose volume cannot be read.
 pub const UNKNOWN_VOLUME: &str = "its volume, unless the reclaim policy is Retain";
@@ -498,7 +498,7 @@ impl Preview {
         preview
     }
 
-    /// Replaces what was estimated with the status of a [dry run](crate::dry_run) of `new`. Returns
+    /// Replaces what was estimated with the status of a [dry run](muster_contract::dry_run) of `new`. Returns
     /// `None` if the agent did not understand it, or its status was cut.
     pub fn with_dry_run(mut self, new: &Manifests, status: &ManifestWorkStatus) -> Option<Self> {
         let entries = &status.resource_status.manifests;

@@ -12,8 +12,8 @@ use muster_api::constants::{
 use muster_api::work::{DeleteOption, DeletePropagationPolicyType};
 use serde_json::{Map, Value};
 
-use crate::annotations::KEEP_VALUES_ANNOTATION;
 use crate::ownership::{ObjectId, is_anchor, is_record, references_of};
+use muster_contract::annotations::KEEP_VALUES_ANNOTATION;
 
 /// Annotation on an object: whether muster has created it, taken it over, adopted it or released it.
 pub const ORIGIN_ANNOTATION: &str = "muster.dev/origin";

@@ -10,10 +10,10 @@ use muster_api::conditions::find;
 use muster_api::constants::{PROTECT_DATA_LABEL, WORK_APPLIED};
 use muster_api::work::{DeleteOption, DeletePropagationPolicyType, ManifestWorkStatus};
 
-use crate::consent::object_key;
 use crate::extensions::{self, STAND_INS};
-use crate::manifest::Gvk;
 use crate::protection::Policy;
+use muster_contract::consent::object_key;
+use muster_contract::manifest::Gvk;
 
 /// Annotation on the work of a protected set: whether its label or its `deleteOption` protects data.
 pub const SAFEGUARD_ANNOTATION: &str = "muster.dev/safeguard";

@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_api::work::UpdateStrategy;
 use serde_json::{Value, json};
 
-use crate::annotations::STAND_INS_MARKER;
 use crate::keys::{Keys, Replacement};
-use crate::manifest::Gvk;
 use crate::protection::{deletes_its_claims, has_kept_values, is_custom, keep_annotation};
+use muster_contract::annotations::STAND_INS_MARKER;
+use muster_contract::manifest::Gvk;
 
 fn marker() -> Value {
     let (group, resource) = STAND_INS_MARKER;

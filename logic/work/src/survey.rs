@@ -8,10 +8,10 @@ use muster_api::constants::{DEFAULT_FIELD_MANAGER, MANIFEST_APPLIED, MANIFEST_AV
 use muster_api::work::{ManifestCondition, ManifestWorkStatus};
 use serde_json::{Value, json};
 
-use crate::consent::object_key;
-use crate::manifest::Gvk;
 use crate::protection::has_kept_values;
 use crate::stand_ins::identifiers;
+use muster_contract::consent::object_key;
+use muster_contract::manifest::Gvk;
 
 /// The name of the value that has the first field manager of an object.
 const WRITER: &str = "writer";

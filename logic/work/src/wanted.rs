@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::apply::value_hash;
-use crate::conditions::notes::LEAVING;
-use crate::inventory::Item;
 use crate::removal::Occupant;
+use muster_contract::conditions::notes::LEAVING;
+use muster_contract::inventory::Item;
 
 /// The most objects in the annotation.
 const MAX_OBJECTS: usize = 5000;

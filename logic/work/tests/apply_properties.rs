@@ -5,8 +5,8 @@
     reason = "all of this is test code; the exemption in clippy.toml covers test functions only"
 )]
 
+use muster_contract::manifest::ParsedManifest;
 use muster_work::apply::{Desired, History, UpdatePlan, plan_update};
-use muster_work::manifest::ParsedManifest;
 use muster_work::ownership::{Owner, OwnerChange};
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};

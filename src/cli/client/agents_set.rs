@@ -1,6 +1,6 @@
 //! Recognizes the set that `muster upgrade agents` writes.
 
-use muster_fleet::set::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use serde_json::Value;
 
 /// Returns the manifest of a set that upgrades agents.

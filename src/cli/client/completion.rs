@@ -12,8 +12,8 @@ use clap_complete::{ArgValueCompleter, CompleteEnv, CompletionCandidate, Shell, 
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, ResourceExt};
 use muster_api::cluster::ManagedCluster;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
-use muster_fleet::set::ManifestWorkReplicaSet;
 use tokio::time::timeout;
 
 use muster_ctl::access::{Access, AccessArgs};

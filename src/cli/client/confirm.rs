@@ -6,10 +6,10 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
 use jiff::Timestamp;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::application::Objects;
 use muster_fleet::blueprint::Shrinkage;
 use muster_fleet::replicaset::{Change, Listed, SetConsent};
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_work::ownership::Orphans;
 use muster_work::preview::Preview;
 

@@ -12,11 +12,11 @@ use muster_api::conditions;
 use muster_api::constants::{
     CONSENT_ANNOTATION, PAUSED_ANNOTATION, REASON_SET_DELETED, WORK_DELETING,
 };
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
+use muster_contract::annotations::NO_HOOKS_ANNOTATION;
 use muster_fleet::replicaset::{Progress, find_cycle};
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_kubeclient::list_each;
-use muster_work::annotations::NO_HOOKS_ANNOTATION;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -4,10 +4,10 @@ use std::fmt;
 use std::time::Duration;
 
 use kube::{Client, ResourceExt};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::blueprint::template_id;
 use muster_fleet::release::Failure;
 use muster_fleet::replicaset::{owner_label, revision_hash};
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_query::{Question, State};
 use serde::Serialize;
 

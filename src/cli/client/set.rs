@@ -6,11 +6,11 @@ use clap::Args;
 use k8s_openapi::NamespaceResourceScope;
 use kube::api::Api;
 use kube::{Resource, ResourceExt};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_fleet::release::OUTDATED_ANNOTATION;
 use muster_fleet::replicaset::revision_hash;
 use muster_fleet::rollout::WorkConditions;
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_inspect::explain::FetchedWork;
 
 use super::completion;

@@ -7,9 +7,9 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
+use muster_contract::applied_work::hub_hash;
 use muster_ctl::error::CommandError;
 use muster_ctl::print;
-use muster_work::applied_work::hub_hash;
 use serde_json::json;
 use tokio::time::timeout;
 

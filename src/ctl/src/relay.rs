@@ -8,7 +8,7 @@ use kube::api::{DeleteParams, DynamicObject, PostParams};
 use kube::core::Status;
 use kube::{Api, Client, ResourceExt};
 use muster_fleet::application::STAGED_LABEL;
-use muster_query::kept::{PROGRESS_ANNOTATION, Progress, REQUEST_LABEL, page_name};
+use muster_query::kept::{PROGRESS_ANNOTATION, REQUEST_LABEL, RequestState, page_name};
 use muster_query::relay::{self, Action, DryRuns, Order, Tried, View};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -75,8 +75,8 @@ pub async fn await_pages(
         let request = api.get_metadata(name).await?;
         let progress = request.annotations().get(PROGRESS_ANNOTATION);
         match progress.and_then(|it| serde_json::from_str(it).ok()) {
-            Some(Progress::Pages(pages)) => return Ok(pages),
-            Some(Progress::Failed(why)) => return Err(Unanswered::Failed(why)),
+            Some(RequestState::Pages(pages)) => return Ok(pages),
+            Some(RequestState::Failed(why)) => return Err(Unanswered::Failed(why)),
             None if began.elapsed() > START_TIMEOUT => return Err(Unanswered::NoHub),
             _ if began.elapsed() > limit => return Err(Unanswered::Late),
             _ => sleep(POLL_INTERVAL).await,

@@ -2,7 +2,7 @@
 
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
-use muster_fleet::set::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::teams::{EXECUTORS_NAMESPACE, pod_security};
 use muster_kubeclient::list_each;
 

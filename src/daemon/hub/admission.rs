@@ -4,10 +4,10 @@ use muster_api::constants as names;
 use muster_api::rollout::RolloutStrategy;
 use muster_api::work::{Manifest, ManifestWorkExecutor};
 use muster_apiserver::{Admission, AdmissionRequest, Operation};
+use muster_contract::manifest::{AdmissionError, validate_manifests};
 use muster_fleet::replicaset::ConfigError;
 use muster_fleet::rollout::{Strategy, StrategyError};
 use muster_work::execute_as::{ExecutorError, Requester, executor_check};
-use muster_work::manifest::{AdmissionError, validate_manifests};
 use serde_json::Value;
 
 use super::set_admission;

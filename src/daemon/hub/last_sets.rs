@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_apiserver::ApiServer;
-use muster_fleet::set::ManifestWorkReplicaSet;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

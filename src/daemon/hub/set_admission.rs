@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set::SetOptions;
 use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_apiserver::AdmissionRequest;
 use muster_fleet::replicaset::{ConfigError, SetConfig};
-use muster_fleet::set::ManifestWorkReplicaSet;
 use serde::Deserialize;
 use serde_json::Value;
 

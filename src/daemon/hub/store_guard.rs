@@ -7,9 +7,9 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
 use muster_apiserver::{ApiServer, Storage};
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_runtime::supervision::Health;
 use muster_workclient::events::Trust;
 use tokio::sync::watch;

@@ -17,7 +17,7 @@ use muster_apimachinery::labels::Selector;
 use muster_ctl::error::failed_to;
 use muster_ctl::fetch::{Notes, optional};
 use muster_fleet::replicaset::{Revision, owner_label};
-use muster_inspect::explain::{self, FetchedWork, Verdict, agent_verdict, work_verdict};
+use muster_inspect::explain::{self, FetchedWork, NodeState, agent_verdict, work_verdict};
 use muster_inspect::images::images;
 use muster_kubeclient::list_each;
 use muster_query::carrier::OTHER_WORKS;
@@ -37,7 +37,7 @@ static TURNS: Semaphore = Semaphore::const_new(2);
 #[derive(Debug, Default)]
 struct Cluster {
     labels: BTreeMap<String, String>,
-    agent: Option<Verdict>,
+    agent: Option<NodeState>,
     is_failing: bool,
 }
 

@@ -5,12 +5,12 @@ use crate::cli::client::rollout::history::{
 };
 use crate::cli::client::set::Target;
 use axum::http::Uri;
+use muster_contract::diff::Diff;
 use muster_ctl::access::Access;
 use muster_fleet::blueprint::template_id;
 use muster_fleet::release::Releases;
 use muster_fleet::replicaset::{Undo, masked_spec, undo};
 use muster_inspect::images::images;
-use muster_work::diff::Diff;
 use muster_work::preview::{Manifests, Preview};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;

@@ -3,10 +3,10 @@
 use jiff::Timestamp;
 use muster_api::work::ConditionRule;
 use muster_apimachinery::jsonpath::JsonPath;
+use muster_contract::manifest::Gvk;
 use muster_fuzz::Corpus;
 use muster_work::apply::server_side::IgnoreFields;
 use muster_work::condition_rules::RulePlan;
-use muster_work::manifest::Gvk;
 use serde_json::{Value, json};
 
 use crate::corpora::{golden, golden_objects, values_of};

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use muster_api::work::{FeedbackRule, ServerSideApplyConfig};
 use muster_apimachinery::fieldpath::FieldSet;
+use muster_contract::manifest::{Gvk, ParsedManifest};
 use muster_fuzz::Corpus;
 use muster_work::apply::Desired;
 use muster_work::apply::server_side::{IgnoreFields, Intent};
 use muster_work::feedback::{FeedbackLimits, FeedbackPlan};
 use muster_work::health::Health;
-use muster_work::manifest::{Gvk, ParsedManifest};
 use serde_json::{Value, json};
 
 use crate::corpora::{golden_objects, objects};

@@ -72,7 +72,7 @@ impl Left {
 /// SHA-256 in lower-case hex.
 fn sha256(text: &str) -> String {
     // The hub hash is a plain SHA-256.
-    muster_work::applied_work::hub_hash(text)
+    muster_contract::applied_work::hub_hash(text)
 }
 
 /// A config map, a Service, a Deployment and a ClusterRole.

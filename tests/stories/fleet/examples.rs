@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use super::history::{Event, Health, Verdict};
+use super::history::{Ending, Event, Health};
 use super::rules::judge;
 use super::shape::{ClusterId, LAST, Shape};
 use super::step::Step;
@@ -28,7 +28,7 @@ impl Example {
         [good(1), good(2)].into_iter().fold(empty, |all, version| {
             let begun = all.step(Step::Apply(version)).step(Step::Approve);
             let done = (1..=LAST).fold(begun, |all, id| all.runs(id, version));
-            done.and(Event::Seen(Verdict::Complete))
+            done.and(Event::Seen(Ending::Complete))
         })
     }
 
@@ -89,7 +89,7 @@ pub(super) fn are_judged_rightly() -> Result<()> {
     (failing.and(Event::Reverted(2, good(2)))).fails("never begun")?;
     (begun.gets(1, bad(3)).gets(1, good(2))).fails("neither failed nor")?;
 
-    let failed = failing.runs(1, good(2)).and(Event::Seen(Verdict::Failed));
+    let failed = failing.runs(1, good(2)).and(Event::Seen(Ending::Failed));
     failed.step(Step::Retry).gets(1, bad(3)).passes()?;
     for step in [Step::Restart, Step::Apply(bad(3))] {
         failed.step(step).gets(1, bad(3)).fails("has failed")?;

@@ -17,7 +17,7 @@ pub(super) enum Health {
 
 /// How the set says that its release has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum Ending {
     Complete,
     Failed,
 }
@@ -37,7 +37,7 @@ pub(super) enum Event {
     Migrated(ClusterId, Version),
     /// The cluster has run the hook for a rollback to this version.
     Reverted(ClusterId, Version),
-    Seen(Verdict),
+    Seen(Ending),
 }
 
 impl Event {

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::history::{Event, Health, Verdict};
+use super::history::{Ending, Event, Health};
 use super::shape::{ClusterId, LAST, NEWCOMER, Shape};
 use super::step::{Scope, Step};
 use super::version::{Pods, Version};
@@ -316,13 +316,13 @@ impl Knowledge {
     }
 
     /// A status may be about the release before, so a verdict counts only if the clusters explain it.
-    fn learn_verdict(&mut self, verdict: Verdict) {
+    fn learn_verdict(&mut self, verdict: Ending) {
         let spec = self.spec.filter(|_| !self.is_suspended());
         let Some(record) = spec.and_then(|it| self.records.get_mut(&it)) else {
             return;
         };
         let since = record.last_request;
-        if verdict == Verdict::Failed {
+        if verdict == Ending::Failed {
             let has_cause = record.last_fault >= Some(since) || self.shape.has_deadline;
             record.is_failed |= has_cause && !record.may_be_good;
             return;

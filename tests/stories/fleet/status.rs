@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::history::Verdict;
+use super::history::Ending;
 
 /// A status that is about the set's current spec, or else null.
 #[derive(Debug, Clone, Copy)]
@@ -42,15 +42,15 @@ impl<'a> Status<'a> {
         self.reason() == "Paused" && self.message().contains("approv")
     }
 
-    pub(super) fn verdict(self) -> Option<Verdict> {
+    pub(super) fn verdict(self) -> Option<Ending> {
         if self.is("Ready") {
-            return Some(Verdict::Complete);
+            return Some(Ending::Complete);
         }
         let has_failed = matches!(
             self.reason(),
             "RolloutFailed" | "RollingBack" | "RolledBack"
         );
-        has_failed.then_some(Verdict::Failed)
+        has_failed.then_some(Ending::Failed)
     }
 
     /// Returns one line for a report.

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::history::{Health, Verdict};
+use super::history::{Ending, Health};
 use super::knowledge::{Knowledge, Member};
 use super::shape::Gate;
 use super::site::Site;
@@ -130,7 +130,7 @@ async fn telemetry(status: Status<'_>, site: &Site, known: &Knowledge) -> Result
 async fn commands(status: Status<'_>, terminal: &Terminal, known: &Knowledge) -> Result<()> {
     let line = format!("muster rollout status {NAME} --watch=false");
     let ended = terminal.run(&line).await?;
-    let has_failed = status.verdict() == Some(Verdict::Failed);
+    let has_failed = status.verdict() == Some(Ending::Failed);
     let is_right = match status.phase() {
         _ if has_failed => ended.code == Some(3),
         "Failed" => ended.code == Some(3) || (ended.code == Some(0) && !status.is("Settled")),

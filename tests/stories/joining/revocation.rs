@@ -357,7 +357,8 @@ async fn on(servers: &Servers, transport: Transport) -> Result<()> {
         let object = json!({"apiVersion": "cluster.open-cluster-management.io/v1", "kind": "ManagedCluster",
             "metadata": {"name": cluster}, "spec": {"hubAcceptsClient": true}});
         hub.rest.post(CLUSTERS, &object).await?.created()?;
-        hub.shows(cluster, "HubAcceptedManagedCluster", "True").await?;
+        hub.shows(cluster, "HubAcceptedManagedCluster", "True")
+            .await?;
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "db", "namespace": "default"}});
         let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
             "metadata": {"name": "db"}, "spec": {"workload": {"manifests": [map]}}});

@@ -494,7 +494,7 @@ async fn an_agent_alone_takes_its_works_from_a_hub_elsewhere(world: World) -> Re
         .cluster
         .as_ref()
         .and_then(|c| c.server.clone());
-    let hash = muster_work::applied_work::hub_hash(&server.unwrap_or_default());
+    let hash = muster_contract::applied_work::hub_hash(&server.unwrap_or_default());
     let records = spoke
         .kubectl(&["get", "appliedmanifestworks", "-o", "name"])
         .await?

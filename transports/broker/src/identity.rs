@@ -22,7 +22,7 @@ use muster_cloudevents::access::Principal;
 
 use crate::client_ids::ClientIds;
 use crate::password::{Hash, HashError};
-use crate::verifier::{Verdict, Verifier};
+use crate::verifier::{LoginResult, Verifier};
 
 /// The identities that a broker accepts.
 #[derive(Debug, Default)]
@@ -258,13 +258,13 @@ impl Identities {
             self.verifier.verify(from, user, hash, password).await,
             known,
         ) {
-            (Verdict::Right, Some((_, principal))) => Ok(Identity {
+            (LoginResult::Right, Some((_, principal))) => Ok(Identity {
                 name: Some(user.to_owned()),
                 hash: Some(hash.clone()),
                 principal: principal.clone(),
             }),
-            (Verdict::Busy, _) => Err(Unknown::Busy),
-            (Verdict::Right | Verdict::Wrong, _) => {
+            (LoginResult::Busy, _) => Err(Unknown::Busy),
+            (LoginResult::Right | LoginResult::Wrong, _) => {
                 self.verifier.slow_down(from).await;
                 Err(Unknown::Credentials)
             }

@@ -33,7 +33,7 @@ const MAX_DELAY: Duration = Duration::from_secs(2);
 
 /// The result of a login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum LoginResult {
     Right,
     Wrong,
     /// The queue is full.
@@ -97,7 +97,7 @@ impl Verifier {
         user: &str,
         hash: &Hash,
         password: &[u8],
-    ) -> Verdict {
+    ) -> LoginResult {
         let fingerprint = self.fingerprint(user, password);
         let (answer, answered) = oneshot::channel();
         {
@@ -120,15 +120,15 @@ impl Verifier {
             }
         }
         let Ok(right) = answered.await else {
-            return Verdict::Busy;
+            return LoginResult::Busy;
         };
         let mut state = self.shared.state();
         if right {
             state.right.insert(user.to_owned(), fingerprint);
-            return Verdict::Right;
+            return LoginResult::Right;
         }
         state.remember_wrong(fingerprint);
-        Verdict::Wrong
+        LoginResult::Wrong
     }
 
     /// Waits longer for each failure of this peer in the last minute.
@@ -179,12 +179,12 @@ impl Shared {
 }
 
 impl State {
-    fn known(&self, user: &str, fingerprint: &Fingerprint) -> Option<Verdict> {
+    fn known(&self, user: &str, fingerprint: &Fingerprint) -> Option<LoginResult> {
         if self.right.get(user) == Some(fingerprint) {
-            return Some(Verdict::Right);
+            return Some(LoginResult::Right);
         }
         let at = self.wrong.get(fingerprint)?;
-        (at.elapsed() < FAILURE_TTL).then_some(Verdict::Wrong)
+        (at.elapsed() < FAILURE_TTL).then_some(LoginResult::Wrong)
     }
 
     fn remember_wrong(&mut self, fingerprint: Fingerprint) {
@@ -360,14 +360,14 @@ mod tests {
                 .await
         };
         for _ in 0..2 {
-            assert_eq!(verify("secret").await, Verdict::Right);
-            assert_eq!(verify("wrong").await, Verdict::Wrong);
+            assert_eq!(verify("secret").await, LoginResult::Right);
+            assert_eq!(verify("wrong").await, LoginResult::Wrong);
         }
         let (right, wrong) = ("secret".as_bytes(), "wrong".as_bytes());
         let state = verifier.shared.state();
         let known = |user, password| state.known(user, &verifier.fingerprint(user, password));
-        assert_eq!(known("one", right), Some(Verdict::Right));
-        assert_eq!(known("one", wrong), Some(Verdict::Wrong));
+        assert_eq!(known("one", right), Some(LoginResult::Right));
+        assert_eq!(known("one", wrong), Some(LoginResult::Wrong));
         // The cache is per user.
         assert_eq!(known("two", right), None);
         assert_eq!(known("on", b"esecret"), None);
@@ -395,15 +395,17 @@ mod tests {
         }
         assert_eq!(
             login(peer(1), "secret".to_owned()).await,
-            Verdict::Right,
+            LoginResult::Right,
             "of the same peer"
         );
         let mut verdicts = Vec::new();
         for guess in flood {
             verdicts.push(guess.await.unwrap());
         }
-        assert!(!verdicts.contains(&Verdict::Right));
-        let busy = verdicts.iter().filter(|verdict| **verdict == Verdict::Busy);
+        assert!(!verdicts.contains(&LoginResult::Right));
+        let busy = verdicts
+            .iter()
+            .filter(|verdict| **verdict == LoginResult::Busy);
         assert!(busy.count() >= 200 - MAX_QUEUED_PER_PEER - verifier.at_once - 1);
         let state = verifier.shared.state();
         assert!(state.memory.len() <= verifier.at_once);

@@ -36,7 +36,6 @@ pub mod document;
 pub mod event;
 pub mod event_type;
 mod extensions;
-mod former_names;
 mod go_fields;
 pub mod memory;
 pub mod presence;

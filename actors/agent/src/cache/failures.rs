@@ -18,7 +18,7 @@ const MAX_LOGS: usize = 256;
 
 /// The last verdict on an unhealthy object.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Verdict {
+pub(crate) struct LastFinding {
     /// The selector of its pods.
     pub(crate) pods: Option<String>,
     /// The failure in its own status.
@@ -62,7 +62,7 @@ pub(crate) enum Past {
     /// What this generation of the work has found.
     Known(Box<History>),
     /// The object was unhealthy when this generation arrived.
-    Unhealthy(Verdict),
+    Unhealthy(LastFinding),
 }
 
 /// The last lines of a container that keeps a template from succeeding.
@@ -92,7 +92,7 @@ pub(crate) struct Generation {
 
 #[derive(Debug, Default)]
 struct Entry {
-    last: Verdict,
+    last: LastFinding,
     /// The count of arrivals when the failure of that verdict began.
     failed_at: u64,
     generations: Vec<(Generation, History)>,
@@ -158,7 +158,13 @@ impl Failures {
         Past::Unhealthy(before)
     }
 
-    pub(crate) fn record(&self, uid: &str, generation: Generation, history: History, now: Verdict) {
+    pub(crate) fn record(
+        &self,
+        uid: &str,
+        generation: Generation,
+        history: History,
+        now: LastFinding,
+    ) {
         let known = &mut *self.lock();
         if known.objects.len() >= MAX_OBJECTS && !known.objects.contains_key(uid) {
             known.objects.clear();
@@ -256,7 +262,7 @@ mod tests {
         assert_eq!((inherited("a", 1), inherited("b", 2)), (None, None));
         let (failure, history) = (Some("down".to_owned()), History::new(Inherited::default()));
         let (pods, first) = (None, generation("a", 1));
-        failures.record("db", first, history, Verdict { pods, failure });
+        failures.record("db", first, history, LastFinding { pods, failure });
         assert_eq!(inherited("b", 2), None);
         assert_eq!(inherited("b", 3).as_deref(), Some("down"));
         assert_eq!(inherited("c", 1).as_deref(), Some("down"));
@@ -270,7 +276,7 @@ mod tests {
                 &uid.to_string(),
                 generation("w", 1),
                 History::new(Inherited::default()),
-                Verdict::default(),
+                LastFinding::default(),
             );
         };
         let is_remembered = |uid: usize| {

@@ -14,7 +14,7 @@ use muster_api::constants::{
     MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY,
 };
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork, AppliedManifestWorkSpec};
-use muster_work::applied_work::applied_work_name;
+use muster_contract::applied_work::applied_work_name;
 use muster_work::apply::ledger::{LEDGER_ANNOTATION, Ledger};
 use muster_work::lineage::{LINEAGE_ANNOTATION, Lineage, MISSING_ANNOTATION, Restore};
 use muster_work::ownership::Owner;

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 
 use muster_api::constants::INVENTORY_ANNOTATION;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
-use muster_work::inventory::{Inventory, Item};
+use muster_contract::inventory::{Inventory, Item};
 use muster_work::ownership::{ObjectId, Owner, untracked};
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
-//! Reads and writes the [list of kept objects](muster_work::kept).
+//! Reads and writes the [list of kept objects](muster_contract::kept).
 
 use muster_api::work::AppliedManifestWork;
-use muster_work::kept::Kept;
+use muster_contract::kept::Kept;
 use serde::de::IgnoredAny;
 use serde_json::json;
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::APIResourceList;
-use muster_work::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 use tokio::time::Instant;
 
 use crate::client::calls::{ApiError, Calls, within_limit};

@@ -12,9 +12,9 @@ use kube::Api;
 use kube::runtime::watcher;
 use muster_api::WorkName;
 use muster_api::work::AppliedManifestWork;
+use muster_contract::parts::split_name;
 use muster_runtime::supervision::{stop, tell, tell_past_limit};
 use muster_runtime::watching::{WatchEvent, watch};
-use muster_work::parts::split_name;
 use muster_workclient::events::RECEIVED_LABEL;
 use tracing::warn;
 

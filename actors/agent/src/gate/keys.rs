@@ -4,7 +4,7 @@
 //! owner, also if the operator writes its own reference again.
 
 use jiff::Timestamp;
-use muster_work::kept::Kept;
+use muster_contract::kept::Kept;
 use muster_work::keys::{KEY_ANNOTATION, Key};
 use muster_work::ownership::{Owner, is_anchor, references_of};
 use muster_work::plan::step::{Step, metadata_patch};

@@ -5,7 +5,7 @@
 
 use jiff::Timestamp;
 use muster_api::work::AppliedManifestResourceMeta;
-use muster_work::kept::Kept;
+use muster_contract::kept::Kept;
 use muster_work::ownership::{Owner, is_anchor, is_record, references_of};
 use muster_work::plan::step::{Step, metadata_patch};
 use muster_work::protection::Origin;

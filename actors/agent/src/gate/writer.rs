@@ -4,9 +4,9 @@ use std::ops::Deref;
 
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use muster_api::constants::DEFAULT_FIELD_MANAGER;
+use muster_contract::secrets;
 use muster_work::apply::refusal::shorten;
 use muster_work::plan::step::Write;
-use muster_work::secrets;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use actix::{
     ActorContext, ActorFutureExt, Handler, MessageResult, ResponseActFuture, fut::wrap_future,
 };
-use muster_informers::{CoverageChanged, Judged, Observed, Verdict};
+use muster_informers::{CoverageChanged, Judged, Observed, Staleness};
 use muster_runtime::supervision::{Snapshot, Stop};
 use tokio::sync::oneshot;
 
@@ -54,18 +54,18 @@ impl Handler<Judged> for ManifestWork {
     fn handle(&mut self, Judged { serial, verdict }: Judged, ctx: &mut Self::Context) {
         match verdict {
             _ if serial != self.polling.serial() => {}
-            Verdict::Unknown => {}
-            Verdict::Unchanged if self.polling.is_needed() => {}
-            Verdict::Unchanged => self.timers.cancel(TimerKind::Poll, ctx),
-            Verdict::Changed => self.require_poll(ctx),
-            Verdict::Moved => self.poll_early(ctx),
-            Verdict::Drifted => {
+            Staleness::Unknown => {}
+            Staleness::Unchanged if self.polling.is_needed() => {}
+            Staleness::Unchanged => self.timers.cancel(TimerKind::Poll, ctx),
+            Staleness::Changed => self.require_poll(ctx),
+            Staleness::Moved => self.poll_early(ctx),
+            Staleness::Drifted => {
                 self.has_drifted = true;
                 let delay = self.drift.failed();
                 self.arm(TimerKind::Drift, delay, ctx);
                 self.poll_early(ctx);
             }
-            Verdict::Due => self.poll(Event::PassRequested, ctx),
+            Staleness::Due => self.poll(Event::PassRequested, ctx),
         }
     }
 }

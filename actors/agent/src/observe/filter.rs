@@ -5,10 +5,10 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use muster_contract::manifest::Gvk;
 use muster_informers::{Fields, Fingerprint, ObjectFilter, WatchedObject, api_version};
 use muster_watchrules::watch_plan::Resource;
 use muster_work::feedback::{Feedback, FeedbackLimits};
-use muster_work::manifest::Gvk;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 

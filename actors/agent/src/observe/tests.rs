@@ -308,7 +308,7 @@ async fn condition_rules_make_every_field_relevant() {
     let rule = json!([{"type": "CEL", "condition": "Ready",
         "celExpressions": ["object.status.heartbeat > 2"]}]);
     let rules: Vec<_> = serde_json::from_str(&rule.to_string()).unwrap();
-    let gvk = muster_work::manifest::Gvk::new("x/v1", "Widget");
+    let gvk = muster_contract::manifest::Gvk::new("x/v1", "Widget");
     let rules = muster_work::condition_rules::RulePlan::compile(&rules, gvk);
     let mut rig = Rig::new(Plans {
         rules,

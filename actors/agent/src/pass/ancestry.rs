@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use muster_work::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 use muster_work::ownership::{is_anchor, is_record, references_of};
 use serde_json::Value;
 

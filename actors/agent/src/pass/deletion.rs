@@ -13,10 +13,10 @@ use kube::ResourceExt;
 use muster_api::WorkName;
 use muster_api::constants::{INVENTORY_ANNOTATION, REASON_PART_REMOVED, REASON_WORK_REPLACED};
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
+use muster_contract::inventory::Item;
 use muster_work::apply::ledger::Ledger;
 use muster_work::data_kinds::DataKinds;
 use muster_work::executor::Rights;
-use muster_work::inventory::Item;
 use muster_work::ownership::{ObjectId, Orphans};
 use muster_work::plan::gate::Limits;
 use muster_work::plan::hook::{for_event, is_hook};
@@ -47,7 +47,7 @@ use crate::work::Work;
 const UNORDERED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The progress of removing a record.
-pub(crate) enum Progress {
+pub(crate) enum RecordRemoval {
     /// Record and objects are gone.
     Gone,
     /// Something is still there.
@@ -59,7 +59,7 @@ pub(crate) enum Progress {
     },
 }
 
-impl Progress {
+impl RecordRemoval {
     const fn waits(what: String) -> Self {
         Self::Waits { what, error: None }
     }
@@ -69,7 +69,7 @@ impl Progress {
 pub(crate) async fn remove_record(
     env: &Env,
     record: &AppliedManifestWork,
-) -> Result<Progress, ApiError> {
+) -> Result<RecordRemoval, ApiError> {
     // A user may have deleted the record of a work that the hub has yet to send.
     let is_missing = record.metadata.deletion_timestamp.is_none()
         || applied_work::eviction_start(record).is_some()
@@ -81,7 +81,10 @@ pub(crate) async fn remove_record(
 }
 
 /// Removes a record whose work is missing from the hub, and leaves all its objects.
-pub(crate) async fn give_up(env: &Env, record: &AppliedManifestWork) -> Result<Progress, ApiError> {
+pub(crate) async fn give_up(
+    env: &Env,
+    record: &AppliedManifestWork,
+) -> Result<RecordRemoval, ApiError> {
     // The record's eviction sees the deletion, too.
     let cause = json!({CAUSE_ANNOTATION: Cause::WorkLost.as_str()});
     let record = applied_work::annotate(&env.writer, &applied_work::owner(record), cause).await?;
@@ -93,7 +96,7 @@ pub(crate) async fn remove_without_work(
     env: &Env,
     record: &AppliedManifestWork,
     cause: Option<Cause>,
-) -> Result<Progress, ApiError> {
+) -> Result<RecordRemoval, ApiError> {
     let Ledger { rights, kinds, .. } = applied_work::ledger(record);
     let mut terms = Terms::new(cause, Limits::new(&rights, Policy::default()));
     terms.limits.kinds = &kinds;
@@ -125,10 +128,10 @@ async fn remove_application(
     env: &Env,
     application: &Application,
     memory: &mut Memory,
-) -> Result<Progress, ApiError> {
+) -> Result<RecordRemoval, ApiError> {
     let (work, mut records) = (application.first(), records_of(env, application).await?);
     let Some(record) = records.first() else {
-        return Ok(Progress::Gone);
+        return Ok(RecordRemoval::Gone);
     };
     // The options may have changed just before the deletion, without a pass in between.
     let decoded = Decoded::leniently(application);
@@ -149,7 +152,7 @@ async fn remove_application(
                 applied_work::annotate(&env.writer, &applied_work::owner(record), lost).await,
             )?;
         }
-        return Ok(Progress::Gone);
+        return Ok(RecordRemoval::Gone);
     }
     let Ledger {
         mut rights,
@@ -203,7 +206,7 @@ async fn remove_application(
             && let Some(hook) =
                 Box::pin(run_delete_hooks(env, &parts, terms.limits, memory)).await?
         {
-            return Ok(Progress::waits(hook));
+            return Ok(RecordRemoval::waits(hook));
         }
         if has("post-delete") {
             // Hooks need their Namespace, and may need each other.
@@ -213,13 +216,15 @@ async fn remove_application(
                 is_container(id) || hooks.iter().any(|it| ObjectId::from(it) == id)
             };
             let records = records_of(env, application).await?;
-            if let waits @ Progress::Waits { .. } = Box::pin(removal.sweep(records, stays)).await? {
+            if let waits @ RecordRemoval::Waits { .. } =
+                Box::pin(removal.sweep(records, stays)).await?
+            {
                 return Ok(waits);
             }
             if let Some(hook) =
                 Box::pin(run_delete_hooks(env, &parts, terms.limits, memory)).await?
             {
-                return Ok(Progress::waits(hook));
+                return Ok(RecordRemoval::waits(hook));
             }
         }
         records = records_of(env, application).await?;
@@ -270,7 +275,10 @@ struct Removal<'a> {
 
 impl Removal<'_> {
     /// Removes the records, as far as possible now.
-    async fn remove(&self, mut records: Vec<AppliedManifestWork>) -> Result<Progress, ApiError> {
+    async fn remove(
+        &self,
+        mut records: Vec<AppliedManifestWork>,
+    ) -> Result<RecordRemoval, ApiError> {
         let (env, terms) = (self.env, self.terms);
         // After a crash, a terminating record without a cause would pass for one that a user has
         // deleted. An eviction has its start time to show, and may still be called off.
@@ -287,10 +295,10 @@ impl Removal<'_> {
             }
         }
         let mut progress = self.sweep(records.clone(), |_| false).await?;
-        if matches!(progress, Progress::Gone) {
+        if matches!(progress, RecordRemoval::Gone) {
             for record in records.iter().rev() {
                 if let Some(holder) = applied_work::release(&env.writer, record).await? {
-                    progress = Progress::waits(holder);
+                    progress = RecordRemoval::waits(holder);
                 }
             }
         }
@@ -324,7 +332,7 @@ impl Removal<'_> {
         &self,
         records: Vec<AppliedManifestWork>,
         stays: impl Fn(&AppliedManifestResourceMeta) -> bool,
-    ) -> Result<Progress, ApiError> {
+    ) -> Result<RecordRemoval, ApiError> {
         let names: Vec<_> = records.iter().map(ResourceExt::name_any).collect();
         let set = records
             .first()
@@ -363,12 +371,12 @@ impl Removal<'_> {
             }
         }
         if is_done {
-            return Ok(Progress::Gone);
+            return Ok(RecordRemoval::Gone);
         }
         let what = swept
             .waits_for
             .unwrap_or_else(|| "objects on the managed cluster".to_owned());
-        Ok(Progress::Waits {
+        Ok(RecordRemoval::Waits {
             what,
             error: swept.error,
         })
@@ -404,7 +412,7 @@ async fn left_to_first(
     env: &Env,
     work: &Work,
     memory: &mut Memory,
-) -> Result<Option<Progress>, ApiError> {
+) -> Result<Option<RecordRemoval>, ApiError> {
     let place = work.place().filter(|_| is_follower(env, work));
     let first = place
         .and_then(|it| env.claims.work(it.0))
@@ -412,7 +420,7 @@ async fn left_to_first(
     let Some(((_, position), first)) = place.zip(first) else {
         return Ok(None);
     };
-    let waits = Some(Progress::waits(format!("work {}", first.name)));
+    let waits = Some(RecordRemoval::waits(format!("work {}", first.name)));
     if first.deleting {
         return Ok(waits);
     }
@@ -434,7 +442,7 @@ async fn left_to_first(
     let since = memory.pruning.since.get_or_insert_with(Instant::now);
     Ok(waits
         .filter(|_| since.elapsed() < timeout)
-        .or(Some(Progress::Gone)))
+        .or(Some(RecordRemoval::Gone)))
 }
 
 /// Advances the deletion of an application as far as possible.
@@ -453,7 +461,7 @@ pub(super) async fn run(env: &Env, application: &Application, mut outcome: Outco
         None => Box::pin(remove_application(env, application, memory)).await,
     };
     let (what, error) = match progress {
-        Ok(Progress::Gone) => {
+        Ok(RecordRemoval::Gone) => {
             memory.forget_records();
             memory.subscriptions.clear();
             for member in application
@@ -469,7 +477,7 @@ pub(super) async fn run(env: &Env, application: &Application, mut outcome: Outco
             outcome.work = None;
             return outcome;
         }
-        Ok(Progress::Waits { what, error }) => (what, error),
+        Ok(RecordRemoval::Waits { what, error }) => (what, error),
         Err(error) => (format!("the managed cluster: {error}"), Some(error)),
     };
     (outcome.result, outcome.requeue.pending) = (ReconcileResult::Pending, true);

@@ -3,11 +3,11 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::work::{ConditionRule, IgnoreField, ServerSideApplyConfig};
+use muster_contract::manifest::Gvk;
 use muster_watchdog::cancellable;
 use muster_work::apply::server_side::{IgnoreFields, IgnoreFieldsError};
 use muster_work::condition_rules::{EVALUATION_DEADLINE, RulePlan};
 use muster_work::health::Health;
-use muster_work::manifest::Gvk;
 use serde_json::Value;
 
 /// Compiles condition rules on a blocking thread, because parsing is slow.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::work::ManifestResourceMeta;
+use muster_contract::manifest::Gvk;
 use muster_work::condition_rules::RulePlan;
 use muster_work::executor::Rights;
 use muster_work::health::history::{Inherited, own_failure};
@@ -13,11 +14,10 @@ use muster_work::health::nodes::{self, Excuse};
 use muster_work::health::pods::{CurrentPods, own_finding, stuck_pod};
 use muster_work::health::revision::Revision;
 use muster_work::health::{Finding, Health, claims, is_unreadable, unjudged};
-use muster_work::manifest::Gvk;
 use serde_json::Value;
 use tracing::debug;
 
-use crate::cache::failures::{Generation, History, Past, Verdict};
+use crate::cache::failures::{Generation, History, LastFinding, Past};
 use crate::client::calls::ApiError;
 use crate::client::spoke::{Spoke, Target};
 use crate::env::Env;
@@ -154,7 +154,7 @@ pub(super) async fn judge(
         Revision::Pending => None,
         known @ Revision::Known(_) => CurrentPods::of(object, &known).or(history.pods.clone()),
     };
-    let verdict = Verdict {
+    let verdict = LastFinding {
         pods: current.as_ref().map(|it| it.selector.clone()),
         failure: own_failure(object, &own),
     };
@@ -215,7 +215,7 @@ async fn recall(all: Collection<'_>, past: Past) -> History {
     match past {
         Past::Nothing => History::new(Inherited::default()),
         Past::Known(history) => *history,
-        Past::Unhealthy(Verdict { pods, failure }) => {
+        Past::Unhealthy(LastFinding { pods, failure }) => {
             let pods = match pods {
                 Some(selector) => all.select(&selector, MAX_PODS).await,
                 None => Ok(Vec::new()),

@@ -4,10 +4,10 @@
 use std::collections::HashSet;
 
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
-use muster_work::consent::Consent;
+use muster_contract::consent::Consent;
+use muster_contract::manifest::{Gvk, ParsedManifest};
 use muster_work::executor::Rights;
 use muster_work::keys::Claims;
-use muster_work::manifest::{Gvk, ParsedManifest};
 use muster_work::ownership::{ObjectId, Orphans, Owner};
 use muster_work::plan::gate::Limits;
 use muster_work::preview::UNKNOWN_VOLUME;
@@ -107,7 +107,7 @@ impl Holder {
 
 /// What happens to an object, and what would go with it.
 #[derive(Debug)]
-pub(crate) struct Verdict {
+pub(crate) struct Judgement {
     pub(crate) removal: Removal,
     pub(crate) contents: Contents,
     pub(crate) is_protected: bool,
@@ -151,7 +151,7 @@ impl<'a> Judge<'a> {
         resource: &AppliedManifestResourceMeta,
         live: &Value,
         holder: &Holder,
-    ) -> Result<Verdict, ApiError> {
+    ) -> Result<Judgement, ApiError> {
         let (terms, id) = (self.terms, ObjectId::from(resource));
         let facts = Facts {
             cause: terms.cause,
@@ -168,7 +168,7 @@ impl<'a> Judge<'a> {
         let candidate = match screen(&facts) {
             Screening::Open(candidate) => candidate,
             Screening::Spared(removal) => {
-                return Ok(Verdict {
+                return Ok(Judgement {
                     removal,
                     contents: Contents::default(),
                     is_protected: terms.limits.policy.protects(live),
@@ -185,7 +185,7 @@ impl<'a> Judge<'a> {
             let going = found.all().map(|it| it.1).chain([live]);
             self.going.extend(going.map(|it| uid_of(it).to_owned()));
         }
-        Ok(Verdict {
+        Ok(Judgement {
             removal,
             contents: findings.contents,
             is_protected,

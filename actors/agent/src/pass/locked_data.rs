@@ -4,8 +4,8 @@
 use std::collections::HashSet;
 
 use muster_api::work::AppliedManifestResourceMeta;
-use muster_work::inventory::Item;
-use muster_work::manifest::Gvk;
+use muster_contract::inventory::Item;
+use muster_contract::manifest::Gvk;
 use muster_work::plan::gate::Limits;
 use muster_work::protection::{deletes_its_claims, is_container, is_storage, may_hold_data};
 use serde_json::Value;

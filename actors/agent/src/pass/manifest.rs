@@ -3,12 +3,12 @@
 use jiff::Timestamp;
 use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_COMPLETE};
 use muster_api::work::ManifestResourceMeta;
+use muster_contract::dry_run::DryRun;
+use muster_contract::manifest::{Gvk, ManifestError, ParsedManifest, defined_types};
 use muster_watchdog::working_on;
 use muster_work::autoscalers::Autoscalers;
 use muster_work::conditions::{ApplyFailure, describe};
-use muster_work::dry_run::DryRun;
 use muster_work::keys::Keys;
-use muster_work::manifest::{Gvk, ManifestError, ParsedManifest, defined_types};
 use muster_work::plan::sequence::{Role, Sequence, Turn};
 
 use crate::apply_error::ApplyError;

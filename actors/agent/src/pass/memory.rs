@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use muster_contract::inventory::Item;
 use muster_work::apply::drift::{Drift, FIGHT_TIMEOUT, pause_after};
 use muster_work::apply::ledger::Ledger;
 use muster_work::apply::server_side::IgnoreFields;
-use muster_work::inventory::Item;
 use muster_work::plan::goal::Last;
 use tokio::time::Instant;
 

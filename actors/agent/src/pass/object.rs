@@ -2,17 +2,17 @@
 
 use jiff::Timestamp;
 use muster_api::work::{FeedbackScrapeType, UpdateStrategyType as Strategy};
+use muster_contract::conditions::notes::{OBSERVING, PODS_REPLACED};
+use muster_contract::diff::Diff;
+use muster_contract::dry_run::{Effect, reports_drift};
+use muster_contract::manifest::{DuplicateManifest, ParsedManifest};
 use muster_informers::Concern;
 use muster_work::apply::runs::Ended;
 use muster_work::apply::{Desired, Digest};
-use muster_work::conditions::notes::{OBSERVING, PODS_REPLACED};
 use muster_work::conditions::{ApplyFailure, describe};
-use muster_work::diff::Diff;
-use muster_work::dry_run::{Effect, reports_drift};
 use muster_work::executor::{Executor, verbs_to_apply};
 use muster_work::feedback::Feedback;
 use muster_work::health::{self, Health, hub_rules};
-use muster_work::manifest::{DuplicateManifest, ParsedManifest};
 use muster_work::plan::goal::{Content, Want};
 use muster_work::plan::object::{Failure, ObjectPlan, Written};
 use muster_work::plan::sequence::Role;

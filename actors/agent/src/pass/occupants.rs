@@ -2,8 +2,8 @@
 
 use muster_api::WorkName;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
+use muster_contract::inventory::Item;
 use muster_work::executor::Rights;
-use muster_work::inventory::Item;
 use muster_work::ownership::ObjectId;
 use muster_work::removal::Occupant;
 use serde_json::Value;

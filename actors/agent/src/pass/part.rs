@@ -8,11 +8,11 @@ use muster_api::work::{
     ConditionRule, ManifestCondition, ManifestResourceMeta, ManifestWorkSpec, ManifestWorkStatus,
     UpdateStrategyType,
 };
+use muster_contract::inventory::Inventory;
+use muster_contract::manifest::{ManifestError, ParsedManifest};
+use muster_contract::parts::is_stub;
 use muster_work::executor::Rights;
-use muster_work::inventory::Inventory;
-use muster_work::manifest::{ManifestError, ParsedManifest};
 use muster_work::ownership::Orphans;
-use muster_work::parts::is_stub;
 
 use crate::application::{Application, Member};
 use crate::work::{SpecError, Work};

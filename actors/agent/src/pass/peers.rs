@@ -1,10 +1,10 @@
 //! Finds the other works that own an object, and their manifests for it.
 
 use muster_api::work::UpdateStrategyType;
-use muster_work::applied_work::work_name;
+use muster_contract::applied_work::work_name;
+use muster_contract::manifest::ParsedManifest;
 use muster_work::apply::Desired;
 use muster_work::apply::sharing::{Removes, Rival};
-use muster_work::manifest::ParsedManifest;
 use muster_work::manifest_config::ManifestConfigs;
 use muster_work::ownership::{is_record, references_of};
 use muster_work::plan::gate::Limits;

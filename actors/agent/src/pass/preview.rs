@@ -3,9 +3,9 @@
 use jiff::Timestamp;
 use kube::ResourceExt;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork, ManifestResourceMeta};
-use muster_work::diff::Diff;
-use muster_work::dry_run::{DryRun, Effect, Removals, Stake};
-use muster_work::inventory::Item;
+use muster_contract::diff::Diff;
+use muster_contract::dry_run::{DryRun, Effect, Removals, Stake};
+use muster_contract::inventory::Item;
 use muster_work::ownership::{ObjectId, references_of};
 use muster_work::plan::departure::Tier;
 use muster_work::plan::gate::Limits;

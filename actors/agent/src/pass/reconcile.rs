@@ -17,11 +17,11 @@ use jiff::Timestamp;
 use muster_api::conditions as read;
 use muster_api::constants::{WORK_APPLIED, WORK_AVAILABLE, WORK_PROGRESSING};
 use muster_api::work::{AppliedManifestWork, ManifestResourceMeta, ManifestWorkStatus};
+use muster_contract::conditions::notes::{ASSEMBLED, DRIFT_REPAIRED, OBSERVING};
+use muster_contract::dry_run::DryRun;
 use muster_informers::{ObjectRead, SubscriptionClient};
 use muster_work::conditions;
-use muster_work::conditions::notes::{ASSEMBLED, DRIFT_REPAIRED, OBSERVING};
 use muster_work::data_kinds::DataKinds;
-use muster_work::dry_run::DryRun;
 use muster_work::executor::Rights;
 use muster_work::health::observation::Observation;
 use muster_work::plan::gate::Limits;
@@ -34,7 +34,7 @@ use crate::client::applied_work;
 use crate::env::Env;
 use crate::metrics::ReconcileResult;
 use crate::object_key::key_of;
-use crate::pass::deletion::{self, Progress};
+use crate::pass::deletion::{self, RecordRemoval};
 use crate::pass::lineage::{self, Hold};
 use crate::pass::memory::Memory;
 use crate::pass::observation::Observer;
@@ -478,12 +478,12 @@ async fn release_and_begin_again(
     outcome.result = ReconcileResult::Pending;
     outcome.requeue.pending = true;
     match progress {
-        Ok(Progress::Gone) => outcome,
-        Ok(Progress::Waits { what, error: None }) => {
+        Ok(RecordRemoval::Gone) => outcome,
+        Ok(RecordRemoval::Waits { what, error: None }) => {
             outcome.error = Some(what);
             outcome
         }
-        Ok(Progress::Waits {
+        Ok(RecordRemoval::Waits {
             error: Some(error), ..
         })
         | Err(error) => outcome.failed(&error, "spoke"),

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use muster_api::work::AppliedManifestWork;
+use muster_contract::inventory::Inventory;
 use muster_work::apply::ledger::{LEDGER_ANNOTATION, Ledger};
-use muster_work::inventory::Inventory;
 use muster_work::ownership::Owner;
 use serde_json::{Value, json};
 

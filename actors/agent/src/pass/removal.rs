@@ -6,9 +6,9 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
+use muster_contract::event_draft::EventDraft;
+use muster_contract::kept::Kept;
 use muster_work::data_kinds::operator_finalizer;
-use muster_work::event_draft::EventDraft;
-use muster_work::kept::Kept;
 use muster_work::plan::departure::{Departure, Tier, may_be_operator};
 use muster_work::plan::step::Step;
 use muster_work::protection::{Origin, Policy, holds_data, is_custom};
@@ -73,7 +73,7 @@ pub(super) struct Sweep<'a> {
 }
 
 /// How far the removal of one object is.
-enum Progress {
+enum ObjectRemoval {
     Done,
     /// With a description of the blocker, if there is one.
     Pending(Option<String>),
@@ -129,19 +129,20 @@ impl Sweep<'_> {
                 listings[at].leaving.push(resource);
                 continue;
             }
-            let (waits_for, is_undecided) =
-                match Box::pin(sweep.remove(&resource, &holders[at])).await {
-                    Ok(Progress::Done) => continue,
-                    Ok(Progress::Pending(waits_for)) => (waits_for.clone(), waits_for.is_none()),
-                    Err(error) => {
-                        let result = (
-                            Some(format!("{}: {error}", Target::from(&resource))),
-                            !error.is_forbidden(),
-                        );
-                        sweep.removed.error.get_or_insert(error);
-                        result
-                    }
-                };
+            let (waits_for, is_undecided) = match Box::pin(sweep.remove(&resource, &holders[at]))
+                .await
+            {
+                Ok(ObjectRemoval::Done) => continue,
+                Ok(ObjectRemoval::Pending(waits_for)) => (waits_for.clone(), waits_for.is_none()),
+                Err(error) => {
+                    let result = (
+                        Some(format!("{}: {error}", Target::from(&resource))),
+                        !error.is_forbidden(),
+                    );
+                    sweep.removed.error.get_or_insert(error);
+                    result
+                }
+            };
             if tier == Tier::Custom && sweep.has_operator {
                 barrier = Some(Tier::Ordinary);
             } else if is_undecided {
@@ -174,14 +175,14 @@ impl Sweep<'_> {
         &mut self,
         resource: &AppliedManifestResourceMeta,
         holder: &Holder,
-    ) -> Result<Progress, ApiError> {
+    ) -> Result<ObjectRemoval, ApiError> {
         let env = self.env;
         let (served, mut live) = match locate(&env.spoke, resource).await? {
             Located::At(served, Some(live)) => (served, live),
-            Located::At(_, None) | Located::Gone => return Ok(Progress::Done),
+            Located::At(_, None) | Located::Gone => return Ok(ObjectRemoval::Done),
             Located::OutOfReach => {
                 let what = format!("{} (no version of it is served)", Target::from(resource));
-                return Ok(Progress::Pending(Some(what)));
+                return Ok(ObjectRemoval::Pending(Some(what)));
             }
         };
         let target = Target::from(&served);
@@ -227,32 +228,32 @@ impl Sweep<'_> {
                 Err(ApplyError::Api(error))
                     if error.is_not_found() && !error.is_missing_route() =>
                 {
-                    return Ok(Progress::Done);
+                    return Ok(ObjectRemoval::Done);
                 }
                 // It has changed, so the next pass decides again.
                 Err(ApplyError::Api(error)) if error.is_conflict() => {
-                    return Ok(Progress::Pending(None));
+                    return Ok(ObjectRemoval::Pending(None));
                 }
                 Err(error) => return Err(error.into_request()),
             }
         }
         let what = match removal {
-            Removal::Forget | Removal::Release(Keep::Shared, _) => return Ok(Progress::Done),
+            Removal::Forget | Removal::Release(Keep::Shared, _) => return Ok(ObjectRemoval::Done),
             Removal::Release(why, _) => {
                 self.note_kept(resource, &live, why);
-                return Ok(Progress::Done);
+                return Ok(ObjectRemoval::Done);
             }
             Removal::Wait(Some(why)) => Some(format!("{target} ({why})")),
             Removal::Wait(None) => Some(describe_wait(target, Some(&live))),
             Removal::Delete(permit) => {
                 let stored = gate.pass(&Step::Delete(permit.clone()), Some(&live)).await;
                 let Some(stored) = stored.map_err(ApplyError::into_request)? else {
-                    return Ok(Progress::Pending(None));
+                    return Ok(ObjectRemoval::Pending(None));
                 };
                 self.deleted
                     .extend(stored.is_accepted.then(|| target.to_string()));
                 match stored.live {
-                    None => return Ok(Progress::Done),
+                    None => return Ok(ObjectRemoval::Done),
                     // If it has changed, it may yet turn out to be one that is kept.
                     Some(rest) => stored
                         .is_accepted
@@ -260,7 +261,7 @@ impl Sweep<'_> {
                 }
             }
         };
-        Ok(Progress::Pending(what))
+        Ok(ObjectRemoval::Pending(what))
     }
 
     fn entry(

@@ -3,11 +3,11 @@
 use std::collections::{HashMap, HashSet};
 
 use muster_api::work::AppliedManifestResourceMeta;
+use muster_contract::dry_run::{self, DryRun};
+use muster_contract::manifest::ManifestObjects;
 use muster_informers::ObjectRead;
 use muster_work::autoscalers::Autoscalers;
-use muster_work::dry_run::{self, DryRun};
 use muster_work::keys::Keys;
-use muster_work::manifest::ManifestObjects;
 use muster_work::plan::gate::Limits;
 
 use crate::client::calls::ApiError;

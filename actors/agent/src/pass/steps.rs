@@ -4,12 +4,12 @@ use std::collections::HashSet;
 
 use muster_api::conditions as read;
 use muster_api::constants::MANIFEST_COMPLETE;
+use muster_contract::conditions::notes::WARNING;
+use muster_contract::event_draft::EventDraft;
 use muster_work::apply::Digest;
 use muster_work::apply::drift::Drift;
 use muster_work::apply::server_side::conflicts_only_with_own_updates;
 use muster_work::condition_rules::RulePlan;
-use muster_work::conditions::notes::WARNING;
-use muster_work::event_draft::EventDraft;
 use muster_work::plan::goal::Want;
 use muster_work::plan::object::{Next, ObjectPlan, Rejection};
 use muster_work::plan::step::Step;

@@ -12,10 +12,10 @@ use muster_api::constants::{
 use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
-use muster_work::availability::{FetchOutcome, manifest_available};
-use muster_work::conditions::notes::{
+use muster_contract::conditions::notes::{
     AUTOSCALED, CONTESTED, EDITED, EXECUTOR_UNUSABLE, NOT_JUDGED, PODS_REPLACED, WARNING, WITHHELD,
 };
+use muster_work::availability::{FetchOutcome, manifest_available};
 use muster_work::conditions::{
     self, ApplyFailure, Status, aggregate, manifest_applied, merge_manifest_conditions,
     prune_rule_conditions, work_applied, work_deleting,

@@ -1,11 +1,11 @@
 //! Judges the objects of a query by the health rules.
 
+use muster_contract::manifest::Gvk;
 use muster_work::condition_rules::RulePlan;
 use muster_work::health::history::Inherited;
 use muster_work::health::pods::CurrentPods;
 use muster_work::health::revision::Revision;
 use muster_work::health::{Health, claims, hub_rules};
-use muster_work::manifest::Gvk;
 use serde_json::Value;
 
 use super::reader::{JSON, Reader, Type, escaped};

@@ -5,10 +5,10 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 use jiff::Timestamp;
 use muster_api::work::AppliedManifestWork;
+use muster_contract::consent::{Consent, Scope, key_of};
+use muster_contract::kept::Kept;
 use muster_query::kept::{Action, Entry, Request};
-use muster_work::consent::{Consent, Scope, key_of};
 use muster_work::executor::Rights;
-use muster_work::kept::Kept;
 use muster_work::ownership::{is_record, references_of};
 use muster_work::plan::departure::Tier;
 use muster_work::plan::gate::Limits;

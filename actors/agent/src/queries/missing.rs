@@ -5,8 +5,8 @@
 
 use kube::ResourceExt;
 use muster_api::work::AppliedManifestWork;
+use muster_contract::kept::Kept;
 use muster_query::kept::Request;
-use muster_work::kept::Kept;
 use muster_work::ownership::{is_record, references_of};
 use muster_work::protection::Origin;
 

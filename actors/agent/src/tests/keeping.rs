@@ -1,7 +1,7 @@
 //! What stays on the cluster when its manifest, its work or its record goes.
 
 use muster_api::constants::{HANDOVER_LABEL, ROLLBACK_ANNOTATION, WORK_DELETING};
-use muster_work::dry_run::DryRun;
+use muster_contract::dry_run::DryRun;
 use muster_work::preview::{Manifests, Preview};
 
 use super::apply::{CRD, crd_and_object};

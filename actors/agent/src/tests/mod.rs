@@ -46,9 +46,9 @@ use muster_api::work::{
     ManifestWorkStatus,
 };
 use muster_apiserver::{ApiServer, ApiServerBuilder, Authorization, GarbageCollection};
+use muster_contract::applied_work::{applied_work_name, hub_hash};
 use muster_runtime::supervision::stop;
 use muster_testing::{Fault, Gate, Wait, World};
-use muster_work::applied_work::{applied_work_name, hub_hash};
 use muster_workclient::events::{ConnectionState, HubLink};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

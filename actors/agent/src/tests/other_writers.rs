@@ -7,7 +7,7 @@ use super::*;
 impl AgentFixture {
     /// Patches an object as another field manager.
     async fn merge_as(&self, manager: &str, object: &Value, patch: Value) {
-        let gvk = muster_work::manifest::Gvk::of(object);
+        let gvk = muster_contract::manifest::Gvk::of(object);
         let type_ = ApiResource::from_gvk(&GroupVersionKind::gvk(gvk.group, gvk.version, gvk.kind));
         let client = self.spoke_world.server.client();
         let api = Api::<DynamicObject>::namespaced_with(client, "ns1", &type_);

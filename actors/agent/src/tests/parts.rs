@@ -4,8 +4,8 @@ use muster_api::constants::{
     HOOKS_LABEL, KEEP_ANNOTATION, MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as SET_LABEL,
     PART_LABEL, REMOVAL_ANNOTATION, ROLLOUT_STARTED_ANNOTATION, WORK_DELETING,
 };
-use muster_work::annotations::NO_HOOKS_ANNOTATION;
-use muster_work::parts::Header;
+use muster_contract::annotations::NO_HOOKS_ANNOTATION;
+use muster_contract::parts::Header;
 
 use super::jobs::{annotated, job, run};
 use super::*;

@@ -5,7 +5,7 @@ use muster_api::constants::{
     CONSENT_ANNOTATION, PROTECT_DATA_LABEL, REMOVAL_ANNOTATION, ROLLBACK_ANNOTATION,
     TAKE_OVER_LABEL,
 };
-use muster_work::consent::{Consent, Scope, key_of};
+use muster_contract::consent::{Consent, Scope, key_of};
 
 use super::apply::{CRD, crd_and_object};
 use super::keeping::{SHOP, claim, in_shop, map, namespace, pvc};

@@ -10,8 +10,8 @@ use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, Client, CustomResourceExt};
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_FINALIZER as FINALIZER;
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_contract::annotations::NO_HOOKS_ANNOTATION;
 use muster_fleet::replicaset::RemovalCause;
-use muster_work::annotations::NO_HOOKS_ANNOTATION;
 use serde_json::json;
 use tracing::{debug, warn};
 

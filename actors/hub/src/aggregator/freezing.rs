@@ -1,4 +1,4 @@
-//! Copies a set's [freeze](muster_work::freeze) to its works, and ends it on time.
+//! Copies a set's [freeze](muster_contract::freeze) to its works, and ends it on time.
 //!
 //! A freeze that is ended early stays on a work that is about to get another revision, and goes with
 //! that write. Otherwise its agent would undo a hotfix before the fix has reached it.
@@ -12,7 +12,7 @@ use kube::api::{ObjectMeta, Patch, PatchParams};
 use kube::{Api, Client};
 use muster_api::ClusterName;
 use muster_api::constants::PART_LABEL;
-use muster_work::freeze::{FROZEN_ANNOTATION, FROZEN_UNTIL_ANNOTATION, Freeze};
+use muster_contract::freeze::{FROZEN_ANNOTATION, FROZEN_UNTIL_ANNOTATION, Freeze};
 use serde_json::json;
 use tracing::warn;
 

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use jiff::{SignedDuration, Timestamp};
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_fleet::blueprint::template_id;
 use muster_fleet::replicaset::{Milestone, Milestones};
 use muster_fleet::rollout::Tally;
-use muster_fleet::set::SetStatus;
 use serde::Serialize;
 
 use crate::Notification;
@@ -54,7 +54,7 @@ impl History {
         id: &ObjectName,
         release: u32,
         template: [u8; 32],
-        status: &SetStatus,
+        status: &ManifestWorkReplicaSetStatus,
         tally: &Tally,
     ) -> Vec<Notification> {
         let (time, passed) = (Timestamp::now(), self.milestones.observe(release, status));

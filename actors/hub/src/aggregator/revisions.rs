@@ -16,6 +16,7 @@ use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Api, Client, Resource, ResourceExt};
 use muster_api::constants as names;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::blueprint::Additions;
 use muster_fleet::blueprint::Blueprint;
 use muster_fleet::release::{PROVENANCE_ANNOTATION, Provenance};
@@ -23,7 +24,6 @@ use muster_fleet::replicaset::{
     Revision, RevisionWrite, WorkKey, conceal, history_limit, is_concealed, is_controlled_by,
     note_created, owner_label, reveal, revision_name, stored_template, stored_variations,
 };
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_kubeclient::with_go_escapes;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use muster_workqueue::Retry;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use actix::{Handler, MessageResult};
 use jiff::Timestamp;
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_fleet::release::Failure;
 use muster_fleet::replicaset::{ClusterPhase, ClusterStatus, is_paused};
-use muster_fleet::set::SetStatus;
 use muster_runtime::supervision::Snapshot;
 use serde::Serialize;
 
@@ -26,7 +26,7 @@ const MAX_FAILURES: usize = 100;
 #[derive(Debug, Serialize)]
 struct AggregatorSnapshot<'a> {
     /// The desired status, which may not have been written yet.
-    status: SetStatus,
+    status: ManifestWorkReplicaSetStatus,
     /// Number of revisions. `None` until they have been listed.
     revisions: Option<usize>,
     in_flight: usize,

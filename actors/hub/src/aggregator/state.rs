@@ -9,13 +9,13 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 use kube::Api;
 use kube::api::{ObjectMeta, Patch, PatchParams};
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::{ClusterName, constants as names};
 use muster_apimachinery::interner::Interner;
+use muster_contract::freeze::Freeze;
 use muster_fleet::blueprint::{Blueprint, Keeping};
 use muster_fleet::replicaset::{HubState, Peaks, ReplicaSet, StatusDraft, WorkKey};
-use muster_fleet::set::SetStatus;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Running, Timer};
-use muster_work::freeze::Freeze;
 use muster_workqueue::TokenBucket;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -186,7 +186,7 @@ pub(super) enum Listing {
 #[derive(Debug)]
 pub(super) struct Status {
     /// The last known status on the API server.
-    pub(super) stored: SetStatus,
+    pub(super) stored: ManifestWorkReplicaSetStatus,
     pub(super) last_write: LastWrite,
     /// Whether the status may have changed.
     pub(super) dirty: bool,
@@ -269,7 +269,7 @@ impl ReplicaSetAggregator {
                 ..Works::default()
             },
             status: Status {
-                stored: SetStatus::default(),
+                stored: ManifestWorkReplicaSetStatus::default(),
                 last_write: LastWrite::Stored,
                 dirty: false,
                 timer: Timer::default(),

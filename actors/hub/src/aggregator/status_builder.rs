@@ -5,12 +5,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use muster_api::blockers::Blocker;
 use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::replicaset::{
     AggregatedValue, ManifestWorkReplicaSetSummary, PlacementSummary, ReplicaSetPhase,
     ResourceFeedback, RolloutStatus, ValueCount,
 };
 use muster_fleet::replicaset::{ResourceSum, StatusDraft, SummaryDraft, ValueSum};
-use muster_fleet::set::SetStatus;
 use muster_work::conditions::truncate_message;
 use serde::Serialize;
 
@@ -46,7 +46,11 @@ fn feedback(sum: ResourceSum) -> ResourceFeedback {
 
 /// Applies `draft` to the status `before`. Keeps the conditions of other writers, and the
 /// transition time of each condition whose status is unchanged.
-pub(super) fn build_status(draft: StatusDraft, before: &SetStatus, now: Timestamp) -> SetStatus {
+pub(super) fn build_status(
+    draft: StatusDraft,
+    before: &ManifestWorkReplicaSetStatus,
+    now: Timestamp,
+) -> ManifestWorkReplicaSetStatus {
     // Kubernetes stores whole seconds. Truncate so that the stored status compares equal.
     let now = Timestamp::from_second(now.as_second()).unwrap_or(now);
     let mut all = before.conditions.clone();
@@ -83,7 +87,7 @@ pub(super) fn build_status(draft: StatusDraft, before: &SetStatus, now: Timestam
         available_decision_groups,
         summary: SummaryDraft::into(numbers),
     };
-    SetStatus {
+    ManifestWorkReplicaSetStatus {
         conditions: all,
         summary: draft.summary.into(),
         placements_summary: draft.placements.into_iter().map(placement).collect(),
@@ -135,8 +139,8 @@ pub(super) struct Rollout<'a> {
 }
 
 impl<'a> Rollout<'a> {
-    pub(super) fn of(status: &'a SetStatus) -> Self {
-        let SetStatus {
+    pub(super) fn of(status: &'a ManifestWorkReplicaSetStatus) -> Self {
+        let ManifestWorkReplicaSetStatus {
             conditions,
             summary,
             placements_summary,
@@ -162,7 +166,11 @@ impl<'a> Rollout<'a> {
 
 impl<'a> StatusPatch<'a> {
     /// Returns the patch that turns any status into `status`, or else only its feedback.
-    pub(super) fn new(uid: Option<&'a str>, status: &'a SetStatus, only_feedback: bool) -> Self {
+    pub(super) fn new(
+        uid: Option<&'a str>,
+        status: &'a ManifestWorkReplicaSetStatus,
+        only_feedback: bool,
+    ) -> Self {
         let status = Fields {
             rollout: (!only_feedback).then(|| Rollout::of(status)),
             feedback: (!status.feedback.is_empty()).then_some(&status.feedback),
@@ -203,7 +211,11 @@ mod tests {
 
     #[test]
     fn transition_times_move_only_with_the_status() {
-        let first = build_status(draft(false, "0/2"), &SetStatus::default(), at(10));
+        let first = build_status(
+            draft(false, "0/2"),
+            &ManifestWorkReplicaSetStatus::default(),
+            at(10),
+        );
         assert_eq!(
             first.conditions[0].last_transition_time.0.as_millisecond(),
             10_000
@@ -221,7 +233,11 @@ mod tests {
 
     #[test]
     fn foreign_conditions_are_kept_and_rebuilding_changes_nothing() {
-        let mut before = build_status(draft(true, ""), &SetStatus::default(), at(1));
+        let mut before = build_status(
+            draft(true, ""),
+            &ManifestWorkReplicaSetStatus::default(),
+            at(1),
+        );
         before.conditions.insert(
             0,
             Condition {
@@ -237,7 +253,11 @@ mod tests {
     #[test]
     fn messages_are_truncated_to_the_schema_limit() {
         let long = "x".repeat(40_000);
-        let written = build_status(draft(false, &long), &SetStatus::default(), at(1));
+        let written = build_status(
+            draft(false, &long),
+            &ManifestWorkReplicaSetStatus::default(),
+            at(1),
+        );
         for message in [&written.message, &written.conditions[0].message] {
             assert_eq!(message.chars().count(), 32_768);
         }
@@ -245,7 +265,7 @@ mod tests {
 
     #[test]
     fn absent_fields_are_null_in_the_patch() {
-        let status = SetStatus::default();
+        let status = ManifestWorkReplicaSetStatus::default();
         let body = serde_json::json!(StatusPatch::new(Some("u"), &status, true));
         let expected = serde_json::json!({"metadata": {"uid": "u"}, "status": {"feedback": null}});
         assert_eq!(body, expected);

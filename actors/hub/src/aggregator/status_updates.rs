@@ -6,10 +6,10 @@ use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use jiff::Timestamp;
 use kube::api::{Patch, PatchParams, Request};
 use kube::core::Resource;
-use muster_fleet::set::SetStatus;
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
+use muster_contract::event_draft::EventDraft;
 use muster_inspect::events::{offline_event, reasons, set_events};
 use muster_runtime::events::reference;
-use muster_work::event_draft::EventDraft;
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -61,7 +61,7 @@ impl ReplicaSetAggregator {
     }
 
     /// Returns whether `next` needs no write.
-    pub(super) fn is_written(&self, next: &SetStatus) -> bool {
+    pub(super) fn is_written(&self, next: &ManifestWorkReplicaSetStatus) -> bool {
         self.status.last_write == LastWrite::Stored && *next == self.status.stored
     }
 
@@ -91,7 +91,10 @@ impl ReplicaSetAggregator {
     }
 
     /// Encodes and sends `next` on a worker, and returns it once it is stored.
-    pub(super) fn patch_status(&self, next: SetStatus) -> Response<SetStatus> {
+    pub(super) fn patch_status(
+        &self,
+        next: ManifestWorkReplicaSetStatus,
+    ) -> Response<ManifestWorkReplicaSetStatus> {
         let client = self.deps.client.clone();
         let url = SetView::url_path(&(), Some(&self.id.namespace));
         let name = self.id.name.clone();
@@ -131,7 +134,11 @@ impl ReplicaSetAggregator {
         }
     }
 
-    fn status_written(&mut self, result: Result<SetStatus, WriteError>, ctx: &mut Context<Self>) {
+    fn status_written(
+        &mut self,
+        result: Result<ManifestWorkReplicaSetStatus, WriteError>,
+        ctx: &mut Context<Self>,
+    ) {
         self.status.last_write = match result {
             Ok(_) => LastWrite::Stored,
             Err(_) => LastWrite::Failed,

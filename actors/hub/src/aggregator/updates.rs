@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use kube::api::ObjectMeta;
 use muster_api::ClusterName;
 use muster_api::{conditions, constants as names};
+use muster_contract::freeze::Freeze;
 use muster_fleet::blueprint::Blueprint;
 use muster_fleet::release::{Releases, approved_removal};
 use muster_fleet::replicaset::{
@@ -13,7 +14,6 @@ use muster_fleet::replicaset::{
     pending_removal,
 };
 use muster_fleet::teams::executor;
-use muster_work::freeze::Freeze;
 
 use super::parts::{LoadedParts, PartsSource};
 use super::state::{Listing, ReplicaSetAggregator};

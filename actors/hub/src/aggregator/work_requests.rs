@@ -10,12 +10,12 @@ use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Request};
 use kube::core::Resource;
 use muster_api::constants as names;
 use muster_api::work::{ManifestWork, RawManifestWork};
-use muster_fleet::blueprint::differ_in_rules_only;
-use muster_fleet::replicaset::{ReplicaSet, WorkAction, WorkFacts, WorkKey};
-use muster_work::annotations::{
+use muster_contract::annotations::{
     MIN_SUCCESS_ANNOTATION, RULES_CHANGED_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION,
 };
-use muster_work::freeze::FROZEN_UNTIL_ANNOTATION;
+use muster_contract::freeze::FROZEN_UNTIL_ANNOTATION;
+use muster_fleet::blueprint::differ_in_rules_only;
+use muster_fleet::replicaset::{ReplicaSet, WorkAction, WorkFacts, WorkKey};
 use muster_work::safeguard::SAFEGUARD_ANNOTATION;
 use muster_work::wanted::WANTED_ANNOTATION;
 use serde::Serialize;

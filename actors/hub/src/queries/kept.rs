@@ -22,7 +22,7 @@ use muster_inspect::explain::agent_verdict;
 use muster_kubeclient::api_text::text;
 use muster_kubeclient::list_each;
 use muster_query::kept::{
-    ANSWER_LABEL, FLEET_NAMESPACE, Order, PROGRESS_ANNOTATION, Page, Progress, REQUEST_LABEL,
+    ANSWER_LABEL, FLEET_NAMESPACE, Order, PROGRESS_ANNOTATION, Page, REQUEST_LABEL, RequestState,
     page_name,
 };
 use muster_query::{Answer, State, carrier};
@@ -111,14 +111,16 @@ impl Task {
     async fn run(self, share: Arc<Semaphore>, turns: Arc<Semaphore>) {
         let progress = self.request.annotations().get(PROGRESS_ANNOTATION);
         if progress
-            .is_none_or(|it| json!(Progress::Asking) == it.parse::<Value>().unwrap_or_default())
+            .is_none_or(|it| json!(RequestState::Asking) == it.parse::<Value>().unwrap_or_default())
         {
-            self.report(&Progress::Asking).await;
+            self.report(&RequestState::Asking).await;
             let _share = share.acquire().await;
             let _turn = turns.acquire().await;
             let served = Box::pin(self.serve()).await;
-            let progress =
-                served.map_or_else(|it| Progress::Failed(it.to_string()), Progress::Pages);
+            let progress = served.map_or_else(
+                |it| RequestState::Failed(it.to_string()),
+                RequestState::Pages,
+            );
             self.report(&progress).await;
         }
         sleep(LINGER).await;
@@ -133,7 +135,7 @@ impl Task {
     }
 
     /// If this fails, the user has left or gives up.
-    async fn report(&self, progress: &Progress) {
+    async fn report(&self, progress: &RequestState) {
         let annotations = json!({PROGRESS_ANNOTATION: json!(progress).to_string()});
         let patch = json!({"metadata": {"uid": self.uid(), "annotations": annotations}});
         let (name, params) = (self.request.name_any(), PatchParams::default());

@@ -31,10 +31,11 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::placement::{Placement, PlacementDecision};
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::replicaset::ReplicaSetPhase;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
 use muster_api::{conditions, constants as names};
-use muster_fleet::set::{ManifestWorkReplicaSet, SetStatus};
 use muster_hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};
 use muster_runtime::supervision::stop;
 use muster_testing::{Fault, Gate, World, eventually};
@@ -164,7 +165,7 @@ impl Hub {
             .unwrap();
     }
 
-    async fn status(&self, name: &str) -> SetStatus {
+    async fn status(&self, name: &str) -> ManifestWorkReplicaSetStatus {
         self.sets()
             .get(name)
             .await
@@ -221,7 +222,7 @@ fn template(value: &str) -> Value {
         "metadata": {"namespace": "default", "name": "cm"}, "data": {"key": value}}]}})
 }
 
-fn condition(status: &SetStatus, kind: &str) -> String {
+fn condition(status: &ManifestWorkReplicaSetStatus, kind: &str) -> String {
     conditions::find(&status.conditions, kind)
         .map_or_else(String::new, |c| format!("{} {}", c.status, c.reason))
 }

@@ -2,8 +2,8 @@
 
 use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use muster_contract::conditions::notes::EXTENSIONS;
 use muster_fleet::replicaset::{Peaks, RemovalRules, pending_removal};
-use muster_work::conditions::notes::EXTENSIONS;
 
 use super::*;
 
@@ -35,7 +35,7 @@ impl Hub {
             .collect()
     }
 
-    pub(super) async fn says(&self, set: &str, expected: &str) -> SetStatus {
+    pub(super) async fn says(&self, set: &str, expected: &str) -> ManifestWorkReplicaSetStatus {
         eventually(&format!("the message has {expected:?}"), || async {
             let status = self.status(set).await;
             if status.message.contains(expected) {

@@ -34,7 +34,7 @@ impl Hub {
         }
     }
 
-    async fn wait_for_condition(&self, kind: &str, expected: &str) -> SetStatus {
+    async fn wait_for_condition(&self, kind: &str, expected: &str) -> ManifestWorkReplicaSetStatus {
         eventually(&format!("{kind} is {expected}"), || async {
             let status = self.status("web").await;
             let found = condition(&status, kind);

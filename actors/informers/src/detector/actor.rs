@@ -1,6 +1,6 @@
 //! `ChangeDetector`: tells the readers of one cluster whether their polls can be skipped.
 //!
-//! A reader may stop polling on [`Verdict::Unchanged`] only. It gets another verdict when one of its
+//! A reader may stop polling on [`Staleness::Unchanged`] only. It gets another verdict when one of its
 //! objects moves, and also when that can no longer be ruled out: a source fails, a scope cannot be
 //! listed, or this actor restarts.
 
@@ -21,7 +21,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tracing::{error, info};
 
-use super::index::{Index, Reads, Verdict};
+use super::index::{Index, Reads, Staleness};
 use super::source::{RETRY_AFTER, Report, Source, SourceDeps, SourceEvent};
 use crate::batches::RESEND_DELAY;
 use crate::object::ObjectPath;
@@ -71,7 +71,7 @@ pub struct Judged {
     /// See [`Reads::serial`].
     pub serial: u64,
     /// The verdict.
-    pub verdict: Verdict,
+    pub verdict: Staleness,
 }
 
 /// A snapshot of a [`ChangeDetector`].

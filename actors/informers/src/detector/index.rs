@@ -47,7 +47,7 @@ pub struct Reads {
 
 /// Whether a reader has to read again, in order of urgency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Verdict {
+pub enum Staleness {
     /// Polls would find nothing. Another verdict follows when that may no longer be true.
     Unchanged,
     /// An object is new to the detector. `Unchanged` follows if a list or an event confirms the reads.
@@ -81,25 +81,25 @@ struct Reading {
 }
 
 impl Reading {
-    fn verdict(&self, seen: Seen, started: Instant) -> Verdict {
+    fn verdict(&self, seen: Seen, started: Instant) -> Staleness {
         let drifted = match (self.stamp, seen.stamp) {
-            (None, None) => return Verdict::Unchanged,
-            (Some(read), Some(now)) if now.version == read.version => return Verdict::Unchanged,
+            (None, None) => return Staleness::Unchanged,
+            (Some(read), Some(now)) if now.version == read.version => return Staleness::Unchanged,
             (Some(read), Some(now)) if now.version > read.version => {
                 self.concern == Concern::Content && seen.drifted_in > read.version
             }
             // The versions do not tell which state is newer, but the times may.
-            _ if seen.at < started => return Verdict::Unchanged,
+            _ if seen.at < started => return Staleness::Unchanged,
             (_, None) => matches!(self.concern, Concern::Existence | Concern::Content),
             (_, Some(_)) => false,
         };
         let version = |stamp: Option<Stamp>| stamp.map(|it| it.version);
         if drifted {
-            Verdict::Drifted
+            Staleness::Drifted
         } else if self.concern != Concern::Watched && version(seen.stamp) > version(self.stamp) {
-            Verdict::Moved
+            Staleness::Moved
         } else {
-            Verdict::Changed
+            Staleness::Changed
         }
     }
 }
@@ -149,7 +149,7 @@ struct Reader {
     serial: u64,
     started: Instant,
     paths: Box<[ObjectPath]>,
-    verdict: Verdict,
+    verdict: Staleness,
     /// The number of its readings that are unconfirmed.
     unconfirmed: usize,
 }
@@ -158,30 +158,30 @@ struct Reader {
 struct Readers {
     by_id: HashMap<u64, Reader>,
     /// The serial and the verdict to send to each reader.
-    unsent: Coalescer<u64, (u64, Verdict)>,
+    unsent: Coalescer<u64, (u64, Staleness)>,
 }
 
 impl Readers {
     fn confirm(&mut self, id: u64) {
         if let Some(reader) = self.by_id.get_mut(&id) {
             reader.unconfirmed -= 1;
-            if reader.unconfirmed == 0 && reader.verdict == Verdict::Unknown {
-                reader.verdict = Verdict::Unchanged;
+            if reader.unconfirmed == 0 && reader.verdict == Staleness::Unknown {
+                reader.verdict = Staleness::Unchanged;
                 self.unsent.push(id, (reader.serial, reader.verdict));
             }
         }
     }
 
     /// Replaces a reader's verdict with a more urgent one. `judge` gets the start of its reads.
-    fn raise(&mut self, id: u64, is_poll: bool, judge: impl FnOnce(Instant) -> Verdict) {
+    fn raise(&mut self, id: u64, is_poll: bool, judge: impl FnOnce(Instant) -> Staleness) {
         let Some(reader) = self.by_id.get_mut(&id) else {
             return;
         };
         let verdict = judge(reader.started);
         if verdict > reader.verdict {
             // A reader with another verdict is already polling by itself.
-            let is_due = is_poll && reader.verdict == Verdict::Unchanged;
-            reader.verdict = if is_due { Verdict::Due } else { verdict };
+            let is_due = is_poll && reader.verdict == Staleness::Unchanged;
+            reader.verdict = if is_due { Staleness::Due } else { verdict };
             self.unsent.push(id, (reader.serial, reader.verdict));
         }
     }
@@ -206,7 +206,7 @@ impl Index {
         let previous = self.readers.by_id.remove(&id).map(|reader| reader.paths);
         let previous = previous.unwrap_or_default();
         let polled_before = self.remove_readings(id, &previous);
-        let (mut verdict, mut polled, mut added) = (Verdict::Unchanged, 0, false);
+        let (mut verdict, mut polled, mut added) = (Staleness::Unchanged, 0, false);
         let (mut paths, mut unconfirmed) = (Vec::with_capacity(reads.objects.len()), 0);
         for mut read in reads.objects {
             let covered = is_covered(&read.path);
@@ -226,9 +226,9 @@ impl Index {
             let is_unconfirmed = object.since >= reads.started;
             if is_unconfirmed {
                 unconfirmed += 1;
-                verdict = verdict.max(Verdict::Unknown);
+                verdict = verdict.max(Staleness::Unknown);
             } else if !covered {
-                verdict = verdict.max(Verdict::Changed);
+                verdict = verdict.max(Staleness::Changed);
             }
             let reading = Reading {
                 reader: id,
@@ -338,7 +338,7 @@ impl Index {
     pub(super) fn lost(&mut self, key: &WatchKey, is_poll: bool) {
         self.each_in(key, |_, _, object, readers| {
             for reading in &object.readings {
-                readers.raise(reading.reader, is_poll, |_| Verdict::Changed);
+                readers.raise(reading.reader, is_poll, |_| Staleness::Changed);
             }
         });
     }
@@ -355,7 +355,7 @@ impl Index {
     /// Makes all readers poll.
     pub(super) fn lost_all(&mut self) {
         for id in self.readers.by_id.keys().copied().collect::<Vec<_>>() {
-            self.readers.raise(id, false, |_| Verdict::Changed);
+            self.readers.raise(id, false, |_| Staleness::Changed);
         }
     }
 
@@ -389,12 +389,12 @@ impl Index {
     }
 
     /// Takes the verdicts to send, each with its reader and the serial of its reads.
-    pub(super) fn take_verdicts(&mut self) -> Coalescer<u64, (u64, Verdict)> {
+    pub(super) fn take_verdicts(&mut self) -> Coalescer<u64, (u64, Staleness)> {
         std::mem::take(&mut self.readers.unsent)
     }
 
     /// Queues a verdict again that could not be sent.
-    pub(super) fn requeue_verdict(&mut self, id: u64, verdict: (u64, Verdict)) {
+    pub(super) fn requeue_verdict(&mut self, id: u64, verdict: (u64, Staleness)) {
         self.readers.unsent.push(id, verdict);
     }
 
@@ -435,7 +435,7 @@ impl Index {
     /// Returns the number of readers, and how many of them have no reason to poll.
     pub(super) fn count_readers(&self) -> (usize, usize) {
         let readers = self.readers.by_id.values();
-        let settled = readers.filter(|reader| reader.verdict == Verdict::Unchanged);
+        let settled = readers.filter(|reader| reader.verdict == Staleness::Unchanged);
         (self.readers.by_id.len(), settled.count())
     }
 }
@@ -445,7 +445,7 @@ mod tests {
     use std::time::Duration;
 
     use super::Concern::{Content, Existence, Nothing, Watched};
-    use super::Verdict::{Changed, Drifted, Due, Moved, Unchanged, Unknown};
+    use super::Staleness::{Changed, Drifted, Due, Moved, Unchanged, Unknown};
     use super::*;
 
     const READER: u64 = 7;
@@ -484,7 +484,7 @@ mod tests {
         }
     }
 
-    fn verdict(index: &mut Index) -> Option<Verdict> {
+    fn verdict(index: &mut Index) -> Option<Staleness> {
         index.take_verdicts().pop().map(|(_, (_, verdict))| verdict)
     }
 

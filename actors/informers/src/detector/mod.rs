@@ -24,5 +24,5 @@ mod stamp;
 
 pub use actor::{ChangeDetector, ChangeDetectorState, DetectorSettings, Judged};
 pub use client::DetectorClient;
-pub use index::{Concern, ObjectRead, Reads, Verdict};
+pub use index::{Concern, ObjectRead, Reads, Staleness};
 pub use stamp::Stamp;

@@ -22,7 +22,7 @@ use crate::objects::{create_if_absent, unless_absent};
 
 /// Whether a step is complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum StepState {
     Done,
     /// It can only finish once the cluster's works are gone.
     WaitingForWorks,
@@ -53,7 +53,7 @@ impl Access<'_> {
     }
 
     /// Creates or repairs the namespace, the rights and the lease.
-    pub(super) async fn grant(&self) -> kube::Result<Progress> {
+    pub(super) async fn grant(&self) -> kube::Result<StepState> {
         let cluster = self.cluster;
         let namespace = Namespace {
             metadata: names::metadata(cluster, cluster),
@@ -86,7 +86,7 @@ impl Access<'_> {
             // It would block the deletion of the namespace. A later pass creates it again.
             return self.remove_work_binding().await;
         }
-        Ok(Progress::Done)
+        Ok(StepState::Done)
     }
 
     async fn ensure_role(&self, role: ClusterRole) -> kube::Result<()> {
@@ -98,7 +98,7 @@ impl Access<'_> {
     }
 
     /// Withdraws the rights of a denied cluster.
-    pub(super) async fn deny(&self) -> kube::Result<Progress> {
+    pub(super) async fn deny(&self) -> kube::Result<StepState> {
         self.ensure_role(rbac::cluster_role(self.cluster, false))
             .await?;
         delete(
@@ -110,7 +110,7 @@ impl Access<'_> {
     }
 
     /// Removes everything of a deleted cluster except its namespace.
-    pub(super) async fn remove(&self) -> kube::Result<Progress> {
+    pub(super) async fn remove(&self) -> kube::Result<StepState> {
         let name = rbac::cluster_binding(self.cluster).name_any();
         delete(&self.global::<ClusterRoleBinding>(), &name).await?;
         delete(&self.global::<ClusterRole>(), &name).await?;
@@ -124,38 +124,38 @@ impl Access<'_> {
     }
 
     /// The agent keeps this right for as long as it has works to clean up.
-    async fn remove_work_binding(&self) -> kube::Result<Progress> {
+    async fn remove_work_binding(&self) -> kube::Result<StepState> {
         let (bindings, name) = (
             self.local::<RoleBinding>(),
             rbac::work_binding(self.cluster).name_any(),
         );
         delete(&bindings, &name).await?;
         let Some(binding) = bindings.get_opt(&name).await? else {
-            return Ok(Progress::Done);
+            return Ok(StepState::Done);
         };
         let works = self
             .local::<ManifestWork>()
             .list_metadata(&ListParams::default().limit(1))
             .await?;
         if !works.items.is_empty() {
-            return Ok(Progress::WaitingForWorks);
+            return Ok(StepState::WaitingForWorks);
         }
         remove_finalizer(&bindings, &binding, rbac::WORK_BINDING_FINALIZER).await?;
-        Ok(Progress::Done)
+        Ok(StepState::Done)
     }
 
     /// Deletes the cluster's add-ons, and once they are gone its works.
-    pub(super) async fn delete_works(&self) -> kube::Result<Progress> {
+    pub(super) async fn delete_works(&self) -> kube::Result<StepState> {
         let add_ons = unless_absent(delete_first(&add_ons::api(self.client, self.cluster)).await)?;
-        if add_ons == Some(Progress::WaitingForWorks) {
-            return Ok(Progress::WaitingForWorks);
+        if add_ons == Some(StepState::WaitingForWorks) {
+            return Ok(StepState::WaitingForWorks);
         }
         delete_first(&self.local::<PartialObjectMeta<ManifestWork>>()).await
     }
 }
 
 /// Deletes the objects with the lowest cleanup priority, except those that await an order.
-async fn delete_first<K>(api: &Api<K>) -> kube::Result<Progress>
+async fn delete_first<K>(api: &Api<K>) -> kube::Result<StepState>
 where
     K: Resource + Clone + Debug + DeserializeOwned,
 {
@@ -170,13 +170,13 @@ where
     })
     .await?;
     let Some(lowest) = objects.iter().map(|(priority, _)| *priority).min() else {
-        return Ok(Progress::Done);
+        return Ok(StepState::Done);
     };
     objects.retain(|(priority, _)| *priority == lowest);
     for name in objects.into_iter().filter_map(|(_, name)| name) {
         delete(api, &name).await?;
     }
-    Ok(Progress::WaitingForWorks)
+    Ok(StepState::WaitingForWorks)
 }
 
 /// Creates an object, or restores its labels and what `repair` copies. Returns the object.

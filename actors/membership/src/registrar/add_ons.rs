@@ -3,9 +3,9 @@
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use muster_api::Condition;
+use muster_contract::conditions::set;
 use muster_kubeclient::list_each;
 use muster_registration::rbac::ADDON_GROUP;
-use muster_work::conditions::set;
 use serde::Deserialize;
 use serde_json::json;
 

@@ -42,7 +42,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tracing::{debug, warn};
 
-use self::access::Progress;
+use self::access::StepState;
 pub use self::census::METRICS;
 use self::fleet::{ClusterView, Event, Fleet, LeaseView};
 use self::pass::Pass;
@@ -192,16 +192,16 @@ impl Registrar {
         &mut self,
         cluster: &str,
         removed: bool,
-        result: Option<kube::Result<Progress>>,
+        result: Option<kube::Result<StepState>>,
     ) {
         match result {
-            Some(Ok(Progress::Done)) => {
+            Some(Ok(StepState::Done)) => {
                 if removed {
                     self.fleet.removed.remove(cluster);
                 }
                 return self.queue.succeeded(cluster, None);
             }
-            Some(Ok(Progress::WaitingForWorks)) => {
+            Some(Ok(StepState::WaitingForWorks)) => {
                 return self.queue.succeeded(cluster, Some(WORKS_INTERVAL));
             }
             Some(Err(kube::Error::Api(status))) if status.is_conflict() => {

@@ -12,16 +12,16 @@ use muster_api::conditions::{UNKNOWN, find};
 use muster_api::constants::{
     MANAGED_CLUSTER_CONDITION_AVAILABLE as AVAILABLE, MANAGED_CLUSTER_FINALIZER as FINALIZER,
 };
+use muster_contract::conditions::set;
 use muster_fleet::cluster_sets::{CLUSTER_SET_LABEL, DEFAULT};
 use muster_kubeclient::api_text::text;
 use muster_registration::cluster::{self, Acceptance, has_finalizer};
 use muster_registration::request::AgentRequest;
 use muster_registration::{approval, liveness, names};
-use muster_work::conditions::set;
 use serde_json::{Value, json};
 use tracing::{info, warn};
 
-use super::access::{Access, Progress, remove_finalizer};
+use super::access::{Access, StepState, remove_finalizer};
 use super::add_ons;
 use crate::objects::approve;
 
@@ -50,7 +50,7 @@ pub(super) struct Pass {
 }
 
 impl Pass {
-    pub(super) async fn run(self) -> kube::Result<Progress> {
+    pub(super) async fn run(self) -> kube::Result<StepState> {
         let Some(mut cluster) = self.clusters().get_opt(&self.name).await? else {
             // A cluster that was never seen may be about to be restored from a backup.
             return self.clean_up(self.removed).await;
@@ -60,7 +60,7 @@ impl Pass {
         }
         let is_managed = self.is_bound || approval::is_managed(&cluster, &self.requests);
         let mut updates = self.liveness(&cluster).await?;
-        let mut result = Ok(Progress::Done);
+        let mut result = Ok(StepState::Done);
         if is_managed {
             cluster = self.adopt(cluster).await?;
             result = self.apply_acceptance(&cluster, &mut updates).await;
@@ -148,14 +148,15 @@ impl Pass {
         &self,
         cluster: &ManagedCluster,
         updates: &mut Vec<Condition>,
-    ) -> kube::Result<Progress> {
+    ) -> kube::Result<StepState> {
         let now = Timestamp::now();
         if !cluster.spec.hub_accepts_client {
             if !self.is_bound && !cluster::was_granted(cluster) {
-                return Ok(Progress::Done);
+                return Ok(StepState::Done);
             }
             let progress = self.access().deny().await?;
-            updates.extend((progress == Progress::Done).then(|| Acceptance::Denied.condition(now)));
+            updates
+                .extend((progress == StepState::Done).then(|| Acceptance::Denied.condition(now)));
             return Ok(progress);
         }
         let granted = self.access().grant().await;
@@ -233,24 +234,24 @@ impl Pass {
         Ok(written)
     }
 
-    async fn finalize(&self, cluster: &ManagedCluster) -> kube::Result<Progress> {
+    async fn finalize(&self, cluster: &ManagedCluster) -> kube::Result<StepState> {
         let is_held = has_finalizer(&cluster.metadata, FINALIZER);
         if !is_held && !self.is_bound {
-            return Ok(Progress::Done);
+            return Ok(StepState::Done);
         }
         // Any token can create a cluster with the name of a namespace that holds works of others.
         let progress = self.clean_up(cluster::was_granted(cluster)).await?;
-        if is_held && progress == Progress::Done {
+        if is_held && progress == StepState::Done {
             remove_finalizer(&self.clusters(), cluster, FINALIZER).await?;
             info!(cluster = self.name, "removed a cluster");
         }
         Ok(progress)
     }
 
-    async fn clean_up(&self, with_works: bool) -> kube::Result<Progress> {
+    async fn clean_up(&self, with_works: bool) -> kube::Result<StepState> {
         let progress = self.access().remove().await?;
-        if with_works && self.access().delete_works().await? == Progress::WaitingForWorks {
-            return Ok(Progress::WaitingForWorks);
+        if with_works && self.access().delete_works().await? == StepState::WaitingForWorks {
+            return Ok(StepState::WaitingForWorks);
         }
         Ok(progress)
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Event, ObjectReference};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use muster_work::event_draft::EventDraft;
+use muster_contract::event_draft::EventDraft;
 use muster_workqueue::TokenBucket;
 use tokio::time::Instant;
 

@@ -31,7 +31,6 @@ mod eval;
 mod few;
 mod found;
 mod parse;
-mod scan;
 
 use serde_json::Value;
 
@@ -40,8 +39,6 @@ pub use eval::{EvalError, MAX_RANGES, MAX_VISITS};
 pub use few::Few;
 pub use found::{Found, Matches};
 pub use parse::{MAX_PATH_BYTES, ParseError};
-#[allow(deprecated, reason = "programs that use them keep working")]
-pub use scan::{Lookup, MAX_SCANNED_PATHS, Scalar, scan};
 
 /// A compiled path.
 #[derive(Debug, Clone)]

@@ -60,7 +60,7 @@ pub(super) fn translate(object: &mut Value) {
 
 #[cfg(test)]
 mod tests {
-    use muster_work::hook_events::{events, written};
+    use muster_contract::hook_events::{events, written};
     use serde_json::json;
 
     use super::*;

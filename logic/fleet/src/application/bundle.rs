@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use muster_api::constants::RECREATE_ANNOTATION;
-use muster_work::consent::{key_of, object_key};
-use muster_work::hook_events::{self, RELEASE_EVENTS};
+use muster_contract::consent::{key_of, object_key};
+use muster_contract::hook_events::{self, RELEASE_EVENTS};
+use muster_contract::manifest::{Gvk, is_cluster_scoped};
 use muster_work::keys::Keys;
-use muster_work::manifest::{Gvk, is_cluster_scoped};
 use muster_yaml::documents::Document;
 use serde_json::{Value, json};
 

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 use kube::ResourceExt;
-use muster_work::secrets::mask;
+use muster_contract::secrets::mask;
 use serde_json::{Value, json};
 
 const MASKED: &str = "masked";

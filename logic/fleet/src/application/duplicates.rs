@@ -1,9 +1,9 @@
 //! Makes one manifest of the documents that describe one object, because a work can have only one.
 
-use muster_work::annotations::HOOK_VARIANTS_ANNOTATION;
-use muster_work::hook_events::{RELEASE_EVENTS, events};
-use muster_work::manifest::Gvk;
-use muster_work::secrets::is_secret;
+use muster_contract::annotations::HOOK_VARIANTS_ANNOTATION;
+use muster_contract::hook_events::{RELEASE_EVENTS, events};
+use muster_contract::manifest::Gvk;
+use muster_contract::secrets::is_secret;
 use muster_yaml::documents::Document;
 use serde_json::Value;
 

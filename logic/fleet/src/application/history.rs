@@ -14,7 +14,7 @@ use super::error::ApplicationError;
 use super::objects::{annotation_text, fields, target_namespace};
 use crate::blueprint::template_id;
 use crate::replicaset::{DEFAULT_HISTORY_LIMIT, TARGET_NAMESPACE_ANNOTATION, revision_hash};
-use crate::set::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 
 /// Annotation on a set: the options that earlier applies gave it, for `muster rollout undo`.
 const ANNOTATION: &str = "muster.dev/history";

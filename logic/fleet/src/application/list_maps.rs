@@ -4,7 +4,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use muster_work::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 use muster_yaml::documents::Document;
 use serde_json::Value;
 

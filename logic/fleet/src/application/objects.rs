@@ -13,7 +13,7 @@ use muster_api::rollout::{RolloutStrategy, RolloutType};
 use muster_api::set::SetOptions;
 use muster_api::set_options::{ANNOTATION_PREFIX, AdoptionPolicy, Hooks};
 use muster_api::work::{Manifest, ManifestConfigOption, ManifestWorkSpec};
-use muster_work::annotations::UNDO_ANNOTATION;
+use muster_contract::annotations::UNDO_ANNOTATION;
 use serde_json::{Value, from_value, json};
 
 use super::bundle::Bundle;
@@ -25,7 +25,7 @@ use super::split::split;
 use crate::blueprint::{Essentials, forced_apply};
 use crate::replicaset::{Choices, TARGET_NAMESPACE_ANNOTATION, owner_label, placement_label};
 use crate::rollout::{Gates, Strategy};
-use crate::set::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 
 /// Label on the Placement that a set owns: the set, in the format of the owner label of works.
 pub const PLACEMENT_OF_LABEL: &str = "muster.dev/placement-of";

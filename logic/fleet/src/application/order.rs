@@ -1,7 +1,7 @@
 //! The order in which the objects of an application are applied.
 
-use muster_work::hook_events;
-use muster_work::manifest::Gvk;
+use muster_contract::hook_events;
+use muster_contract::manifest::Gvk;
 use serde_json::Value;
 
 /// Kinds that pods or other objects need, first.

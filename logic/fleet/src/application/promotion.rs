@@ -1,10 +1,10 @@
 //! Turns the manifests of one set's revision into the input of another set.
 
 use muster_api::constants::DATA_FROM_ANNOTATION;
-use muster_work::annotations::HOOK_VARIANTS_ANNOTATION;
-use muster_work::hook_events;
-use muster_work::manifest::Gvk;
-use muster_work::secrets::{UNRESOLVED, is_secret, mask, without_data};
+use muster_contract::annotations::HOOK_VARIANTS_ANNOTATION;
+use muster_contract::hook_events;
+use muster_contract::manifest::Gvk;
+use muster_contract::secrets::{UNRESOLVED, is_secret, mask, without_data};
 use muster_yaml::documents::Document;
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 //! The result depends on the manifests alone, so that it is the same with and without a hub.
 
 use muster_api::work::{MAX_OBJECT_BYTES, Manifest};
-use muster_work::manifest::DEFAULT_MANIFEST_LIMIT_BYTES;
+use muster_contract::manifest::DEFAULT_MANIFEST_LIMIT_BYTES;
 use muster_yaml::documents::Document;
 
 use super::bundle::Bundle;

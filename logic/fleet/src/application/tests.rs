@@ -2,14 +2,14 @@ use kube::ResourceExt;
 use muster_api::LabelSelector;
 use muster_api::rollout::RolloutType;
 use muster_api::set::SetOptions;
-use muster_work::hook_events;
-use muster_work::manifest::DEFAULT_MANIFEST_LIMIT_BYTES;
+use muster_contract::hook_events;
+use muster_contract::manifest::DEFAULT_MANIFEST_LIMIT_BYTES;
 use muster_yaml::documents::Document;
 use proptest::prelude::*;
 use serde_json::{Value, from_value, json};
 
 use super::*;
-use crate::set::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 
 fn object(api_version: &str, kind: &str, name: &str) -> Value {
     json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}})

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use muster_work::consent::key_of;
+use muster_contract::consent::key_of;
+use muster_contract::manifest::Gvk;
 use muster_work::health::replaces_pods;
-use muster_work::manifest::Gvk;
 use muster_work::protection::is_custom;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use muster_work::inventory::Item;
+use muster_contract::inventory::Item;
 use muster_work::wanted::ObjectHash;
 use serde_json::{Value, json};
 

@@ -26,11 +26,11 @@ use std::sync::{Arc, OnceLock};
 
 use muster_api::set_options::{Override, SecretRef};
 use muster_api::work::{ServerSideApplyConfig, UpdateStrategy, UpdateStrategyType};
+use muster_contract::parts::Header;
 use muster_work::apply::{raw_spec_hash, value_hash};
 use muster_work::health::{self, hub_rules};
 use muster_work::keys::Keys;
 use muster_work::kind_rules::KindRules;
-use muster_work::parts::Header;
 use muster_work::safeguard::Safeguard;
 use muster_work::stand_ins;
 use serde::{Deserialize, Serialize};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use muster_work::consent::object_key;
-use muster_work::inventory::Item;
+use muster_contract::consent::object_key;
+use muster_contract::inventory::Item;
 use muster_work::protection::keep_annotation;
 use muster_work::wanted::ObjectHash;
 use serde_json::Value;

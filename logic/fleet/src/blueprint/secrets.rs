@@ -1,8 +1,8 @@
 //! Gives the Secrets among the manifests the data that `secretRefs` names.
 
 use muster_api::set_options::{SecretRef, SecretTarget};
-use muster_work::manifest::Gvk;
-use muster_work::secrets::is_secret;
+use muster_contract::manifest::Gvk;
+use muster_contract::secrets::is_secret;
 use serde_json::Value;
 
 use super::error::{BlueprintError, MAX_SECRET_REFS};

@@ -11,7 +11,7 @@ use muster_api::constants::{
     APPROVAL_ANNOTATION_PREFIX, FAILED_ANNOTATION, REMOVAL_APPROVAL_ANNOTATION, RETRIED_ANNOTATION,
     WINDOWS_APPROVAL_ANNOTATION,
 };
-use muster_work::annotations::UNDO_ANNOTATION;
+use muster_contract::annotations::UNDO_ANNOTATION;
 use serde::{Deserialize, Serialize};
 
 use super::identity::RevisionId;

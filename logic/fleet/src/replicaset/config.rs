@@ -28,7 +28,7 @@ use crate::blueprint::{
 };
 use crate::release::RevisionId;
 use crate::rollout::{GateError, Gates, Strategy};
-use crate::set::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 
 /// An invalid option. The message starts with its field or annotation.
 #[derive(Debug, thiserror::Error)]

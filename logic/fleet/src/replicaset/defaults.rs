@@ -9,7 +9,7 @@ use muster_api::set::SetOptions;
 use muster_api::set_options::{HealthCheck, Hooks, OfflinePolicy, OnFailure};
 
 use crate::release::{Releases, RevisionId};
-use crate::set::SetStatus;
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 
 /// Annotation on a set: the namespace of its manifests that had none. Only `muster apply` writes it.
 pub(crate) const TARGET_NAMESPACE_ANNOTATION: &str = "muster.dev/target-namespace";
@@ -128,7 +128,11 @@ impl Defaults {
 
     /// Takes the status of a set, which an earlier hub may have rolled out.
     #[must_use]
-    pub fn with_status(self, status: &SetStatus, generation: Option<i64>) -> Self {
+    pub fn with_status(
+        self,
+        status: &ManifestWorkReplicaSetStatus,
+        generation: Option<i64>,
+    ) -> Self {
         // OCM's status names a generation only in its conditions, if at all.
         let of_conditions = status.conditions.iter().map(|it| it.observed_generation);
         let observed = status

@@ -9,7 +9,7 @@ use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::replicaset::LocalPlacementReference;
 use muster_api::rollout::RolloutStrategy;
-use muster_work::freeze::{self, Freeze};
+use muster_contract::freeze::{self, Freeze};
 use muster_work::safeguard::Safeguard;
 use muster_work::wanted::ObjectHash;
 

@@ -66,10 +66,10 @@ pub use state::ReplicaSet;
 pub use status::cluster_phase::{ClusterPhase, ClusterStatus};
 pub use status::draft::{ConditionDraft, StatusDraft, SummaryDraft};
 pub use status::feedback_report::{Report, ResourceKey, Value};
-pub use status::legacy::blockers_of;
 pub use status::milestones::{Milestone, Milestones};
 pub(crate) use status::phrases::OFFLINE_SINCE;
 pub use status::problems::{MAX_PROBLEM_BYTES, ProblemKind, WorkProblem};
+pub use status::progress::blockers_of;
 pub use status::progress::{
     Progress, deferred_clusters, is_stopped, is_under_way, pending_removal, progress_line,
     progress_text,

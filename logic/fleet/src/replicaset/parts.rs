@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use jiff::Timestamp;
 use muster_api::constants as names;
 use muster_api::{ClusterName, WorkName};
-use muster_work::parts::{INFIX, split_name};
+use muster_contract::parts::{INFIX, split_name};
 
 use super::inputs::WorkFacts;
 use super::status::feedback_report::Report;

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::{conditions, constants as names};
-use muster_work::conditions::notes::{ASSEMBLED, CONTESTED, KEPT, OBSERVING, PODS_REPLACED};
+use muster_contract::conditions::notes::{ASSEMBLED, CONTESTED, KEPT, OBSERVING, PODS_REPLACED};
 
 /// Truth value of a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

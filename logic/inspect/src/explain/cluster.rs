@@ -10,7 +10,7 @@ use muster_api::constants as names;
 use muster_fleet::replicaset::{Pause, ReplicaSet};
 use muster_fleet::rollout::RolloutPhase;
 
-use super::node::{Node, State, Verdict};
+use super::node::{Node, NodeState, State};
 use super::reasons;
 use super::work::{FetchedWork, explain_work};
 
@@ -18,17 +18,17 @@ use super::work::{FetchedWork, explain_work};
 const MAX_NAMED: usize = 3;
 
 /// Returns the verdict on a cluster's agent, based on the ManagedCluster's conditions.
-pub fn agent_verdict(cluster: &ManagedCluster) -> Verdict {
+pub fn agent_verdict(cluster: &ManagedCluster) -> NodeState {
     let status = cluster.status.as_ref();
     let conditions = status.map_or(&[][..], |status| &status.conditions);
     let available = conditions::find(conditions, names::MANAGED_CLUSTER_CONDITION_AVAILABLE);
     match available.filter(|found| found.status != TRUE) {
-        Some(found) => Verdict {
+        Some(found) => NodeState {
             reason: reasons::AGENT_AWAY.to_owned(),
             message: format!("its agent is offline: {}", found.message),
-            ..Verdict::from_condition(State::Unknown, found)
+            ..NodeState::from_condition(State::Unknown, found)
         },
-        None => Verdict::default(),
+        None => NodeState::default(),
     }
 }
 
@@ -68,7 +68,7 @@ impl<'a> ClustersAhead<'a> {
 
 /// Why a cluster's work has not been written or deleted yet.
 struct PendingWrite {
-    verdict: Verdict,
+    verdict: NodeState,
     /// The clusters that block it.
     waits_for: Vec<String>,
 }
@@ -94,7 +94,7 @@ pub(super) struct PlacementContext<'a> {
     /// The selected clusters that block the others.
     pub(super) ahead: ClustersAhead<'a>,
     /// Why no further cluster gets the template, if that has another cause.
-    pub(super) held_back: Option<Verdict>,
+    pub(super) held_back: Option<NodeState>,
     /// Whether the clusters of the release have gone back, or are going.
     pub(super) has_gone_back: bool,
 }
@@ -124,10 +124,10 @@ pub(super) fn cluster_node(
             "it did not succeed within progressDeadline{}",
             work.unwrap_or_default()
         );
-        Verdict::new(State::Failed, reasons::TIMED_OUT, message)
+        NodeState::new(State::Failed, reasons::TIMED_OUT, message)
             .since(context.set.timed_out_at(cluster))
     } else {
-        Verdict::default()
+        NodeState::default()
     };
     let parts = context.parts.get(cluster).filter(|_| work.is_some());
     let parts = parts.into_iter().flatten().map(|part| explain_work(part));
@@ -156,7 +156,7 @@ impl PlacementContext<'_> {
                 waits_for: Vec::new(),
             })
         };
-        let waiting = |reason, message: String| Verdict::new(State::Waiting, reason, message);
+        let waiting = |reason, message: String| NodeState::new(State::Waiting, reason, message);
         let current = work.is_some_and(|work| Some(work.spec_hash) == self.template);
         let barred = BlockerReason::NotBound
             .find_in(self.blockers)
@@ -213,7 +213,7 @@ impl PlacementContext<'_> {
         }
         if let Some(failure) = self.set.late_failure_of(cluster) {
             let message = format!("it has gone back alone: {}", failure.reason);
-            let verdict = Verdict::new(State::Failed, names::REASON_ROLLED_BACK, message);
+            let verdict = NodeState::new(State::Failed, names::REASON_ROLLED_BACK, message);
             return unblocked(verdict.since(failure.time));
         }
         let has_failed = self.held_back.iter().any(|it| it.state == State::Failed);
@@ -253,7 +253,7 @@ impl PlacementContext<'_> {
             );
         }
         let annotation = if self.own_pause.frozen.contains(cluster) {
-            muster_work::freeze::FROZEN_ANNOTATION
+            muster_contract::freeze::FROZEN_ANNOTATION
         } else {
             names::PAUSED_CLUSTERS_ANNOTATION
         };
@@ -261,7 +261,7 @@ impl PlacementContext<'_> {
     }
 
     /// Returns the verdict for a pending or refused write.
-    fn write_verdict(&self, cluster: &str, reason: &str, message: &str) -> Verdict {
+    fn write_verdict(&self, cluster: &str, reason: &str, message: &str) -> NodeState {
         let mut own = self.blockers.iter().filter(|it| it.name == cluster);
         let refusal = own.find_map(
             |Blocker {
@@ -275,15 +275,15 @@ impl PlacementContext<'_> {
             },
         );
         match refusal {
-            Some(message) => Verdict::new(State::Failed, reasons::WRITE_REFUSED, message),
-            None => Verdict::new(State::Waiting, reason, message),
+            Some(message) => NodeState::new(State::Failed, reasons::WRITE_REFUSED, message),
+            None => NodeState::new(State::Waiting, reason, message),
         }
     }
 
     /// Explains why the rollout has not reached the cluster.
     fn waiting_verdict(&self, work_state: &str) -> PendingWrite {
         let waiting = |reason, detail: String, clusters: &[&str]| PendingWrite {
-            verdict: Verdict::new(
+            verdict: NodeState::new(
                 State::Waiting,
                 reason,
                 format!("{work_state}, and {detail}"),
@@ -329,14 +329,14 @@ fn offline_verdict(
     cluster: &str,
     managed: Option<&ManagedCluster>,
     blockers: &[Blocker],
-) -> Option<Verdict> {
+) -> Option<NodeState> {
     if let Some(offline) = managed.map(agent_verdict).filter(|agent| !agent.is_ok()) {
         return Some(offline);
     }
     let offline = BlockerReason::AgentOffline.find_in(blockers);
     let since = offline.filter(|it| it.name == cluster)?.since.as_ref()?.0;
     let message = "its agent is offline";
-    Some(Verdict::new(State::Unknown, reasons::AGENT_AWAY, message).since(since))
+    Some(NodeState::new(State::Unknown, reasons::AGENT_AWAY, message).since(since))
 }
 
 /// Explains a work together with its cluster. The blockers are those of the owning set.

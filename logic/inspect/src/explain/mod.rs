@@ -18,7 +18,7 @@ mod work;
 
 pub use cause::{Cause, first_cause};
 pub use cluster::{agent_verdict, explain_work_on_cluster};
-pub use node::{Node, State, Verdict};
+pub use node::{Node, NodeState, State};
 pub use rule::{FetchedRule, explain_rule};
 pub use set::{FetchedSet, Lookup, explain_owner, explain_set};
 pub use work::{

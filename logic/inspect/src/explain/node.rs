@@ -34,7 +34,7 @@ impl fmt::Display for State {
 
 /// The state of one object, ignoring its children.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Verdict {
+pub struct NodeState {
     /// The object's state.
     pub state: State,
     /// A condition's reason or one of [`super::reasons`]. Empty if healthy.
@@ -45,7 +45,7 @@ pub struct Verdict {
     pub since: Option<Timestamp>,
 }
 
-impl Verdict {
+impl NodeState {
     /// Creates a verdict without a timestamp.
     pub fn new(state: State, reason: &str, message: impl Into<String>) -> Self {
         Self {
@@ -162,7 +162,7 @@ impl Node {
     }
 
     /// Sets the node's own verdict.
-    pub(super) fn with_verdict(mut self, verdict: Verdict) -> Self {
+    pub(super) fn with_verdict(mut self, verdict: NodeState) -> Self {
         self.state = self.state.max(verdict.state);
         self.own_state = verdict.state;
         self.reason = verdict.reason;

@@ -6,7 +6,7 @@ use muster_api::constants as names;
 use muster_api::rules::{ClusterWatchRule, UnresolvedResource, WatchRule, WatchRuleStatus};
 use muster_watchrules::watch_rules::RuleKind;
 
-use super::node::{Node, State, Verdict};
+use super::node::{Node, NodeState, State};
 use super::reasons;
 
 /// The fields of a WatchRule or ClusterWatchRule needed to explain it.
@@ -68,7 +68,7 @@ fn state_of(reason: &str) -> State {
 }
 
 impl FetchedRule {
-    fn verdict(&self) -> Verdict {
+    fn verdict(&self) -> NodeState {
         let ready = conditions::find(&self.status.conditions, names::WATCH_RULE_READY);
         let ready = ready.filter(|found| found.observed_generation == Some(self.generation));
         match ready {
@@ -79,13 +79,13 @@ impl FetchedRule {
                      configured",
                     self.generation
                 );
-                Verdict::new(State::Waiting, reasons::NOT_SEEN, message).since(created)
+                NodeState::new(State::Waiting, reasons::NOT_SEEN, message).since(created)
             }
-            Some(ready) if ready.status == TRUE => Verdict {
+            Some(ready) if ready.status == TRUE => NodeState {
                 message: self.activity(),
-                ..Verdict::default()
+                ..NodeState::default()
             },
-            Some(ready) => Verdict::from_condition(state_of(&ready.reason), ready),
+            Some(ready) => NodeState::from_condition(state_of(&ready.reason), ready),
         }
     }
 
@@ -109,7 +109,7 @@ impl FetchedRule {
         )
     }
 
-    fn sink(&self, verdict: &Verdict) -> Node {
+    fn sink(&self, verdict: &NodeState) -> Node {
         let node = Node::new("Sink", "", &*self.destination);
         let sink_reasons = [
             names::REASON_UNKNOWN_DESTINATION,
@@ -137,7 +137,7 @@ pub fn explain_rule(rule: &FetchedRule) -> Node {
                 message,
             } = resource;
             let since = verdict.since.filter(|_| verdict.reason == *reason);
-            let verdict = Verdict::new(state_of(reason), reason, message).since(since);
+            let verdict = NodeState::new(state_of(reason), reason, message).since(since);
             Node::new("Resource", "", resource).with_verdict(verdict)
         }));
     }

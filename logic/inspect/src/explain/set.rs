@@ -10,6 +10,7 @@ use muster_api::cluster::ManagedCluster;
 use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::release::{Failure, Mark};
 use muster_fleet::replicaset::{
     self, Decision, DeclaredGroup, Dependencies, Neighbour, Pause, PlacementFacts, PlacementRef,
@@ -17,10 +18,9 @@ use muster_fleet::replicaset::{
     deferred_clusters, is_paused, pending_removal, placement_label, progress_text, revision_hash,
 };
 use muster_fleet::rollout::{Maintenance, WorkConditions};
-use muster_fleet::set::ManifestWorkReplicaSet;
 
 use super::cluster::{ClustersAhead, PlacementContext, agent_verdict, cluster_node};
-use super::node::{Node, State, Verdict};
+use super::node::{Node, NodeState, State};
 use super::reasons;
 use super::work::{FetchedWork, started};
 
@@ -252,7 +252,7 @@ impl FetchedSet {
     }
 
     /// Returns the verdict on a placement, ignoring its clusters.
-    fn placement_verdict(&self, reference: &PlacementRef, selected: usize) -> Verdict {
+    fn placement_verdict(&self, reference: &PlacementRef, selected: usize) -> NodeState {
         let name = &reference.name;
         let status = self.set.status.as_ref();
         let verified = conditions::find(
@@ -266,23 +266,23 @@ impl FetchedSet {
         let placement = match self.placements.get(name) {
             Some(Lookup::Found(placement)) => placement,
             Some(Lookup::Failed(error)) if selected == 0 => {
-                return Verdict::new(State::Unknown, reasons::NOT_READ, error);
+                return NodeState::new(State::Unknown, reasons::NOT_READ, error);
             }
-            Some(Lookup::Failed(_)) => return Verdict::default(),
+            Some(Lookup::Failed(_)) => return NodeState::default(),
             Some(Lookup::Missing) | None => {
                 let reason = names::REASON_PLACEMENT_DECISION_NOT_FOUND;
                 let message = "it does not exist";
-                return Verdict::new(State::Waiting, reason, message).since(since(reason));
+                return NodeState::new(State::Waiting, reason, message).since(since(reason));
             }
         };
         if let Err(error) = &reference.strategy {
             let message = format!("rolloutStrategy.{error}");
-            return Verdict::new(State::Failed, names::REASON_NOT_AS_EXPECTED, message)
+            return NodeState::new(State::Failed, names::REASON_NOT_AS_EXPECTED, message)
                 .since(since(names::REASON_NOT_AS_EXPECTED));
         }
         let problem = BlockerReason::InvalidPlacement.find_in(&self.blockers);
         if let Some(problem) = problem.filter(|it| it.name == *name) {
-            return Verdict::new(
+            return NodeState::new(
                 State::Failed,
                 names::REASON_NOT_AS_EXPECTED,
                 &problem.message,
@@ -298,25 +298,25 @@ impl FetchedSet {
         if let Some(misconfigured) = find(names::PLACEMENT_CONDITION_MISCONFIGURED)
             && misconfigured.status == TRUE
         {
-            return Verdict::from_condition(State::Failed, misconfigured);
+            return NodeState::from_condition(State::Failed, misconfigured);
         }
         if selected > 0 {
-            return Verdict::default();
+            return NodeState::default();
         }
         match find(names::PLACEMENT_CONDITION_SATISFIED) {
             Some(satisfied) if satisfied.status == FALSE => {
-                let mut verdict = Verdict::from_condition(State::Waiting, satisfied);
+                let mut verdict = NodeState::from_condition(State::Waiting, satisfied);
                 verdict.message = format!("it selects no cluster: {}", verdict.message);
                 verdict
             }
             Some(_) => {
                 let reason = names::REASON_PLACEMENT_DECISION_EMPTY;
-                Verdict::new(State::Waiting, reason, "it selects no cluster").since(since(reason))
+                NodeState::new(State::Waiting, reason, "it selects no cluster").since(since(reason))
             }
             None => {
                 let message = "it has no placement decision yet";
                 let created = placement.metadata.creation_timestamp.as_ref();
-                Verdict::new(State::Waiting, reasons::NOT_SEEN, message)
+                NodeState::new(State::Waiting, reasons::NOT_SEEN, message)
                     .since(created.map(|time| time.0))
             }
         }
@@ -337,23 +337,23 @@ impl FetchedSet {
 }
 
 /// Returns the verdict on a set, ignoring its placements.
-fn set_verdict(set: &ManifestWorkReplicaSet, blockers: &[Blocker]) -> Verdict {
+fn set_verdict(set: &ManifestWorkReplicaSet, blockers: &[Blocker]) -> NodeState {
     let meta = &set.metadata;
     let status = set.status.clone().unwrap_or_default();
     if let Some(removal) = pending_removal(&status) {
-        return Verdict::from_condition(State::Failed, removal);
+        return NodeState::from_condition(State::Failed, removal);
     }
     if let Some(since) = &meta.deletion_timestamp {
         let wait = BlockerReason::DeletionWaiting.find_in(blockers);
         let message = wait.map_or("it is being deleted", |it| &it.message);
-        return Verdict::new(State::Waiting, reasons::DELETING, message).since(since.0);
+        return NodeState::new(State::Waiting, reasons::DELETING, message).since(since.0);
     }
     let progress = Progress::from_set(set);
     if progress == Progress::Unseen {
         let generation = meta.generation.unwrap_or_default();
         let message = format!("no hub has processed generation {generation}");
         let created = meta.creation_timestamp.as_ref().map(|time| time.0);
-        return Verdict::new(State::Waiting, reasons::NOT_SEEN, message)
+        return NodeState::new(State::Waiting, reasons::NOT_SEEN, message)
             .since(created.filter(|_| status.conditions.is_empty()));
     }
     let pause = Pause::with_freeze(meta.annotations.as_ref());
@@ -366,18 +366,18 @@ fn set_verdict(set: &ManifestWorkReplicaSet, blockers: &[Blocker]) -> Verdict {
         );
         let since = progressing.filter(|found| found.reason == names::REASON_PAUSED);
         let message = format!("paused by annotation {}", pause.annotation());
-        return Verdict::new(State::Waiting, reasons::PAUSED, message)
+        return NodeState::new(State::Waiting, reasons::PAUSED, message)
             .since(since.map(|found| found.last_transition_time.0));
     }
-    held_back.unwrap_or_else(|| Verdict {
+    held_back.unwrap_or_else(|| NodeState {
         message: progress_text(set),
-        ..Verdict::default()
+        ..NodeState::default()
     })
 }
 
 /// Returns why no further cluster gets the template, if a gate or a failure of the template is the
 /// cause.
-fn held_back(set: &ManifestWorkReplicaSet, blockers: &[Blocker]) -> Option<Verdict> {
+fn held_back(set: &ManifestWorkReplicaSet, blockers: &[Blocker]) -> Option<NodeState> {
     let status = set.status.as_ref()?;
     let progressing = conditions::find(
         &status.conditions,
@@ -385,11 +385,11 @@ fn held_back(set: &ManifestWorkReplicaSet, blockers: &[Blocker]) -> Option<Verdi
     )?;
     let verdict = replicaset::Verdict::read(status)?;
     if verdict.has_release_failed() || verdict == replicaset::Verdict::Invalid {
-        return Some(Verdict::from_condition(State::Failed, progressing));
+        return Some(NodeState::from_condition(State::Failed, progressing));
     }
     let gate = status.rollout.as_ref()?.gate.as_ref()?;
     let awaited = &BlockerReason::RolloutWaiting.find_in(blockers)?.message;
-    Some(Verdict::new(State::Waiting, reasons::PAUSED, awaited).since(gate.since.0))
+    Some(NodeState::new(State::Waiting, reasons::PAUSED, awaited).since(gate.since.0))
 }
 
 /// Explains the set that owns a work, without children.
@@ -485,7 +485,7 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
         let warning = format!("paused by annotation {}", own_pause.annotation());
         node.warnings.push(warning);
     }
-    let freeze = muster_work::freeze::Freeze::read(meta.annotations.as_ref());
+    let freeze = muster_contract::freeze::Freeze::read(meta.annotations.as_ref());
     node.warnings.extend(freeze.describe(fetched.now));
     node.with_verdict(verdict).with_children(children)
 }

@@ -5,14 +5,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::work::{ManifestCondition, ManifestWorkStatus, RawManifestWork};
+use muster_contract::conditions::is_wait;
+use muster_contract::conditions::notes::{CONTESTED, KEPT, NOT_JUDGED, PRUNING_DEFERRED, is_note};
 use muster_fleet::blueprint::Stamp;
 use muster_fleet::replicaset::{ProblemKind, WorkProblem};
 use muster_work::apply::raw_spec_hash;
 use muster_work::condition_rules::CONDITION_RULES_REFUSED;
-use muster_work::conditions::is_wait;
-use muster_work::conditions::notes::{CONTESTED, KEPT, NOT_JUDGED, PRUNING_DEFERRED, is_note};
 
-use super::node::{Node, State, Verdict};
+use super::node::{Node, NodeState, State};
 use super::reasons;
 
 /// The fields of a work needed to explain it.
@@ -100,7 +100,7 @@ fn problem_condition(all: &[Condition], generation: i64) -> Option<(ProblemKind,
 /// Returns a work's problem at this generation, if any, worded as in [`work_verdict`].
 pub fn work_problem(all: &[Condition], generation: i64) -> Option<WorkProblem> {
     let (kind, condition) = problem_condition(all, generation)?;
-    let verdict = Verdict::from_condition(State::Failed, condition);
+    let verdict = NodeState::from_condition(State::Failed, condition);
     Some(WorkProblem::new(kind, &verdict.reason, &verdict.message))
 }
 
@@ -141,7 +141,7 @@ pub fn work_wait(all: &[Condition], generation: i64) -> Option<WorkProblem> {
 
 /// Returns the verdict on a work. Like [`cluster_state`](muster_fleet::rollout::cluster_state), it ignores
 /// conditions from other generations.
-pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> Verdict {
+pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> NodeState {
     let generation = metadata.generation.unwrap_or_default();
     let created = metadata.creation_timestamp.as_ref().map(|time| time.0);
     if let Some(since) = &metadata.deletion_timestamp {
@@ -149,7 +149,7 @@ pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> Verdict {
             Some(condition) => condition.message.clone(),
             None => "it is being deleted, and its agent has not started cleaning up".to_owned(),
         };
-        return Verdict::new(State::Waiting, reasons::DELETING, message).since(since.0);
+        return NodeState::new(State::Waiting, reasons::DELETING, message).since(since.0);
     }
     let find = |type_: &str| {
         let found = conditions::find(all, type_);
@@ -166,35 +166,35 @@ pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> Verdict {
             }
         };
         let since = started(metadata).or(created.filter(|_| observed.is_none()));
-        return Verdict::new(State::Waiting, reasons::NOT_SEEN, message).since(since);
+        return NodeState::new(State::Waiting, reasons::NOT_SEEN, message).since(since);
     };
     if let Some((_, condition)) = problem_condition(all, generation) {
-        return Verdict::from_condition(State::Failed, condition);
+        return NodeState::from_condition(State::Failed, condition);
     }
     if is_wait(applied) {
-        return Verdict::from_condition(State::Waiting, applied);
+        return NodeState::from_condition(State::Waiting, applied);
     }
     if applied.status != TRUE {
-        return Verdict::from_condition(State::Unknown, applied);
+        return NodeState::from_condition(State::Unknown, applied);
     }
     let Some(available) = find(names::WORK_AVAILABLE) else {
         let message = "it is applied, but its agent has not checked the objects yet";
-        return Verdict::new(State::Waiting, reasons::NOT_SEEN, message)
+        return NodeState::new(State::Waiting, reasons::NOT_SEEN, message)
             .since(applied.last_transition_time.0);
     };
     if available.status != TRUE {
-        return Verdict::from_condition(State::Unknown, available);
+        return NodeState::from_condition(State::Unknown, available);
     }
     match find(names::WORK_PROGRESSING) {
         Some(progressing) if progressing.status != FALSE => {
-            Verdict::from_condition(State::Waiting, progressing)
+            NodeState::from_condition(State::Waiting, progressing)
         }
-        _ => Verdict::default(),
+        _ => NodeState::default(),
     }
 }
 
 /// Returns the verdict on a manifest's object.
-fn manifest_verdict(all: &[Condition]) -> Verdict {
+fn manifest_verdict(all: &[Condition]) -> NodeState {
     let find = |type_: &str| conditions::find(all, type_);
     let find_status =
         |type_: &str, status: &str| find(type_).filter(|found| found.status == status);
@@ -205,31 +205,31 @@ fn manifest_verdict(all: &[Condition]) -> Verdict {
         .or_else(|| find_status(names::MANIFEST_AVAILABLE, FALSE))
         .or_else(|| CONTESTED.find(all))
     {
-        return Verdict::from_condition(State::Failed, failed);
+        return NodeState::from_condition(State::Failed, failed);
     }
     if let Some(applied) = find(names::MANIFEST_APPLIED)
         && is_wait(applied)
     {
-        return Verdict::from_condition(State::Waiting, applied);
+        return NodeState::from_condition(State::Waiting, applied);
     }
     // A truncated status may keep only `Complete`.
     if find(names::MANIFEST_APPLIED).is_none()
         && find_status(names::MANIFEST_COMPLETE, TRUE).is_none()
     {
         let message = "its agent has not tried to apply it";
-        return Verdict::new(State::Waiting, reasons::NOT_SEEN, message);
+        return NodeState::new(State::Waiting, reasons::NOT_SEEN, message);
     }
     match (
         find(names::MANIFEST_AVAILABLE),
         find(names::MANIFEST_PROGRESSING),
     ) {
         (Some(available), _) if available.status != TRUE => {
-            Verdict::from_condition(State::Unknown, available)
+            NodeState::from_condition(State::Unknown, available)
         }
         (_, Some(progressing)) if progressing.status != FALSE => {
-            Verdict::from_condition(State::Waiting, progressing)
+            NodeState::from_condition(State::Waiting, progressing)
         }
-        _ => Verdict::default(),
+        _ => NodeState::default(),
     }
 }
 
@@ -271,7 +271,7 @@ pub(super) fn explain_work(work: &FetchedWork) -> Node {
     let mut node = Node::new("ManifestWork", work.cluster(), name);
     if let Some(error) = &work.unreadable {
         let message = format!("failed to parse its status: {error}");
-        return node.with_verdict(Verdict::new(State::Unknown, reasons::NOT_READ, message));
+        return node.with_verdict(NodeState::new(State::Unknown, reasons::NOT_READ, message));
     }
     let verdict = work_verdict(&work.metadata, &work.status.conditions);
     let manifests = &work.status.resource_status.manifests;

@@ -38,7 +38,7 @@ impl State {
 
 /// How a new state affects the sink.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum SinkEffect {
     /// The sink needs an event.
     Emit(Operation),
     /// The sink already has this state or a newer one.
@@ -156,13 +156,13 @@ impl Mirror {
         name: &Arc<str>,
         state: State,
         room: bool,
-    ) -> Verdict {
+    ) -> SinkEffect {
         let key = (Arc::clone(namespace), Arc::clone(name));
         if self.is_stale(&key, state.version) {
-            return Verdict::Known;
+            return SinkEffect::Known;
         }
         if watch < self.watch && !self.known.contains_key(&key) {
-            return Verdict::Uncertain;
+            return SinkEffect::Uncertain;
         }
         self.count += 1;
         let count = self.count;
@@ -170,25 +170,25 @@ impl Mirror {
         match self.known.get_mut(&key) {
             None if room => {
                 self.known.insert(key, known);
-                Verdict::Emit(Operation::Create)
+                SinkEffect::Emit(Operation::Create)
             }
-            None => Verdict::Missed,
+            None => SinkEffect::Missed,
             Some(before) if before.state.is_equivalent(&known.state) => {
                 let other_rules = before.state.on_delete != known.state.on_delete;
                 *before = known;
                 if other_rules {
-                    Verdict::OtherRules
+                    SinkEffect::OtherRules
                 } else {
-                    Verdict::Known
+                    SinkEffect::Known
                 }
             }
             Some(before) if room => {
                 *before = known;
-                Verdict::Emit(Operation::Update)
+                SinkEffect::Emit(Operation::Update)
             }
             Some(before) => {
                 before.seen = count;
-                Verdict::Missed
+                SinkEffect::Missed
             }
         }
     }

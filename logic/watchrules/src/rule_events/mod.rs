@@ -21,7 +21,7 @@ mod pending;
 use std::fmt;
 use std::sync::Arc;
 
-pub use mirror::{Absent, FIRST_RELIST, Gone, Mirror, State, Verdict};
+pub use mirror::{Absent, FIRST_RELIST, Gone, Mirror, SinkEffect, State};
 pub use pending::{Event, Pending, QueueCapacity, Record};
 
 use crate::watch_plan::Resource;

@@ -23,8 +23,8 @@ fn rules(names: &[&str]) -> RuleNames {
 }
 
 /// Converts the result of [`Mirror::unwanted`] or [`Mirror::absent`].
-fn verdict(on_delete: Option<RuleNames>) -> Verdict {
-    on_delete.map_or(Verdict::Known, |_| DELETE)
+fn verdict(on_delete: Option<RuleNames>) -> SinkEffect {
+    on_delete.map_or(SinkEffect::Known, |_| DELETE)
 }
 
 /// A mirror of one namespace.
@@ -32,21 +32,21 @@ fn verdict(on_delete: Option<RuleNames>) -> Verdict {
 struct One(Mirror);
 
 impl One {
-    fn sees(&mut self, name: &str, state: State) -> Verdict {
+    fn sees(&mut self, name: &str, state: State) -> SinkEffect {
         self.0
             .wanted(FIRST_RELIST, &text("ns"), &text(name), state, true)
     }
 
-    fn misses(&mut self, name: &str, state: State) -> Verdict {
+    fn misses(&mut self, name: &str, state: State) -> SinkEffect {
         self.0
             .wanted(FIRST_RELIST, &text("ns"), &text(name), state, false)
     }
 
-    fn loses(&mut self, name: &str, version: u64) -> Verdict {
+    fn loses(&mut self, name: &str, version: u64) -> SinkEffect {
         verdict(self.0.unwanted(&text("ns"), &text(name), version))
     }
 
-    fn is_absent(&mut self, name: &str, asked: u64) -> Verdict {
+    fn is_absent(&mut self, name: &str, asked: u64) -> SinkEffect {
         verdict(self.0.absent(&text("ns"), &text(name), asked))
     }
 
@@ -62,16 +62,16 @@ impl One {
     }
 }
 
-const CREATE: Verdict = Verdict::Emit(Operation::Create);
-const UPDATE: Verdict = Verdict::Emit(Operation::Update);
-const DELETE: Verdict = Verdict::Emit(Operation::Delete);
+const CREATE: SinkEffect = SinkEffect::Emit(Operation::Create);
+const UPDATE: SinkEffect = SinkEffect::Emit(Operation::Update);
+const DELETE: SinkEffect = SinkEffect::Emit(Operation::Delete);
 
 /// Only an update without a change may be skipped.
 #[test]
 fn the_mirror_decides_the_operation() {
     let mut one = One::default();
     assert_eq!(one.sees("a", state(1, 1)), CREATE);
-    assert_eq!(one.sees("a", state(2, 1)), Verdict::Known);
+    assert_eq!(one.sees("a", state(2, 1)), SinkEffect::Known);
     assert_eq!(one.sees("a", state(3, 2)), UPDATE);
     assert_eq!(one.loses("a", 4), DELETE);
     assert_eq!(one.sees("a", state(5, 2)), CREATE);
@@ -81,7 +81,7 @@ fn the_mirror_decides_the_operation() {
         ..state(7, 2)
     };
     assert_eq!(one.sees("a", other), UPDATE);
-    assert_eq!(one.loses("b", 8), Verdict::Known);
+    assert_eq!(one.loses("b", 8), SinkEffect::Known);
 }
 
 /// A terminating object causes only one deletion.
@@ -90,7 +90,7 @@ fn an_object_is_deleted_once() {
     let mut one = One::default();
     one.sees("a", state(1, 1));
     assert_eq!(one.loses("a", 2), DELETE);
-    assert_eq!(one.loses("a", 3), Verdict::Known);
+    assert_eq!(one.loses("a", 3), SinkEffect::Known);
 }
 
 #[test]
@@ -109,8 +109,8 @@ fn namespaces_are_kept_apart() {
 fn states_of_an_older_watch_change_nothing() {
     let mut one = One::default();
     one.sees("a", state(5, 2));
-    assert_eq!(one.sees("a", state(4, 1)), Verdict::Known);
-    assert_eq!(one.loses("a", 3), Verdict::Known);
+    assert_eq!(one.sees("a", state(4, 1)), SinkEffect::Known);
+    assert_eq!(one.loses("a", 3), SinkEffect::Known);
     assert!(!one.0.is_empty());
 }
 
@@ -125,7 +125,7 @@ fn a_list_reveals_exactly_the_missed_deletions() {
     assert_eq!(one.lists(1, &["a", "b", "c"]), (vec![], vec![]));
     one.0.listing(1);
     assert_eq!(one.sees("b", state(2, 2)), UPDATE);
-    assert_eq!(one.sees("c", state(1, 1)), Verdict::Known);
+    assert_eq!(one.sees("c", state(1, 1)), SinkEffect::Known);
     assert_eq!(one.lists(1, &["b", "c"]), (vec!["a".to_owned()], vec![]));
     // A list that started before the subscription is ignored.
     assert_eq!(one.lists(9, &[]), (vec![], vec![]));
@@ -141,9 +141,9 @@ fn what_another_watch_has_shown_since_a_list_began_is_doubtful() {
     assert_eq!(one.lists(2, &[]), (vec![], vec!["new".to_owned()]));
     let asked = one.0.count();
     // A failed read counts only if the object has not been seen since.
-    assert_eq!(one.is_absent("new", asked - 1), Verdict::Known);
+    assert_eq!(one.is_absent("new", asked - 1), SinkEffect::Known);
     assert_eq!(one.is_absent("new", asked), DELETE);
-    assert_eq!(one.is_absent("new", asked), Verdict::Known);
+    assert_eq!(one.is_absent("new", asked), SinkEffect::Known);
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn a_list_from_before_a_deletion_does_not_bring_the_object_back() {
     one.sees("a", state(1, 1));
     one.0.listing(2);
     assert_eq!(one.loses("a", 5), DELETE);
-    assert_eq!(one.sees("a", state(1, 1)), Verdict::Known);
+    assert_eq!(one.sees("a", state(1, 1)), SinkEffect::Known);
     assert_eq!(one.lists(2, &["a"]), (vec![], vec![]));
     assert!(one.0.is_empty());
     assert_eq!(one.sees("a", state(6, 1)), CREATE);
@@ -161,15 +161,15 @@ fn a_list_from_before_a_deletion_does_not_bring_the_object_back() {
 #[test]
 fn a_dropped_event_is_found_by_the_next_list() {
     let mut one = One::default();
-    assert_eq!(one.misses("a", state(1, 1)), Verdict::Missed);
+    assert_eq!(one.misses("a", state(1, 1)), SinkEffect::Missed);
     assert_eq!(one.sees("b", state(1, 1)), CREATE);
-    assert_eq!(one.misses("b", state(2, 2)), Verdict::Missed);
+    assert_eq!(one.misses("b", state(2, 2)), SinkEffect::Missed);
     one.0.listing(7);
     assert_eq!(one.sees("a", state(1, 1)), CREATE);
     assert_eq!(one.sees("b", state(2, 2)), UPDATE);
     assert_eq!(one.lists(7, &["a", "b"]), (vec![], vec![]));
     // An unchanged object needs no room.
-    assert_eq!(one.misses("b", state(3, 2)), Verdict::Known);
+    assert_eq!(one.misses("b", state(3, 2)), SinkEffect::Known);
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn restored_state_is_compared_with_the_next_list() {
         one.0.restore(text("ns"), text(name), state(0, content));
     }
     one.0.listing(1);
-    assert_eq!(one.sees("same", state(3, 1)), Verdict::Known);
+    assert_eq!(one.sees("same", state(3, 1)), SinkEffect::Known);
     assert_eq!(one.sees("changed", state(4, 2)), UPDATE);
     assert_eq!(one.sees("new", state(5, 2)), CREATE);
     let listed = one.lists(1, &["same", "changed", "new"]);
@@ -208,8 +208,8 @@ fn deletion_rules_are_stored_with_the_object() {
     one.0.listing(1);
     for name in ["deleted", "absent", "unlisted"] {
         assert_eq!(one.sees(name, of(1, &["a"])), CREATE);
-        assert_eq!(one.sees(name, of(2, &["a", "b"])), Verdict::OtherRules);
-        assert_eq!(one.sees(name, of(3, &["a", "b"])), Verdict::Known);
+        assert_eq!(one.sees(name, of(2, &["a", "b"])), SinkEffect::OtherRules);
+        assert_eq!(one.sees(name, of(3, &["a", "b"])), SinkEffect::Known);
     }
     let (ns, both) = (text("ns"), rules(&["a", "b"]));
     let deleted = one.0.unwanted(&ns, &text("deleted"), 4);
@@ -441,8 +441,8 @@ impl Fixture {
 struct Sink(BTreeMap<usize, u8>);
 
 impl Sink {
-    fn receive(&mut self, name: usize, content: Option<u8>, verdict: Verdict) {
-        let Verdict::Emit(operation) = verdict else {
+    fn receive(&mut self, name: usize, content: Option<u8>, verdict: SinkEffect) {
+        let SinkEffect::Emit(operation) = verdict else {
             return;
         };
         let before = match (operation, content) {
@@ -484,7 +484,7 @@ proptest! {
             };
             let mut content = content;
             let mut verdict = delivered(mirror, watch, version, content);
-            if verdict == Verdict::Uncertain {
+            if verdict == SinkEffect::Uncertain {
                 // Read the object.
                 let there = world.at(now).get(&name).copied();
                 let Some((version, there)) = there else { return };
@@ -540,7 +540,7 @@ proptest! {
                         objects.contains_key(&name.parse::<usize>().unwrap())
                     });
                     for gone in absent.gone {
-                        sink.receive(gone.name.parse().unwrap(), None, Verdict::Emit(Operation::Delete));
+                        sink.receive(gone.name.parse().unwrap(), None, SinkEffect::Emit(Operation::Delete));
                     }
                     for (_, name) in absent.uncertain {
                         let asked = mirror.count();

@@ -3,7 +3,7 @@
 use muster_api::conditions;
 use muster_api::constants as names;
 use muster_api::rules::WatchRuleStatus;
-use muster_work::event_draft::EventDraft;
+use muster_contract::event_draft::EventDraft;
 
 /// Returns the Event for a change in a rule's `Ready` condition, if any.
 pub fn rule_event(before: &WatchRuleStatus, now: &WatchRuleStatus) -> Option<EventDraft> {

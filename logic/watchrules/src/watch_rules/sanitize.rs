@@ -18,8 +18,8 @@
 //! `clusterIP: None`, and a dual-stack one keeps its IP families. A manually chosen address looks
 //! like an assigned one and is removed.
 
+use muster_contract::manifest::Gvk;
 use muster_work::apply::{strip_null_timestamps, value_hash};
-use muster_work::manifest::Gvk;
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 use serde_json::{Map, Value};

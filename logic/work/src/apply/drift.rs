@@ -6,7 +6,7 @@ use std::time::Duration;
 use muster_apimachinery::fieldpath::FieldSet;
 use serde_json::Value;
 
-use crate::diff::Diff;
+use muster_contract::diff::Diff;
 
 /// The most fields that a description names.
 const MAX_FIELDS: usize = 5;

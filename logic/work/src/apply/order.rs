@@ -1,6 +1,6 @@
 //! The order in which the manifests of a work are applied.
 
-use crate::manifest::{ManifestError, ParsedManifest};
+use muster_contract::manifest::{ManifestError, ParsedManifest};
 
 /// Rank of a kind that is not listed.
 const OTHER_RANK: u32 = 1000;

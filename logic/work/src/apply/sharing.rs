@@ -67,7 +67,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::manifest::ParsedManifest;
+    use muster_contract::manifest::ParsedManifest;
 
     #[test]
     fn of_two_sets_at_most_one_keeps_writing() {

@@ -1,8 +1,8 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::manifest::ParsedManifest;
 use crate::ownership::{Owner, OwnerChange};
+use muster_contract::manifest::ParsedManifest;
 
 fn owner() -> OwnerChange {
     OwnerChange::Own(Owner {

@@ -10,10 +10,10 @@ use super::kinds::{self, Object, Rule};
 use super::projection::project;
 use super::server_side::preserve_foreign;
 use super::{contains, metadata};
-use crate::diff::Diff;
-use crate::manifest::ParsedManifest;
 use crate::ownership::OwnerChange;
 use crate::protection::is_of_a_work;
+use muster_contract::diff::Diff;
+use muster_contract::manifest::ParsedManifest;
 
 /// A manifest, ready to be compared and sent.
 #[derive(Debug, Clone)]

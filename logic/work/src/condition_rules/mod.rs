@@ -19,10 +19,11 @@ use regex::Regex;
 use serde_json::Value as Json;
 
 use crate::conditions::{self, Status};
+use crate::expressions::RULE_ENVIRONMENT;
 use crate::health::Health;
-use crate::manifest::Gvk;
-use crate::secrets;
 use muster_cel::{Environment, Evaluation, Failure, Patterns, Program, Value};
+use muster_contract::manifest::Gvk;
+use muster_contract::secrets;
 
 /// Cost limit of one expression, in cel-go units.
 pub const EXPRESSION_BUDGET: u64 = 1_000_000;
@@ -38,16 +39,6 @@ const EXPRESSION_OVERHEAD_BYTES: usize = 64;
 /// Timeout for an evaluation on a blocking thread. The budgets stop an evaluation much earlier,
 /// unless the machine is overloaded.
 pub const EVALUATION_DEADLINE: Duration = Duration::from_secs(5);
-
-/// Maximum length of an expression, in characters.
-const MAX_EXPRESSION_CHARACTERS: usize = 16 << 10;
-
-/// Variables and functions available to a rule.
-const RULE_ENVIRONMENT: Environment = Environment {
-    variables: &["object"],
-    functions: &["hasConditions"],
-    max_characters: MAX_EXPRESSION_CHARACTERS,
-};
 
 /// The environment of a message, which can also refer to the rule's result.
 const MESSAGE_ENVIRONMENT: Environment = Environment {
@@ -163,7 +154,8 @@ impl RulePlan {
     ///
     /// ```
     /// use muster_api::work::{ConditionRule, ConditionRuleType};
-    /// use muster_work::{condition_rules::RulePlan, manifest::Gvk};
+    /// use muster_contract::manifest::Gvk;
+    /// use muster_work::condition_rules::RulePlan;
     /// use serde_json::json;
     ///
     /// let rule = ConditionRule {
@@ -300,7 +292,7 @@ impl RulePlan {
     }
 
     fn refused_condition(&self, generation: i64, now: Timestamp) -> Option<Condition> {
-        let refused = Verdict {
+        let refused = RuleResult {
             status: Status::True,
             reason: names::CONDITION_RULE_INVALID,
             message: self.refused.to_string(),
@@ -308,11 +300,6 @@ impl RulePlan {
         (!self.refused.is_empty())
             .then(|| refused.condition(CONDITION_RULES_REFUSED, generation, now))
     }
-}
-
-/// Compiles an expression over `object`, to see whether it can be.
-pub fn check_expression(source: &str) -> Result<(), Failure> {
-    Program::compile(source, &RULE_ENVIRONMENT).map(drop)
 }
 
 fn expression_bytes(rule: &ConditionRule) -> usize {
@@ -348,13 +335,13 @@ struct Budgets {
 }
 
 /// A condition without its type, generation and timestamp.
-struct Verdict {
+struct RuleResult {
     status: Status,
     reason: &'static str,
     message: String,
 }
 
-impl Verdict {
+impl RuleResult {
     fn condition(self, type_: &str, generation: i64, now: Timestamp) -> Condition {
         let Self {
             status,
@@ -387,7 +374,7 @@ impl Verdict {
 
 impl Rule {
     fn unknown(&self, cause: &str, generation: i64, now: Timestamp) -> Condition {
-        let verdict = Verdict {
+        let verdict = RuleResult {
             status: Status::Unknown,
             reason: names::CONDITION_RULE_INTERNAL_ERROR,
             message: cause.to_owned(),
@@ -441,11 +428,11 @@ impl Rule {
         object: &Value,
         without_data: Option<&Value>,
         budgets: &mut Budgets,
-    ) -> Verdict {
+    ) -> RuleResult {
         let expressions = match &self.predicate {
             Predicate::All(expressions) => expressions,
             Predicate::Invalid(message) => {
-                return Verdict {
+                return RuleResult {
                     status: Status::Unknown,
                     reason: names::CONDITION_RULE_INVALID,
                     message: message.clone(),
@@ -456,7 +443,7 @@ impl Rule {
         for expression in expressions {
             let program = match expression {
                 Ok(program) => program,
-                Err(failure) => return Verdict::failed(failure),
+                Err(failure) => return RuleResult::failed(failure),
             };
             let limit = budgets.rules.min(EXPRESSION_BUDGET);
             let mut evaluation = Evaluation::new(std::slice::from_ref(object), limit)
@@ -468,24 +455,24 @@ impl Rule {
             satisfied = match outcome {
                 Ok(satisfied) => satisfied,
                 Err(Failure::TooExpensive) if limit < EXPRESSION_BUDGET => {
-                    return Verdict::over_budget();
+                    return RuleResult::over_budget();
                 }
                 // The error may quote a value.
                 Err(failure) if without_data.is_some() => {
                     let message =
                         "the expression failed; the details are hidden for a Secret".to_owned();
-                    return Verdict {
+                    return RuleResult {
                         message,
-                        ..Verdict::failed(&failure)
+                        ..RuleResult::failed(&failure)
                     };
                 }
-                Err(failure) => return Verdict::failed(&failure),
+                Err(failure) => return RuleResult::failed(&failure),
             };
             if !satisfied {
                 break;
             }
         }
-        Verdict {
+        RuleResult {
             status: satisfied.into(),
             reason: names::CONDITION_RULE_EVALUATED,
             message: self.message(without_data.unwrap_or(object), satisfied, budgets),

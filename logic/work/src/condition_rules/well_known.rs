@@ -2,7 +2,7 @@
 
 use muster_api::constants::WORK_COMPLETE;
 
-use crate::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 
 /// A built-in rule, written in CEL like a user's rule.
 #[derive(Debug)]

@@ -13,6 +13,7 @@ use muster_api::constants::{
 };
 use muster_api::work::{ManifestCondition, ManifestResourceMeta};
 
+use super::describe;
 use super::manifest::{APPLY_FAILED, is_wait};
 use super::{Status, new};
 
@@ -72,22 +73,6 @@ pub fn work_applied(
         Some(generation),
         now,
     ))
-}
-
-/// Formats an object as `ConfigMap ns/name`, or by ordinal if it has no kind or name.
-pub fn describe(meta: &ManifestResourceMeta) -> String {
-    let ManifestResourceMeta {
-        ordinal,
-        kind,
-        namespace,
-        name,
-        ..
-    } = meta;
-    match (kind.is_empty() || name.is_empty(), namespace.is_empty()) {
-        (true, _) => format!("manifest {ordinal}"),
-        (false, true) => format!("{kind} {name}"),
-        (false, false) => format!("{kind} {namespace}/{name}"),
-    }
 }
 
 /// Returns the work's `Deleting` condition.

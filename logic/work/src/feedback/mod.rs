@@ -34,11 +34,11 @@ use serde_json::Value;
 
 use crate::apply::value_hash;
 use crate::conditions::{self, Status};
-use crate::manifest::Gvk;
 use crate::recent::Recent;
 use collector::{Collector, total_size_exceeded};
 pub use collector::{Feedback, MAX_VALUE_BYTES};
 use error::ValueError;
+use muster_contract::manifest::Gvk;
 pub use refused::RefusedValues;
 use secret::SecretGuard;
 pub use truncation::{StatusBudget, is_truncated};
@@ -131,7 +131,7 @@ impl FeedbackPlan {
             let mut paths = queries.iter().filter_map(|query| query.path.as_ref().ok());
             paths.any(|path| path.may_read(field))
         };
-        crate::secrets::is_secret(gvk)
+        muster_contract::secrets::is_secret(gvk)
             || self.rules.iter().any(|rule| match rule {
                 Rule::WellKnown => well_known::values_for(gvk).map_or(field == "status", any),
                 Rule::Paths(queries) => any(queries),

@@ -3,8 +3,8 @@
 use muster_apimachinery::jsonpath::{EvalError, Few, JsonPath, Matches};
 use serde_json::Value;
 
-use crate::manifest::Gvk;
-use crate::secrets;
+use muster_contract::manifest::Gvk;
+use muster_contract::secrets;
 
 /// Maximum number of matches to compare, since strings may be long. A path with more matches is
 /// assumed to expose data.

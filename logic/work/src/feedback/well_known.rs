@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use serde_json::Value;
 
 use super::value_query::ValueQuery;
-use crate::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 
 struct Kind {
     gvk: Gvk<'static>,

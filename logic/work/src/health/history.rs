@@ -11,8 +11,8 @@ use serde_json::Value;
 use super::custom::names_generation;
 use super::object::Object;
 use super::state::Health;
-use crate::manifest::Gvk;
 use crate::protection::is_custom;
+use muster_contract::manifest::Gvk;
 
 /// What was already failing when a template arrived.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -13,9 +13,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::state::Health;
-use crate::condition_rules::check_expression;
-use crate::manifest::Gvk;
-use crate::secrets::is_secret;
+use crate::expressions::check_expression;
+use muster_contract::manifest::Gvk;
+use muster_contract::secrets::is_secret;
 
 /// The most JSON in the entries of all rules of a hub. The carrier of a query has room for that.
 pub const MAX_RULES_BYTES: usize = 32 << 10;

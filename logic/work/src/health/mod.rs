@@ -39,7 +39,7 @@ pub use self::cause::Cause;
 pub use self::finding::{Finding, Suspect};
 use self::object::Object;
 pub use self::state::Health;
-use crate::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 
 /// How long a new custom resource waits for its first status. Some never get one.
 const FIRST_STATUS_GRACE: SignedDuration = SignedDuration::from_secs(30);

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::object::Object;
 use super::state::Health;
-use crate::manifest::Gvk;
 use crate::protection::{is_of_a_work, writers};
+use muster_contract::manifest::Gvk;
 
 /// The most nodes that are read for one workload.
 const MAX_NODES: usize = 20;

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions::{FALSE, TRUE, find};
 use muster_api::constants::{WORK_APPLIED, WORK_PROGRESSING};
 
-use crate::conditions::notes::OBSERVING;
+use muster_contract::conditions::notes::OBSERVING;
 
 /// How long a work is observed.
 #[derive(Debug, Clone, Copy)]

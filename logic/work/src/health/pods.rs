@@ -10,7 +10,7 @@ use super::history::Inherited;
 use super::object::Object;
 use super::revision::Revision;
 use super::state::Health;
-use crate::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 
 /// The value of the health annotation with which a new pod fails its Deployment by ending once.
 pub const NO_RESTARTS: &str = "no-restarts";

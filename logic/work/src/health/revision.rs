@@ -4,7 +4,7 @@ use muster_apimachinery::labels::selector_text;
 use serde_json::Value;
 
 use super::object::Object;
-use crate::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 
 const HASH_LABEL: &str = "pod-template-hash";
 

@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::constants::MANIFEST_PROGRESSING;
 
 use super::state::Health;
-use crate::conditions::notes::NOT_JUDGED;
+use muster_contract::conditions::notes::NOT_JUDGED;
 
 /// The reason for a custom resource.
 pub const UNREADABLE: &str = "muster cannot read its status, so its kind needs a health rule";

@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use crate::annotations::HOOK_VARIANTS_ANNOTATION;
 use crate::apply::runs::result;
-use crate::hook_events::{arm, events, variants, written};
+use muster_contract::annotations::HOOK_VARIANTS_ANNOTATION;
+use muster_contract::hook_events::{arm, events, variants, written};
 
 /// Returns whether a manifest is a hook.
 pub fn is_hook(manifest: &Value) -> bool {

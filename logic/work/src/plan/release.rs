@@ -6,9 +6,9 @@ use serde_json::Value;
 
 use super::hook::is_hook;
 use crate::apply::Digest;
-use crate::inventory::Item;
-use crate::manifest::{Gvk, ParsedManifest};
 use crate::protection::{has_kept_values, keep_annotation};
+use muster_contract::inventory::Item;
+use muster_contract::manifest::{Gvk, ParsedManifest};
 
 /// The most objects that are looked for to find out whether an application is there.
 const MAX_EVIDENCE: usize = 20;

@@ -8,8 +8,8 @@ use serde_json::Value;
 use super::hook::{self, has_policy};
 use super::release::{Event, Release};
 use crate::apply::{Digest, apply_order};
-use crate::manifest::{Gvk, ManifestError, ParsedManifest};
 use crate::protection::is_custom;
+use muster_contract::manifest::{Gvk, ManifestError, ParsedManifest};
 
 /// The position of a manifest in a release. Hooks have a weight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

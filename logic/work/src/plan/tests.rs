@@ -16,10 +16,10 @@ use crate::apply::runs::{FINALIZER, Run};
 use crate::apply::server_side::{IgnoreFields, Intent};
 use crate::apply::{Desired, Digest};
 use crate::executor::{Rights, Verb};
-use crate::manifest::ParsedManifest;
 use crate::ownership::{Owner, OwnerChange};
 use crate::protection::Policy;
 use crate::removal::{Facts, Findings, Screening, screen};
+use muster_contract::manifest::ParsedManifest;
 
 const KINDS: [[&str; 3]; 3] = [
     ["v1", "ConfigMap", "configmaps"],

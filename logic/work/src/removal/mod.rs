@@ -11,7 +11,6 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::Value;
 
-use crate::consent::{Consent, Scope};
 use crate::data_kinds::Class;
 use crate::keys::Key;
 use crate::ownership::{ObjectId, Owner, OwnerChange, is_anchor, is_record, references_of};
@@ -19,6 +18,7 @@ use crate::protection::{
     Origin, Policy, annotation_against_deletion, created_at, deletes_its_claims, holds_data,
     is_container, is_custom, is_namespace, is_storage, keep_annotation, may_hold_data,
 };
+use muster_contract::consent::{Consent, Scope};
 
 /// Annotation on a record that the agent deletes: the cause of the deletion.
 pub const CAUSE_ANNOTATION: &str = "muster.dev/deletion-cause";
@@ -125,7 +125,7 @@ pub enum Keep {
 
 impl Keep {
     /// Returns whether the object stays although nobody has asked for that, so that a user has to be
-    /// able to [find it](crate::kept).
+    /// able to [find it](muster_contract::kept).
     pub const fn is_unasked(&self) -> bool {
         !matches!(
             self,

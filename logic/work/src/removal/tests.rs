@@ -4,8 +4,8 @@ use proptest::test_runner::RngSeed;
 use serde_json::json;
 
 use super::*;
-use crate::consent::key_of;
 use crate::protection::{HELM_POLICY_ANNOTATION, ORIGIN_ANNOTATION, PROTECTED_ANNOTATION};
+use muster_contract::consent::key_of;
 
 const CREATED: &str = "created";
 const ADOPTED: &str = "adopted";

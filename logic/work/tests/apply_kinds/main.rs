@@ -9,8 +9,8 @@
 
 mod cases;
 
+use muster_contract::manifest::ParsedManifest;
 use muster_work::apply::{Desired, History, UpdatePlan, plan_update};
-use muster_work::manifest::ParsedManifest;
 use muster_work::ownership::{Owner, OwnerChange};
 use serde_json::{Map, Value, json};
 

@@ -4,8 +4,8 @@ use anyhow::anyhow;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::work::ConditionRule;
+use muster_contract::manifest::Gvk;
 use muster_work::condition_rules::{MANIFEST_BUDGET, RulePlan};
-use muster_work::manifest::Gvk;
 use serde_json::Value;
 
 use crate::records::{check_all, expect_same, load, section, text};

@@ -5,14 +5,14 @@ use muster_api::work::{
     AppliedManifestResourceMeta, DeleteOption, ManifestConfigOption, ServerSideApplyConfig,
     UpdateStrategyType,
 };
-use muster_work::applied_work::{
+use muster_contract::applied_work::{
     MAX_WORK_NAME_BYTES, applied_work_name, belongs_to_hub, hub_hash, work_name,
 };
+use muster_contract::manifest::ParsedManifest;
 use muster_work::apply::server_side::{IgnoreFields, Ignored};
 use muster_work::apply::{
     Desired, History, UpdatePlan, apply_order, kind_rank, plan_update, strip_creation_timestamps,
 };
-use muster_work::manifest::ParsedManifest;
 use muster_work::manifest_config::{EffectiveConfig, ManifestConfigs, wildcard_match};
 use muster_work::ownership::{ObjectId, Owner, OwnerChange, owned_by_the_work, untracked};
 use serde::de::DeserializeOwned;

@@ -14,12 +14,12 @@ use clap::Args;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use muster_api::constants::{CONSENT_ANNOTATION, REMOVAL_APPROVAL_ANNOTATION};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set::SetOptions;
+use muster_contract::secrets::mask;
 use muster_fleet::application::{EarlierValues, conceal_part};
 use muster_fleet::release::{Approval, MAX_MESSAGE_BYTES, Releases, shrinkage_approval};
 use muster_fleet::replicaset::UNCONFIRMED_ANNOTATION;
-use muster_fleet::set::ManifestWorkReplicaSet;
-use muster_work::secrets::mask;
 use muster_yaml::documents::Document;
 use serde_json::json;
 

@@ -2,10 +2,10 @@
 
 use clap::Args;
 use k8s_openapi::api::core::v1::Secret;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::application::{Promotion, target_namespace};
 use muster_fleet::release::Releases;
 use muster_fleet::replicaset::{Outcome, stored_variations};
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_yaml::documents::Document;
 use serde_json::{Value, json};
 

@@ -11,10 +11,10 @@ use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Resource, ResourceExt};
 use muster_api::constants::{CONSENT_ANNOTATION, UNDONE_ANNOTATION};
 use muster_api::placement::{Placement, PlacementStatus};
+use muster_api::set::ManifestWorkReplicaSet;
+use muster_contract::annotations::UNDO_ANNOTATION;
 use muster_fleet::application::{CANARY, History, Objects, STAGED_LABEL, group_names};
 use muster_fleet::release::PROVENANCE_ANNOTATION;
-use muster_fleet::set::ManifestWorkReplicaSet;
-use muster_work::annotations::UNDO_ANNOTATION;
 use serde_json::{Value, json};
 
 use crate::cli::client::parts;

@@ -7,10 +7,10 @@ use k8s_openapi::api::authorization::v1::{ResourceAttributes, SelfSubjectAccessR
 use kube::Api;
 use kube::api::PostParams;
 use muster_api::constants::WORK_GROUP_NAME;
+use muster_contract::consent::key_of;
+use muster_contract::manifest::Gvk;
+use muster_contract::secrets::{is_secret, without_data};
 use muster_fleet::application::Objects;
-use muster_work::consent::key_of;
-use muster_work::manifest::Gvk;
-use muster_work::secrets::{is_secret, without_data};
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 

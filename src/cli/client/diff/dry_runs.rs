@@ -14,14 +14,14 @@ use kube::runtime::{WatchStreamExt, watcher};
 use muster_api::conditions;
 use muster_api::constants::WORK_APPLIED;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
+use muster_contract::dry_run::DryRun;
+use muster_contract::manifest::Gvk;
+use muster_contract::secrets::is_secret;
 use muster_fleet::replicaset::owner_label;
 use muster_query::carrier::{self, LABEL, Purpose};
 use muster_query::relay;
-use muster_work::dry_run::DryRun;
 use muster_work::keys::Keys;
-use muster_work::manifest::Gvk;
 use muster_work::preview::{Manifests, Preview};
-use muster_work::secrets::is_secret;
 use serde_json::Value;
 
 use super::plan::Plan;

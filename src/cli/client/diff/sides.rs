@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use muster_api::work::ManifestWorkStatus;
+use muster_contract::conditions::notes::LEAVING;
+use muster_contract::consent::key_of;
+use muster_contract::inventory::Item;
 use muster_fleet::blueprint::RenderError;
-use muster_work::conditions::notes::LEAVING;
-use muster_work::consent::key_of;
-use muster_work::inventory::Item;
 use muster_work::preview::{Manifests, Preview};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;

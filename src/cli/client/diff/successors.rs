@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use kube::ResourceExt;
 use kube::api::ListParams;
+use muster_api::set::ManifestWorkReplicaSet;
+use muster_contract::consent::{key_of, object_key};
+use muster_contract::manifest::Gvk;
 use muster_ctl::error::CommandError;
 use muster_fleet::application::Objects;
-use muster_fleet::set::ManifestWorkReplicaSet;
-use muster_work::consent::{key_of, object_key};
-use muster_work::manifest::Gvk;
 use muster_work::preview::Preview;
 use serde_json::Value;
 

@@ -6,10 +6,10 @@ use kube::{Resource, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
 use muster_api::rules::{ClusterWatchRule, WatchRule};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_fleet::replicaset::blockers_of;
 use muster_fleet::replicaset::owner_label;
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_inspect::explain::{
     FetchedRule, FetchedWork, explain_owner, explain_rule, explain_set, explain_work_on_cluster,
 };

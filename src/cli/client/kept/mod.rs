@@ -13,14 +13,14 @@ use kube::{Api, Client};
 use muster_api::constants::PROTECT_DATA_LABEL;
 use muster_api::work::RawManifestWork;
 use muster_apiserver::age;
+use muster_contract::consent::object_key;
+use muster_contract::dry_run::Effect;
+use muster_contract::kept::Kept;
+use muster_contract::manifest::Gvk;
 use muster_fleet::replicaset::owner_label;
 use muster_kubeclient::list_each;
 use muster_query::carrier::OTHER_WORKS;
 use muster_query::kept::{Action, Entry, MAX_UIDS, Order, Request};
-use muster_work::consent::object_key;
-use muster_work::dry_run::Effect;
-use muster_work::kept::Kept;
-use muster_work::manifest::Gvk;
 use muster_work::preview::{Manifests, Preview};
 use serde_json::json;
 

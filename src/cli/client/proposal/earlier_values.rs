@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::Secret;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::application::{EarlierValues, secret_prefix};
 use muster_fleet::blueprint::Variations;
 use muster_fleet::replicaset::{Pins, stored_template, stored_variations};
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_yaml::documents::Document;
 
 use crate::cli::client::parts;

@@ -1,13 +1,13 @@
 //! Compares the Secrets of an apply with those of the set, and finds the [keys](muster_work::keys) at risk.
 
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set::SetOptions;
+use muster_contract::manifest::Gvk;
 use muster_fleet::application::{
     Bundle, ChangedSecret, Circumstances, EarlierValues, Edit, Exposure, guard_values,
     mark_kept_values, request_replacement,
 };
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_work::keys::Keys;
-use muster_work::manifest::Gvk;
 use muster_work::protection::is_custom;
 
 use super::flags::SetFlags;

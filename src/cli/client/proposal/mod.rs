@@ -10,11 +10,11 @@ use kube::api::Api;
 use kube::{Resource, ResourceExt};
 use muster_api::constants::EXECUTOR_LABEL;
 use muster_api::placement::Placement;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::application::{Bundle, EarlierValues, Objects, runs_hooks, target_namespace};
 use muster_fleet::blueprint::Shrinkage;
 use muster_fleet::release::Releases;
 use muster_fleet::replicaset::Choices;
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_yaml::documents::Document;
 use serde::de::DeserializeOwned;
 

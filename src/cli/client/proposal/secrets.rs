@@ -6,9 +6,9 @@
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::application::{STAGED_LABEL, secret_prefix};
 use muster_fleet::replicaset::Pins;
-use muster_fleet::set::ManifestWorkReplicaSet;
 
 use super::Proposal;
 use crate::cli::client::set::Target;

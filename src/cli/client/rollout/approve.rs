@@ -2,11 +2,11 @@
 
 use jiff::Timestamp;
 use muster_api::constants::{APPROVAL_ANNOTATION_PREFIX, WINDOWS_APPROVAL_ANNOTATION};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::GateType;
 use muster_fleet::blueprint::template_id;
 use muster_fleet::release::{Approval, approved_groups, windows_approval};
 use muster_fleet::replicaset::{Progress, SetConfig};
-use muster_fleet::set::ManifestWorkReplicaSet;
 
 use super::update::{Change, annotate, update_set};
 use super::user::user;

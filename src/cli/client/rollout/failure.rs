@@ -6,11 +6,11 @@ use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::api::{Api, Patch, PatchParams};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_api::{conditions, constants as names};
 use muster_fleet::release::{Failure, PROVENANCE_ANNOTATION, Releases, RevisionId, State};
 use muster_fleet::replicaset::{Pause, Progress};
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_inspect::explain::{FetchedWork, work_verdict};
 use serde_json::json;
 

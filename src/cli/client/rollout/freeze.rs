@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use muster_fleet::set::ManifestWorkReplicaSet;
-use muster_work::freeze::{ALL, FROZEN_ANNOTATION, Freeze, MAX_DURATION};
+use muster_api::set::ManifestWorkReplicaSet;
+use muster_contract::freeze::{ALL, FROZEN_ANNOTATION, Freeze, MAX_DURATION};
 use serde_json::json;
 
 use super::pause::clusters_exist;

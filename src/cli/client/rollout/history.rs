@@ -6,15 +6,15 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
 use muster_api::constants as names;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::ANNOTATION_PREFIX;
+use muster_contract::annotations::UNDO_ANNOTATION;
 use muster_fleet::application::masked_part;
 use muster_fleet::release::{PROVENANCE_ANNOTATION, Provenance, Releases, RevisionId, undo_mark};
 use muster_fleet::replicaset::{
     Pause, Revision, Undo, created, is_concealed, is_controlled_by, is_paused, masked_spec,
     owner_label, reveal, stored_template, stored_variations, undo,
 };
-use muster_fleet::set::ManifestWorkReplicaSet;
-use muster_work::annotations::UNDO_ANNOTATION;
 use serde_json::{Value, json};
 
 use super::args::HistoryArgs;

@@ -1,8 +1,8 @@
 //! The release that a command has started, and that its `--wait` is about.
 
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::release::{Releases, RevisionId, State, undone_to};
 use muster_fleet::replicaset::{revision_hash, written_hash};
-use muster_fleet::set::ManifestWorkReplicaSet;
 
 use super::failure::failure;
 

@@ -6,8 +6,8 @@ use kube::api::Api;
 use muster_api::ClusterName;
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::replicaset::Pause;
-use muster_fleet::set::ManifestWorkReplicaSet;
 use serde_json::json;
 
 use super::update::{Change, annotate, update_set};

@@ -8,8 +8,8 @@ use futures::StreamExt;
 use kube::ResourceExt;
 use kube::runtime::{WatchStreamExt, watcher};
 use muster_api::replicaset::{ManifestWorkReplicaSetSummary, PlacementSummary, RolloutStatus};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::replicaset::{Progress, progress_line};
-use muster_fleet::set::ManifestWorkReplicaSet;
 use serde::Serialize;
 
 use super::args::StatusArgs;

@@ -3,9 +3,9 @@
 use jiff::Timestamp;
 use kube::ResourceExt;
 use muster_api::constants as names;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::release::{Approval, shrinkage_approval};
 use muster_fleet::replicaset::pending_removal;
-use muster_fleet::set::ManifestWorkReplicaSet;
 use serde_json::json;
 
 use super::update::{Change, Write, annotate, update_set};

@@ -3,12 +3,12 @@
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use muster_api::constants::{CONSENT_ANNOTATION, UNDONE_ANNOTATION};
+use muster_api::set::ManifestWorkReplicaSet;
+use muster_contract::annotations::UNDO_ANNOTATION;
 use muster_fleet::application::masked_part;
 use muster_fleet::blueprint::{RESTARTED_ANNOTATION, is_restartable};
 use muster_fleet::release::PROVENANCE_ANNOTATION;
 use muster_fleet::replicaset::{SetConfig, is_paused};
-use muster_fleet::set::ManifestWorkReplicaSet;
-use muster_work::annotations::UNDO_ANNOTATION;
 use serde_json::{Value, json};
 
 use super::failure::failure;

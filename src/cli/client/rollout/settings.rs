@@ -1,9 +1,9 @@
 //! The part of `muster rollout undo` that restores what an apply has changed besides the template.
 
 use muster_api::placement::Placement;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::application::{History, Settings};
 use muster_fleet::replicaset::Revision;
-use muster_fleet::set::ManifestWorkReplicaSet;
 use serde_json::Value;
 
 use crate::cli::client::set::Target;

@@ -1,7 +1,7 @@
 //! Updates a set with optimistic concurrency.
 
 use kube::api::{Patch, PatchParams};
-use muster_fleet::set::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use serde_json::Value;
 
 use crate::cli::client::set::Target;

@@ -1,7 +1,7 @@
 //! Draws where a rollout is: a bar for each wave, and who is next.
 
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::replicaset::{RolloutStatus, Wave};
-use muster_fleet::set::SetStatus;
 
 use muster_ctl::table::table;
 
@@ -32,7 +32,7 @@ fn bar(wave: &Wave) -> String {
 }
 
 /// Returns a table of the waves and a line on the next cluster, if the status has them.
-pub(super) fn draw(status: &SetStatus) -> Option<String> {
+pub(super) fn draw(status: &ManifestWorkReplicaSetStatus) -> Option<String> {
     let rollout = status.rollout.as_ref().filter(|it| !it.waves.is_empty())?;
     let rows = rollout.waves.iter().map(|wave| {
         let succeeded = format!("{}/{}", wave.succeeded, wave.clusters);

@@ -3,8 +3,8 @@
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_inspect::explain::agent_verdict;
 use muster_inspect::fleet::{Fleet, Id, SetLine, WorkLine};
 

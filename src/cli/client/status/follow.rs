@@ -8,7 +8,7 @@ use futures::{Stream, StreamExt, stream};
 use kube::runtime::watcher::{self, Event};
 use kube::runtime::{WatchStreamExt, watcher as watch};
 use kube::{Client, ResourceExt};
-use muster_inspect::explain::{Verdict, agent_verdict};
+use muster_inspect::explain::{NodeState, agent_verdict};
 use muster_inspect::fleet::{Fleet, Id, SetLine, WorkLine};
 
 use super::fleet_apis::{Apis, NO_WORKS, set_line, work_line};
@@ -25,7 +25,7 @@ const COALESCE_INTERVAL: Duration = Duration::from_millis(200);
 enum FleetEvent {
     Set(watcher::Result<Event<(Id, SetLine)>>),
     Work(watcher::Result<Event<(Id, WorkLine)>>),
-    Cluster(watcher::Result<Event<(String, Verdict)>>),
+    Cluster(watcher::Result<Event<(String, NodeState)>>),
 }
 
 /// A cache of watched objects, reduced to report lines.

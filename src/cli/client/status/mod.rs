@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use kube::api::{Api, ListParams};
-use muster_fleet::set::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_inspect::explain::State;
 use muster_inspect::fleet::FleetReport;
 

@@ -12,9 +12,9 @@ use muster_api::constants::{
     EXECUTOR_LABEL, PART_OF_LABEL, REPLICA_SET_REVISION_LABEL, SNAPSHOT_OF_LABEL, TEAM_LABEL,
 };
 use muster_api::placement::{Placement, PlacementDecision};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set::SetOptions;
 use muster_api::work::ManifestWork;
-use muster_fleet::set::ManifestWorkReplicaSet;
 
 /// The name of works in a backup.
 pub(super) const WORKS: &str = "manifestworks.work.open-cluster-management.io";

@@ -146,7 +146,7 @@ impl Survey {
 #[cfg(test)]
 mod tests {
     use muster_api::constants::PROTECT_DATA_LABEL;
-    use muster_work::conditions::notes::EXTENSIONS;
+    use muster_contract::conditions::notes::EXTENSIONS;
     use muster_work::conditions::{Status, new};
     use serde_json::json;
 

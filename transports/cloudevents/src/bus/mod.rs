@@ -33,10 +33,6 @@ use crate::{Message, Outgoing};
 /// Maximum number of received messages that await handling. The broker holds back the rest.
 pub const RECEIVE_WINDOW: usize = 100;
 
-/// The former name of [`RECEIVE_WINDOW`].
-#[deprecated(note = "use `RECEIVE_WINDOW`")]
-pub const AHEAD: usize = RECEIVE_WINDOW;
-
 /// A message transport.
 pub trait Bus: Send + Sync {
     /// Opens a connection and maintains it on the current runtime.

@@ -33,19 +33,3 @@ pub use error::{ClientError, ReadError, WriteError};
 pub use metrics::METRICS;
 pub use options::ClientOptions;
 pub use source::{SourceClient, SourceEntry, SourceStore, StatusOutcome};
-
-/// The former name of [`AgentEntry`].
-#[deprecated(note = "use `AgentEntry`")]
-pub type Held = AgentEntry;
-
-/// The former name of [`SourceEntry`].
-#[deprecated(note = "use `SourceEntry`")]
-pub type Known = SourceEntry;
-
-/// The former name of [`SpecOutcome`].
-#[deprecated(note = "use `SpecOutcome`")]
-pub type Taken = SpecOutcome;
-
-/// The former name of [`StatusOutcome`].
-#[deprecated(note = "use `StatusOutcome`")]
-pub type TakenStatus = StatusOutcome;

@@ -10,8 +10,6 @@ mod source;
 
 pub use accept::{accepts_spec, accepts_status};
 pub use agent::{Agent, ToAgent};
-#[allow(deprecated, reason = "kept at its released path")]
-pub use source::StatusMark;
 pub use source::{Source, StatusMeta, ToSource};
 
 use crate::resync::{Resource, ResourceVersion};
@@ -186,10 +184,6 @@ impl<E: std::error::Error> Dropped<E> {
 
 /// A generator of stamps: [`Stamp::now`], unless a test needs fixed values.
 pub type StampFn = fn() -> Stamp;
-
-/// The former name of [`StampFn`].
-#[deprecated(note = "use `StampFn`")]
-pub type Stamps = StampFn;
 
 impl<E: std::error::Error> From<crate::presence::ReadError> for Dropped<E> {
     fn from(error: crate::presence::ReadError) -> Self {

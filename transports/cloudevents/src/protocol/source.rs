@@ -58,10 +58,6 @@ pub struct StatusMeta {
     pub is_resync_response: bool,
 }
 
-/// The former name of [`StatusMeta`].
-#[deprecated(note = "use `StatusMeta`")]
-pub type StatusMark = StatusMeta;
-
 /// A decoded message for a source.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ToSource<T> {

@@ -37,10 +37,6 @@ use crate::protocol::Codec;
 use crate::resync::{Resource, ResourceVersion};
 use crate::{Action, DataType, Event, EventType, ExtensionError, Stamp, SubResource};
 
-/// The former name of [`MAX_MANIFEST_BYTES`].
-#[deprecated(note = "use `MAX_MANIFEST_BYTES`")]
-pub const MOST_MANIFEST_BYTES: usize = MAX_MANIFEST_BYTES;
-
 /// Annotation with the [digest](SPEC_DIGEST) that a source has sent with a spec.
 pub const DIGEST_ANNOTATION: &str = "muster.dev/spec-digest";
 

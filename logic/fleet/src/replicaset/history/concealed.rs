@@ -8,7 +8,7 @@ use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
-use muster_work::secrets::mask;
+use muster_contract::secrets::mask;
 use serde_json::{Value, json};
 
 use super::revisions::Revision;

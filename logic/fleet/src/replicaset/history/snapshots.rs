@@ -15,8 +15,8 @@ use muster_work::apply::value_hash;
 use serde_json::{Value, json};
 
 use crate::replicaset::naming::{owner_label, revision_name};
-use crate::set::ManifestWorkReplicaSet;
 use crate::stable_text::optional;
+use muster_api::set::ManifestWorkReplicaSet;
 
 /// Annotation on a set: the copy to use of each referenced Secret. `muster rollout undo` sets it
 /// back.

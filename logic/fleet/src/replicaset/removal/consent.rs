@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::{SignedDuration, Timestamp};
 use muster_api::ClusterName;
 use muster_api::constants as names;
-use muster_work::consent::{Consent, MAX_OBJECTS, Scope};
+use muster_contract::consent::{Consent, MAX_OBJECTS, Scope};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -35,7 +35,7 @@ pub enum Change {
 pub struct Listed {
     /// How it would go.
     pub change: Change,
-    /// The [keys](muster_work::consent::object_key) of the objects.
+    /// The [keys](muster_contract::consent::object_key) of the objects.
     pub objects: BTreeSet<String>,
 }
 

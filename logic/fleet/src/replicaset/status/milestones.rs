@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::progress::pending_removal;
 use super::verdict::Verdict;
-use crate::set::SetStatus;
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 
 /// A moment of a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -46,7 +46,11 @@ pub struct Milestones {
 
 impl Milestones {
     /// Returns the milestones that a new status of this release passes.
-    pub fn observe(&mut self, release: u32, status: &SetStatus) -> Vec<Milestone> {
+    pub fn observe(
+        &mut self,
+        release: u32,
+        status: &ManifestWorkReplicaSetStatus,
+    ) -> Vec<Milestone> {
         let mut passed = Vec::new();
         if self.release.replace(release) != Some(release) {
             self.last = None;

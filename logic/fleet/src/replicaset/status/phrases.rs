@@ -1,4 +1,4 @@
-//! Phrases of a set's messages that must not change, because clients up to release 0.3 look for them.
+//! The phrases of a set's messages.
 
 /// Ends the cause of a failure that cannot be rolled back.
 pub(crate) const NO_ROLLBACK_TARGET: &str = ", and there is no revision to go back to";

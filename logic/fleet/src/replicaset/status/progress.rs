@@ -1,16 +1,16 @@
 //! Derives rollout progress from the ManifestWorkReplicaSet alone, for clients outside the hub.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use muster_api::blockers::BlockerReason;
+use muster_api::blockers::{Blocker, BlockerReason};
 use muster_api::replicaset::ReplicaSetPhase;
 use muster_api::{conditions, constants as names};
 
-use super::legacy;
 use super::phrases::availability;
 use super::verdict::Verdict;
 use crate::release::{Failure, Releases, RevisionId, State, is_shrinkage_approved};
 use crate::replicaset::config::revision_hash;
-use crate::set::{ManifestWorkReplicaSet, SetStatus};
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
+use muster_api::set::ManifestWorkReplicaSet;
 
 /// The overall progress of a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Progress {
 
     /// Derives the progress from a set's status.
     pub fn from_set(set: &ManifestWorkReplicaSet) -> Self {
-        let empty = SetStatus::default();
+        let empty = ManifestWorkReplicaSetStatus::default();
         let status = set.status.as_ref().unwrap_or(&empty);
         let find = |kind| {
             let found = conditions::find(&status.conditions, kind)?;
@@ -53,16 +53,15 @@ impl Progress {
         };
         let is_final = match find(names::MANIFEST_WORK_REPLICA_SET_CONDITION_SETTLED) {
             Some(_) => verdict.is_final_failure(),
-            None => legacy::is_settled(set, status, progressing),
+            // OCM's hub writes no such condition.
+            None => progressing.reason == names::REASON_NOT_AS_EXPECTED,
         };
         // An approval changes no generation.
         let is_released = Self::is_braked(set) && is_shrinkage_approved(&set.metadata);
         if is_released || !is_of_current_release(set, verdict) {
             Self::Unseen
         } else if verdict == Verdict::Ready
-            && BlockerReason::NotBound
-                .find_in(&legacy::blockers_of(set))
-                .is_some()
+            && BlockerReason::NotBound.find_in(&blockers_of(set)).is_some()
         {
             Self::Failed
         } else if verdict == Verdict::Ready {
@@ -105,6 +104,21 @@ impl Progress {
     }
 }
 
+/// Returns the blockers of a set. OCM's CRD prunes the field, and leaves only the condition of an
+/// invalid placement.
+pub fn blockers_of(set: &ManifestWorkReplicaSet) -> Vec<Blocker> {
+    let Some(status) = &set.status else {
+        return Vec::new();
+    };
+    let invalid_placement = || {
+        let kind = names::MANIFEST_WORK_REPLICA_SET_CONDITION_PLACEMENT_VERIFIED;
+        let message = &conditions::find(&status.conditions, kind)?.message;
+        let (name, error) = message.strip_prefix("placement ")?.split_once(": ")?;
+        Some(Blocker::new(BlockerReason::InvalidPlacement, error).with_name(name))
+    };
+    (status.blockers.clone()).unwrap_or_else(|| Vec::from_iter(invalid_placement()))
+}
+
 /// Returns whether a verdict is on the release that a set asks for. An abort, a retry and a restart
 /// change only annotations, so the generation does not show that.
 fn is_of_current_release(set: &ManifestWorkReplicaSet, verdict: Verdict) -> bool {
@@ -124,7 +138,7 @@ fn is_of_current_release(set: &ManifestWorkReplicaSet, verdict: Verdict) -> bool
 
 /// Returns whether a status shows a rollout that goes on, and no cluster that has failed. A deadline
 /// that has passed since then did so without a hub.
-pub fn is_under_way(status: &SetStatus) -> bool {
+pub fn is_under_way(status: &ManifestWorkReplicaSetStatus) -> bool {
     let kind = names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING;
     let is_at_gate = status.rollout.as_ref().is_some_and(|it| it.gate.is_some());
     (is_at_gate || conditions::is_true(&status.conditions, kind))
@@ -132,7 +146,7 @@ pub fn is_under_way(status: &SetStatus) -> bool {
 }
 
 /// Returns whether too many failed clusters have stopped a rollout that has further clusters.
-pub fn is_stopped(status: &SetStatus) -> bool {
+pub fn is_stopped(status: &ManifestWorkReplicaSetStatus) -> bool {
     let reason = |kind| conditions::find(&status.conditions, kind).map(|it| &*it.reason);
     reason(names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING) == Some(names::REASON_PAUSED)
         && reason(names::MANIFEST_WORK_REPLICA_SET_CONDITION_STALLED)
@@ -140,13 +154,13 @@ pub fn is_stopped(status: &SetStatus) -> bool {
 }
 
 /// Returns the condition that announces a mass removal, if one is waiting.
-pub fn pending_removal(status: &SetStatus) -> Option<&Condition> {
+pub fn pending_removal(status: &ManifestWorkReplicaSetStatus) -> Option<&Condition> {
     let kind = names::MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING;
     conditions::find(&status.conditions, kind).filter(|it| it.status == conditions::TRUE)
 }
 
 /// Returns the condition that names the clusters which will follow later, if there are any.
-pub fn deferred_clusters(status: &SetStatus) -> Option<&Condition> {
+pub fn deferred_clusters(status: &ManifestWorkReplicaSetStatus) -> Option<&Condition> {
     let kind = names::MANIFEST_WORK_REPLICA_SET_CONDITION_CLUSTERS_DEFERRED;
     conditions::find(&status.conditions, kind).filter(|it| it.status == conditions::TRUE)
 }
@@ -169,7 +183,7 @@ pub fn progress_text(set: &ManifestWorkReplicaSet) -> String {
         let generation = set.metadata.generation.unwrap_or_default();
         return format!("waiting for the hub to see generation {generation}");
     }
-    let empty = SetStatus::default();
+    let empty = ManifestWorkReplicaSetStatus::default();
     let status = set.status.as_ref().unwrap_or(&empty);
     let counts = &status.summary;
     let available = counts.available;
@@ -300,7 +314,7 @@ mod tests {
                 observed_generation: Some(draft.generation),
                 last_transition_time: Time(self.now),
             });
-            set.status = Some(SetStatus {
+            set.status = Some(ManifestWorkReplicaSetStatus {
                 conditions: conditions.collect(),
                 summary: draft.summary.into(),
                 phase: draft.phase,

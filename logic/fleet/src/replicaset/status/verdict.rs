@@ -4,7 +4,7 @@ use muster_api::conditions::{self, TRUE};
 use muster_api::constants as names;
 use muster_api::replicaset::ReplicaSetPhase;
 
-use crate::set::SetStatus;
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 
 /// The verdict on a set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub enum Verdict {
 
 impl Verdict {
     /// Reads the verdict that a hub has written, from the conditions that every CRD keeps.
-    pub fn read(status: &SetStatus) -> Option<Self> {
+    pub fn read(status: &ManifestWorkReplicaSetStatus) -> Option<Self> {
         let find = |kind| conditions::find(&status.conditions, kind);
         let progressing = find(names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING)?;
         let ready = find(names::MANIFEST_WORK_REPLICA_SET_CONDITION_READY)?;

@@ -6,8 +6,8 @@ mod work;
 
 use std::collections::BTreeMap;
 
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::replicaset::{owner_label, work_name};
-use muster_fleet::set::ManifestWorkReplicaSet;
 use serde_json::{Value, json};
 
 use super::*;

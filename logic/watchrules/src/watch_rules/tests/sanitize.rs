@@ -1,4 +1,4 @@
-use muster_work::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 
 use super::*;
 

@@ -39,7 +39,7 @@ pub use secret::keep_values;
 pub(super) use secret::{fold_string_data, keeps_values};
 pub(super) use webhooks::is_stand_in;
 
-use crate::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 
 /// Returns the rule for a kind.
 pub(super) fn rule_for(gvk: Gvk<'_>) -> &'static dyn Rule {

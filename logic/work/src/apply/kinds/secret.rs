@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::fields::{Object, entries, fill, metadata_value, preserve};
 use super::rule::Rule;
-use crate::annotations::KEEP_VALUES_ANNOTATION;
 use crate::apply::ApplyError;
+use muster_contract::annotations::KEEP_VALUES_ANNOTATION;
 
 /// Default Secret type.
 const OPAQUE: &str = "Opaque";

@@ -534,7 +534,7 @@ proptest! {
             json!({"data": values(&new, "bmV3")})
         };
         let mut manifest = object("v1", "Secret", content);
-        manifest["metadata"]["annotations"][crate::annotations::KEEP_VALUES_ANNOTATION] = keeps.to_string().into();
+        manifest["metadata"]["annotations"][muster_contract::annotations::KEEP_VALUES_ANNOTATION] = keeps.to_string().into();
         let value = |key| if keeps && old.contains(key) { "b2xk" } else { "bmV3" };
         let expected: Value = new.iter().map(|key| (*key, value(key))).collect();
         prop_assert_eq!(&sent(&intent(&manifest, force), &live)["data"], &expected);

@@ -21,8 +21,8 @@ use super::takeover::entry_matches;
 use super::unions::{displaced, is_indivisible};
 use super::writers::{Writer, entries_of, fields_of};
 use crate::apply::contains::contains;
-use crate::manifest::Gvk;
 use crate::protection::{Origin, is_custom};
+use muster_contract::manifest::Gvk;
 
 /// The maps of the built-in kinds. Each key is a field of its own, and no part of a structure.
 const MAPS: [&str; 6] = [

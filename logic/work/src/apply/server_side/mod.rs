@@ -48,12 +48,12 @@ use super::hash::{Digest, strip_creation_timestamps, value_hash};
 use super::kinds::{fold_string_data, keeps_values};
 use super::metadata::strip_server_fields;
 use super::projection::project;
-use crate::manifest::{Gvk, ParsedManifest};
 use crate::ownership::OwnerChange;
 use crate::protection::is_intact;
-use crate::secrets::is_secret;
 use handover::Handover;
 use managed::{applied_fields, covers, extract, preserve_ignored};
+use muster_contract::manifest::{Gvk, ParsedManifest};
+use muster_contract::secrets::is_secret;
 
 /// An invalid server-side apply configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 
 /// The kinds that embed another document, in which `null` has a meaning, and the field that holds it.
 const EMBEDDED: [(&str, &str); 4] = [

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::takeover::entry_matches;
 use super::writers::{Writer, entries_of, fields_of};
 use crate::apply::kinds::is_stand_in;
-use crate::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 
 /// Core kinds, and the paths of their fields that a controller fills in.
 const FILLED: [(&str, &[&str]); 5] = [

@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use muster_apimachinery::fieldpath::{Branch, Element, FieldSet, Ordered};
 use serde_json::{Map, Value};
 
-use crate::manifest::Gvk;
 use crate::protection::is_custom;
+use muster_contract::manifest::Gvk;
 
 type Object = Map<String, Value>;
 

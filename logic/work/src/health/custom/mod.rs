@@ -15,7 +15,7 @@ mod words;
 pub(super) use self::routine::{is_repeating, is_suspended};
 use super::object::Object;
 use super::state::Health;
-use crate::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 
 pub(super) fn judge(gvk: Gvk<'_>, object: Object<'_>) -> Health {
     match operators::RULES.iter().find(|rule| rule.covers(gvk)) {

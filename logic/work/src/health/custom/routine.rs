@@ -1,8 +1,8 @@
 //! The states of a custom resource that look unhealthy, and are what its manifest asks for.
 
 use crate::health::object::Object;
-use crate::manifest::Gvk;
 use crate::protection::{is_of_a_work, writers};
+use muster_contract::manifest::Gvk;
 
 /// The flags in a spec that stop its operator.
 const PAUSES: [&str; 4] = ["pause", "paused", "suspend", "suspended"];

@@ -6,7 +6,7 @@ use super::conditions::{self, Condition};
 use super::fields;
 use crate::health::object::Object;
 use crate::health::state::Health;
-use crate::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 
 /// What the conventions cannot know about some kinds.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use super::operators::RULES;
 use super::words::Meaning;
 use crate::health::tests::{judge, object};
 use crate::health::{Health, applies_to, is_unreadable, needs_time};
-use crate::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 
 /// A state, and the start of its verdict. A line without `|` names the type of those that follow.
 const CONVENTIONS: &str = r#"

@@ -15,7 +15,7 @@ use super::rule::has_group;
 use super::tests::resource;
 use crate::health::tests::judge;
 use crate::health::{Health, needs_time};
-use crate::manifest::Gvk;
+use muster_contract::manifest::Gvk;
 
 /// What an operator reports. `of` has a group, its kinds and their spec, and more after `; `.
 enum Timeline {

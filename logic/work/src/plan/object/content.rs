@@ -6,13 +6,13 @@ use super::state::{Failure, Next, ObjectPlan, Phase};
 use crate::apply::server_side::{Intent, IntentPlan, add_owner, keep_values, require_uid};
 use crate::apply::sharing::Sharing;
 use crate::apply::{Desired, Digest, UpdatePlan, plan_update};
-use crate::manifest::ParsedManifest;
 use crate::ownership::{is_record, references_of};
 use crate::plan::goal::{Content, Peers, Want};
 use crate::plan::step::{Step, Write, metadata_patch};
 use crate::protection::{OVERWRITTEN_ANNOTATION, has_kept_values, is_intact};
 use crate::removal::Keep;
 use crate::scaling::misfit;
+use muster_contract::manifest::ParsedManifest;
 
 impl ObjectPlan {
     /// Returns what the content needs, or `None` once it is applied or left.

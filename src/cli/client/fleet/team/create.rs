@@ -11,7 +11,7 @@ use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::cluster_set::ManagedClusterSetBinding;
 use muster_api::constants::EXECUTOR_LABEL;
-use muster_fleet::set::ManifestWorkReplicaSet;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::teams::{
     DEFAULT_POD_SECURITY, EXECUTORS_NAMESPACE, Executor, MEMBER_ROLE, POD_SECURITY_LEVELS, Team,
     pod_security,

@@ -7,18 +7,18 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::cluster_set::ManagedClusterSet;
+use muster_api::set::ManifestWorkReplicaSet;
+use muster_contract::conditions::notes::EXECUTOR_UNUSABLE;
 use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::output::print_line;
 use muster_ctl::{fetch, print};
 use muster_fleet::cluster_sets::Membership;
 use muster_fleet::replicaset::revision_hash;
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_fleet::teams::EXECUTORS_NAMESPACE;
 use muster_inspect::explain::{
     FetchedWork, State, agent_verdict, explain_work_on_cluster, first_cause,
 };
 use muster_kubeclient::list_each;
-use muster_work::conditions::notes::EXECUTOR_UNUSABLE;
 use tokio::time::{Instant, sleep};
 
 const FIRST_DELAY: Duration = Duration::from_millis(100);

@@ -8,9 +8,9 @@ use kube::{Api, Client, ResourceExt};
 use muster_api::constants::{
     MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as OWNER_LABEL, PART_OF_LABEL,
 };
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::{Manifest, ManifestWork};
 use muster_fleet::application::target_namespace;
-use muster_fleet::set::ManifestWorkReplicaSet;
 use muster_fleet::teams::EXECUTORS_NAMESPACE;
 use muster_kubeclient::list_each;
 use muster_query::carrier::OTHER_WORKS;

@@ -17,8 +17,8 @@ use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use kube::api::ObjectMeta;
 use muster_api::constants as names;
+use muster_contract::secrets::mask;
 use muster_work::apply::canonical_spec_hash;
-use muster_work::secrets::mask;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -13,7 +13,7 @@ use crate::release::{RevisionId, State};
 use crate::replicaset::tests::basics::OLD;
 use crate::replicaset::tests::hub::{Hash, Hub};
 use crate::replicaset::{ConditionDraft, Verdict};
-use crate::set::SetStatus;
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 
 macro_rules! require {
     ($condition:expr, $($rule:tt)+) => {
@@ -478,9 +478,9 @@ impl Oracle {
             observed_generation: None,
             last_transition_time: Time(hub.now),
         };
-        let status = SetStatus {
+        let status = ManifestWorkReplicaSetStatus {
             conditions: draft.conditions.iter().map(condition).collect(),
-            ..SetStatus::default()
+            ..ManifestWorkReplicaSetStatus::default()
         };
         let (verdict, read, state) = (draft.verdict, Verdict::read(&status), self.release.state);
         require!(read == Some(verdict), "5: the conditions say {read:?}");

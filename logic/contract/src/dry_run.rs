@@ -34,7 +34,7 @@ pub struct DryRun {
     /// The positions of the Secrets that the set already has, in any form.
     #[serde(default)]
     pub known: Vec<usize>,
-    /// The [evidence](crate::plan::release::evidence) of the application, of which this may be a part.
+    /// The evidence of the application, of which this may be a part.
     #[serde(default)]
     pub evidence: Vec<Item>,
     /// Whether any manifest of the application changes, so that unchanged hooks run too.

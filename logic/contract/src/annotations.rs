@@ -21,4 +21,4 @@ pub const MIN_SUCCESS_ANNOTATION: &str = "muster.dev/min-success-seconds";
 pub const RULES_CHANGED_ANNOTATION: &str = "muster.dev/health-rules-changed";
 
 /// The group and the resource of the entry in a work after which the stand-ins for OCM's agent follow.
-pub(crate) const STAND_INS_MARKER: (&str, &str) = ("muster.dev", "standins");
+pub const STAND_INS_MARKER: (&str, &str) = ("muster.dev", "standins");

@@ -71,7 +71,7 @@ pub const LEAVING: Note = Note {
     type_: "Leaving",
     reason: "NotPrunedYet",
 };
-/// Of a work: the [annotations](crate::extensions) that its agent follows.
+/// Of a work: the annotations that its agent follows.
 pub const EXTENSIONS: Note = Note {
     type_: "Extensions",
     reason: "AnnotationsFollowed",
@@ -82,7 +82,7 @@ pub const PODS_REPLACED: Note = Note {
     type_: "PodsReplaced",
     reason: "WorkloadUpdated",
 };
-/// Of a work: its agent has not [seen it healthy](crate::health::observation) for long enough yet.
+/// Of a work: its agent has not seen it healthy for long enough yet.
 pub const OBSERVING: Note = Note {
     type_: "Observing",
     reason: "MinSuccessTimePending",

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::apply::Digest;
+use crate::hash::Digest;
 use crate::manifest::Gvk;
 
 /// The most objects of one consent. With them, it still fits into a deletion event.

@@ -31,10 +31,10 @@ const IGNORED: [&str; 12] = [
 
 /// A field in a [`Diff`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ChangedField {
-    pub(crate) path: String,
+pub struct ChangedField {
+    pub path: String,
     /// Whether it had a value before.
-    pub(crate) had_value: bool,
+    pub had_value: bool,
 }
 
 /// The changed fields of an object. The values of a Secret never appear.
@@ -55,7 +55,7 @@ impl Diff {
 
     /// Compares only the fields that `manifest` has, so the server's defaults do not count.
     /// `has_value` decides about a field at a path.
-    pub(crate) fn missing(live: &Value, manifest: &Value, has_value: HasValue) -> Self {
+    pub fn missing(live: &Value, manifest: &Value, has_value: HasValue) -> Self {
         Self::of(live, manifest, Some(has_value))
     }
 
@@ -81,7 +81,7 @@ impl Diff {
     }
 
     /// Returns the fields that are listed.
-    pub(crate) fn into_fields(self) -> Vec<ChangedField> {
+    pub fn into_fields(self) -> Vec<ChangedField> {
         self.fields
     }
 }
@@ -97,7 +97,7 @@ impl fmt::Display for Diff {
 }
 
 /// Takes a path, the live value and that of a manifest.
-pub(crate) type HasValue = fn(&str, &Value, &Value) -> bool;
+pub type HasValue = fn(&str, &Value, &Value) -> bool;
 
 struct Walk {
     diff: Diff,

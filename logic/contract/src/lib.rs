@@ -1,0 +1,24 @@
+//! What hub and agent tell each other beyond OCM's types. A hub and its agents may be one release apart,
+//! so every change here is a change of protocol.
+//!
+//! | Direction | Modules |
+//! |---|---|
+//! | To the agent | [`annotations`], [`consent`], [`dry_run`], [`freeze`], [`hook_events`], [`parts`] |
+//! | To the hub | [`conditions::notes`], [`diff`], [`inventory`], [`kept`] |
+//! | Names and values on which both agree | [`applied_work`], [`event_draft`], [`hash`], [`manifest`], [`secrets`] |
+
+pub mod annotations;
+pub mod applied_work;
+pub mod conditions;
+pub mod consent;
+pub mod diff;
+pub mod dry_run;
+pub mod event_draft;
+pub mod freeze;
+pub mod hash;
+pub mod hook_events;
+pub mod inventory;
+pub mod kept;
+pub mod manifest;
+pub mod parts;
+pub mod secrets;
