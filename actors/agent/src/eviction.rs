@@ -1,8 +1,8 @@
 //! `Eviction`: handles a record whose work is missing from the hub.
 //!
-//! The [`ClusterAgent`](crate::ClusterAgent) starts one for each of its AppliedManifestWorks
-//! without a work, including those of a previous hub, and stops it if the work returns. It marks the
-//! record, so that `muster kept` lists the objects. Only with a grace period does it go on:
+//! The [`ClusterAgent`](crate::ClusterAgent) starts one for each of its AppliedManifestWorks without a
+//! work, including those of a previous hub, and stops it if the work returns. It annotates the record,
+//! so that `muster kept` lists the objects. Only with a grace period does it go on:
 //!
 //! ```text
 //! no start time ─► note it ─► wait out the grace period ─► delete the record ─► its objects ─► gone
@@ -58,7 +58,7 @@ pub struct EvictionState {
 enum Next {
     /// The record no longer exists.
     Gone,
-    /// Nothing, until it changes.
+    /// Nothing is due until the record or the settings change.
     Stays,
     /// The grace period ends after this.
     Due(Duration),
@@ -207,8 +207,8 @@ async fn step(env: &Env, name: &str) -> Result<Next, ApiError> {
     next(deletion::remove_record(env, &record).await?)
 }
 
-/// Returns whether the record is from an earlier address of the hub, and the work's present record
-/// has all its objects. Otherwise it would keep those from ever being deleted.
+/// Returns whether the record is from an earlier address of the hub, and the work's present record has
+/// all its objects. If the old record stayed, it would keep those objects from ever being deleted.
 async fn is_superseded(env: &Env, record: &AppliedManifestWork) -> Result<bool, ApiError> {
     let work = &record.spec.manifest_work_name;
     if record.spec.hub_hash == env.identity.hub_hash || env.claims.work(work).is_none() {

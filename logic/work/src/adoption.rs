@@ -89,7 +89,7 @@ pub(crate) fn overwrite(manifest: &Desired, live: &Value) -> Option<Refusal> {
     Some(Refusal::Overwrites(first.path))
 }
 
-/// An object that will be orphaned has no owner reference, so its writers count too.
+/// Returns whether a work owns an object or has written it. An orphan has no owner reference.
 pub(crate) fn is_from_a_work(live: &Value) -> bool {
     let texts = |list: &str, field: &'static str| {
         let items = live["metadata"][list].as_array().into_iter().flatten();

@@ -1,7 +1,8 @@
 //! Whether the operator of a custom resource destroys data when that is deleted.
 //!
-//! A finalizer says so. One table corrects that in both directions, and a hub can extend it. The
-//! hub's kinds travel as entries of `manifestConfigs` that match no object, as its health rules do.
+//! By default, a resource with a finalizer is data. A table lists the kinds for which that rule is
+//! wrong in either direction, and a hub can extend the table. The hub's kinds travel as entries of
+//! `manifestConfigs` that match no object, as its health rules do.
 
 use std::fmt;
 
@@ -27,7 +28,7 @@ const DATA: [&str; 4] = [
     "postgresql.acid.zalan.do",
 ];
 
-/// Configuration. A finalizer only withdraws what the same manifest would bring back.
+/// Kinds that are configuration. Their finalizers remove only what the same manifest would create again.
 const HARMLESS: [&str; 28] = [
     // Routes
     "*.configuration.konghq.com",
@@ -63,7 +64,7 @@ const HARMLESS: [&str; 28] = [
     "SecretStore.external-secrets.io",
 ];
 
-/// The garbage collector's own, which destroy nothing.
+/// The garbage collector's finalizers, which destroy nothing.
 const COLLECTOR_FINALIZERS: [&str; 2] = ["foregroundDeletion", "orphan"];
 
 /// What a hub adds to the table. An entry is `KIND.GROUP`, or `*.GROUP` for all kinds of a group.
@@ -127,7 +128,7 @@ pub fn operator_finalizer(object: &Value) -> Option<&str> {
         .find(|it| !COLLECTOR_FINALIZERS.contains(it))
 }
 
-/// A kind goes before its group, and data before harmless.
+/// An entry for the kind wins over one for its group, and `data` wins over `harmless`.
 fn look_up<T: AsRef<str>>(data: &[T], harmless: &[T], group: &str, kind: &str) -> Option<Class> {
     [kind, "*"].into_iter().find_map(|kind| {
         let is_meant = |entry: &T| {

@@ -75,7 +75,7 @@ impl Claims {
         self.0.is_empty()
     }
 
-    /// Returns the mark that a Secret needs to name these too, unless it does.
+    /// Returns the Secret's `key-to` value with these claims added, or `None` if it has them all.
     pub fn mark_for(&self, secret: &Value) -> Option<String> {
         let marked = Self::marked(secret);
         let all = marked.clone().and(self);
@@ -231,7 +231,8 @@ impl Keys {
     }
 }
 
-/// A key that has to be marked before an object is deleted, because afterwards no pod may show it.
+/// A key that must be annotated before an object is deleted, because afterwards no pod may be left to
+/// show which claims need it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Key {
     /// The namespace of the Secret.
@@ -240,7 +241,7 @@ pub struct Key {
     pub name: String,
     /// Its claims that stay.
     pub claims: Claims,
-    /// Why it stays, if the garbage collector would take it with the object.
+    /// Why the Secret must stay. Set only if the garbage collector would delete it with the object.
     pub rescue: Option<String>,
 }
 
@@ -254,7 +255,8 @@ pub fn may_always_change(secret: &Value) -> bool {
 pub enum Replacement {
     /// All, because a user has asked for that.
     Any,
-    /// Those that its own work has written. A user who edits a set or a referenced Secret means that.
+    /// Those that its own work has written, because a user who edits a set or a referenced Secret
+    /// intends that.
     Own,
     /// None. An unknown value of the annotation counts as this.
     Nothing,

@@ -1,8 +1,7 @@
 //! Decides whether a spec may replace the one that a cluster has.
 //!
-//! A hub that was restored offers specs that the cluster has left behind, and writes more of them by
-//! itself. None is applied until a user has started a release, edited the work or sent the cluster
-//! back.
+//! A restored hub offers specs that are older than the cluster's, and writes more such specs by itself.
+//! None is applied until a user has started a release, edited the work or sent the cluster back.
 //!
 //! Differs from upstream, whose agent applies whatever its hub has.
 
@@ -35,7 +34,7 @@ const MAX_WAY_BACK: usize = 8;
 pub struct Restore(pub String);
 
 impl Restore {
-    /// Returns the mark of a work that was restored to a generation.
+    /// Returns the annotation's value for a work that was restored to a generation.
     pub fn new(generation: i64, time: Timestamp) -> Self {
         Self(format!("{generation}@{time}"))
     }
@@ -83,8 +82,8 @@ pub struct Lineage {
     /// The digest of the manifests that the hub has, while the cluster is held.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held: Option<Digest>,
-    /// After a release has ended a hold, the manifests that the cluster has had since the restore. The
-    /// hub knows no better than to roll such a release back to the backup.
+    /// After a release has ended a hold, the manifests that the cluster has had since the restore. A
+    /// rollback to any other manifests is held, because the hub would go back to the backup.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub way_back: Vec<Digest>,
     /// Whether version 0.5 has applied a backup, and the cluster still has objects that it lacks.
@@ -191,8 +190,8 @@ impl Offer {
         }
     }
 
-    /// Returns whether the hub's brake has not known what the cluster runs, and nobody has approved the
-    /// spec either.
+    /// Returns whether a set wrote the spec while the hub did not know what the cluster runs, so that
+    /// the brake could not check it, and nobody has approved the spec.
     pub fn is_blind(&self, applied: &Lineage, was_missing: bool) -> bool {
         self.author != Author::User
             && !self.is_approved()
@@ -212,8 +211,8 @@ impl Offer {
         }
     }
 
-    /// Returns the time of the restore that has brought this spec back, unless a user has asked for
-    /// the spec since. A cluster that lacks the work, and is older than that, is held.
+    /// Returns the time of the restore that has brought this spec back, unless a user has asked for the
+    /// spec since. A cluster that lacks the work is held if it was created before that time.
     pub fn restored_at(&self) -> Option<Timestamp> {
         let time = self.spec.restore.as_ref()?.time()?;
         (!self.is_ordered(&Lineage::default())).then_some(time)

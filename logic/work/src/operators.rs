@@ -1,7 +1,7 @@
 //! Finds the custom resources whose operator leaves a set, going by the manifests.
 //!
-//! An operator is a workload whose service account the manifests allow to change the resource. If
-//! they have no such role but the CRD, it may be any workload.
+//! An operator is a workload whose service account the manifests allow to change the resource. If the
+//! manifests have the CRD but no such role, any workload may be the operator.
 
 use serde_json::Value;
 
@@ -56,7 +56,7 @@ pub fn leaving_operators(
         [] => old.iter().any(defines),
         _ => (roles.iter()).any(|role| old.iter().any(|it| binds(it, role, workload))),
     };
-    // One that comes in the same change may be the operator under another name.
+    // A workload that the same change adds may be the operator under a new name.
     let is_replaced = new.iter().filter(is_operator).any(|workload| {
         let key = key_of(workload);
         !old.iter().any(|it| is_workload(it) && key_of(it) == key)

@@ -33,7 +33,7 @@ pub struct Preview {
     pub changes: BTreeMap<String, Change>,
     /// The error of each object that could not be applied.
     pub errors: BTreeMap<String, String>,
-    /// The Secrets among them that would lose values which data needs.
+    /// The Secrets among the errors that would lose values which data needs.
     pub replaced_keys: BTreeSet<String>,
     /// The warnings of the cluster's API server.
     pub warnings: BTreeMap<String, String>,
@@ -45,13 +45,13 @@ pub struct Preview {
     pub estimated: Option<String>,
     /// The objects among the changes that would be deleted and are data.
     pub data: BTreeSet<String>,
-    /// The objects of an estimate that only their cluster can tell from data.
+    /// The objects of an estimate for which only the cluster knows whether they are data.
     pub doubts: BTreeMap<String, Doubt>,
-    /// Those that would leave the set and stay on the cluster, although nobody has asked for that.
+    /// The objects that would leave the set and stay on the cluster, although nobody has asked for that.
     pub kept: BTreeSet<String>,
     /// The custom resources whose operator may leave, each with the workloads in question.
     pub unmanaged: BTreeMap<String, Vec<String>>,
-    /// If there are such, the objects that leave the set and do not ask to be kept.
+    /// The objects that leave the set and do not ask to be kept. Empty unless `unmanaged` has entries.
     pub leaving: BTreeSet<String>,
     /// Whether the agent deletes data without a consent, as OCM's and earlier releases do.
     pub ignores_protection: bool,
@@ -183,7 +183,8 @@ impl Manifests {
     /// the set's works. With no manifests, it asks what deleting the works would do.
     pub fn removals(&self, old: &Self, set: &str) -> Removals {
         let mut left = self.left(old);
-        // A long question is split, and the answer for a key depends on that for its data.
+        // A long query is split. Secrets, claims and StatefulSets go first to stay together, because a
+        // key is deleted only if its data is.
         left.sort_by_key(|(_, it)| {
             ![SECRET, CLAIM, ("apps", "StatefulSet")].contains(&type_of(it))
         });
@@ -213,7 +214,7 @@ impl Manifests {
     }
 
     /// Names the custom resources of `old` whose [operator](crate::operators) these lack, each with the
-    /// workloads that may be that.
+    /// workloads that may be its operator.
     pub fn unmanaged(&self, old: &Self) -> BTreeMap<String, Vec<String>> {
         let leaving: Vec<_> = self.left(old).into_iter().map(|it| &it.1).collect();
         let [before, after]: [Vec<_>; 2] =
@@ -405,8 +406,8 @@ impl Preview {
         self.leaving = left.map(|it| it.0.clone()).collect();
     }
 
-    /// Returns the keys that a yes has to name. An estimate cannot know whether the kind of a custom
-    /// resource has namespaces, so it names that in both ways.
+    /// Returns the object keys that a consent has to name. An estimate cannot know whether a custom
+    /// resource is namespaced, so it names the resource with and without its namespace.
     pub fn consent_keys(&self) -> BTreeSet<String> {
         let is_doubtful = |key: &&String| self.doubts.get(*key) == Some(&Doubt::Custom);
         let bare = self.data.iter().filter(is_doubtful).filter_map(|key| {
@@ -460,8 +461,8 @@ impl Preview {
         self.kept.insert(key);
     }
 
-    /// Turns the errors of objects whose type the cluster lacks into creations, if `new` has their
-    /// CRD. A dry run does not create that, and it may be in another work.
+    /// Turns the errors of objects whose type the cluster lacks into creations, if `new` has their CRD.
+    /// A dry run does not create the CRD, which may also be in another work.
     pub fn assume_types_of(&mut self, new: &Manifests) {
         let types: Vec<_> = new.0.iter().flat_map(|(_, it)| defined_types(it)).collect();
         for (key, manifest) in &new.0 {
@@ -564,7 +565,7 @@ impl Preview {
             self.warnings
                 .insert(key.to_owned(), warning.message.clone());
         }
-        // Without a word from the agent, an object is data if its manifest looks like it.
+        // If the agent reports no stake, the estimate from the manifest decides whether the object is data.
         let Some(stake) = Stake::read(&entry.conditions) else {
             let has_failed = find(&entry.conditions, MANIFEST_DRIFTED).is_none();
             self.ignores_protection |= self.data.contains(key) && !has_failed;

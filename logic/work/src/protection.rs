@@ -1,5 +1,5 @@
-//! What counts as data, and the marks that let an object speak for itself once its hub, its work or
-//! its record is gone.
+//! What counts as data, and the annotations that record an object's origin and protection even after
+//! its hub, its work or its record is gone.
 
 use std::collections::BTreeMap;
 
@@ -23,14 +23,14 @@ pub const PROTECTED_ANNOTATION: &str = "muster.dev/protected-by";
 pub const OVERWRITTEN_ANNOTATION: &str = "muster.dev/overwritten";
 /// Annotation on data that several sets apply: how many they are.
 pub const SHARERS_ANNOTATION: &str = "muster.dev/sharers";
-/// All marks.
+/// All annotations that record an object's origin and protection.
 pub const MARKS: [&str; 4] = [
     ORIGIN_ANNOTATION,
     PROTECTED_ANNOTATION,
     OVERWRITTEN_ANNOTATION,
     SHARERS_ANNOTATION,
 ];
-/// The field manager of the marks. It is not that of the manifests, so that no apply removes them.
+/// The field manager of those annotations. It differs from the manifests', so that no apply removes them.
 pub const MARK_MANAGER: &str = "muster-agent";
 
 pub(crate) const HELM_POLICY_ANNOTATION: &str = "helm.sh/resource-policy";
@@ -102,7 +102,7 @@ impl Origin {
         }
     }
 
-    /// Reads the mark of an object. An unknown value is the most careful one.
+    /// Reads the origin annotation of an object. An unknown value counts as adopted, which is safest.
     pub fn marked(live: &Value) -> Option<Self> {
         annotation(live, ORIGIN_ANNOTATION).map(Self::parse)
     }
@@ -114,8 +114,8 @@ impl Origin {
             .unwrap_or(Self::Adopted)
     }
 
-    /// Returns the origin of an object whose record was created at `recorded_at`. Without a mark,
-    /// as from OCM or an earlier release, its age and its writers decide.
+    /// Returns the origin of an object whose record was created at `recorded_at`. Without the
+    /// annotation, as from OCM or an earlier release, its age and its writers decide.
     pub fn of(id: ObjectId<'_>, live: &Value, recorded_at: Option<Timestamp>) -> Self {
         let is_older = created_at(live).zip(recorded_at);
         match Self::marked(live) {
@@ -171,7 +171,7 @@ impl<'a> Policy<'a> {
         self.set.is_none() && self.protects_data.is_none()
     }
 
-    /// Fills in what a work no longer says, and its record still does.
+    /// Takes the set and `protectData` from the record's labels where the work's labels lack them.
     #[must_use]
     pub fn or(self, record: Self) -> Self {
         Self {
@@ -186,18 +186,18 @@ impl<'a> Policy<'a> {
         self.protects_data == Some(true)
     }
 
-    /// Returns whether an object is protected. Only the set that has marked it can end that, by
-    /// applying it without the protection.
+    /// Returns whether an object is protected. Only the set in its `protected-by` annotation can end
+    /// that, by applying it without the protection.
     pub fn protects(self, live: &Value) -> bool {
         self.is_on() || annotation(live, PROTECTED_ANNOTATION).is_some()
     }
 
-    /// Returns whether another set has marked an object.
+    /// Returns whether an object's `protected-by` annotation names another set.
     pub fn is_of_another_set(self, live: &Value) -> bool {
         annotation(live, PROTECTED_ANNOTATION).is_some_and(|it| it != self.mark())
     }
 
-    /// Returns the origin of an existing object as it is once that has its [marks](Self::marks).
+    /// Returns the origin that an existing object will have once it has its [annotations](Self::marks).
     pub fn origin(self, id: ObjectId<'_>, live: &Value) -> Option<Origin> {
         let marks = self.marks(id, live, false);
         let new = marks.get(ORIGIN_ANNOTATION).and_then(Value::as_str);
@@ -208,7 +208,7 @@ impl<'a> Policy<'a> {
         self.set.unwrap_or_default()
     }
 
-    /// Returns whether a mark is that of a set in another namespace of the hub.
+    /// Returns whether a `protected-by` value names a set in another namespace of the hub.
     fn is_of_another_team(self, mark: Option<&str>) -> bool {
         let [own, other] = [self.set, mark].map(|it| Some(it?.split_once('.')?.0));
         own.zip(other).is_some_and(|it| it.0 != it.1)
@@ -233,10 +233,10 @@ impl<'a> Policy<'a> {
                 Some(Origin::Adopted)
             }
             _ if has_new_deployer(live) || self.is_of_another_team(mark) => Some(Origin::Adopted),
-            // A copy of an object has the mark, but not its writer.
+            // A copy of an object has the origin annotation, but not the field manager that wrote it.
             Some(marked) if writers(live).any(|it| it["manager"] == MARK_MANAGER) => Some(marked),
             _ if is_foreign(live) => Some(Origin::Adopted),
-            // What one work leaves to the next stays as OCM leaves it.
+            // A work without a set does not annotate an object from an earlier work, just as in OCM.
             marked if self.is_plain() => marked,
             _ => Some(Origin::TakenOver),
         };
@@ -315,7 +315,8 @@ fn is_released(live: &Value) -> bool {
     annotation(live, ORIGIN_ANNOTATION) == Some(RELEASED)
 }
 
-/// Returns the marks that make an object foreign again, unless it has them or another work has it.
+/// Returns the annotation that makes an object foreign again. Returns `None` if it was never ours, is
+/// already released, or belongs to another work.
 pub fn marks_of_release(live: &Value, record_uid: &str) -> Option<Value> {
     let is_shared = (references_of(live).iter()).any(|it| is_record(it) && it.uid != record_uid);
     let has_been_ours = writers(live).any(is_of_a_work) || Origin::marked(live).is_some();
@@ -331,8 +332,8 @@ pub fn is_intact(live: &Value) -> bool {
         && !is_released(live)
 }
 
-/// Returns the field manager whose fields are withdrawn from an adopted object that is released.
-/// Outside a rollback, nothing changes in what may hold data. A CRD or a volume never does.
+/// Returns the field manager whose fields are withdrawn from an adopted object that is released. An
+/// object that may hold data loses fields only in a rollback, and a CRD or a volume never does.
 pub fn manager_to_withdraw<'a>(
     id: ObjectId<'_>,
     live: &'a Value,
@@ -414,8 +415,8 @@ pub fn keep_annotation(object: &Value) -> Option<&'static str> {
     annotation_against_deletion(object).or(against_pruning)
 }
 
-/// Like [`keep_annotation`], without the marks that are only against pruning. Those let an object be
-/// created again, and a finished hook go.
+/// Like [`keep_annotation`], without Argo CD's and Flux's options against pruning. Those do not stop
+/// the recreation of an object, or the deletion of a finished hook.
 pub fn annotation_against_deletion(object: &Value) -> Option<&'static str> {
     let has = |key, value: &str| {
         let text = annotation(object, key).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! How the work of a protected set protects its data.
 //!
-//! OCM's agent ignores the label, so a work has [stand-ins](crate::stand_ins) until its agent has shown
-//! that they are in its way.
+//! OCM's agent ignores the label, so a work has [stand-ins](crate::stand_ins) unless its agent has
+//! reported that it follows the label but cannot skip the stand-ins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ pub const SAFEGUARD_ANNOTATION: &str = "muster.dev/safeguard";
 pub enum Safeguard {
     /// The agent, which reads the label.
     Label,
-    /// Rules that orphan it, for an agent that does not.
+    /// Rules that orphan the data, for an agent that ignores the label.
     DeleteOption,
 }
 
@@ -77,7 +77,7 @@ pub fn is_ignored(
         && !extensions::follows(PROTECT_DATA_LABEL, conditions, generation)
 }
 
-/// Returns the keys of the objects in a work's status that such an agent leaves when they leave the work.
+/// Returns the keys of the objects in a work's status that its orphaning rules keep on the cluster.
 pub fn orphaned(option: Option<&DeleteOption>, status: &ManifestWorkStatus) -> BTreeSet<String> {
     let option =
         option.filter(|it| it.propagation_policy == DeletePropagationPolicyType::SelectivelyOrphan);

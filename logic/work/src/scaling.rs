@@ -15,13 +15,13 @@ const POLICY: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
 /// The claims that an update takes out of use, and those that it puts into use.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Scaling {
-    /// Kubernetes would delete these.
+    /// The claims that go out of use, which Kubernetes would delete.
     pub leaving: Vec<String>,
-    /// These may be left from an earlier update.
+    /// The claims that come into use. An earlier scale-down may have kept them.
     pub returning: Vec<String>,
 }
 
-/// Returns the names of a StatefulSet's claims, up to the ordinal.
+/// Returns the name prefixes of a StatefulSet's claims. A pod's ordinal completes each name.
 fn stems(set: &Value) -> impl Iterator<Item = String> {
     let name = |it: &Value| it["metadata"]["name"].as_str().unwrap_or("").to_owned();
     let templates = set["spec"]["volumeClaimTemplates"].as_array();
@@ -59,7 +59,8 @@ pub fn misfit(old: &Value, new: &Value) -> Option<String> {
 }
 
 impl Scaling {
-    /// Sorts the claims that exist before a StatefulSet does. It adopts the pods of an earlier one.
+    /// Classifies the claims that exist before a StatefulSet is created. A new StatefulSet adopts the
+    /// pods of an earlier one, and scales the surplus away.
     pub fn of_creation<'a>(set: &Value, claims: impl Iterator<Item = &'a str>) -> Self {
         let wanted = ordinals(set, set["spec"]["replicas"].as_u64().unwrap_or(1));
         let mut scaling = Self::default();

@@ -100,7 +100,7 @@ fn dropped(value: &Value, old: &Value, new: &Value, is_root: bool) -> Option<Str
             .find_map(|it| dropped(it, &old["items"], items, false));
         return path.map(|it| format!("[]{it}"));
     }
-    // An operator writes its status again.
+    // The status does not count, because the operator writes it again.
     let mut own = fields(value).filter(|it| !is_root || it.0 != "status");
     own.find_map(|(name, value)| {
         let named = old["properties"].get(name);

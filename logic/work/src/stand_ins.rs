@@ -62,8 +62,8 @@ fn must_stay(manifest: &Value) -> bool {
         || keep_annotation(manifest).is_some()
 }
 
-/// Returns the namespaces in which OCM's agent may look for the object of a manifest. It drops that of
-/// a kind that has none.
+/// Returns the namespaces in which OCM's agent may look for the object of a manifest. That agent
+/// ignores the namespace of a cluster-scoped kind.
 fn namespaces(manifest: &Value) -> BTreeSet<&str> {
     let written = manifest["metadata"]["namespace"]
         .as_str()
@@ -109,7 +109,7 @@ fn strategies(
                 it["resourceIdentifier"][field].as_str().unwrap_or_default() == identifier[field]
             })
         });
-        // That agent takes this field from the last entry that matches.
+        // OCM's agent takes `feedbackScrapeType` from the last entry that matches.
         let is_watched = own
             .into_iter()
             .any(|it| it["feedbackScrapeType"] == "Watch");
@@ -145,8 +145,9 @@ fn strategies(
     entries
 }
 
-/// Adds the stand-ins for the `strategy` of all objects to a spec, and for the protection of its data if
-/// it is protected. It then has `known_keys`: the positions of the keys that the whole set shows.
+/// Adds the stand-ins for the `strategy` of all objects to a spec, and for the protection of its data
+/// if it is protected. `known_keys` is set for a protected spec: the positions of its Secrets that are
+/// keys, going by all manifests of the set.
 pub fn add(spec: &mut Value, strategy: Option<&UpdateStrategy>, known_keys: Option<&[usize]>) {
     let list = |pointer| {
         spec.pointer(pointer)

@@ -32,7 +32,8 @@ pub fn spec(manifests: &[&Value]) -> Value {
     let stub = |it: &&Value| {
         let mut metadata = it["metadata"].as_object().cloned().unwrap_or_default();
         metadata.retain(|field, _| field == "name" || field == "namespace");
-        // Under a resource name that the hub has guessed wrongly, the agent writes. That must fail.
+        // If the hub has guessed the resource name wrongly, `ReadOnly` does not match and the agent
+        // writes the stub. This invalid label makes that write fail.
         metadata.insert(
             "labels".to_owned(),
             json!({"muster.dev/survey": "not to be written"}),

@@ -34,7 +34,7 @@ impl ObjectHash {
         Self::new(item.gvk().group, item.gvk().kind, namespace, item.name())
     }
 
-    /// Returns those that a manifest may have. Only a cluster knows whether its namespace counts.
+    /// Returns a manifest's hashes with and without its namespace. Only a cluster knows the kind's scope.
     pub fn of_manifest(manifest: &Value) -> [Self; 2] {
         Self::of_item(&Item::of(manifest))
     }
@@ -59,7 +59,8 @@ impl ObjectHash {
 }
 
 /// The value of [`WANTED_ANNOTATION`]: for each set, the objects that it wants. In place of a set,
-/// [`KEEP_ANNOTATION`] has those that a release has marked, which the cluster may have missed.
+/// [`KEEP_ANNOTATION`] lists the objects that a release has annotated to be kept, since the cluster may
+/// have missed that release.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wanted(BTreeMap<String, Vec<ObjectHash>>);
 

@@ -32,7 +32,7 @@ pub(crate) async fn replace(
         match find_owned(spoke, &item, &owner).await {
             Ok(found) => leaving.extend(found),
             Err(error) if error.is_unreachable() => return Err(error),
-            // The agent cannot have applied it either.
+            // The agent cannot have applied an object that it cannot read.
             Err(ApiError::Malformed(_)) => {}
             Err(error) if error.is_forbidden() || error.is_invalid() => {}
             Err(error) => {

@@ -138,7 +138,7 @@ impl ClusterAgent {
         }
     }
 
-    /// Tells the first work of a large set about a change of a further one.
+    /// Notifies the first work of a large set that the record of a further part has changed.
     pub(super) fn notify_first(&self, further: &str, needs_pass: bool) {
         let first = split_name(further).and_then(|(first, _)| self.children.get(first));
         if let Some(Child::Running(addr)) = first {

@@ -26,12 +26,12 @@ pub(crate) struct Stored {
     pub(crate) is_accepted: bool,
 }
 
-/// The way to one object.
+/// Checks and sends the writes to one object.
 pub(crate) struct Gate<'a> {
     pub(super) env: &'a Env,
     pub(super) limits: Limits<'a>,
     pub(super) target: Target<'a>,
-    /// What the executor has been found to be allowed.
+    /// The verbs that the executor is known to have on the object.
     granted: Vec<Verb>,
 }
 
@@ -152,7 +152,7 @@ impl<'a> Gate<'a> {
                 )
             }
             Step::Delete(permit) => {
-                // Not if it has changed, since another work may have become an owner.
+                // The delete fails if the object has changed, since another work may have become an owner.
                 let text = |field| live?["metadata"][field].as_str();
                 let (uid, version) = (text("uid").unwrap_or_default(), text("resourceVersion"));
                 let is_accepted = writer

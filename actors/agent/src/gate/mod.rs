@@ -1,6 +1,6 @@
-//! Carries out the steps of a [plan](muster_work::plan). No other module can write an object of a
-//! work, because the methods of the [`Writer`](writer::Writer) that do are private to this one.
-//! Nor can another ask for an executor's rights: it reads through the [`Reader`].
+//! Carries out the steps of a [plan](muster_work::plan). No other module can write an object of a work,
+//! because the methods of the [`Writer`](writer::Writer) that do are private to this one. Nor can
+//! another module ask for an executor's rights: it reads through the [`Reader`].
 
 mod admission;
 mod keys;

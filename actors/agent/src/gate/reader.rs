@@ -23,7 +23,7 @@ pub(crate) struct Reader<'a> {
 pub(crate) enum Sight {
     Found(Value),
     Absent,
-    /// The executor may not know.
+    /// The executor may not read the object.
     Hidden,
 }
 
@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
         self.may(Verb::Delete, target).await
     }
 
-    /// Takes the names from the contents of a cluster-scoped object, if there is an executor.
+    /// Hides the names in the contents of a cluster-scoped object, if the work has an executor.
     pub(crate) fn conceal(self, id: ObjectId<'_>, contents: &mut Contents) {
         if !self.rights.is_agent() && id.namespace.is_empty() && !contents.lines.is_empty() {
             contents.lines = vec!["objects that are not the set's".to_owned()];

@@ -40,8 +40,8 @@ impl Gate<'_> {
         Ok(())
     }
 
-    /// Gives a claim the anchor and an entry in the list, or takes both away. Returns `false` if a right
-    /// is missing.
+    /// Gives a claim the anchor and an entry in the list of kept objects, or removes both. Returns
+    /// `false` if a right is missing.
     async fn set_anchor(
         &self,
         set: &Value,
@@ -64,7 +64,7 @@ impl Gate<'_> {
             Err(error) => return Err(error.into()),
         };
         let mut references = references_of(&claim);
-        // A work that has the claim itself keeps it.
+        // A claim that a work owns outlives its pod without the anchor.
         if references.iter().any(is_record) || references.iter().any(is_anchor) == is_kept {
             return Ok(true);
         }

@@ -15,7 +15,7 @@ use crate::pass::contents::{is_terminating, uid_of};
 /// The most owners that are followed from one object.
 const MAX_OWNERS: usize = 32;
 
-/// What becomes of an object if nobody deletes it. Of several owners, the one that lasts decides.
+/// What becomes of an object if nobody deletes it. The owner that lasts longest decides.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fate {
     /// The garbage collector is about to take it.
@@ -46,7 +46,7 @@ impl Ancestry {
 enum Owner {
     Gone,
     Hidden,
-    /// With its own owners.
+    /// The owner exists, and has these owners itself.
     Live(Vec<OwnerReference>),
 }
 

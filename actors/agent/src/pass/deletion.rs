@@ -43,7 +43,7 @@ use crate::pass::removal::{Listing, SIBLING_TIMEOUT, Sweep};
 use crate::pass::{lineage, work_status};
 use crate::work::Work;
 
-/// How long a further work that nobody has ordered to go waits for the first to follow.
+/// How long a further part that was deleted without an order waits for the deletion of the first part.
 const UNORDERED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The progress of removing a record.
@@ -85,13 +85,13 @@ pub(crate) async fn give_up(
     env: &Env,
     record: &AppliedManifestWork,
 ) -> Result<RecordRemoval, ApiError> {
-    // The record's eviction sees the deletion, too.
+    // Store the cause first, because the record's eviction also acts on the deletion.
     let cause = json!({CAUSE_ANNOTATION: Cause::WorkLost.as_str()});
     let record = applied_work::annotate(&env.writer, &applied_work::owner(record), cause).await?;
     remove_record(env, &record).await
 }
 
-/// Removes a record by what it says itself. Without a cause, all its objects stay.
+/// Removes a record using only its own labels and ledger. Without a cause, all its objects stay.
 pub(crate) async fn remove_without_work(
     env: &Env,
     record: &AppliedManifestWork,
@@ -140,7 +140,7 @@ async fn remove_application(
     let policy = (work.policy()).with_delete_option(first.spec.delete_option.as_ref());
     let order = work.removal.as_deref();
     if policy.is_on() && policy.set.is_some() && order.is_none() && first.orphans != Orphans::All {
-        // A record waits for the work that the set writes next, or else for its eviction.
+        // The records stay until the set writes the work again, or until they are evicted.
         let (cluster, work) = (env.cluster.as_str(), work.name.as_str());
         warn!(
             cluster,
@@ -280,8 +280,8 @@ impl Removal<'_> {
         mut records: Vec<AppliedManifestWork>,
     ) -> Result<RecordRemoval, ApiError> {
         let (env, terms) = (self.env, self.terms);
-        // After a crash, a terminating record without a cause would pass for one that a user has
-        // deleted. An eviction has its start time to show, and may still be called off.
+        // After a crash, a terminating record without a cause would pass for one that a user has deleted. An
+        // eviction needs no cause yet: its start time is on the record, and it may still be called off.
         let is_cause_first = matches!(terms.cause, Some(Cause::WorkDeleted | Cause::RolledBack));
         let cause = terms.cause.filter(|_| terms.orphans.is_none());
         for record in &mut records {
@@ -364,7 +364,7 @@ impl Removal<'_> {
         let mut listings: Vec<_> = records.into_iter().map(list).collect();
         let swept = Sweep::run(self.env, self.terms, remover, self.order, &mut listings).await;
         let is_done = listings.iter().all(|it| it.leaving.is_empty());
-        // A record that is about to go needs no last list.
+        // A record that is about to go needs no update of its list of objects.
         if !is_done || listings.iter().any(|it| !it.staying.is_empty()) {
             for listing in listings {
                 listing.store(self.env).await?;
@@ -383,8 +383,8 @@ impl Removal<'_> {
     }
 }
 
-/// Makes a record that is to go list all its objects, and name the cause. With that, an agent can go
-/// on that no longer has the work. It gets none if only the work knows which objects to orphan.
+/// Writes all objects and the cause to a record that is being removed, so that an agent can finish the
+/// removal without the work. The record gets no cause if only the work knows which objects to orphan.
 async fn prepare(
     env: &Env,
     record: &AppliedManifestWork,
@@ -406,8 +406,8 @@ async fn prepare(
     Ok(annotated.unwrap_or(record))
 }
 
-/// Decides for a further work that the actor of its first removes its objects, if that is so. One
-/// that goes alone leaves them to the work that the set writes in its place.
+/// Returns the progress of a further part whose objects the first part's actor removes, or `None` for
+/// any other work. A part that is deleted alone leaves its objects to the work that replaces it.
 async fn left_to_first(
     env: &Env,
     work: &Work,

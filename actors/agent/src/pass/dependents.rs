@@ -42,12 +42,12 @@ impl Dependent {
 /// Where dependents are looked for.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Scope {
-    /// That of the owner. One without a namespace can own objects anywhere.
+    /// The owner's namespace. An owner without one can own objects anywhere.
     pub(super) namespace: String,
     pub(super) is_claims_only: bool,
 }
 
-/// What a scope has.
+/// The dependents that were found in a scope, and what the search could not see.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     pub(super) dependents: Vec<Dependent>,
@@ -174,7 +174,7 @@ async fn list(spoke: &Spoke, type_: &ListedType, namespace: &str) -> Result<Vec<
     Ok(objects)
 }
 
-/// Asks first, because each denied request would alarm the readers of the audit log.
+/// Asks whether the agent may list a type, because a denied list would alarm the readers of the audit log.
 pub(super) async fn may_list(
     spoke: &Spoke,
     type_: &ListedType,

@@ -83,7 +83,7 @@ pub(super) async fn plan<'a>(
         on_success: is_hook && hook::has_policy(manifest, "hook-succeeded"),
         on_failure: is_hook && hook::has_policy(manifest, "hook-failed"),
     };
-    // CreateOnly does not bring the annotation to an existing object.
+    // CreateOnly does not write the keep annotation to an existing object, so that object is orphaned.
     let is_orphan = pass.dry_run.is_some()
         || part.orphans.contains(id)
         || is_create_only && keep_annotation(manifest).is_some();
@@ -132,7 +132,7 @@ pub(super) async fn plan<'a>(
     // A preview shows that it would be created again, even with the same manifest.
     history.is_applied &= renewal.is_none() || pass.dry_run.is_none();
     let mut owner = pass.records.owner(subject.part_at);
-    // The objects of other works have exactly the owners that OCM gives them.
+    // Other objects get no anchor, so that they have exactly the owners that OCM gives them.
     let policy = pass.limits.policy;
     let is_anchored = policy.set.is_some() || policy.is_on() || holds_data(id);
     if is_anchored && !is_orphan && !matches!(want, Want::Nothing) {

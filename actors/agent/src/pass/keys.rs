@@ -13,7 +13,8 @@ use crate::client::spoke::{Detail, Spoke, Target};
 use crate::pass::ancestry::{Fate, Owners};
 use crate::pass::contents::{CLAIMS, is_terminating, name_of, uid_of};
 
-/// A workload without pods needs its keys, too. Other kinds show in their pods.
+/// The types that are searched for keys. A workload without pods needs its keys, too. Other kinds of
+/// workload are found through their pods.
 const WORKLOADS: [(&str, &str); 6] = [
     ("apps", "statefulsets"),
     ("apps", "deployments"),
@@ -60,9 +61,9 @@ async fn is_going(spoke: &Spoke, name: &str, going: &HashSet<String>) -> Result<
 /// The claims of a key.
 #[derive(Debug, Default)]
 pub(super) struct Locked {
-    /// The names of those that stay.
+    /// The names of the claims that stay.
     pub(super) staying: Vec<String>,
-    /// Whether others go only with a consent.
+    /// Whether other claims of the key are about to be deleted, which takes a consent.
     pub(super) has_going: bool,
 }
 
@@ -75,8 +76,8 @@ pub(super) struct KeySearch {
 }
 
 impl KeySearch {
-    /// Returns the claims that a Secret is the key to: by its mark, by the workloads in the cluster, or
-    /// because they are `known`. The objects with the `going` UIDs are about to be deleted.
+    /// Returns the claims that a Secret is the key to: by its annotation, by the workloads in the
+    /// cluster, or because they are `known`. The objects with the `going` UIDs are about to be deleted.
     pub(super) async fn locked(
         &mut self,
         spoke: &Spoke,
@@ -126,9 +127,9 @@ impl KeySearch {
         Ok(&self.used[namespace])
     }
 
-    /// Returns the keys that the deletion of the `going` objects of a namespace puts at risk: those that
-    /// they own, and those of works, which need a mark once the pods are gone. Objects without a
-    /// namespace can own Secrets anywhere.
+    /// Returns the keys that the deletion of the `going` objects of a namespace puts at risk: the
+    /// Secrets that they own, and the Secrets of works, which need the `key-to` annotation once the
+    /// pods are gone. Objects without a namespace can own Secrets anywhere.
     pub(super) async fn at_risk(
         &mut self,
         spoke: &Spoke,

@@ -81,8 +81,8 @@ pub(super) async fn objects_ahead(
     ahead
 }
 
-/// Returns whether the deletion of a work is no order for this record. A restored hub may repeat the
-/// deletion of an earlier work of the same name, or roll back a release that the cluster has left.
+/// Returns whether this record must survive the deletion of a work. A restored hub may repeat the deletion of
+/// an earlier work of the same name, or roll back a release that the cluster no longer runs.
 pub(super) fn is_spared(env: &Env, record: &AppliedManifestWork, work: &Work) -> bool {
     let is_rollback = work.removal.as_deref() == Some(Cause::RolledBack.as_str());
     let is_lost = |it: Lineage| {
@@ -160,7 +160,7 @@ pub(super) async fn admit(
             changes.insert(LEDGER_ANNOTATION.into(), ledger.annotation().into());
         }
     }
-    // From the interrupted or unordered deletion of an earlier work of this name.
+    // Clear a cause left by the interrupted or unordered deletion of an earlier work of this name.
     if applied_work::annotation(record, CAUSE_ANNOTATION).is_some() {
         changes.insert(CAUSE_ANNOTATION.into(), Value::Null);
     }

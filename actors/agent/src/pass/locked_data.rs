@@ -1,5 +1,5 @@
 //! Finds the data that a Secret with kept values may be the key to. If the Secret went first, the next
-//! apply would give that data a new one.
+//! apply would generate new values, which do not fit that data.
 
 use std::collections::HashSet;
 
@@ -70,8 +70,8 @@ impl Search<'_> {
         self.among(&objects).await
     }
 
-    /// Names a claim beside the Secret that no other set has. Nothing on the claim of a StatefulSet or
-    /// an operator says whose it is.
+    /// Names a claim beside the Secret that no other set has. A claim that a StatefulSet or an operator
+    /// has created does not name its set.
     pub(super) async fn in_namespace(&self, namespace: &str) -> Result<Option<String>, ApiError> {
         let spoke = &self.env.spoke;
         let listed = spoke.list(Target::core(CLAIMS, namespace), Detail::Metadata);
@@ -81,7 +81,7 @@ impl Search<'_> {
             }
             listed => listed?,
         };
-        // The removal may have deleted an owner since it last read that.
+        // Read the owners again, because the removal may have deleted one since it last read them.
         let mut owners = Owners::default();
         for claim in &claims {
             if !is_terminating(claim)

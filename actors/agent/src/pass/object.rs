@@ -119,7 +119,7 @@ pub(super) async fn object<'a>(
     let has_run_and_failed = matches!(after.applied, Err(ApplyError::HookFailed(_)));
     let is_foreign = matches!(after.applied, Err(ApplyError::Plan(Failure::Adoption(_))));
     let is_denied = matches!(after.applied, Err(ApplyError::Denied(_)));
-    // In the record, it would keep its Namespace, and its removal would show that it exists.
+    // Such an object is not recorded: it would keep its Namespace, and its removal would reveal it.
     let is_out_of_reach = (is_foreign || is_denied || hidden.is_some())
         && matches!(&after.live, Live::Found(live) if pass.records.owners_of(live).is_empty());
     let tracked = if is_out_of_reach {

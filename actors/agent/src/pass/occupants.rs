@@ -52,10 +52,10 @@ impl Container<'_> {
 /// The objects that one work wants, or has on record.
 #[derive(Debug)]
 pub(crate) struct Tenant {
-    /// `work a`.
+    /// Its name in messages, such as `work a`.
     pub(crate) name: String,
     pub(crate) wanted: Vec<Item>,
-    /// What it wants beyond these does not count.
+    /// The work's rights. A wanted object that they do not let it create does not count.
     pub(crate) rights: Rights,
     pub(crate) recorded: Vec<AppliedManifestResourceMeta>,
     /// Whether it is expected to go, or to change, together with the container's work.
@@ -63,7 +63,7 @@ pub(crate) struct Tenant {
 }
 
 impl Tenant {
-    /// A review that fails counts as a yes, which only keeps a container.
+    /// Returns whether the work may create an object. A failed review counts as yes, which deletes nothing.
     async fn may_create(&self, env: &Env, item: &Item) -> bool {
         if self.rights.is_agent() {
             return true;
@@ -96,7 +96,7 @@ pub(crate) enum Remover<'a> {
         /// The objects that it goes on to want.
         remaining: &'a [Item],
     },
-    /// No work lets go of anything.
+    /// No work is removing the container, so every work counts as staying.
     Nobody,
 }
 

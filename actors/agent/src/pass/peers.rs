@@ -32,7 +32,7 @@ pub(super) fn peers(env: &Env, limits: Limits<'_>, goal: &Goal, live: &Value) ->
             .filter(|it| !it.deleting);
         match other.as_ref().and_then(|it| Some((it, it.set()?))) {
             Some((_, other)) if Some(other) == set => peers.has_sibling = true,
-            // Otherwise a team could fail a release of the administrator.
+            // A work with an executor gives way. Otherwise a team could fail a release of the administrator.
             Some((work, _)) if !is_limited && !work.rights().is_agent() => {
                 peers.has_inferior = true;
             }
@@ -49,7 +49,7 @@ pub(super) fn peers(env: &Env, limits: Limits<'_>, goal: &Goal, live: &Value) ->
     peers
 }
 
-/// Returns `None` if the work does not keep the object's content.
+/// Returns `None` if the work does not keep the object's content up to date.
 fn rival(work: &Work, goal: &Goal, is_earlier: bool, is_limited: bool) -> Option<Rival> {
     let (meta, Want::Content(content)) = (&goal.meta, &goal.want) else {
         return None;

@@ -108,7 +108,7 @@ pub(super) async fn clean_up(
         pass.tally.requeue.pending |= is_new && !is_unresolved && !leaving.is_empty();
         let waits = |it: &mut AppliedManifestResourceMeta| {
             let id = ObjectId::from(&*it);
-            // One that still has its manifest is only missing, as a finished Job may be.
+            // An object that still has its manifest is only missing, as a finished Job may be.
             let is_missing =
                 standing != Standing::Held && pass.tally.objects.contains_key(&*key_of_id(id));
             !is_missing && !standing.removes(id, is_rollback)
@@ -158,7 +158,7 @@ pub(super) async fn name_leaving(
     let known = &mut pruning.leaving;
     known.retain(|(uid, _)| objects.iter().any(|it| it.uid == *uid));
     for object in objects {
-        // Only the object knows its kind.
+        // The record lacks the kind, so the object is read.
         if !known.iter().any(|(uid, _)| *uid == object.uid)
             && let Ok(Some(live)) = env.spoke.get(Target::from(&object)).await
         {

@@ -48,7 +48,7 @@ impl Record {
         let listed = Box::pin(env.preload.record(&name)).await;
         let version = env.records.version(&name);
         let mut existing = listed.filter(|it| version == Some(version_of(it)));
-        // Such a record probably does not exist, so it is not read first.
+        // If neither the status nor the watch shows the record, it is created without a read.
         let unseen = part.before.resource_status.manifests.is_empty() && version.is_none();
         let offer = work.offer(&env.cluster);
         if existing.is_none() && (!unseen || offer.spec.restore.is_some()) {
@@ -165,7 +165,7 @@ impl Records {
         }))
     }
 
-    /// Leaves the owners, and no record that a pass could write or prune.
+    /// Drops the records but keeps their owner references, so that the pass cannot write or prune a record.
     pub(super) fn seal(&mut self) {
         (self.all, self.are_new) = (Vec::new(), false);
     }

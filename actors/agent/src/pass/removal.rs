@@ -36,7 +36,7 @@ pub(crate) const SIBLING_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) struct Listing {
     pub(super) record: AppliedManifestWork,
     pub(super) staying: Vec<AppliedManifestResourceMeta>,
-    /// After a sweep, those that still exist or could not be checked.
+    /// The objects to remove. After a sweep, those that still exist or could not be checked.
     pub(super) leaving: Vec<AppliedManifestResourceMeta>,
 }
 
@@ -113,7 +113,7 @@ impl Sweep<'_> {
             );
         }
         all.sort();
-        // The works of no set go all at once, as in OCM.
+        // The objects of a work without a set are deleted all at once, as in OCM.
         sweep.has_operator = terms.limits.policy.set.is_some()
             && all.iter().any(|it| may_be_operator((&it.1).into()));
         // The first tier that waits.
@@ -160,7 +160,7 @@ impl Sweep<'_> {
 
     fn record_events(&mut self, holder: &Holder) {
         if let Some(cause) = self.terms.cause.filter(|_| !self.deleted.is_empty()) {
-            // What holds data was deleted last, and must not be cut off.
+            // Namespaces and CRDs were deleted last. Name them first, so that a shortened note has them.
             self.deleted.reverse();
             let note = format!("deleted {}", self.deleted.join(", "));
             (self.env.events).of_record(&holder.owner, EventDraft::normal(cause.as_str(), note));
@@ -188,7 +188,7 @@ impl Sweep<'_> {
         let target = Target::from(&served);
         let verdict = self.judge.judge(&served, &live, holder).await?;
         let removal = &verdict.removal;
-        // First, so that no crash leaves an object that nobody can find.
+        // List the object as kept before releasing it, so that no crash leaves it unlisted.
         if let Removal::Release(why, _) = removal
             && verdict.is_protected
             && why.is_unasked()
@@ -223,7 +223,7 @@ impl Sweep<'_> {
         if let Some(step) = departure.release(&live, is_withdrawn) {
             match gate.pass(&step, Some(&live)).await {
                 Ok(stored) => live = stored.and_then(|it| it.live).unwrap_or(live),
-                // Without our reference, only another's finalizer was to be removed.
+                // Without our owner reference, the step would only have removed a Job's finalizer.
                 Err(ApplyError::Denied(_)) => {}
                 Err(ApplyError::Api(error))
                     if error.is_not_found() && !error.is_missing_route() =>
@@ -254,7 +254,7 @@ impl Sweep<'_> {
                     .extend(stored.is_accepted.then(|| target.to_string()));
                 match stored.live {
                     None => return Ok(ObjectRemoval::Done),
-                    // If it has changed, it may yet turn out to be one that is kept.
+                    // An object that changed before the delete is undecided: the next pass may keep it.
                     Some(rest) => stored
                         .is_accepted
                         .then(|| describe_wait(target, Some(&rest))),
@@ -283,7 +283,7 @@ impl Sweep<'_> {
         }
     }
 
-    /// Says why an object stays, and warns if its deletion may need what leaves.
+    /// Says why an object stays, and warns if its finalizer needs an operator that may be leaving.
     fn reason(&self, resource: &AppliedManifestResourceMeta, live: &Value, why: &Keep) -> String {
         let is_at_risk = self.has_operator && why.is_unasked() && is_custom(&resource.group);
         match operator_finalizer(live).filter(|_| is_at_risk) {

@@ -104,7 +104,7 @@ impl Course<'_, '_> {
             }
         };
         let (memory, key) = (&mut *self.pass.memory, &*self.subject.key);
-        // After an error it may no longer match. What is only read, another work may write.
+        // An error may outdate the last apply, and another work may write a read-only object.
         let last = memory.applied.remove(key);
         if result.is_err() || self.pass.dry_run.is_some() {
             return (plan, result);

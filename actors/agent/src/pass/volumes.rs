@@ -70,7 +70,7 @@ pub(super) struct Volumes {
 }
 
 impl Volumes {
-    /// Returns those of these claims, as far as the agent may see.
+    /// Returns the volumes that are bound to these claims, as far as the agent may see.
     pub(super) async fn of(
         &mut self,
         spoke: &Spoke,

@@ -28,10 +28,10 @@ use crate::gate::Gate;
 use crate::pass::judge::{Holder, Judge, Terms};
 use crate::pass::occupants::{Container, Remover};
 
-/// The records without a work that still own listed objects, by the UIDs of those.
+/// The records without a work that still own listed objects, by the UID of each object.
 type Holders = HashMap<String, Holder>;
 
-/// Carries out a request, and returns the entries that are left of those that it is about.
+/// Carries out a request, and returns the entries that it covers and that are still listed.
 pub(super) async fn answer(
     env: &Env,
     request: &Request,
@@ -76,7 +76,7 @@ pub(super) async fn answer(
         };
         let processed = Box::pin(process(env, action, rights, &one, others, &mut is_key)).await;
         let entry = match processed {
-            // Its claims may yet go with their Namespace.
+            // The key gets a second turn, because its claims may yet be deleted with their Namespace.
             Ok(_) if is_key && is_first_turn => {
                 turns.push_back((one, false));
                 continue;
@@ -122,7 +122,7 @@ async fn abandon(env: &Env, rights: &Rights, kept: &Kept) -> Result<(), ApplyErr
 
 /// The other entries of the list, as far as a request has dealt with them.
 struct Others<'a> {
-    /// No container goes while one of these is inside.
+    /// The entries that stay. No Namespace or CRD is deleted while it contains one of them.
     staying: &'a [Kept],
     /// The UIDs of the entries that the same command would delete first.
     going: &'a HashSet<String>,
@@ -145,7 +145,7 @@ async fn process(
         holders,
     } = others;
     if matches!(action, Action::Forget { .. }) {
-        // Nothing may keep an entry on the list that a user wants off it.
+        // Errors are ignored, so that a user can always take an entry off the list.
         let _ = Box::pin(abandon(env, rights, kept)).await;
         return Ok(None);
     }

@@ -244,7 +244,7 @@ async fn a_work_that_is_deleted_by_hand_takes_nothing_with_it() {
     let record = world.record("w").await.unwrap();
     assert_eq!(record.metadata.uid, before.1.metadata.uid);
 
-    // If its set does not write it again, the eviction only releases.
+    // If the set does not write the work again, the eviction keeps the objects.
     world.delete_work("w").await;
     world.work_gone("w").await;
     let name = AgentFixture::record_name("w");

@@ -15,7 +15,7 @@ use crate::plan::release::Release;
 /// Annotation on a record: what the agent must remember about its work across restarts.
 pub const LEDGER_ANNOTATION: &str = "muster.dev/ledger";
 
-/// The maps have the digest of an object's key as their key, which bounds their size.
+/// What a work remembers. Each map is keyed by the digest of an object's key, which bounds its size.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ledger {
@@ -34,7 +34,7 @@ pub struct Ledger {
     /// The work's executor, for a removal that no longer has the work.
     #[serde(skip_serializing_if = "Rights::is_agent")]
     pub rights: Rights,
-    /// The hub's kinds of data, for the same.
+    /// The hub's kinds of data, for a removal that no longer has the work.
     #[serde(skip_serializing_if = "DataKinds::is_empty")]
     pub kinds: DataKinds,
 }

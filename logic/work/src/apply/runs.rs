@@ -68,14 +68,14 @@ pub fn asks_for_recreation(manifest: &Value) -> bool {
     manifest["metadata"]["annotations"][RECREATE_ANNOTATION] == "true"
 }
 
-/// Marks a hook that is a custom resource with its `occasion`. It is created again for each.
+/// Annotates a hook that is a custom resource with its `occasion`. It is created again for each occasion.
 pub fn mark(manifest: &mut Value, occasion: &Digest) {
     if let Some(Value::Object(annotations)) = manifest.pointer_mut("/metadata/annotations") {
         annotations.insert(MANIFEST_ANNOTATION.to_owned(), json!(occasion));
     }
 }
 
-/// Returns whether an object has the [`mark`] of this occasion.
+/// Returns whether an object has the annotation that [`mark`] writes for this occasion.
 pub fn is_marked(live: &Value, occasion: &Digest) -> bool {
     live["metadata"]["annotations"][MANIFEST_ANNOTATION] == json!(occasion)
 }
@@ -106,7 +106,7 @@ impl Run {
                 Value::Array(all) if all.contains(&json!(FINALIZER)) => {}
                 Value::Array(all) => all.push(FINALIZER.into()),
                 none @ Value::Null => *none = json!([FINALIZER]),
-                // The server rejects it.
+                // The server rejects finalizers that are not a list.
                 _ => {}
             }
         }

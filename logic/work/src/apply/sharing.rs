@@ -24,7 +24,8 @@ pub struct Rival {
     pub removes: Removes,
     /// Whether it owned the object before we did. The earlier owner prevails.
     pub is_earlier: bool,
-    /// Whether it has the agent's rights, and we have an executor. Then it always prevails.
+    /// Whether the other set has the agent's rights, and ours has an executor. Then the other always
+    /// prevails.
     pub is_superior: bool,
 }
 
@@ -43,7 +44,7 @@ impl Rival {
     /// Compares the two manifests.
     pub fn judge(&self, ours: &Desired, live: &Value) -> Sharing {
         if self.is_superior && self.removes != Removes::Nothing {
-            // Its next write would remove even a field that its manifest does not mention.
+            // The other set's next write would remove even a field that its manifest does not mention.
             let missing = ours.missing_in(live);
             let field = missing.first_field();
             return field.map_or(Sharing::Leave, |it| Sharing::Conflict(it.to_owned()));

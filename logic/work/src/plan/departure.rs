@@ -21,9 +21,9 @@ pub const BORROWED_ANNOTATION: &str = "muster.dev/borrowed";
 pub enum Standing {
     /// It is frozen, or it is not known which objects it has.
     Held,
-    /// It is not healthy yet, so its old pods may still need what has left.
+    /// It is not healthy yet, so its old pods may still need the objects that have left the spec.
     Unsettled,
-    /// Nothing needs what has left.
+    /// Nothing needs the objects that have left the spec.
     Settled,
 }
 
@@ -32,7 +32,8 @@ impl Standing {
     pub fn removes(self, id: ObjectId<'_>, is_rollback: bool) -> bool {
         match self {
             Self::Held => false,
-            // A rollback releases data at once. The next template would delete it.
+            // A rollback releases data at once, because the next template would prune it as a removed
+            // manifest.
             Self::Unsettled => is_rollback && holds_data(id),
             Self::Settled => true,
         }
@@ -46,13 +47,13 @@ pub enum Tier {
     Custom,
     /// Most objects.
     Ordinary,
-    /// Secrets, which may have to stay with the data among the others.
+    /// Secrets, which have to stay if they are keys to data that an earlier group has kept.
     Secrets,
-    /// Roles and bindings, which an executor may need for the others.
+    /// Roles and bindings, which an executor may need to delete the earlier groups.
     Grants,
     /// CRDs go after their objects.
     Definition,
-    /// Namespaces go after all that they contain, and that may keep them.
+    /// Namespaces go last, because a kept object inside a Namespace keeps the Namespace.
     Namespace,
 }
 
@@ -106,8 +107,9 @@ impl Departure<'_> {
         }))
     }
 
-    /// Returns the step that makes an orphan foreign again. Another tool may take it, and the marks of
-    /// this set would let a later one delete it. The orphans of other works stay as OCM leaves them.
+    /// Returns the step that annotates a set's orphan as released. Another tool may take the object,
+    /// and its old origin annotation would let a later set delete it. The orphans of other works stay
+    /// as OCM leaves them.
     pub fn abandonment(&self, live: &Value, policy: Policy<'_>) -> Option<Step> {
         let is_due = matches!(self.removal, Removal::Release(Keep::Orphaned, _))
             && policy.protects_data.is_some()

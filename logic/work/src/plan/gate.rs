@@ -76,7 +76,7 @@ pub fn verbs(step: &Step, live: Option<&Value>) -> &'static [Verb] {
         Step::Create(_) | Step::Try(_) => &[Verb::Create],
         Step::Update(write) if write.manager.is_none() => &[Verb::Update],
         Step::Delete(_) => &[Verb::Delete],
-        // With the reference left on it, the garbage collector would do what the executor may not.
+        // Needs no right: if the owner reference stayed, the garbage collector would delete the object.
         Step::Release { record, .. } if has_owner(record.as_str()) => &[],
         Step::Update(_)
         | Step::Mark(_)
@@ -98,7 +98,7 @@ pub fn admit(
     limits: Limits<'_>,
     granted: &[Verb],
 ) -> Result<Passage, Refusal> {
-    // Otherwise nobody could delete a Job during a freeze.
+    // A freeze still lets a Job's finalizer go. Otherwise nobody could delete a Job during a freeze.
     if let (Some(end), false) = (limits.frozen_until, matches!(step, Step::LetGo(_))) {
         return Err(Refusal::Frozen(end));
     }

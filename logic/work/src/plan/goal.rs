@@ -86,7 +86,7 @@ pub enum Want {
     Owner,
     /// As it is, and owned by the work if any work owns it: it is a hook of another event.
     Heir,
-    /// Gone, because it is a hook that has done its part.
+    /// Deleted, because it is a hook that has finished.
     Absence,
     /// It is only read.
     Nothing,
@@ -109,7 +109,7 @@ pub struct Goal {
     pub key: KeyFacts,
     /// Set if the object runs to completion.
     pub run: Option<Run>,
-    /// Set if it is created again for each release, without a run that could be awaited.
+    /// Set for a hook that is a custom resource: it is created again whenever this digest changes.
     pub occasion: Option<Digest>,
     /// When it may be deleted.
     pub disposal: Disposal,
@@ -136,7 +136,7 @@ pub struct KeyFacts {
 pub struct Disposal {
     /// To be created again, if a change is immutable.
     pub to_recreate: bool,
-    /// The same if the object has asked for that, because its release is being undone.
+    /// To be created again because its release is being undone, if the live object asks for recreation.
     pub to_restore: bool,
     /// When it has succeeded.
     pub on_success: bool,
@@ -155,7 +155,7 @@ impl Goal {
         }
     }
 
-    /// Returns whether it has an end that is waited for, if it is a hook.
+    /// For a hook, returns whether later manifests wait until it has finished.
     pub const fn is_awaited(&self) -> bool {
         self.run.is_some() || self.occasion.is_some() && self.disposal.on_success
     }
@@ -170,11 +170,11 @@ impl Goal {
 /// What is known of the earlier applies of an object.
 #[derive(Debug, Default)]
 pub struct Past {
-    /// From this process.
+    /// The last apply by this process.
     pub last: Option<Last>,
     /// Whether the status says that this generation was applied.
     pub is_applied: bool,
-    /// Whether it says that any generation was.
+    /// Whether the status says that any generation was applied.
     pub was_ours: bool,
     /// Its fingerprint, if the server stores it differently from the manifest.
     pub normalized: Option<Digest>,
@@ -216,10 +216,10 @@ impl Past {
 /// The works of sets that own an object besides the application's.
 #[derive(Debug, Default)]
 pub struct Peers {
-    /// Whether one is of the same set.
+    /// Whether one of the works belongs to the same set.
     pub has_sibling: bool,
-    /// Whether one gives way, because only it has an executor.
+    /// Whether a work of another set gives way, because it has an executor and the application has none.
     pub has_inferior: bool,
-    /// Those of other sets that keep its content, each with the name of its set.
+    /// The works of other sets that also write the object's content, each with the name of its set.
     pub rivals: Vec<(String, Rival)>,
 }

@@ -36,12 +36,12 @@ pub struct Narrowing<'a> {
     pub new: &'a Value,
     /// A version or field that it would lose.
     pub loss: String,
-    /// Why it stays as it is, whether or not an object would lose a value.
+    /// Why the CRD must not change, even if no object would lose a value.
     pub veto: Option<&'static str>,
 }
 
 impl Narrowing<'_> {
-    /// Returns whether the manifest adds nothing, so that its application can do without it.
+    /// Returns whether the manifest adds no version or field to the CRD, so that the write can be skipped.
     pub fn is_only_older(&self) -> bool {
         loss(self.new, self.old).is_none()
     }
@@ -56,7 +56,7 @@ pub fn assess<'a>(
 ) -> Option<Risk<'a>> {
     let write = match step {
         Step::Create(write) | Step::Update(write) | Step::Withdraw(write) => write,
-        // The permit of a deletion is the result of a search for what goes with the object.
+        // A deletion was checked for data when its permit was made.
         Step::Delete(_)
         | Step::Try(_)
         | Step::Mark(_)

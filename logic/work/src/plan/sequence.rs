@@ -67,7 +67,7 @@ pub struct Sequence {
     previous: Stage,
     /// The first object that was not applied.
     failed: Option<String>,
-    /// Whether the remaining manifests wait for that.
+    /// Whether the remaining manifests wait for the failed object.
     is_blocked: bool,
     /// The manifests that have failed or wait, and so get no further turn.
     open: HashSet<usize>,
@@ -82,7 +82,7 @@ fn turns_of(hook: &Value, release: &Release) -> Vec<(Stage, Role, Value)> {
     let [mut pre, post] = release.event.hooks().map(|it| hook::for_event(hook, it));
     let is_restored = release.event == Event::Rollback && pre.is_none() && post.is_none();
     if is_restored {
-        // What pods read, and the failed upgrade has changed.
+        // Restores the upgrade hooks that stay on the cluster, such as a ConfigMap that pods read.
         let mut upgrades = Event::Upgrade.hooks().into_iter().rev();
         pre = upgrades.find_map(|it| hook::for_event(hook, it));
         pre.take_if(|it| hook::is_run(it) || is_spent(it));
@@ -124,7 +124,7 @@ fn turns_of(hook: &Value, release: &Release) -> Vec<(Stage, Role, Value)> {
         }
     }
     if turns.is_empty() {
-        // A failed release leaves those behind. Its Job stays for its log.
+        // A failed release leaves its `hook-succeeded` hooks behind. A Job or Pod stays for its log.
         let is_leftover = release.event == Event::Rollback && is_spent(hook) && !hook::is_run(hook);
         let role = if is_leftover {
             Role::Discard
@@ -189,7 +189,7 @@ impl Sequence {
         }
     }
 
-    /// Takes note of a manifest that was not applied. That stops only what a hook makes wait.
+    /// Takes note of a manifest that was not applied. Later manifests wait for it only if hooks order them.
     pub fn fail(&mut self, at: usize, object: impl FnOnce() -> String) {
         self.failed.get_or_insert_with(object);
         self.open.insert(at);

@@ -36,17 +36,17 @@ pub enum Step {
     Create(Write),
     /// Change its content.
     Update(Write),
-    /// Ask whether the server would create this in its place. That changes nothing.
+    /// Ask by a dry run whether the server would accept this object as the replacement.
     Try(Value),
-    /// Set [marks](crate::protection::MARKS).
+    /// Set or remove [muster's annotations](crate::protection::MARKS).
     Mark(Value),
-    /// Correct its owners, or those of its fields.
+    /// Correct its owner references, its managed fields or its finalizers.
     Own(Value),
     /// Remove the finalizer that holds a Job for its result.
     LetGo(Value),
     /// Take the work's fields out of it, by applying none.
     Withdraw(Write),
-    /// Remove the traces of a record.
+    /// Remove a record's owner reference, and other metadata that its work has added.
     Release {
         /// The patch.
         patch: Value,
@@ -63,7 +63,7 @@ impl Step {
         Self::Mark(json!({"metadata": {"uid": live["metadata"]["uid"], "annotations": marks}}))
     }
 
-    /// Returns the step that lets a Job go, if it is held.
+    /// Returns the step that removes muster's finalizer from a Job, if the Job has it.
     pub(super) fn let_go(live: &Value) -> Option<Self> {
         let others = without_finalizer(live)?;
         Some(Self::LetGo(metadata_patch(live, "finalizers", &others)))

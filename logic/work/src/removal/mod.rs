@@ -40,7 +40,7 @@ pub enum Cause {
     HookFinished,
     /// It was kept, and a user has deleted it since.
     KeptDeleted,
-    /// Its work, which is of a protected set, was deleted by someone else. This deletes nothing.
+    /// Its work belongs to a protected set, but the set did not delete it. This cause deletes nothing.
     WorkLost,
 }
 
@@ -81,7 +81,7 @@ impl Cause {
         matches!(self, Self::Recreated | Self::HookFinished)
     }
 
-    /// Returns the consent that lets it delete data. Nobody is asked about an automatic step.
+    /// Returns the scope of the consent that lets this cause delete data. Automatic steps have none.
     const fn scope(self) -> Option<Scope> {
         match self {
             Self::ManifestRemoved => Some(Scope::Pruning),
@@ -117,7 +117,7 @@ pub enum Keep {
     NoDeleteOption,
     /// The work's executor may not delete it.
     Denied,
-    /// It is the key to a claim that stays, as this says.
+    /// It is the key to a claim that stays. The text names the claim.
     Key(String),
     /// Another work wants it, or it contains something that stays.
     Occupied(String),
@@ -167,15 +167,15 @@ pub struct Occupant {
 /// What a search for the data that an object owns could not see.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Gaps {
-    /// Whether that includes claims, or their owners.
+    /// Whether the search has missed claims, or owners of claims.
     pub has_claims: bool,
-    /// The API groups of the other types.
+    /// The API groups of the other types that the search has missed.
     pub groups: BTreeSet<String>,
 }
 
 impl Gaps {
-    /// Returns whether they are likely to hide data of an object, whose kind has this `class`. Most
-    /// agents may not list some types, and that must not keep all configuration in force.
+    /// Returns whether the gaps are likely to hide data of an object whose kind has this `class`. Most
+    /// agents may not list some types, and that alone must not block the deletion of all configuration.
     pub fn may_hide_data(&self, id: ObjectId<'_>, class: Option<Class>) -> bool {
         let is_near = |group: &String| group == id.group || !is_custom(group);
         !is_namespace(id) && self.has_claims
@@ -212,18 +212,18 @@ impl Contents {
     }
 }
 
-/// What takes requests to find out. It is only asked for when an object is about to be deleted.
+/// The facts that cost requests to the cluster. They are read only when an object is about to be deleted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
     /// Whether the work's executor lacks the right to delete the object.
     pub is_denied: bool,
-    /// What needs it.
+    /// The work or the content that still needs the object.
     pub occupant: Option<Occupant>,
-    /// What would go with it.
+    /// What would be deleted with the object.
     pub contents: Contents,
-    /// Whether that includes claims.
+    /// Whether those contents include claims.
     pub has_claims: bool,
-    /// Why it stays, if it is the key to a claim that does.
+    /// Why the object stays, if it is the key to a claim that stays.
     pub locked: Option<String>,
     /// The keys that its deletion puts at risk.
     pub keys: Vec<Key>,
@@ -261,7 +261,7 @@ pub enum Removal {
     Forget,
     /// It stays. Write these owner references, if any, then drop it from the record.
     Release(Keep, Option<Vec<OwnerReference>>),
-    /// It is terminating, or this is still inside it: decide again later.
+    /// It is terminating, or the named occupant has yet to leave: decide again later.
     Wait(Option<String>),
     /// Delete it.
     Delete(Permit),
@@ -283,7 +283,7 @@ impl Permit {
         &self.keys
     }
 
-    /// Returns whether all that the object owns has to stay, for its successor to adopt.
+    /// Returns whether the object's dependents have to stay, so that its replacement can adopt them.
     pub const fn orphans(&self) -> bool {
         self.orphans
     }
@@ -293,13 +293,13 @@ impl Permit {
         self.cause
     }
 
-    /// Returns whether it is for this object.
+    /// Returns whether the permit is for this object.
     pub fn covers(&self, live: &Value) -> bool {
         live["metadata"]["uid"] == self.uid
     }
 }
 
-/// An object that nothing about itself keeps. Only [`Candidate::decide`] can delete it.
+/// An object whose own metadata gives no reason to keep it. Only [`Candidate::decide`] can delete it.
 #[derive(Debug, Clone, Copy)]
 pub struct Candidate<'a> {
     facts: &'a Facts<'a>,
@@ -311,11 +311,11 @@ pub struct Candidate<'a> {
 pub enum Screening<'a> {
     /// The object is not deleted now.
     Spared(Removal),
-    /// That depends on its surroundings.
+    /// The decision needs further reads from the cluster.
     Open(Candidate<'a>),
 }
 
-/// Decides what an object itself can tell (`ocm`: `pkg/work/helper.DeleteAppliedResources`).
+/// Decides as far as possible without further reads (`ocm`: `pkg/work/helper.DeleteAppliedResources`).
 ///
 /// Differs from upstream, which deletes whatever a record alone owns, also if only the record was
 /// deleted.
@@ -367,7 +367,7 @@ fn protection(facts: &Facts<'_>, cause: Cause) -> Option<Keep> {
         return Some(Keep::Annotated(key));
     }
     let (id, live) = (facts.id, facts.live);
-    // An object in the way of a manifest has yet to get its marks.
+    // An object that the work does not own yet may still lack its origin annotation.
     let is_unowned = cause == Cause::Recreated && !facts.owner.owns(live);
     let unmarked = is_unowned.then(|| facts.policy.origin(id, live)).flatten();
     let origin = unmarked.unwrap_or_else(|| Origin::of(id, live, facts.recorded_at));
@@ -394,7 +394,7 @@ impl Candidate<'_> {
         self.facts.policy.is_plain() && !self.is_protected()
     }
 
-    /// Returns whether such a work also leaves its claims and volumes.
+    /// Returns whether the object leaves a work without a set, and that work keeps claims and volumes.
     pub fn keeps_claims(&self) -> bool {
         self.is_plain() && !self.facts.policy.deletes_claims && !self.cause.is_in_place()
     }
@@ -439,7 +439,7 @@ impl Candidate<'_> {
             None if !self.is_protected() || !contents.make_data(facts.id, facts.live) => {
                 return deletion;
             }
-            // What is in it is not the set's, so a yes to a change of the set does not reach it.
+            // Consent to a change of the set does not cover what others have put in the Namespace.
             None if is_namespace(facts.id) && cause != Cause::KeptDeleted => {
                 let inside = contents.describe(facts.id).join("; ");
                 Keep::Occupied(format!("it contains {inside}"))

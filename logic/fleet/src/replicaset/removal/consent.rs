@@ -59,7 +59,7 @@ pub struct SetConsent {
 /// Notices when the removal that a consent was given for is cancelled.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ConsentWatch {
-    /// The clusters that it names, and whose selection may have changed.
+    /// The clusters that the consent names, and whose selection may have changed.
     pub(crate) unchecked: BTreeSet<ClusterName>,
     /// The consent that has ended, for as long as the set has its annotation.
     pub(crate) ended: Option<SetConsent>,
@@ -167,7 +167,8 @@ pub struct RemovalOrder<'a> {
 }
 
 impl RemovalOrder<'_> {
-    /// Returns the merge patch for a work with these labels, or `None` if its deletion says it all.
+    /// Returns the merge patch for a work with these labels, or `None` if its agent needs no cause or
+    /// consent.
     pub fn patch(
         &self,
         cluster: &str,

@@ -1,7 +1,7 @@
 //! Keeps the objects that leave one work of a large set, until another has taken them over.
 //!
-//! An agent deletes an object that no work owns. So a departing object stays in its old work as a
-//! stub with the strategy `ReadOnly`, which every agent understands. muster's own needs none.
+//! An agent deletes an object that no work owns. So a departing object stays in its old work as a stub
+//! with the strategy `ReadOnly`, which every agent understands. muster's agent needs no stub.
 
 use std::collections::HashSet;
 
@@ -29,7 +29,7 @@ impl<'a> Departing<'a> {
                 || wanted.iter().any(is_same)
         };
         let existing = status.resource_status.manifests.iter().filter(|it| {
-            // An agent that cannot reach its cluster does not know.
+            // An unknown status counts as existing, because the agent may be unable to reach its cluster.
             find(&it.conditions, names::MANIFEST_AVAILABLE).is_some_and(|it| it.status != FALSE)
                 && !it.resource_meta.resource.is_empty()
         });

@@ -110,7 +110,7 @@ impl ReplicaSet {
         }
     }
 
-    /// Takes a consent that has ended out of a new policy, and has any other checked.
+    /// Drops an ended consent from a new policy. For a changed consent, queues its clusters for a check.
     pub(crate) fn review_consent(&mut self, policy: &mut SetPolicy) {
         let watch = &mut self.consent_watch;
         if watch.ended.is_some() && watch.ended == policy.consent {
@@ -124,7 +124,7 @@ impl ReplicaSet {
         }
     }
 
-    /// Has the consents of all works checked again.
+    /// Queues every work that has a consent for another check.
     pub(crate) fn doubt_consents(&mut self) {
         let works = self.all_works().filter(|(_, work)| work.has_consent);
         self.unchecked_consents = works.map(|(key, _)| key).collect();

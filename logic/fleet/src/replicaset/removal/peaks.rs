@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 /// Annotation on a set: for each period with a removal, its end and the most clusters in it.
 const ANNOTATION: &str = "muster.dev/peak-clusters";
 const MEMORY_SECONDS: i64 = 3600;
-/// A set that keeps shrinking costs one write in this time.
+/// The length of a period. A set that keeps shrinking writes the annotation once in each.
 const PERIOD_SECONDS: i64 = 300;
 
 /// The sizes of a set before its recent removals.

@@ -34,7 +34,7 @@ const MAX_SETTLING_FACTOR: u32 = 12;
 /// A removal from this many clusters may be the start of a mass removal, from a slow loop or through
 /// a slow API server.
 const LARGE_REMOVAL: usize = 10;
-/// So it settles this many times as long.
+/// A large removal settles this many times as long.
 const LARGE_FACTOR: u32 = 12;
 
 /// Why a work is deleted. There is no other cause.
@@ -121,9 +121,9 @@ impl RemovalRules {
 /// How far the placements of a set can be trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Selection {
-    /// One is missing or undecided, and might select any cluster.
+    /// A placement is missing or undecided, and might select any cluster.
     Unknown,
-    /// One counts more clusters than its decisions name.
+    /// A placement counts more clusters than its decisions name.
     Inconsistent,
     Known,
 }
@@ -183,7 +183,7 @@ pub(crate) struct Removal {
     pub(crate) announced: Option<Timestamp>,
     /// Why the whole set is being deleted, if it is.
     pub(crate) deletion: Option<RemovalCause>,
-    /// Whether an earlier hub has announced that it waits for an approval.
+    /// Whether an earlier hub has announced that the removal waits for an approval.
     pub(crate) was_awaiting_approval: bool,
     pub(crate) is_protected: bool,
     pub(crate) stakes: Stakes,
@@ -198,15 +198,16 @@ pub(crate) struct Removal {
     leaving: BTreeMap<ClusterName, Timestamp>,
     /// Those of them that are [`Departure::Replaced`].
     replaced: BTreeSet<ClusterName>,
-    /// Those that have joined `leaving` since the last review, which gives them their time.
+    /// The clusters that have joined `leaving` since the last review. The next review sets their time.
     unreviewed: Vec<ClusterName>,
     /// The clusters whose works may be deleted.
     released: BTreeSet<ClusterName>,
     /// When the first and the latest cluster joined `leaving`.
     span: Option<(Timestamp, Timestamp)>,
-    /// The number of the set's clusters before that. A wrong selector can add as many as it drops.
+    /// The number of the set's clusters when the first joined `leaving`. A later count would mislead,
+    /// because a wrong selector can add as many clusters as it drops.
     out_of: Option<usize>,
-    /// How many more clusters than that the set has had within the last hour.
+    /// How many more clusters than `out_of` the set has had within the last hour.
     lost: usize,
     /// When the next review is due.
     due: Option<Timestamp>,
@@ -258,7 +259,8 @@ impl Removal {
         }
     }
 
-    /// Returns whether this is a change. What was released for a deleted set waits again.
+    /// Records why the set is deleted, and returns whether that has changed. Clusters that were
+    /// released for an earlier cause of deletion wait again.
     pub(crate) fn set_deletion(&mut self, cause: Option<RemovalCause>) -> bool {
         let before = std::mem::replace(&mut self.deletion, cause);
         if before.is_some() && before != cause {
@@ -287,7 +289,7 @@ impl Removal {
         }
     }
 
-    /// Takes whether the last change of placements lacks a yes. After one, the wait is judged again.
+    /// Records whether the last change of placements lacks a yes. Once it has one, the wait is judged again.
     pub(crate) fn set_unconfirmed(&mut self, is_unconfirmed: bool) {
         if self.lacks_yes() && !is_unconfirmed && self.out_of != Some(1) {
             (self.announced, self.was_awaiting_approval) = (None, false);
@@ -370,7 +372,7 @@ impl Removal {
         let quiet = saturating_add(latest, settle);
         let overdue = saturating_add(first, settle.saturating_mul(MAX_SETTLING_FACTOR));
         if now < quiet.min(overdue) {
-            // A later hub could not tell the new clusters from the former ones.
+            // Announce before settling: a restarted hub could not tell the new clusters from the former ones.
             if selection == Selection::Known && self.wanted > self.staying() {
                 self.announce(now);
             }
@@ -400,7 +402,7 @@ impl Removal {
     /// Notes the size of the set before this removal, and compares it with the earlier ones.
     fn remember(&mut self, now: Timestamp) {
         let clusters = self.out_of.unwrap_or_default();
-        // The brake lets a set that is too small go anyway.
+        // A set that is too small for a mass removal needs no peak.
         if self.announced.is_none() && self.rules.is_mass_removal(clusters, clusters) {
             self.peaks.record(clusters, now);
         }

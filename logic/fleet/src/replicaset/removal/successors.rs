@@ -66,7 +66,7 @@ impl ReplicaSet {
         };
         let is_seen = |work: &&WorkFacts| work.is_seen && follows(work, first);
         let seen = self.parts.after(&key).map(|it| it.1).filter(is_seen);
-        // A release that has failed brings a cluster nothing beyond what it has.
+        // A failed release delivers nothing further to the cluster, so there is nothing to wait for.
         self.failure().is_some()
             || Some(first.spec_hash) == self.template_hash()
                 && first.is_seen

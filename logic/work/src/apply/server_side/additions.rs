@@ -23,7 +23,8 @@ pub(super) fn describe(manifest: &Value, live: &Value, manager: &str) -> Option<
     let was_there = Origin::marked(live).is_some_and(|it| it != Origin::Created);
     let is_by_hand = |entry: &&Value| match (Writer::of(entry), entry["manager"].as_str()) {
         (Writer::Person, _) => true,
-        // Not the tool that we took over from. Times in UTC sort as text.
+        // kubectl counts only after our apply, and only on an object that muster has created. Times in
+        // UTC sort as text.
         (Writer::DeployTool, Some(name)) if name.starts_with("kubectl") => {
             !was_there && entry["time"].as_str() > ours["time"].as_str()
         }

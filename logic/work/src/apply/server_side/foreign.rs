@@ -93,7 +93,7 @@ fn copy(fields: &Object, live: &Value, target: &mut Value) {
         } else if let (Element::Field(name), Some(target)) = (element, target.as_object_mut()) {
             target.insert(name.clone(), owned(children, value));
         } else if children.is_empty() || children.contains_key(".") {
-            // Otherwise the item is ours, and the manifest has dropped it.
+            // The manager owns the item itself. An item in which it owns only fields is one that we dropped.
             let item = with_keys(element, owned(children, value));
             items.push((in_live.position(element), item));
         }

@@ -43,7 +43,7 @@ const POD_SPECS: [&[&str]; 2] = [
 /// Where client-side apply keeps its manifest.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// One apply, and the entries that it will find.
+/// One apply, and the `managedFields` entries as they must be before it.
 pub(super) struct Handover<'a> {
     manager: &'a str,
     desired: &'a Value,
@@ -76,7 +76,7 @@ impl<'a> Handover<'a> {
 
     /// Ends the share of deploy tools in the fields that we apply.
     pub(super) fn end_sharing(&mut self) {
-        // Without a mark, its earlier writers are what tells that an object was adopted.
+        // Without an origin annotation, only the earlier field managers show that an object was adopted.
         if Origin::marked(self.live).is_some_and(|it| it != Origin::Created) {
             let ours = with_parents(&self.ours);
             self.release(|entry, theirs| match Writer::of(entry) {
@@ -134,7 +134,8 @@ impl<'a> Handover<'a> {
         }
     }
 
-    /// The server copies a pod's `serviceAccountName` to an alias without an owner, and back if it is gone.
+    /// Returns the `serviceAccount` aliases of a dropped `serviceAccountName`. The server copies the
+    /// name to that alias, which has no owner, and restores the name from it.
     fn stale_aliases(&self) -> FieldSet {
         let stale = POD_SPECS.into_iter().filter_map(|spec| {
             let [name, alias] =
@@ -172,7 +173,8 @@ impl<'a> Handover<'a> {
         entries_of(self.live).iter().any(is_covered) || self.covers_last_applied().unwrap_or(false)
     }
 
-    /// The entry of a client-side apply includes the server's defaults, and its annotation does not.
+    /// Returns whether we have applied all fields in kubectl's last-applied annotation. Unlike
+    /// kubectl's entry in `managedFields`, the annotation lacks the server's defaults.
     fn covers_last_applied(&self) -> Option<bool> {
         let text = self.live["metadata"]["annotations"][LAST_APPLIED].as_str()?;
         let mut content: Value = serde_json::from_str(text).ok()?;

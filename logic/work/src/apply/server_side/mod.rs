@@ -142,7 +142,7 @@ impl Intent {
         let is_secret = is_secret(Gvk::of(&object));
         if let Value::Object(fields) = &mut object {
             fields.remove("status");
-            // Templates leave these behind. We would own such a field until its first real writer.
+            // Templates leave null fields behind. We would own such a field until its first real writer.
             fields.retain(|_, value| !value.is_null());
             // The server turns `stringData` into fields that no manager owns, so their drift would
             // not show, and a removed key would stay.
@@ -271,9 +271,9 @@ impl Intent {
         }}))
     }
 
-    /// Returns whether the apply must remove a value of another writer from an
-    /// [intact](is_intact) object. The server reports no conflict for that, so the caller marks the
-    /// object as overwritten, and then asks for the [preparation](Self::preparation).
+    /// Returns whether the apply must remove a value of another writer from an [intact](is_intact)
+    /// object. The server reports no conflict for that, so the caller annotates the object as
+    /// overwritten, and then asks for the [preparation](Self::preparation).
     pub fn overwrites(&self, live: &Value) -> bool {
         let desired = is_intact(live).then(|| self.forced(live)).flatten();
         desired.is_some_and(|desired| {

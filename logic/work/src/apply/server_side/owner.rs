@@ -29,7 +29,7 @@ pub fn add_owner(object: &mut Value, change: &OwnerChange) {
                 references.extend(added);
             }
             none @ Value::Null => *none = added.collect(),
-            // The server rejects it.
+            // The server rejects owner references that are not a list.
             _ => {}
         }
     }

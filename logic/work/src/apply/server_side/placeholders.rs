@@ -42,8 +42,8 @@ struct Owners {
     controllers: FieldSet,
 }
 
-/// Takes the placeholders out of `desired`. One whose field we own gets the live value instead,
-/// because the apply would remove the field. Returns whether any did.
+/// Takes the placeholders out of `desired`. One whose field we own gets the live value instead, because
+/// the apply would remove the field. Returns whether a live value was copied.
 pub(super) fn leave_to_controllers(desired: &mut Value, live: &Value, manager: &str) -> bool {
     let Gvk { group, kind, .. } = Gvk::of(live);
     let mut carried = keep_replicas(desired, live, manager);
@@ -100,7 +100,8 @@ fn applied<'a>(live: &'a Value, manager: &str) -> Option<&'a Value> {
     (entries_of(live).iter()).find(|it| entry_matches(it, manager, "Apply"))
 }
 
-/// An autoscaler does not become the manager of `replicas` before it has changed it.
+/// Carries over the live `replicas` if the manifest has dropped the field. An autoscaler does not
+/// become its manager before changing it, so the apply would reset it.
 fn keep_replicas(desired: &mut Value, live: &Value, manager: &str) -> bool {
     let replicas = &live["spec"]["replicas"];
     if replicas.as_u64().is_some_and(|it| it > 0)
@@ -125,7 +126,7 @@ fn leave_bundles(desired: &mut Value, live: &Value, owners: &Owners) -> bool {
             return;
         };
         let Some(existing) = existing.get("caBundle") else {
-            // It could erase a bundle that arrives just now.
+            // An empty `caBundle` could erase one that an injector writes at this moment.
             config.retain(|name, value| name != "caBundle" || !is_empty(value));
             return;
         };
@@ -133,7 +134,7 @@ fn leave_bundles(desired: &mut Value, live: &Value, owners: &Owners) -> bool {
             return;
         };
         path.push(Element::field("caBundle"));
-        // The server rejects a bundle beside this.
+        // The server rejects a `caBundle` together with `insecureSkipTLSVerify`.
         if config.get("insecureSkipTLSVerify") == Some(&Value::Bool(true)) {
             return;
         }

@@ -40,7 +40,7 @@ pub(super) fn remove_paths(object: &mut Value, paths: &[FieldPath]) -> Result<()
     Ok(())
 }
 
-/// The parts of a value that are marked for removal.
+/// The parts of a value that are selected for removal.
 #[derive(Default)]
 struct Marks {
     /// Whether the whole value is removed.
@@ -95,7 +95,7 @@ impl Marks {
         Ok(())
     }
 
-    /// Removes the marked parts of a value, but not the value itself.
+    /// Removes the selected parts of a value, but not the value itself.
     fn remove_marked(&self, value: &mut Value) {
         match value {
             Value::Object(entries) => {

@@ -79,8 +79,8 @@ pub fn take_over_earlier_manager(live: &Value, manager: &str) -> Option<Value> {
 /// The manager of the fields that a set has left on shared data.
 pub(super) const RETIRED_MANAGER: &str = "muster-kept";
 
-/// Returns `managedFields` in which the fields that `manager` has applied count as another writer's
-/// update, or `None` if it has applied none. An apply then removes only those that it has had since.
+/// Returns `managedFields` in which the fields that `manager` has applied count as another writer's update,
+/// or `None` if it has applied none. An apply then removes only the fields that were applied after this.
 pub fn retire(live: &Value, manager: &str) -> Option<Value> {
     let entries = entries_of(live).iter().cloned();
     let (ours, mut all): (Vec<_>, Vec<_>) = entries.partition(|it| {

@@ -39,7 +39,7 @@ pub(super) fn displaced(desired: &Value, live: &Value) -> FieldSet {
     }
     let displaced = below("", desired, live);
     if kind == "DaemonSet" {
-        // It may keep `rollingUpdate` under any strategy, and does under kubectl.
+        // A DaemonSet may keep `rollingUpdate` under any strategy, and does under kubectl.
         return displaced
             .recursive_difference(&FieldSet::of_fields(&[&["spec", "updateStrategy"]]));
     }

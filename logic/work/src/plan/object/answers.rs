@@ -9,7 +9,7 @@ use crate::plan::step::Step;
 use crate::removal::{Cause, Removal};
 
 impl ObjectPlan {
-    /// Takes the object. One that `is_complete` by its rules is not written, which could undo that.
+    /// Takes the live object. One that `is_complete` by its rules is not written, since that could rerun it.
     pub fn read(&mut self, live: Option<Value>, is_complete: bool) {
         (self.live, self.answers.is_read) = (live, true);
         (self.answers.peers, self.answers.removal) = (None, None);
@@ -103,7 +103,7 @@ impl ObjectPlan {
                 (self.phase, self.answers.is_read) = (Phase::Comparing, false);
             }
             (Step::Try(_), Rejection::Exists) => self.tried(),
-            // Until a later pass succeeds in this, the record says the same.
+            // The record shows the object's origin until a later pass annotates the object.
             (Step::Mark(_), _) if self.phase == Phase::Applied => {
                 self.answers.patches = MAX_PATCHES;
             }

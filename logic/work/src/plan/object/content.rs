@@ -28,7 +28,7 @@ impl ObjectPlan {
             return Ok(step.map(Next::Step));
         };
         if let Phase::Replacing { change, is_tried } = &self.phase {
-            // The name is checked last, so this finds what else is wrong while the object exists.
+            // The server checks the name last, so a dry run finds other errors before the object is deleted.
             if !is_tried {
                 return Ok(Some(Next::Step(Step::Try(content.manifest()))));
             }
@@ -66,8 +66,8 @@ impl ObjectPlan {
             return Ok(Some(Next::Peers));
         };
         let may_write = self.peers_allow(peers, content, live);
-        // In a conflict, so that the object stays if the other set lets go of it. Otherwise
-        // because a peer takes our write for drift until it sees a second owner.
+        // Become an owner first. In a conflict, that keeps the object if the other set drops it.
+        // Otherwise a peer would take our write for drift until it sees a second owner.
         if (!peers.rivals.is_empty() || peers.has_sibling || peers.has_inferior)
             && let Some(step) = self.own(live)
         {
@@ -99,7 +99,7 @@ impl ObjectPlan {
             && !has_kept_values(&content.manifest())
     }
 
-    /// Compares the content. To create an object that exists means to replace it.
+    /// Returns the write that the content needs. A `Create` for an existing object means to replace it.
     fn content_step(
         &self,
         content: &Content,
@@ -162,7 +162,7 @@ impl ObjectPlan {
 
     /// Returns the step that sorts out who owns which field.
     pub(super) fn prepare(&self, intent: &Intent, live: &Value) -> Option<Step> {
-        // A value that is replaced cannot be given back, so the object has to know first.
+        // A replaced value cannot be restored, so the object is first annotated as overwritten.
         if is_intact(live) && self.phase == (Phase::Forcing { overwrites: true })
             || intent.overwrites(live)
         {
@@ -185,7 +185,7 @@ impl ObjectPlan {
 
     /// Returns whether a write would leave the other owners' manifests intact, or prevails over them.
     fn peers_allow(&self, peers: &Peers, content: &Content, live: &Value) -> Result<bool, Failure> {
-        // One of the two is about to hand the object over, and they may have different revisions.
+        // Two works of one set share the object only during a handover, and their revisions may differ.
         if peers.has_sibling && self.past.is_repeat(&self.goal.want) {
             return Ok(false);
         }

@@ -18,7 +18,7 @@ impl ObjectPlan {
         let difference = || adoption::overwrite(manifest, live);
         let refusal = match (&self.goal.want, &self.goal.owner) {
             (Want::Content(Content::CreateOnly(_)), _) => None,
-            // An object with marks gets no forced apply until the server has named the conflicts.
+            // An intact adopted object gets no forced apply until the server has named the conflicts.
             (Want::Content(Content::ServerSide(intent)), OwnerChange::Own(_)) => {
                 let is_conflict =
                     is_intact(live) && self.phase == (Phase::Forcing { overwrites: true });

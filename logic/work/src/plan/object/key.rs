@@ -32,7 +32,7 @@ fn lost_values<'a>(write: &Write, live: &'a Value) -> Vec<&'a str> {
 }
 
 impl ObjectPlan {
-    /// Fails if a step would take a value from a Secret that data needs. Asks for that data first.
+    /// Fails if a step would take a value from a Secret that data needs. First asks which claims need it.
     pub(super) fn spare_key(&self, step: &Step, live: &Value) -> Result<Option<Next>, Failure> {
         let (Step::Create(write) | Step::Update(write)) = step else {
             return Ok(None);
@@ -59,14 +59,14 @@ impl ObjectPlan {
 
     fn may_replace(&self, new: &Value, live: &Value) -> bool {
         let is_ours = self.goal.record().owns(live) || self.past.was_ours || self.goal.key.is_known;
-        // The repair of drift, and the return from a replacement, bring back what the set had.
+        // Repairing drift and undoing a replacement only restore values that the set had before.
         let is_return = self.past.is_repeat(&self.goal.want)
             || self.goal.disposal.to_restore && Replacement::of(live) == Replacement::Any;
         match Replacement::of(new) {
             _ if has_kept_values(new) => true,
             _ if self.goal.key.is_from_backup && !may_always_change(new) => false,
             Replacement::Any => true,
-            // Kept values may never have been in a manifest.
+            // Kept values may never have been in a manifest, so nothing could restore them.
             _ if !is_ours || has_kept_values(live) => false,
             Replacement::Own => true,
             Replacement::Nothing => is_return,

@@ -128,7 +128,8 @@ impl ObjectPlan {
             && Policy::of(&self.goal.labels).origin(self.goal.id(), live) == Some(Origin::Adopted)
     }
 
-    /// Takes an object over from another record of the application, in that one's place.
+    /// Moves an object to this record from another record of the application, at the same position
+    /// among its owner references.
     fn inherit(&self, live: &Value) -> Option<Step> {
         let (records, own) = (&self.goal.records, self.goal.record().reference());
         if records.len() < 2 {
@@ -178,7 +179,7 @@ impl ObjectPlan {
         }
         match next {
             runs::Next::Wait => Some(Next::Wait),
-            // If it has to stay, the write reports whatever cannot be changed.
+            // If the earlier run may not be deleted, the write reports the fields that cannot be changed.
             runs::Next::Restart => self.make_room(live).ok(),
             runs::Next::Apply | runs::Next::Done(_) => None,
         }
@@ -243,7 +244,7 @@ impl ObjectPlan {
     /// Returns what to remember of the apply, and the object's fingerprint if the server has stored
     /// it differently from the manifest.
     pub fn memo(&self) -> (Option<Last>, Option<Digest>) {
-        // What is right depends on the other sets, which may leave.
+        // The right content depends on the other sets, which may leave, so nothing is remembered.
         if self.is_contended || !self.joint_manifests().is_empty() {
             return (None, None);
         }

@@ -1,7 +1,7 @@
 //! Keeps the fields of data when one of the sets that share it leaves.
 //!
-//! The sets apply as one field manager, so the next apply of another set would remove those fields. A
-//! mark counts the sets. Once there are fewer, the applied fields pass to a manager that never applies.
+//! The sets apply as one field manager, so the next apply of another set would remove those fields. An
+//! annotation counts the sets. Once there are fewer, the applied fields pass to a manager that never applies.
 
 use muster_api::constants::DEFAULT_FIELD_MANAGER;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use crate::protection::{
 };
 
 impl ObjectPlan {
-    /// Returns what the mark needs before the content may be written.
+    /// Returns what is needed to update the count of sharers before the content may be written.
     pub(super) fn count_sharers(&self, content: &Content, live: &Value) -> Option<Next> {
         content
             .manager()
@@ -33,7 +33,7 @@ impl ObjectPlan {
         let retired = (sets < marked).then(|| retire(live, DEFAULT_FIELD_MANAGER));
         let retired = (retired.flatten()).map(|it| metadata_patch(live, "managedFields", &it));
         let mark = json!({SHARERS_ANNOTATION: (sets > 1).then(|| sets.to_string())});
-        // The other sets count owners.
+        // Become an owner before raising the count, because the other sets count the owner references.
         let step = (self.own(live).filter(|_| sets > marked))
             .or_else(|| self.patch(retired.map_or_else(|| Step::mark(live, &mark), Step::Own)));
         step.map(Next::Step)

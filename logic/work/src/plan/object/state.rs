@@ -28,11 +28,11 @@ pub enum Next {
     Locked,
     /// The decision whether it may be deleted: [`ObjectPlan::judged`].
     Judge(Cause),
-    /// That the result of its run is stored, before the object may go.
+    /// The result of its run must be stored before the object may be deleted.
     Record(Ended),
     /// A write: [`ObjectPlan::stored`], [`ObjectPlan::skipped`] or [`ObjectPlan::rejected`].
     Step(Step),
-    /// Nothing before the earlier object of this name has gone.
+    /// The earlier object of this name must be gone first.
     Wait,
     /// Nothing.
     Done,
@@ -88,9 +88,9 @@ pub enum Rejection {
 /// A write of an object's content.
 #[derive(Debug, Default)]
 pub struct Written {
-    /// The object before it.
+    /// The object before the write.
     pub before: Option<Value>,
-    /// Whether that was deleted for it.
+    /// Whether that object was deleted and created again.
     pub is_recreated: bool,
     /// The server's warnings.
     pub warnings: String,
@@ -141,7 +141,7 @@ pub(super) struct Answers {
     pub(super) peers: Option<Peers>,
     pub(super) locked: Option<Vec<String>>,
     pub(super) removal: Option<Removal>,
-    /// The object that was deleted, and its successor if that keeps what others have added.
+    /// The object that was deleted to make room for its replacement.
     pub(super) deleted: Option<Value>,
     pub(super) successor: Option<Value>,
     pub(super) conflicts: u8,
@@ -154,7 +154,7 @@ pub(super) fn is_terminating(live: &Value) -> bool {
 }
 
 impl ObjectPlan {
-    /// Returns the way to the deletion of an object that is created again, or why it stays.
+    /// Returns what is needed next to delete an object that must be created again, or why it stays.
     pub(super) fn make_room(&self, live: &Value) -> Result<Next, Keep> {
         Ok(match &self.answers.removal {
             _ if self.answers.deleted.is_some() => Next::Wait,
@@ -173,7 +173,8 @@ impl ObjectPlan {
         self.patch(Step::let_go(live).or_else(of_team)?)
     }
 
-    /// Returns whether only teams share the object, none of which may fail this release.
+    /// Returns whether all other sets that share the object are teams' sets, which must not fail this
+    /// release.
     pub(super) fn prevails(&self) -> bool {
         (self.answers.peers.as_ref()).is_some_and(|it| it.has_inferior && it.rivals.is_empty())
     }
@@ -187,7 +188,7 @@ impl ObjectPlan {
         )))
     }
 
-    /// Returns the step that sets the marks an object lacks. An orphan needs none but the first.
+    /// Returns the step that sets the annotations that an object lacks. An orphan gets them only at creation.
     pub(super) fn marks(&self, live: &Value, is_new: bool) -> Option<Step> {
         if !is_new && matches!(self.goal.owner, OwnerChange::Disown(_)) {
             return None;
