@@ -54,13 +54,6 @@ const DETAILS: [&str; 14] = [
     ", 1000 sets",
     "bytes that the",
 ];
-/// The columns of the table of connected clusters: how the names of its figures start.
-const CONNECTED: [&str; 4] = [
-    "memory",
-    "idle CPU",
-    "CPU of a rollout",
-    "from a kill until all are back",
-];
 /// The columns of the sizing table: how the names of figures of `scale` start.
 const SIZING: [&str; 5] = [
     "peak memory",
@@ -192,24 +185,6 @@ fn sizing(figures: &[Figure]) -> Result<String> {
     Ok(text + "\n")
 }
 
-/// Returns a row for each size and driver that was recorded.
-fn connected_sizing(figures: &[Figure]) -> Result<String> {
-    let mut text = format!("| Fleet | {} |\n", CONNECTED.join(" | "));
-    writeln!(text, "|---|{}", "---|".repeat(CONNECTED.len()))?;
-    for fleet in figures
-        .iter()
-        .filter_map(|it| it.name.strip_prefix("memory, "))
-    {
-        write!(text, "| {fleet} |")?;
-        for column in CONNECTED {
-            let figure = find(figures, "connected", &format!("{column}, {fleet}"))?;
-            write!(text, " {} |", figure.amount(figure.value, None))?;
-        }
-        text.push('\n');
-    }
-    Ok(text + "\n")
-}
-
 /// Returns a table for each bench. The file is sorted by bench.
 fn tables(all: &[Figure], for_users: bool) -> Result<String> {
     let place = |it: &[Figure]| FOR_USERS.iter().position(|name| it[0].bench == *name);
@@ -223,8 +198,6 @@ fn tables(all: &[Figure], for_users: bool) -> Result<String> {
         writeln!(text, "{gap}### {bench}\n\nRecorded on {}.\n", params.run)?;
         if bench == "scale" {
             text += &sizing(all)?;
-        } else if bench == "connected" {
-            text += &connected_sizing(figures)?;
         }
         text.push_str("| Figure | muster | Baseline | Ratio |\n|---|---|---|---|\n");
         for it in figures

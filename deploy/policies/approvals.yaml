@@ -52,6 +52,14 @@ spec:
       message: >-
         the user cannot change the placements or the strategy that have the gates of this set
         without the verb approve on it
+    # The garbage collector would delete the set with its owner.
+    - expression: >-
+        size(object.?spec.?gates.orValue([])) == 0 && !('muster.dev/gates' in variables.notes)
+        || object.metadata.?ownerReferences.orValue([])
+        .all(it, oldObject != null && it in oldObject.metadata.?ownerReferences.orValue([]))
+        || variables.mayApprove
+      reason: Forbidden
+      message: the user cannot give an owner to a set that has gates without the verb approve on it
     # `muster apply` gives a set without a brake the strictest one.
     - expression: >-
         (object.?spec.?massRemoval.orValue({}) == variables.oldBrake || size(variables.oldBrake) == 0
@@ -130,16 +138,20 @@ spec:
     resourceRules:
       - apiGroups: [cluster.open-cluster-management.io]
         apiVersions: ["*"]
-        operations: [CREATE, UPDATE]
+        operations: [CREATE, UPDATE, DELETE]
         resources: [placements]
   matchConditions:
     - name: is-no-administrator
       expression: "!('system:masters' in request.userInfo.groups)"
+    - name: is-no-controller-of-kubernetes
+      expression: >-
+        !('system:serviceaccounts:kube-system' in request.userInfo.groups)
+        && request.userInfo.username != 'system:kube-controller-manager'
     - name: changes-the-spec
-      expression: oldObject == null || object.?spec != oldObject.?spec
+      expression: oldObject == null || object == null || object.?spec != oldObject.?spec
   validations:
     - expression: >-
-        !params.spec.placementRefs.exists(it, it.name == object.metadata.name)
+        !params.spec.placementRefs.exists(it, it.name == (object == null ? oldObject : object).metadata.name)
         || size(params.?spec.?gates.orValue([])) == 0 && !params.metadata.?annotations[?'muster.dev/gates'].hasValue()
         || authorizer.group('work.open-cluster-management.io').resource('manifestworkreplicasets')
         .namespace(request.namespace).name(params.metadata.name).check('approve').allowed()

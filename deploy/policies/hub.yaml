@@ -138,7 +138,7 @@ spec:
     - name: isChanged
       expression: >-
         oldObject == null || object.?spec != oldObject.?spec
-        || ['overrides', 'parts', 'secretRefs', 'secretSnapshots', 'substitute', 'unguarded'].exists(field,
+        || ['overrides', 'parts', 'secretRefs', 'secretSnapshots', 'substitute', 'guard'].exists(field,
         object.metadata.?annotations[?('muster.dev/' + field)] != oldObject.metadata.?annotations[?('muster.dev/' + field)])
     - name: references
       expression: object.?spec.?secretRefs.orValue([])

@@ -44,13 +44,18 @@ pub(super) enum WriteError {
     /// The Secret of the reference at this position has never existed.
     #[error("secretRefs[{0}]: Secret {1} does not exist")]
     NoSecret(usize, String),
-    /// Nobody has checked that the author of the reference at this position may read its Secret.
+    /// No admission policy checks that the author of the reference at this position may read its Secret.
     #[error(
-        "secretRefs[{0}]: no admission policy has checked that the set's author may read Secret {1}; \
-         install deploy/policies/hub.yaml, then apply the set again or remove its annotation {key}",
-        key = muster_api::constants::UNGUARDED_ANNOTATION
+        "secretRefs[{0}]: no admission policy checks that the set's author may read this Secret; install deploy/policies/hub.yaml"
     )]
-    Unguarded(usize, String),
+    Unguarded(usize),
+    /// The set is older than the policy's binding with this UID.
+    #[error(
+        "secretRefs[{0}]: the set is older than the admission policy that checks its author; check \
+         where it ships this Secret, and annotate the set with {key}={1}",
+        key = muster_api::constants::GUARD_ANNOTATION
+    )]
+    Unchecked(usize, String),
     /// The hub's copy of the Secret of the reference at this position is gone.
     #[error("secretRefs[{0}]: the snapshot of Secret {1} is missing")]
     NoSnapshot(usize, String),

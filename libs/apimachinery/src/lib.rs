@@ -2,6 +2,7 @@
 //!
 //! This crate does no I/O and depends on no other crate of the workspace.
 
+pub mod age;
 pub mod fieldpath;
 pub mod go_duration;
 pub mod go_format;

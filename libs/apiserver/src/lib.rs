@@ -75,7 +75,6 @@ pub use store::durable::{DiskFault, SimulatedDisk};
 pub use store::postgres::{Postgres, PostgresError};
 pub use verbs::backup::{BACKUP_PATH, Backup, BackupEntry, BackupWriter, RestoreError};
 pub use verbs::stats::Stats;
-pub use verbs::table::age;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -420,9 +420,9 @@ pub const DEFAULT_EXECUTOR: &str = "muster-executor";
 pub const PLACEMENT_CONDITION_CLUSTERS_NOT_BOUND: &str = "ClustersNotBound";
 /// Annotation on a Secret in the input of `muster apply`: the Secret on the hub that has its data.
 pub const DATA_FROM_ANNOTATION: &str = "muster.dev/data-from";
-/// Annotation on a set: the hub has seen its `secretRefs` while no admission policy checked their author.
-/// It ships them once a user who may read those Secrets has removed this.
-pub const UNGUARDED_ANNOTATION: &str = "muster.dev/unguarded";
+/// Annotation on a set that is older than the admission policy `muster-sets`: the UID of that policy's
+/// binding. Only a user who may read the Secrets of its `secretRefs` can write it.
+pub const GUARD_ANNOTATION: &str = "muster.dev/guard";
 /// Label on a namespace of the hub: it is a team's, and so may use only the clusters that it has bound.
 pub const TEAM_LABEL: &str = "muster.dev/team";
 /// Label on a Secret that `muster apply` has written: the set, in the format of the owner label.

@@ -32,6 +32,7 @@ const IGNORED: [&str; 12] = [
 /// A field in a [`Diff`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangedField {
+    /// Where it is.
     pub path: String,
     /// Whether it had a value before.
     pub had_value: bool,

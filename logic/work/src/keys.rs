@@ -76,7 +76,7 @@ impl Claims {
     }
 
     /// Returns the Secret's `key-to` value with these claims added, or `None` if it has them all.
-    pub fn mark_for(&self, secret: &Value) -> Option<String> {
+    pub fn annotation_for(&self, secret: &Value) -> Option<String> {
         let marked = Self::marked(secret);
         let all = marked.clone().and(self);
         (all != marked).then(|| all.to_string())
@@ -88,7 +88,7 @@ impl Claims {
         if self.is_empty() || !policy.is_on() && !policy.is_plain() {
             return marks;
         }
-        if let Some(mark) = self.mark_for(secret) {
+        if let Some(mark) = self.annotation_for(secret) {
             marks.insert(KEY_ANNOTATION.into(), mark.into());
         }
         if policy.is_on() && secret["metadata"]["annotations"][PROTECTED_ANNOTATION].is_null() {
@@ -314,9 +314,9 @@ mod tests {
         let secret = json!({"metadata": {"annotations": {KEY_ANNOTATION: "data-db-*"}}});
         let mut claims = Claims::default();
         claims.insert("data-db-12");
-        assert_eq!(claims.mark_for(&secret), None);
+        assert_eq!(claims.annotation_for(&secret), None);
         claims.insert("files");
-        assert_eq!(claims.mark_for(&secret).unwrap(), "data-db-*,files");
+        assert_eq!(claims.annotation_for(&secret).unwrap(), "data-db-*,files");
         (0..MAX_CLAIMS).for_each(|it| claims.insert(&format!("c{it}")));
         assert_eq!(claims.to_string(), "*");
         assert!(claims.includes("any"));

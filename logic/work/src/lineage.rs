@@ -218,6 +218,15 @@ impl Offer {
         (!self.is_ordered(&Lineage::default())).then_some(time)
     }
 
+    /// Returns whether a restore that nobody has announced yet has brought back a work that was deleted.
+    pub fn revives(&self, deleted: &Lineage) -> bool {
+        let is_edited = self.author == Author::User && self.spec.generation > deleted.generation;
+        self.spec.uid == deleted.uid
+            && self.restore_since(deleted).is_none()
+            && !is_edited
+            && !self.is_ordered(deleted)
+    }
+
     /// Returns what the record says after a decision.
     pub fn note(&self, applied: &Lineage, admission: Admission) -> Lineage {
         if admission == Admission::Hold {
@@ -300,6 +309,22 @@ mod tests {
 
     fn approved(offer: Offer, value: &str) -> Offer {
         with(offer, |it| it.approval = Some(value.to_owned()))
+    }
+
+    #[test]
+    fn a_deleted_work_comes_back_only_on_an_order() {
+        let deleted = of_set(3, 2).spec;
+        assert!(of_set(1, 1).revives(&deleted) && by_user(2, 1).revives(&deleted));
+        let another = with(of_set(1, 1), |it| it.uid = "b".to_owned());
+        for offer in [
+            another,
+            of_set(2, 9),
+            by_user(4, 1),
+            approved(of_set(1, 1), "1"),
+            restored(of_set(1, 1)),
+        ] {
+            assert!(!offer.revives(&deleted), "{offer:?}");
+        }
     }
 
     fn decisions<const N: usize>(first: &Offer, offers: [Offer; N]) -> [Admission; N] {

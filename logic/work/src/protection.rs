@@ -24,14 +24,14 @@ pub const OVERWRITTEN_ANNOTATION: &str = "muster.dev/overwritten";
 /// Annotation on data that several sets apply: how many they are.
 pub const SHARERS_ANNOTATION: &str = "muster.dev/sharers";
 /// All annotations that record an object's origin and protection.
-pub const MARKS: [&str; 4] = [
+pub const AGENT_ANNOTATIONS: [&str; 4] = [
     ORIGIN_ANNOTATION,
     PROTECTED_ANNOTATION,
     OVERWRITTEN_ANNOTATION,
     SHARERS_ANNOTATION,
 ];
 /// The field manager of those annotations. It differs from the manifests', so that no apply removes them.
-pub const MARK_MANAGER: &str = "muster-agent";
+pub const ANNOTATION_MANAGER: &str = "muster-agent";
 
 pub(crate) const HELM_POLICY_ANNOTATION: &str = "helm.sh/resource-policy";
 pub(crate) const ARGO_OPTIONS: &str = "argocd.argoproj.io/sync-options";
@@ -234,7 +234,9 @@ impl<'a> Policy<'a> {
             }
             _ if has_new_deployer(live) || self.is_of_another_team(mark) => Some(Origin::Adopted),
             // A copy of an object has the origin annotation, but not the field manager that wrote it.
-            Some(marked) if writers(live).any(|it| it["manager"] == MARK_MANAGER) => Some(marked),
+            Some(marked) if writers(live).any(|it| it["manager"] == ANNOTATION_MANAGER) => {
+                Some(marked)
+            }
             _ if is_foreign(live) => Some(Origin::Adopted),
             // A work without a set does not annotate an object from an earlier work, just as in OCM.
             marked if self.is_plain() => marked,
@@ -289,7 +291,7 @@ pub(crate) fn is_of_a_work(writer: &Value) -> bool {
 /// Returns whether someone has written an object before any work did.
 fn is_foreign(live: &Value) -> bool {
     let (ours, others): (Vec<_>, Vec<_>) = writers(live)
-        .filter(|it| it["manager"] != MARK_MANAGER)
+        .filter(|it| it["manager"] != ANNOTATION_MANAGER)
         .partition(|it| is_of_a_work(it));
     // Times in UTC sort as text.
     let first = ours.iter().map(|it| it["time"].as_str()).min();
@@ -298,7 +300,7 @@ fn is_foreign(live: &Value) -> bool {
 
 /// Returns whether a deploy tool has written an object since a work last did.
 fn has_new_deployer(live: &Value) -> bool {
-    let is_ours = |it: &&Value| is_of_a_work(it) || it["manager"] == MARK_MANAGER;
+    let is_ours = |it: &&Value| is_of_a_work(it) || it["manager"] == ANNOTATION_MANAGER;
     let last = writers(live)
         .filter(is_ours)
         .map(|it| it["time"].as_str())
@@ -317,7 +319,7 @@ fn is_released(live: &Value) -> bool {
 
 /// Returns the annotation that makes an object foreign again. Returns `None` if it was never ours, is
 /// already released, or belongs to another work.
-pub fn marks_of_release(live: &Value, record_uid: &str) -> Option<Value> {
+pub fn annotations_on_leaving(live: &Value, record_uid: &str) -> Option<Value> {
     let is_shared = (references_of(live).iter()).any(|it| is_record(it) && it.uid != record_uid);
     let has_been_ours = writers(live).any(is_of_a_work) || Origin::marked(live).is_some();
     (has_been_ours && !is_shared && !is_released(live))
@@ -484,14 +486,14 @@ mod tests {
 
     #[test]
     fn an_old_mark_counts_until_the_object_is_let_go_or_another_tool_deploys_it() {
-        let ours = [DEFAULT_FIELD_MANAGER, MARK_MANAGER];
+        let ours = [DEFAULT_FIELD_MANAGER, ANNOTATION_MANAGER];
         let created = json!({ORIGIN_ANNOTATION: "created"});
         let origin = |live: &Value| POLICY.origin(MAP, live).unwrap();
         let after = |manager| origin(&written(&[ours[0], ours[1], manager], &created));
         assert_eq!(after("kube-controller-manager"), Origin::Created);
         assert_eq!(after("helm"), Origin::Adopted);
 
-        let marks = marks_of_release(&written(&ours, &created), "1").unwrap();
+        let marks = annotations_on_leaving(&written(&ours, &created), "1").unwrap();
         let released = written(&ours, &marks);
         assert_eq!(origin(&released), Origin::Adopted);
         assert!(!is_intact(&released), "all its fields would be withdrawn");
@@ -500,6 +502,9 @@ mod tests {
             ..POLICY
         };
         assert_eq!(taking.origin(MAP, &released), Some(Origin::TakenOver));
-        assert_eq!(marks_of_release(&written(&["helm"], &json!({})), "1"), None);
+        assert_eq!(
+            annotations_on_leaving(&written(&["helm"], &json!({})), "1"),
+            None
+        );
     }
 }

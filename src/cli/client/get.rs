@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use kube::api::{ApiResource, DynamicObject, ListParams, TypeMeta};
 use kube::{Api, Client, ResourceExt};
 use muster_api::work::RawManifestWork;
-use muster_apiserver::age;
+use muster_apimachinery::age::age;
 use muster_contract::secrets::mask;
 use muster_inspect::fleet::WorkLine;
 use muster_query::carrier::OTHER_WORKS;

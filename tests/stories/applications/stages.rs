@@ -111,6 +111,11 @@ async fn three_stages(servers: &Servers, hub: HubKind) -> Result<String> {
             "verb approve",
         ),
         ("delete mwrs app", "verb approve"),
+        ("delete placement app", "verb approve"),
+        (
+            r#"patch mwrs app --type merge -p {"metadata":{"ownerReferences":[{"apiVersion":"v1","kind":"Secret","name":"a","uid":"1"}]}}"#,
+            "verb approve",
+        ),
         (
             "annotate controllerrevisions --all --overwrite muster.dev/changed-by=bob",
             "only the hub",

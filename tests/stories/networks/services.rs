@@ -109,7 +109,7 @@ async fn a_token_with_a_new_key_works_at_once_and_a_refusal_is_explained(
             .await?;
         ensure!(answer.code == code, "{issuer}: {answer:?}");
     }
-    site.logs("hub", r#"issuer is \"https://id/\", and not"#)
+    site.logs("hub", r#"issuer \"https://id/\" is unknown"#)
         .await
 }
 

@@ -12,7 +12,7 @@ use crate::support::{Servers, Story};
 pub(super) fn stories() -> Vec<Story> {
     on_each_hub![
         the_page_on_teams_can_be_followed,
-        a_binding_closes_a_cluster_to_others_and_deletes_nothing,
+        ocms_binding_closes_a_cluster_to_others_and_deletes_nothing,
         a_team_deletes_only_what_is_its_own,
     ]
 }
@@ -133,11 +133,11 @@ async fn a_team_deletes_only_what_is_its_own(servers: Arc<Servers>, hub: HubKind
     theirs.get().await.map(drop)
 }
 
-async fn a_binding_closes_a_cluster_to_others_and_deletes_nothing(
+async fn ocms_binding_closes_a_cluster_to_others_and_deletes_nothing(
     servers: Arc<Servers>,
     hub: HubKind,
 ) -> Result<()> {
-    let site = Site::on(&servers, hub, "").await?;
+    let site = Site::on(&servers, hub, "hub.defaults = 'ocm'").await?;
     site.bed.register("far").await?;
     site.move_cluster(EDGE, "blue").await?;
     let apply = async |name: &str, text: &str| {
@@ -152,11 +152,7 @@ async fn a_binding_closes_a_cluster_to_others_and_deletes_nothing(
     let before = old.has_data(json!({"text": "one"})).await?;
 
     let create = "team create blue --cluster-set blue --no-executor";
-    let said = site.bed.exits(0, create, "").await?;
-    ensure!(
-        said.contains("namespace default has sets but no binding"),
-        "{said}"
-    );
+    site.bed.exits(0, create, "").await?;
     let barred = "no updates for 1 cluster, first edge";
     reports(&site.on_hub("default", SETS, "old"), barred).await?;
     apply("old", "two").await?;

@@ -325,7 +325,8 @@ async fn a_cluster_cannot_promote_itself(site: &Site) -> Result<()> {
     let held = json!({"metadata": {"annotations": {"muster.dev/paused": "true"}}, "spec": {"taints": [taint]}});
     far.merge(held).await?;
     for (parent, key, value, code) in [
-        ("/metadata/labels", "new", json!("a"), 200),
+        ("/metadata/labels", "new", json!("a"), 403),
+        ("/metadata/annotations", "new", json!("a"), 200),
         ("/spec", "taints", json!([]), 403),
         (
             "/metadata/annotations",

@@ -4,7 +4,7 @@ use muster_api::constants::DEFAULT_FIELD_MANAGER;
 use muster_work::executor::{Denial, Rights, Verb, denial_message, read_denied_message};
 use muster_work::plan::gate::{Limits, Passage, Refusal, admit, verbs};
 use muster_work::plan::step::{Step, Write};
-use muster_work::protection::MARK_MANAGER;
+use muster_work::protection::ANNOTATION_MANAGER;
 use serde_json::Value;
 use tracing::info;
 
@@ -136,13 +136,13 @@ impl<'a> Gate<'a> {
                 let write = Write::plain(object.clone());
                 writer.write(target, &write, true, true).await?
             }
-            Step::Mark(patch)
+            Step::Annotate(patch)
             | Step::Own(patch)
             | Step::LetGo(patch)
             | Step::Release { patch, .. } => {
-                let is_mark = matches!(step, Step::Mark(_));
+                let is_mark = matches!(step, Step::Annotate(_));
                 let manager = if is_mark {
-                    MARK_MANAGER
+                    ANNOTATION_MANAGER
                 } else {
                     DEFAULT_FIELD_MANAGER
                 };

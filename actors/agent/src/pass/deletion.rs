@@ -118,7 +118,12 @@ async fn records_of(
     for work in application.members.iter().map(|it| &it.work) {
         let name = applied_work::name_of(&env.identity, &work.name);
         let record = applied_work::get(&env.spoke, &name).await?;
-        records.extend(record.filter(|it| !lineage::is_spared(env, it, work)));
+        let record = record.filter(|it| !lineage::is_spared(env, it, work));
+        // Only the hub's API never uses the UID of a work again.
+        if record.is_some() && env.liveness() == HubLiveness::Always {
+            env.records.note_deleted(work.offer(&env.cluster).spec);
+        }
+        records.extend(record);
     }
     Ok(records)
 }

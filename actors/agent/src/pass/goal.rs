@@ -100,7 +100,7 @@ pub(super) async fn plan<'a>(
     };
     let renewal = occasion.filter(|_| is_custom(&meta.group) && !is_create_only);
     if let Some(occasion) = renewal.filter(|_| pass.dry_run.is_none()) {
-        runs::mark(&mut parsed.object, occasion);
+        runs::note_occasion(&mut parsed.object, occasion);
     }
     let run = is_run.then(|| {
         // A diff does not show what the agent adds.

@@ -159,7 +159,7 @@ impl KeySearch {
                     _ => continue,
                 };
                 let claims = used.claims(own, name_of(&secret));
-                if claims.mark_for(&secret).is_none() {
+                if claims.annotation_for(&secret).is_none() {
                     continue;
                 }
             }

@@ -66,8 +66,13 @@ pub(super) async fn objects_ahead(
     let manifests: Vec<_> = parts.iter().flat_map(|it| it.work.manifests()).collect();
     let is_in_spec = |object: &AppliedManifestResourceMeta| {
         manifests.iter().any(|it| {
-            it.object["metadata"]["name"] == object.name
-                && object.resource.starts_with(&it.gvk().kind.to_lowercase())
+            let (metadata, gvk) = (&it.object["metadata"], it.gvk());
+            let namespace = metadata["namespace"].as_str().filter(|it| !it.is_empty());
+            metadata["name"] == object.name
+                && gvk.group == object.group
+                && (object.namespace.is_empty()
+                    || namespace.is_none_or(|it| it == object.namespace))
+                && (object.resource).starts_with(gvk.kind.to_lowercase().trim_end_matches('y'))
         })
     };
     let mut ahead = Vec::new();
@@ -100,6 +105,10 @@ pub(super) async fn admit_new(
 ) -> Result<Option<Hold>, ApiError> {
     if let Some(other) = env.records.other_name() {
         return Ok(Some(Hold::OtherName(other)));
+    }
+    // An API server can serve a restored etcd before `muster store new-epoch` has run.
+    if env.records.is_revived(offer) {
+        return Ok(Some(Hold::Restored));
     }
     let Some(restored) = offer.restored_at() else {
         return Ok(None);

@@ -13,7 +13,7 @@ use muster_work::ownership::{is_record, references_of};
 use muster_work::plan::departure::Tier;
 use muster_work::plan::gate::Limits;
 use muster_work::plan::step::Step;
-use muster_work::protection::{Policy, has_kept_values, is_container, marks_of_release};
+use muster_work::protection::{Policy, annotations_on_leaving, has_kept_values, is_container};
 use muster_work::removal::{Cause, Keep, Removal};
 use serde_json::Value;
 
@@ -111,11 +111,12 @@ fn is_still_kept(kept: &Kept, live: &Value, holders: &Holders) -> bool {
 async fn abandon(env: &Env, rights: &Rights, kept: &Kept) -> Result<(), ApplyError> {
     if let Located::At(served, Some(live)) = locate(&env.spoke, &kept.object).await?
         && is_still_kept(kept, &live, &Holders::new())
-        && let Some(marks) = marks_of_release(&live, "").filter(|_| !kept.adopted)
+        && let Some(marks) = annotations_on_leaving(&live, "").filter(|_| !kept.adopted)
     {
         let limits = Limits::new(rights, Policy::default());
         let mut gate = Gate::new(env, limits, Target::from(&served));
-        gate.pass(&Step::mark(&live, &marks), Some(&live)).await?;
+        gate.pass(&Step::annotate(&live, &marks), Some(&live))
+            .await?;
     }
     Ok(())
 }

@@ -9,7 +9,9 @@ use k8s_openapi::api::admissionregistration::v1::{
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
-use muster_api::constants::{SECRET_OF_LABEL, SNAPSHOT_OF_LABEL, UNGUARDED_ANNOTATION};
+use muster_api::constants::{GUARD_ANNOTATION, SNAPSHOT_OF_LABEL};
+use muster_api::set_options::SecretRef;
+use muster_fleet::application::secret_name;
 use muster_fleet::blueprint::{Blueprint, Variations};
 use muster_fleet::replicaset::{Pins, is_snapshot, owner_label, snapshot};
 use serde_json::{Value, json};
@@ -29,58 +31,36 @@ pub(super) struct Pinning {
 /// The admission policy by which only those who may read a Secret can refer to it.
 const GUARD: &str = "muster-sets";
 
-/// Returns whether the hub's API enforces [`GUARD`]. muster's own has it built in.
-async fn is_guarded(client: &Client) -> kube::Result<bool> {
-    let policies = Api::<ValidatingAdmissionPolicy>::all(client.clone());
-    let bindings = Api::<ValidatingAdmissionPolicyBinding>::all(client.clone());
+/// Fails unless [`GUARD`] has checked the author of a set. muster's own API has that policy built in.
+async fn check_guard(client: &Client, id: &ObjectName, index: usize) -> Result<(), WriteError> {
     if client
         .apiserver_version()
         .await?
         .git_version
         .contains("+muster")
     {
-        return Ok(true);
-    }
-    match tokio::try_join!(policies.get_metadata(GUARD), bindings.get_metadata(GUARD)) {
-        Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(false),
-        found => found.map(|_| true),
-    }
-}
-
-/// Fails if the hub must not take new values from a Secret that `muster apply` did not write for this set.
-async fn check_guard(
-    client: &Client,
-    set: &SetView,
-    index: usize,
-    name: &str,
-) -> Result<(), WriteError> {
-    let refusal = || WriteError::Unguarded(index, name.to_owned());
-    if set.annotations().contains_key(UNGUARDED_ANNOTATION) {
-        return Err(refusal());
-    } else if Box::pin(is_guarded(client)).await? {
         return Ok(());
     }
-    // A policy that comes later does not look at what was written before. So a reference that the hub
-    // has never followed gets a mark.
-    let namespace = set.namespace().unwrap_or_default();
-    let mut last = None;
-    if let Some(pinned) = Pins::read(&set.metadata).get(name) {
-        last = Api::<Secret>::namespaced(client.clone(), &namespace)
-            .get_opt(pinned)
-            .await?;
-    }
-    if !last.is_some_and(|it| is_snapshot(&it, &owner_label(&namespace, &set.name_any()), name)) {
-        let mark =
-            json!({"metadata": {"uid": set.uid(), "annotations": {UNGUARDED_ANNOTATION: "true"}}});
-        let sets = Api::<SetView>::namespaced(client.clone(), &namespace);
-        sets.patch_metadata(
-            &set.name_any(),
-            &PatchParams::default(),
-            &Patch::Merge(mark),
-        )
+    let policies = Api::<ValidatingAdmissionPolicy>::all(client.clone());
+    let bindings = Api::<ValidatingAdmissionPolicyBinding>::all(client.clone());
+    let binding = match tokio::try_join!(policies.get_metadata(GUARD), bindings.get_metadata(GUARD))
+    {
+        Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {
+            return Err(WriteError::Unguarded(index));
+        }
+        found => found?.1,
+    };
+    // The policy has not seen what was written before it. Nobody could know its UID then.
+    let set = Api::<SetView>::namespaced(client.clone(), &id.namespace)
+        .get_metadata(&id.name)
         .await?;
+    let uid = binding.uid().unwrap_or_default();
+    if set.creation_timestamp() >= binding.creation_timestamp()
+        || set.annotations().get(GUARD_ANNOTATION) == Some(&uid)
+    {
+        return Ok(());
     }
-    Err(refusal())
+    Err(WriteError::Unchecked(index, uid))
 }
 
 /// Creates the snapshots of changed Secrets, and names them in the set.
@@ -93,23 +73,13 @@ pub(super) async fn pin(
     let api: Api<Secret> = Api::namespaced(client.clone(), &namespace);
     let references = &blueprint.variations().secret_refs;
     let old = Pins::read(&set.metadata);
-    let (owner, mut present) = (owner_label(&namespace, &set.name_any()), Vec::new());
+    let mut present = Vec::new();
     for (index, reference) in references.iter().enumerate() {
         let source = api
             .get_opt(&reference.name)
             .await
             .map_err(WriteError::secret(index))?;
-        let copy = source.as_ref().map(|it| snapshot(&set.metadata, it));
-        let is_foreign = source.is_some_and(|it| it.labels().get(SECRET_OF_LABEL) != Some(&owner));
-        if let Some(copy) = copy.as_ref().filter(|_| is_foreign)
-            && api
-                .get_metadata_opt(&copy.name_any())
-                .await
-                .map_err(WriteError::secret(index))?
-                .is_none()
-        {
-            Box::pin(check_guard(&client, &set, index, &reference.name)).await?;
-        }
+        let copy = source.map(|it| snapshot(&set.metadata, &it));
         present.push((&*reference.name, copy));
     }
     let new = old.next(
@@ -155,6 +125,11 @@ pub(super) async fn read(
     id: &ObjectName,
     variations: &Variations,
 ) -> Result<Vec<Value>, WriteError> {
+    // `muster apply` has written the others with the set.
+    let is_foreign = |it: &SecretRef| it.name != secret_name(&id.name, &it.target);
+    if let Some(index) = variations.secret_refs.iter().position(is_foreign) {
+        Box::pin(check_guard(&client, id, index)).await?;
+    }
     let (api, mut all) = (Api::<Secret>::namespaced(client, &id.namespace), Vec::new());
     let owner = owner_label(&id.namespace, &id.name);
     for (index, reference) in variations.secret_refs.iter().enumerate() {

@@ -113,8 +113,12 @@ impl Oidc {
             return Err(Refusal::Unverified);
         }
         let groups = claim(claims, &self.groups_claim);
-        let is_elsewhere =
-            claims["_claim_names"].get(&self.groups_claim).is_some() || claims["hasgroups"] == true;
+        let is_elsewhere = claims["_claim_names"]
+            .as_object()
+            .into_iter()
+            .flatten()
+            .any(|(name, _)| self.groups_claim.starts_with(name))
+            || claims["hasgroups"] == true;
         if groups.is_null() && is_elsewhere {
             return Err(Refusal::Overage(self.groups_claim.clone()));
         }

@@ -36,7 +36,7 @@ pub const RENEWAL: &str = "application/vnd.muster.renewal";
 pub enum Mode {
     /// It has the earlier text of each object that it has received.
     Differences,
-    /// It has lost one.
+    /// It has lost the earlier text of an object.
     Whole,
 }
 

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use muster_api::constants::{
     CONSENT_ANNOTATION, FAILED_ANNOTATION, MANAGED_CLUSTER_TAINT_UNAVAILABLE,
-    MANAGED_CLUSTER_TAINT_UNREACHABLE, PART_OF_LABEL, UNDONE_ANNOTATION, UNGUARDED_ANNOTATION,
+    MANAGED_CLUSTER_TAINT_UNREACHABLE, PART_OF_LABEL, UNDONE_ANNOTATION,
 };
 use muster_api::placement::Placement;
 use muster_api::replicaset::{CascadeDeletionPolicy, LocalPlacementReference};
@@ -100,12 +100,7 @@ impl Objects {
     ) -> Result<Self, ApplicationError> {
         let earlier_namespace = target_namespace(&set).map(str::to_owned);
         // These are about the change before this one.
-        for key in [
-            CONSENT_ANNOTATION,
-            UNDONE_ANNOTATION,
-            UNDO_ANNOTATION,
-            UNGUARDED_ANNOTATION,
-        ] {
+        for key in [CONSENT_ANNOTATION, UNDONE_ANNOTATION, UNDO_ANNOTATION] {
             set.annotations_mut().remove(key);
         }
         let mut options = std::mem::take(&mut set.spec.options)

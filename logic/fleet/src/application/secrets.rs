@@ -12,7 +12,7 @@ use muster_contract::manifest::Gvk;
 use muster_contract::secrets::{UNRESOLVED, is_secret, without_data};
 use ring::digest::SHA256;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::error::ApplicationError;
 use crate::blueprint::is_target;
@@ -36,7 +36,7 @@ pub fn secret_prefix(set: &str) -> String {
 }
 
 /// Returns the name of the Secret on the hub that has the values of a set's manifest.
-fn secret_name(set: &str, target: &SecretTarget) -> String {
+pub fn secret_name(set: &str, target: &SecretTarget) -> String {
     let identity = format!(
         "{set}\0SecretTarget {{ name: {}, namespace: {} }}",
         quoted(&target.name),
@@ -62,7 +62,8 @@ impl Extraction<'_> {
         }
         let metadata = &object["metadata"];
         let target = SecretTarget::deserialize(metadata)?;
-        let data = self.values(&object);
+        let (fixed, variable) = self.split(&object);
+        let data = values_of(&fixed).filter(|_| !self.has_overridden_values(&object));
         let name = if let Some(name) = metadata["annotations"][DATA_FROM_ANNOTATION].as_str() {
             name.to_owned()
         } else if data.as_ref().is_some_and(|it| !it.is_empty()) {
@@ -78,6 +79,9 @@ impl Extraction<'_> {
             self.secrets.push(secret);
             object = without_data(&object);
             object["data"] = UNRESOLVED.into();
+            if !variable.is_empty() {
+                object["stringData"] = variable.into();
+            }
             *manifest = Manifest::from_value(&object)?;
             name
         } else {
@@ -98,17 +102,45 @@ impl Extraction<'_> {
         Ok(())
     }
 
-    /// Returns `None` if the values must stay in the manifest: overrides or variables change them, or
-    /// they are invalid, which the cluster will say.
-    fn values(&self, secret: &Value) -> Option<BTreeMap<String, ByteString>> {
-        let mut overrides = self.options.overrides.iter().flatten();
-        if overrides
-            .any(|it| it.target.kind == "Secret" && secret["metadata"]["name"] == *it.target.name)
-            || self.options.substitute == Some(true) && secret.to_string().contains("${")
+    /// Takes the entries with a variable out of a Secret. The hub renders those, so they stay in the manifest.
+    fn split(&self, secret: &Value) -> (Value, Map<String, Value>) {
+        let (mut fixed, mut variable) = (secret.clone(), Map::new());
+        if self.options.substitute == Some(true)
+            && let Some(Value::Object(texts)) = fixed.get_mut("stringData")
         {
-            return None;
+            let has_variable =
+                |(key, text): &(String, Value)| format!("{key} {text}").contains("${");
+            (variable, *texts) = std::mem::take(texts).into_iter().partition(has_variable);
+            if let Some(Value::Object(data)) = fixed.get_mut("data") {
+                data.retain(|key, _| !variable.contains_key(key));
+            }
         }
-        values_of(secret)
+        (fixed, variable)
+    }
+
+    /// Returns whether an override may change the values of a Secret, which must then stay in the manifest.
+    fn has_overridden_values(&self, secret: &Value) -> bool {
+        let is_harmless =
+            |field: &str| ["apiVersion", "kind", "metadata", "type", "immutable"].contains(&field);
+        let overrides = self.options.overrides.iter().flatten();
+        let mut own = overrides.filter(|it| {
+            it.target.kind == "Secret" && secret["metadata"]["name"] == *it.target.name
+        });
+        own.any(|it| {
+            let merged = it
+                .strategic_merge
+                .iter()
+                .filter_map(Value::as_object)
+                .flat_map(Map::keys);
+            let paths = it
+                .json_patch
+                .iter()
+                .flatten()
+                .flat_map(|it| [&it["path"], &it["from"]])
+                .filter_map(Value::as_str);
+            let patched = paths.map(|it| it.split('/').nth(1).unwrap_or_default());
+            !merged.map(String::as_str).chain(patched).all(is_harmless)
+        })
     }
 }
 
@@ -136,5 +168,50 @@ mod tests {
         };
         assert_eq!(name("db2", Some("shop")), "web-applied-12caf3c1f47bc654");
         assert_eq!(name("db", None), "web-applied-1e6e94040df695c7");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_the_values_that_the_hub_renders_stay_in_the_set() {
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db", "labels": {"c": "${cluster.name}"}},
+            "stringData": {"password": "hidden", "host": "db.${cluster.name}"}});
+        for (patch, hides) in [
+            (
+                json!({"strategicMerge": {"metadata": {"labels": {"a": "b"}}}}),
+                true,
+            ),
+            (
+                json!({"jsonPatch": [{"op": "remove", "path": "/metadata/labels/c"}]}),
+                true,
+            ),
+            (
+                json!({"strategicMerge": {"stringData": {"password": "other"}}}),
+                false,
+            ),
+        ] {
+            let mut entry = patch.clone();
+            entry["target"] = json!({"kind": "Secret", "name": "db"});
+            let options =
+                serde_json::from_value(json!({"substitute": true, "overrides": [entry]})).unwrap();
+            let mut extraction = Extraction {
+                set: "a",
+                namespace: None,
+                owner: "o",
+                options: &options,
+                references: Vec::new(),
+                secrets: Vec::new(),
+            };
+            let mut manifest = Manifest::from_value(&secret).unwrap();
+            extraction.add(&mut manifest).unwrap();
+            assert_eq!(manifest.as_json().contains("hidden"), !hides, "{patch}");
+            assert!(manifest.as_json().contains("db.${cluster.name}"));
+            assert_eq!(extraction.secrets.len(), usize::from(hides));
+        }
     }
 }

@@ -167,7 +167,7 @@ impl PlacementContext<'_> {
                            set's namespace";
             return unblocked(waiting(reasons::NOT_BOUND, message.to_owned()));
         }
-        // The hub names only the first. Another one shows in that its write does not happen.
+        // The hub names only the first barred cluster. A later cluster whose work is not written may be barred too.
         let barred = barred.filter(|it| it.count > Some(1) && it.name.as_str() < cluster);
         let unwritten = |reason, message: &str| {
             unblocked(match barred {

@@ -5,12 +5,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::work::{ManifestCondition, ManifestWorkStatus, RawManifestWork};
-use muster_contract::conditions::is_wait;
 use muster_contract::conditions::notes::{CONTESTED, KEPT, NOT_JUDGED, PRUNING_DEFERRED, is_note};
 use muster_fleet::blueprint::Stamp;
 use muster_fleet::replicaset::{ProblemKind, WorkProblem};
 use muster_work::apply::raw_spec_hash;
 use muster_work::condition_rules::CONDITION_RULES_REFUSED;
+use muster_work::conditions::is_wait;
 
 use super::node::{Node, NodeState, State};
 use super::reasons;

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::ownership::{OwnerChange, references};
-use crate::protection::MARKS;
+use crate::protection::AGENT_ANNOTATIONS;
 
 /// Metadata fields that the server sets. Exported manifests contain them, and the server would
 /// reject them or treat them as failed preconditions.
@@ -26,7 +26,7 @@ pub(super) fn strip_server_fields(metadata: &mut Map<String, Value>) {
     }
     // In an exported manifest, they describe another cluster's object.
     if let Some(Value::Object(annotations)) = metadata.get_mut("annotations") {
-        annotations.retain(|key, _| !MARKS.contains(&key.as_str()));
+        annotations.retain(|key, _| !AGENT_ANNOTATIONS.contains(&key.as_str()));
     }
 }
 

@@ -69,14 +69,14 @@ pub fn asks_for_recreation(manifest: &Value) -> bool {
 }
 
 /// Annotates a hook that is a custom resource with its `occasion`. It is created again for each occasion.
-pub fn mark(manifest: &mut Value, occasion: &Digest) {
+pub fn note_occasion(manifest: &mut Value, occasion: &Digest) {
     if let Some(Value::Object(annotations)) = manifest.pointer_mut("/metadata/annotations") {
         annotations.insert(MANIFEST_ANNOTATION.to_owned(), json!(occasion));
     }
 }
 
 /// Returns whether an object has the annotation that [`mark`] writes for this occasion.
-pub fn is_marked(live: &Value, occasion: &Digest) -> bool {
+pub fn has_occasion(live: &Value, occasion: &Digest) -> bool {
     live["metadata"]["annotations"][MANIFEST_ANNOTATION] == json!(occasion)
 }
 

@@ -7,8 +7,8 @@ use super::step::{Step, Write, metadata_patch};
 use crate::apply::runs::without_finalizer;
 use crate::ownership::{ObjectId, Owner, OwnerChange, references_of};
 use crate::protection::{
-    MARKS, Policy, holds_data, is_container, is_custom, is_namespace, is_of_a_work,
-    manager_to_withdraw, marks_of_release,
+    AGENT_ANNOTATIONS, Policy, annotations_on_leaving, holds_data, is_container, is_custom,
+    is_namespace, is_of_a_work, manager_to_withdraw,
 };
 use crate::removal::{Cause, Keep, Removal};
 
@@ -114,8 +114,8 @@ impl Departure<'_> {
         let is_due = matches!(self.removal, Removal::Release(Keep::Orphaned, _))
             && policy.protects_data.is_some()
             && live["metadata"]["annotations"][BORROWED_ANNOTATION] != "true";
-        let marks = marks_of_release(live, &self.owner.uid).filter(|_| is_due)?;
-        Some(Step::mark(live, &marks))
+        let marks = annotations_on_leaving(live, &self.owner.uid).filter(|_| is_due)?;
+        Some(Step::annotate(live, &marks))
     }
 
     /// Returns the step that removes the record's reference from an object that stays, and the
@@ -128,7 +128,10 @@ impl Departure<'_> {
             if let Some(references) = disown.merge(&references_of(live)) {
                 metadata["ownerReferences"] = json!(references);
             }
-            for key in MARKS.into_iter().filter(|_| !holds_data(self.id)) {
+            for key in AGENT_ANNOTATIONS
+                .into_iter()
+                .filter(|_| !holds_data(self.id))
+            {
                 metadata["annotations"][key] = Value::Null;
             }
         } else if let Removal::Release(_, Some(references)) = self.removal {

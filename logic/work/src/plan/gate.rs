@@ -79,7 +79,7 @@ pub fn verbs(step: &Step, live: Option<&Value>) -> &'static [Verb] {
         // Needs no right: if the owner reference stayed, the garbage collector would delete the object.
         Step::Release { record, .. } if has_owner(record.as_str()) => &[],
         Step::Update(_)
-        | Step::Mark(_)
+        | Step::Annotate(_)
         | Step::Own(_)
         | Step::LetGo(_)
         | Step::Withdraw(_)

@@ -59,7 +59,7 @@ pub fn assess<'a>(
         // A deletion was checked for data when its permit was made.
         Step::Delete(_)
         | Step::Try(_)
-        | Step::Mark(_)
+        | Step::Annotate(_)
         | Step::Own(_)
         | Step::LetGo(_)
         | Step::Release { .. } => return None,

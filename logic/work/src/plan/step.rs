@@ -38,8 +38,8 @@ pub enum Step {
     Update(Write),
     /// Ask by a dry run whether the server would accept this object as the replacement.
     Try(Value),
-    /// Set or remove [muster's annotations](crate::protection::MARKS).
-    Mark(Value),
+    /// Set or remove [muster's annotations](crate::protection::AGENT_ANNOTATIONS).
+    Annotate(Value),
     /// Correct its owner references, its managed fields or its finalizers.
     Own(Value),
     /// Remove the finalizer that holds a Job for its result.
@@ -59,8 +59,8 @@ pub enum Step {
 
 impl Step {
     /// Returns the step that sets these annotations.
-    pub fn mark(live: &Value, marks: &Value) -> Self {
-        Self::Mark(json!({"metadata": {"uid": live["metadata"]["uid"], "annotations": marks}}))
+    pub fn annotate(live: &Value, marks: &Value) -> Self {
+        Self::Annotate(json!({"metadata": {"uid": live["metadata"]["uid"], "annotations": marks}}))
     }
 
     /// Returns the step that removes muster's finalizer from a Job, if the Job has it.

@@ -219,7 +219,7 @@ impl Case {
             Step::Update(it) if it.manager.is_none() => (vec![Verb::Update], &it.object),
             Step::Update(it) | Step::Withdraw(it) => (vec![Verb::Patch], &it.object),
             Step::Try(patch)
-            | Step::Mark(patch)
+            | Step::Annotate(patch)
             | Step::Own(patch)
             | Step::LetGo(patch)
             | Step::Release { patch, .. } => (vec![Verb::Patch], patch),

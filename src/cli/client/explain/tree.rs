@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use jiff::Timestamp;
-use muster_apiserver::age;
+use muster_apimachinery::age::age;
 use muster_inspect::explain::{Node, State, first_cause};
 
 use super::explanation::Explanation;

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use jiff::Timestamp;
-use muster_apiserver::age;
+use muster_apimachinery::age::age;
 use muster_membership::roster::{self, Entry};
 
 use crate::daemon;

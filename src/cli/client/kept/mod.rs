@@ -12,7 +12,7 @@ use kube::api::ListParams;
 use kube::{Api, Client};
 use muster_api::constants::PROTECT_DATA_LABEL;
 use muster_api::work::RawManifestWork;
-use muster_apiserver::age;
+use muster_apimachinery::age::age;
 use muster_contract::consent::object_key;
 use muster_contract::dry_run::Effect;
 use muster_contract::kept::Kept;
@@ -102,6 +102,35 @@ fn name_of(kept: &Kept) -> String {
         kind: &kept.kind,
     };
     object_key(gvk, &object.namespace, &object.name)
+}
+
+/// Names what the sets of others have left in a namespace, in the clusters that answer in time.
+pub async fn left_by_others(
+    client: Client,
+    team: &str,
+    home: &str,
+    limit: Duration,
+) -> BTreeSet<String> {
+    let request = Request {
+        namespace: None,
+        set: None,
+        action: Action::List,
+    };
+    let (order, namespace) = (
+        Order {
+            request,
+            clusters: Vec::new(),
+        },
+        team.to_owned(),
+    );
+    let survey = Box::pin(Survey::take(&Access { client, namespace }, &order, limit))
+        .await
+        .unwrap_or_default();
+    let is_of_team = |it: &Kept| it.set.split('.').next() == Some(team);
+    let kept = survey.all().map(|it| &it.1.kept);
+    kept.filter(|it| it.object.namespace == home && !is_of_team(it))
+        .map(|it| format!("kept {}", name_of(it)))
+        .collect()
 }
 
 impl KeptArgs {

@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::Read;
 
 use jiff::Timestamp;
+use muster_apimachinery::age::age;
 use muster_apimachinery::jsonpath::{EvalError, JsonPath, MAX_PATH_BYTES, ParseError};
-use muster_apiserver::age;
 use muster_query::Form;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use std::io::IsTerminal as _;
 
 use jiff::Timestamp;
-use muster_apiserver::age;
+use muster_apimachinery::age::age;
 use muster_inspect::explain::State;
 use muster_inspect::fleet::{ClusterRow, FleetReport, SetRow, SurplusRow, WorkRow};
 

@@ -28,7 +28,7 @@ fn key_of(BackupEntry { resource, object }: &BackupEntry) -> Option<Key> {
     let gives_access = match (plural, group) {
         ("secrets", "") => object["type"] == "bootstrap.kubernetes.io/token",
         ("serviceaccounts", "")
-        | (CLUSTERS, "cluster.open-cluster-management.io")
+        | (CLUSTERS | "managedclustersetbindings", "cluster.open-cluster-management.io")
         | (_, "rbac.authorization.k8s.io") => true,
         _ => false,
     };

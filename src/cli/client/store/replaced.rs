@@ -8,6 +8,7 @@ use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding, Role, RoleBind
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client};
 use muster_api::cluster::ManagedCluster;
+use muster_api::cluster_set::ManagedClusterSetBinding;
 use muster_apiserver::{ApiServer, BackupEntry, Keyring, Storage};
 use muster_kubeclient::list_each;
 use serde_json::json;
@@ -67,6 +68,7 @@ async fn list(client: Client) -> Result<Logins, Error> {
         ),
         (ApiResource::erase::<ServiceAccount>(&()), all()),
         (ApiResource::erase::<ManagedCluster>(&()), all()),
+        (ApiResource::erase::<ManagedClusterSetBinding>(&()), all()),
         (ApiResource::erase::<Role>(&()), all()),
         (ApiResource::erase::<RoleBinding>(&()), all()),
         (ApiResource::erase::<ClusterRole>(&()), all()),
@@ -78,7 +80,11 @@ async fn list(client: Client) -> Result<Logins, Error> {
                 object: json!(it),
             })
         };
-        list_each(&Api::all_with(client.clone(), &kind), &params, each).await?;
+        match list_each(&Api::all_with(client.clone(), &kind), &params, each).await {
+            // A store may lack a CRD.
+            Err(kube::Error::Api(status)) if status.code == 404 => {}
+            listed => listed?,
+        }
     }
     Ok(logins)
 }

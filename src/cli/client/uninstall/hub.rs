@@ -57,7 +57,19 @@ pub(super) async fn uninstall(remover: &Remover, gone: &GoneArgs) -> Result<Unco
     remover
         .delete(CRDS, ["", "fleetqueries.muster.dev"])
         .await?;
-    for policy in ["bindings", "clusters", "queries", "sets"] {
+    for policy in [
+        "approvals",
+        "bindings",
+        "cluster-writes",
+        "clusters",
+        "gated-deletions",
+        "gated-placements",
+        "history",
+        "previews",
+        "queries",
+        "sets",
+        "snapshots",
+    ] {
         remover.delete_policy(&format!("muster-{policy}")).await?;
     }
     installation.remove(&[(LEASES, HUB_LEASE)]).await?;

@@ -3,8 +3,8 @@
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::duration::age;
 use crate::model::object::{Json, is_deleting};
+use muster_apimachinery::age::age;
 
 pub(super) const NONE: &str = "<none>";
 pub(super) const UNSET: &str = "<unset>";

@@ -2,7 +2,6 @@
 
 mod builtin;
 mod cells;
-mod duration;
 mod jsonpath;
 
 use jiff::Timestamp;
@@ -13,8 +12,6 @@ use crate::resources::column::Column;
 use crate::resources::descriptions;
 use crate::store::Stored;
 use jsonpath::{Budget, Path, TooExpensive};
-
-pub use duration::age;
 
 /// Renders the objects of one request as rows.
 pub(crate) struct Table {

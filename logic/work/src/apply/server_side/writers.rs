@@ -3,7 +3,7 @@
 use muster_apimachinery::fieldpath::FieldSet;
 use serde_json::Value;
 
-use crate::protection::{DEPLOY_TOOLS, MARK_MANAGER, is_of_a_work};
+use crate::protection::{ANNOTATION_MANAGER, DEPLOY_TOOLS, is_of_a_work};
 
 /// Who is behind an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl Writer {
             {
                 Self::Controller
             }
-            name if name == MARK_MANAGER || is_of_a_work(entry) => Self::Agent,
+            name if name == ANNOTATION_MANAGER || is_of_a_work(entry) => Self::Agent,
             name if DEPLOY_TOOLS.contains(&name) => Self::DeployTool,
             name if name.starts_with("kubectl-") || name == "k9s" => Self::Person,
             _ => Self::Controller,

@@ -104,7 +104,7 @@ impl ObjectPlan {
             }
             (Step::Try(_), Rejection::Exists) => self.tried(),
             // The record shows the object's origin until a later pass annotates the object.
-            (Step::Mark(_), _) if self.phase == Phase::Applied => {
+            (Step::Annotate(_), _) if self.phase == Phase::Applied => {
                 self.answers.patches = MAX_PATCHES;
             }
             (_, Rejection::Stale | Rejection::Exists) if self.answers.conflicts < MAX_CONFLICTS => {

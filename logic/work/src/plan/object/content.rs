@@ -166,7 +166,10 @@ impl ObjectPlan {
         if is_intact(live) && self.phase == (Phase::Forcing { overwrites: true })
             || intent.overwrites(live)
         {
-            return self.patch(Step::mark(live, &json!({OVERWRITTEN_ANNOTATION: "true"})));
+            return self.patch(Step::annotate(
+                live,
+                &json!({OVERWRITTEN_ANNOTATION: "true"}),
+            ));
         }
         let references = references_of(live);
         let records = references.iter().filter(|it| is_record(it));

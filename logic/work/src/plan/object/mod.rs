@@ -157,7 +157,7 @@ impl ObjectPlan {
         if let (Some(occasion), Some(live), Want::Content(_)) =
             (&self.goal.occasion, live, &self.goal.want)
             && !self.past.is_applied
-            && !runs::is_marked(live, occasion)
+            && !runs::has_occasion(live, occasion)
         {
             return self.make_room(live).ok();
         }

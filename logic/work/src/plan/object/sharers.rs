@@ -35,7 +35,7 @@ impl ObjectPlan {
         let mark = json!({SHARERS_ANNOTATION: (sets > 1).then(|| sets.to_string())});
         // Become an owner before raising the count, because the other sets count the owner references.
         let step = (self.own(live).filter(|_| sets > marked))
-            .or_else(|| self.patch(retired.map_or_else(|| Step::mark(live, &mark), Step::Own)));
+            .or_else(|| self.patch(retired.map_or_else(|| Step::annotate(live, &mark), Step::Own)));
         step.map(Next::Step)
     }
 

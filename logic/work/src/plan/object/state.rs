@@ -199,7 +199,7 @@ impl ObjectPlan {
         self.patch(
             Some(marks)
                 .filter(|it| !it.is_empty())
-                .map(|it| Step::mark(live, &it.into()))?,
+                .map(|it| Step::annotate(live, &it.into()))?,
         )
     }
 

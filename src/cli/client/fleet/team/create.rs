@@ -20,6 +20,7 @@ use muster_fleet::teams::{
 use super::write::write;
 use super::{executors, occupants};
 use crate::cli::client::confirm::{CANCELLED, Terminal};
+use crate::cli::client::kept;
 use crate::cli::client::orphan::some_of;
 use crate::daemon::{self, crds, policies};
 use muster_ctl::access::HubArgs;
@@ -28,6 +29,9 @@ use muster_ctl::names::{cluster_set_name, executor_name, team_name};
 use muster_ctl::output::{Format, print_line, print_objects};
 use muster_ctl::print;
 use muster_ctl::value_parsers::duration;
+
+/// How long the clusters get to list the data that others have left.
+const KEPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct CreateArgs {
@@ -175,6 +179,10 @@ impl CreateArgs {
                 Box::pin(occupants::in_clusters(client, team.name, home))
                     .await
                     .map_err(failed())?,
+            );
+            let limit = self.timeout.min(KEPT_TIMEOUT);
+            others.extend(
+                Box::pin(kept::left_by_others(client.clone(), team.name, home, limit)).await,
             );
         }
         if others.is_empty() {
