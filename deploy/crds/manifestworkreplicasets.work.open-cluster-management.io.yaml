@@ -2,7 +2,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    muster.dev/crd-revision: "7"
+    muster.dev/crd-revision: "8"
   name: manifestworkreplicasets.work.open-cluster-management.io
 spec:
   group: work.open-cluster-management.io
@@ -880,7 +880,7 @@ spec:
               blockers:
                 description: >-
                   What holds the set up and does not show in its works, with one entry for each
-                  reason. Hubs before release 0.4 do not write it. Not in upstream.
+                  reason. Not in upstream.
                 items:
                   description: Something that holds a set up.
                   properties:

@@ -231,8 +231,13 @@ impl Site {
         let file = self.dir.path().join(format!("password-{user}"));
         std::fs::write(&file, format!("{password}\n"))?;
         let broker = self.broker.as_ref().context("there is a broker")?;
+        let source = if user == "hub" {
+            "source = 'hub'\n"
+        } else {
+            ""
+        };
         Ok(format!(
-            "[transport]\ndriver = \"mqtt\"\n[mqtt]\nbroker = \"{}\"\nusername = \"{user}\"\n\
+            "[transport]\ndriver = \"mqtt\"\n[mqtt]\n{source}broker = \"{}\"\nusername = \"{user}\"\n\
              password_file = \"{}\"\naway_after = \"500ms\"\n{}\n",
             broker.address(),
             file.display(),

@@ -129,7 +129,7 @@ async fn foreign_newer_edited_and_forbidden_crds_stay(servers: Arc<Servers>) -> 
     );
     let only_get = json!([
         {"op": "test", "path": "/rules/0/resourceNames/2", "value": "managedclusters.cluster.OCM"},
-        {"op": "copy", "from": "/rules/0", "path": "/rules/-"},
+        {"op": "copy", "from": "/rules/0", "path": "/rules/2"},
         {"op": "remove", "path": "/rules/0/resourceNames/2"},
         {"op": "replace", "path": "/rules/2/verbs", "value": ["get"]}]);
     shell

@@ -23,7 +23,7 @@ use serde_json::json;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::fixture::{CLUSTERS, Hub, LIMIT, words, works};
+use super::fixture::{Hub, LIMIT, words, works};
 use crate::support::{Servers, Story, eventually, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
@@ -175,7 +175,10 @@ impl Case {
     async fn revoke(&self, hub: &Hub) -> Result<()> {
         let name = &self.cluster;
         match self.kind {
-            Kind::Certificate => hub.set_accepted(name, false).await,
+            Kind::Certificate => hub
+                .run(&format!("detach {name} --revoke --yes"), 0, "")
+                .await
+                .map(drop),
             Kind::Listed => Ok(()),
             Kind::Account => hub
                 .rest
@@ -318,7 +321,10 @@ async fn rotate(
             let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db", "namespace": "default"},
                 "stringData": {"password": unique_name(value)}});
             let patch = json!({"spec": {"workload": {"manifests": [secret]}}});
-            hub.rest.merge_patch(&(works(&case.cluster) + "/db"), &patch).await?.ok()?;
+            let answer = hub.rest.merge_patch(&(works(&case.cluster) + "/db"), &patch).await?;
+            // A detached cluster has no works, until the restore brings them back.
+            let is_detached = (case.kind, case.end, value) == (Kind::Certificate, End::Revoked, "second");
+            ensure!(answer.code == 200 || is_detached, "{answer:?}");
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
         for (case, listener) in order.iter().filter(|it| is_valid(it.0.end)) {
@@ -353,12 +359,16 @@ async fn on(servers: &Servers, transport: Transport) -> Result<()> {
         "token_file = 'DIR/tokens.csv', oidc_issuer = '{ISSUER}', oidc_audience = 'muster', oidc_jwks = 'DIR/keys.json'"
     );
     let hub = Hub::start_in(dir, &format!("{driver}\nauth = {{{auth}}}")).await?;
-    for Case { cluster, .. } in &cases {
-        let object = json!({"apiVersion": "cluster.open-cluster-management.io/v1", "kind": "ManagedCluster",
-            "metadata": {"name": cluster}, "spec": {"hubAcceptsClient": true}});
-        hub.rest.post(CLUSTERS, &object).await?.created()?;
-        hub.shows(cluster, "HubAcceptedManagedCluster", "True")
-            .await?;
+    for Case { cluster, kind, .. } in &cases {
+        if *kind == Kind::Certificate {
+            hub.member(cluster).await?.kill().await?;
+        } else {
+            let namespace = json!({"metadata": {"name": cluster}});
+            hub.rest
+                .post("/api/v1/namespaces", &namespace)
+                .await?
+                .created()?;
+        }
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "db", "namespace": "default"}});
         let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
             "metadata": {"name": "db"}, "spec": {"workload": {"manifests": [map]}}});

@@ -169,16 +169,11 @@ mod tests {
         assert_eq!(name("db2", Some("shop")), "web-applied-12caf3c1f47bc654");
         assert_eq!(name("db", None), "web-applied-1e6e94040df695c7");
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
 
     #[test]
     fn only_the_values_that_the_hub_renders_stay_in_the_set() {
+        use serde_json::json;
+
         let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db", "labels": {"c": "${cluster.name}"}},
             "stringData": {"password": "hidden", "host": "db.${cluster.name}"}});
         for (patch, hides) in [

@@ -5,6 +5,7 @@ mod cells;
 mod jsonpath;
 
 use jiff::Timestamp;
+use muster_apimachinery::age::age;
 use serde_json::{Value, json};
 
 use super::call::Call;
