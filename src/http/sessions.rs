@@ -16,7 +16,7 @@ use tracing::warn;
 use crate::provider::{Provider, Tokens};
 
 const PREFIX: &str = "muster-session-";
-const MAX_AGE: Duration = Duration::from_hours(12);
+const MAX_AGE: Duration = Duration::from_secs(12 * 3600);
 /// One more ends the oldest.
 const MAX_SESSIONS: usize = 2000;
 /// A token with fewer seconds left is renewed.

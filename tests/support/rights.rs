@@ -61,6 +61,13 @@ impl Right {
         self.resource.ends_with("/finalizers")
     }
 
+    /// Returns whether this permission is for installing, finding or passing the admission policies.
+    pub(crate) fn is_for_policies(&self) -> bool {
+        self.group == "admissionregistration.k8s.io"
+            || ["managedclusters/accept", "managedclustersets/join"].contains(&&*self.resource)
+            || self.verb == "get" && self.resource == "manifestworkreplicasets"
+    }
+
     /// Returns whether only an upgrade uses this permission, as in the stories `crd_updates`.
     pub(crate) fn is_for_upgrades(&self) -> bool {
         self.verb == "update" && self.resource == "customresourcedefinitions"

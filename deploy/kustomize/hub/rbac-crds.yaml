@@ -35,10 +35,6 @@ rules:
       - muster-gated-deletions
       - muster-gated-placements
     verbs: [create, patch]
-  # The author of a policy must be able to read its parameters.
-  - apiGroups: [work.open-cluster-management.io]
-    resources: [manifestworkreplicasets]
-    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

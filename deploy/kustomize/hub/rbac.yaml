@@ -5,10 +5,11 @@ metadata:
   name: muster-hub
 rules:
   # ManifestWorkReplicaSets. list, watch: actors/hub/src/router/watches.rs, open_watches. patch: the
-  # finalizer, actors/hub/src/aggregator/deletion.rs, write_finalizer.
+  # finalizer, actors/hub/src/aggregator/deletion.rs, write_finalizer. get: secrets.rs, check_guard; the
+  # author of an admission policy must also be able to read its parameters.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworkreplicasets]
-    verbs: [list, watch, patch]
+    verbs: [get, list, watch, patch]
   # Their status: actors/hub/src/aggregator/status_updates.rs, patch_status.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworkreplicasets/status]
@@ -46,7 +47,7 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, list, watch, create, delete]
-  # Whether a policy guards those references: secrets.rs, is_guarded.
+  # Whether a policy guards those references: secrets.rs, check_guard.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
     resourceNames: [muster-sets]

@@ -19,6 +19,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_failed_release_withdraws_its_fields_and_leaves_objects_and_schemas,
         a_piped_terminal_is_asked_about_the_claims_of_a_stateful_set,
         a_restore_keeps_the_claim_that_the_backup_lacks,
+        a_restored_etcd_brings_back_no_deleted_set,
         a_smaller_stateful_set_keeps_its_claims,
         a_claim_stays_in_the_dialect_that_carries_no_label,
         a_kept_namespace_stays_with_what_stays_in_it,
@@ -302,6 +303,22 @@ async fn a_restore_keeps_the_claim_that_the_backup_lacks(servers: Arc<Servers>) 
     site.has_kept(&["data ManifestRemoved"]).await?;
     ensure!(uid(&claim).await? == before);
     Ok(())
+}
+
+async fn a_restored_etcd_brings_back_no_deleted_set(servers: Arc<Servers>) -> Result<()> {
+    let setup = Setup {
+        hub: HubKind::Kubernetes,
+        ..Setup::default()
+    };
+    let mut site = Site::start(&servers, setup).await?;
+    site.bed.back_up_etcd().await?;
+    site.exits(0, "delete SET --yes", "").await?;
+    let map = site.live("configmaps", "app");
+    map.disappears().await?;
+    site.bed.restore_etcd().await?;
+    // Only a held cluster can be sent back.
+    site.sends_back().await?;
+    map.appears().await.map(drop)
 }
 
 async fn a_smaller_stateful_set_keeps_its_claims(servers: Arc<Servers>) -> Result<()> {

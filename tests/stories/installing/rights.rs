@@ -388,7 +388,10 @@ impl Site {
             let rights = Right::of_role(&live);
             ensure!(!rights.is_empty(), "{role} gives nothing");
             for right in rights.iter().filter(|right| {
-                !right.is_of_admission() && !right.is_for_upgrades() && !right.is_for_leftovers()
+                !right.is_of_admission()
+                    && !right.is_for_policies()
+                    && !right.is_for_upgrades()
+                    && !right.is_for_leftovers()
             }) {
                 let request = eventually(LIMIT, "a right to be used", || async {
                     let requests = Request::of_account(&self.server.asked()?, account);

@@ -197,8 +197,17 @@ async fn a_pipeline_ships_and_a_member_approves_without_handling_a_token(
     )
     .await?;
 
+    a_member_approves(&servers, &people, port, &as_pipeline).await
+}
+
+async fn a_member_approves(
+    servers: &Servers,
+    people: &Provider,
+    port: u16,
+    as_pipeline: &str,
+) -> Result<()> {
     let browser = servers.browser().await?;
-    browser.open(&page).await?;
+    browser.open(&format!("https://127.0.0.1:{port}/")).await?;
     is(&browser, "main", &["Log in to see"]).await?;
     click(&browser, "#login").await?;
     submit(&browser, "#account", &[("email", "ann@red")]).await?;
@@ -239,7 +248,7 @@ async fn a_pipeline_ships_and_a_member_approves_without_handling_a_token(
     click(&browser, "#login").await?;
     session(&browser).await?;
     is(&browser, "main", &["red/web"]).await?;
-    https(first, None)?
+    https(people.port, None)?
         .post("/dismiss", &json!({}))
         .await?
         .ok()?;

@@ -5,7 +5,7 @@
 
 use std::pin::Pin;
 use std::process::Stdio;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -288,7 +288,10 @@ impl Case {
         let record = Arc::clone(&received);
         let messages = stream::iter(opened.ok()).flatten();
         let task = tokio::spawn(messages.for_each(move |it| {
-            record.lock().unwrap().push_str(&it);
+            record
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .push_str(&it);
             async {}
         }));
         Listener {
@@ -312,7 +315,12 @@ async fn rotate(
     value: &str,
     is_valid: fn(End) -> bool,
 ) -> Result<()> {
-    let has = |it: &Listener| it.received.lock().unwrap().contains(value);
+    let has = |it: &Listener| {
+        it.received
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains(value)
+    };
     // The valid ones get theirs last.
     let mut order: Vec<_> = cases.iter().zip(listeners).collect();
     order.sort_by_key(|it| is_valid(it.0.end));
@@ -328,7 +336,7 @@ async fn rotate(
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
         for (case, listener) in order.iter().filter(|it| is_valid(it.0.end)) {
-            ensure!(has(listener), "{}: {}", case.cluster, listener.received.lock().unwrap());
+            ensure!(has(listener), "{}: {}", case.cluster, listener.received.lock().unwrap_or_else(PoisonError::into_inner));
         }
         Ok(())
     })

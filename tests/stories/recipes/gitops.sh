@@ -7,7 +7,7 @@ set=(mwrs shop -n shop)
 commit() {
   local flags=("$@")
   # shellcheck disable=SC2329 # The page's commands call it.
-  muster() { MUSTER_PART_OBJECTS=1 command muster "$@" "${flags[@]}"; }
+  muster() { MUSTER_PART_OBJECTS=1 command muster "$@" --show-secrets "${flags[@]}"; }
   print_the_set
   unset -f muster
 }

@@ -9,14 +9,17 @@ use serde_json::{Value, json};
 use super::fixture::{CANARY, Site, on_each_hub, path, reports, set};
 use crate::support::bed::{EDGE, HubKind};
 use crate::support::docs::{Shell, section};
-use crate::support::{Servers, Story};
+use crate::support::live::LIMIT;
+use crate::support::{Servers, Story, eventually};
 
 pub(super) fn stories() -> Vec<Story> {
-    on_each_hub![
+    let mut stories = once![a_reference_waits_until_a_policy_has_checked_its_author];
+    stories.extend(on_each_hub![
         a_secret_is_shipped_rolled_back_and_deleted_unseen,
         a_reference_follows_its_secret,
         values_in_a_template_stay_out_of_errors_and_revisions,
-    ]
+    ]);
+    stories
 }
 
 const SETS: &str = "manifestworkreplicasets";
@@ -303,4 +306,45 @@ async fn is_concealed(site: &Site, number: u8) -> Result<Value> {
         })
         .await?;
     find(&all).context("no such revision")
+}
+
+async fn a_reference_waits_until_a_policy_has_checked_its_author(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let site = Site::on(&servers, HubKind::Kubernetes, "").await?;
+    let binding = "validatingadmissionpolicybinding muster-sets";
+    eventually(LIMIT, "the hub's policy", || async {
+        site.bed.kubectl(&format!("delete {binding}"), "").await
+    })
+    .await?;
+    site.bed
+        .kubectl("create -f -", &secret("1").to_string())
+        .await?;
+    let manifest = json!({"apiVersion": "v1", "kind": "Secret",
+        "metadata": {"name": "db", "annotations": {"muster.dev/data-from": "db"}}});
+    let apply = format!(
+        "apply db -f - --all-clusters --target-namespace {}",
+        site.namespace
+    );
+    site.bed.exits(0, &apply, &manifest.to_string()).await?;
+    let set = site.on_hub("default", SETS, "db");
+    reports(&set, "no admission policy checks").await?;
+
+    // Times of creation are in whole seconds.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    let policies = include_str!("../../../deploy/policies/hub.yaml");
+    site.bed
+        .kubectl("apply --server-side --force-conflicts -f -", policies)
+        .await?;
+    let uid = site
+        .bed
+        .kubectl(&format!("get {binding} -o jsonpath={{.metadata.uid}}"), "")
+        .await?;
+    let guard = format!("muster.dev/guard={uid}");
+    reports(&set, &guard).await?;
+    ensure!(site.all(EDGE, "manifestworks").get().await?["items"] == json!([]));
+    site.bed
+        .kubectl(&format!("annotate mwrs db {guard}"), "")
+        .await?;
+    has(&site, "1").await
 }

@@ -1873,10 +1873,6 @@ hub/rbac-crds.yaml: |
         - muster-gated-deletions
         - muster-gated-placements
       verbs: [create, patch]
-    # The author of a policy must be able to read its parameters.
-    - apiGroups: [work.open-cluster-management.io]
-      resources: [manifestworkreplicasets]
-      verbs: [get]
   ---
   apiVersion: rbac.authorization.k8s.io/v1
   kind: ClusterRoleBinding
@@ -1898,10 +1894,11 @@ hub/rbac.yaml: |
     name: muster-hub
   rules:
     # ManifestWorkReplicaSets. list, watch: actors/hub/src/router/watches.rs, open_watches. patch: the
-    # finalizer, actors/hub/src/aggregator/deletion.rs, write_finalizer.
+    # finalizer, actors/hub/src/aggregator/deletion.rs, write_finalizer. get: secrets.rs, check_guard; the
+    # author of an admission policy must also be able to read its parameters.
     - apiGroups: [work.open-cluster-management.io]
       resources: [manifestworkreplicasets]
-      verbs: [list, watch, patch]
+      verbs: [get, list, watch, patch]
     # Their status: actors/hub/src/aggregator/status_updates.rs, patch_status.
     - apiGroups: [work.open-cluster-management.io]
       resources: [manifestworkreplicasets/status]
@@ -1939,7 +1936,7 @@ hub/rbac.yaml: |
     - apiGroups: [""]
       resources: [secrets]
       verbs: [get, list, watch, create, delete]
-    # Whether a policy guards those references: secrets.rs, is_guarded.
+    # Whether a policy guards those references: secrets.rs, check_guard.
     - apiGroups: [admissionregistration.k8s.io]
       resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
       resourceNames: [muster-sets]

@@ -20,6 +20,7 @@ pub(super) fn install() {
 
 struct Es256(EcdsaKeyPair);
 
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "the library's signature")]
 fn signer(algorithm: &Algorithm, key: &EncodingKey) -> Result<Box<dyn JwtSigner>> {
     let p256 = &scheme::ECDSA_P256_SHA256_FIXED_SIGNING;
     match (
@@ -49,6 +50,7 @@ impl JwtSigner for Es256 {
 struct PublicKey(Algorithm, DecodingKey);
 
 /// There is no HMAC, so a public key can never serve as a shared secret.
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "the library's signature")]
 fn verifier(algorithm: &Algorithm, key: &DecodingKey) -> Result<Box<dyn JwtVerifier>> {
     if key.family() == AlgorithmFamily::Hmac || !key.family().algorithms().contains(algorithm) {
         return Err(ErrorKind::InvalidAlgorithm.into());

@@ -78,7 +78,7 @@ async fn list(client: Client) -> Result<Logins, Error> {
             logins.add(BackupEntry {
                 resource: resource(&kind),
                 object: json!(it),
-            })
+            });
         };
         match list_each(&Api::all_with(client.clone(), &kind), &params, each).await {
             // A store may lack a CRD.

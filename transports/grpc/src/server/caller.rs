@@ -107,6 +107,16 @@ impl Caller {
         }
     }
 
+    /// Checks the login of a quiet call. A token can be revoked only by taking its rights. A certificate
+    /// has its own revocation, so a fleet of idle agents causes no access reviews.
+    pub(super) async fn recheck(&self, right: &Right) -> Result<(), Status> {
+        let user = self.user().await?;
+        match self.token() {
+            Some(_) => self.authorize(&user, right).await,
+            None => Ok(()),
+        }
+    }
+
     /// Checks what can be checked without asking the hub's API.
     pub(super) fn check_certificate(&self) -> Result<(), Status> {
         let only = self

@@ -25,7 +25,7 @@ pub(super) type Responses = BoxStream<'static, Result<CloudEvent, Status>>;
 pub(super) struct Subscription {
     pub(super) events: BoxStream<'static, CloudEvent>,
     pub(super) caller: Caller,
-    /// Checked again before each event, so that an idle subscription causes no access reviews.
+    /// Checked again before each event.
     pub(super) right: Right,
     pub(super) heartbeat: Option<Duration>,
     /// The client's size limit. A larger event would end the stream after every resync.
@@ -70,8 +70,8 @@ impl Subscription {
                 }
                 () = sleep_until(self.checked + RECHECK_INTERVAL) => {
                     self.checked = Instant::now();
-                    match self.caller.user().await {
-                        Err(status) if status.code() == Code::Unauthenticated => return Err(status),
+                    match self.caller.recheck(&self.right).await {
+                        Err(status) if matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied) => return Err(status),
                         _ => continue,
                     }
                 }

@@ -140,7 +140,7 @@ pub(crate) fn validate(
             warnings.add(&format!(
                 "the embedded API server stores this policy but does not enforce it: {}",
                 error.to_string().replace('\n', " ")
-            ))
+            ));
         }
         result => errors.extend(result.err()),
     }
