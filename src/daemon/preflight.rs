@@ -242,7 +242,7 @@ password_file = \"/no/password\"
     #[tokio::test]
     async fn broker_and_mqtt_files_are_reported_with_their_line() {
         let broker = "[broker]\nlisten = \"127.0.0.1:0\"\n";
-        let mqtt = "[transport]\ndriver = \"mqtt\"\n[mqtt]\nbroker = \"b:1\"\n";
+        let mqtt = "[transport]\ndriver = \"mqtt\"\n[mqtt]\nbroker = \"127.0.0.1:1\"\n";
         let ocm_config = "[transport]\ndriver = \"mqtt\"\n[mqtt]\nconfig_file = \"/no/ocm\"\n";
         let certificate = "cert_file = \"/no/cert\"\nkey_file = \"/no/key\"\n";
         for (text, start, file) in [

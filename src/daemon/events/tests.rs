@@ -11,9 +11,13 @@ use muster_settings::{Settings, Sources};
 
 pub(in crate::daemon) fn settings(set: &[(&str, &str)]) -> Settings {
     let with = |sources: Sources, (key, value): &(&str, &str)| sources.with_flag(*key, *value);
-    Settings::load(&set.iter().fold(Sources::default(), with)).unwrap()
+    let is_remote = |it: &(&str, &str)| *it == BROKER || it.0 == "mqtt.config_file";
+    let is_plain = set.iter().any(is_remote) && !set.iter().any(|it| it.0 == "mqtt.ca_file");
+    let consent = is_plain.then_some(&NO_TLS).into_iter();
+    Settings::load(&consent.chain(set).fold(Sources::default(), with)).unwrap()
 }
 
+const NO_TLS: (&str, &str) = ("mqtt.tls", "false");
 pub(in crate::daemon) const MQTT: (&str, &str) = ("transport.driver", "mqtt");
 const LISTEN: (&str, &str) = ("broker.listen", "127.0.0.1:0");
 pub(in crate::daemon) const BROKER: (&str, &str) = ("mqtt.broker", "broker:1883");
@@ -60,7 +64,15 @@ async fn errors_name_their_setting() {
             "broker.users_file: user \"a\"",
         ),
         (
+            &[MQTT, ("mqtt.broker", "other:1883")],
+            "mqtt.broker: other:1883 has no TLS",
+        ),
+        (
             &[("broker.listen", "192.0.2.1:1")],
+            "broker.listen: 192.0.2.1:1 has no TLS",
+        ),
+        (
+            &[("broker.listen", "192.0.2.1:1"), NO_TLS],
             "broker: the MQTT broker cannot listen on 192.0.2.1:1: ",
         ),
         (

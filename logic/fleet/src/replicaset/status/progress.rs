@@ -228,29 +228,12 @@ mod tests {
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
     use serde_json::{Value, json};
 
-    use super::super::phrases::NO_ROLLBACK_TARGET;
     use super::*;
     use crate::replicaset::tests::basics::{key, selects, stopped, work};
     use crate::replicaset::{Pause, PlacementRef, Policy, ReplicaSet, Template};
     use crate::rollout::Strategy;
 
     const HASH: [u8; 32] = [1; 32];
-
-    #[test]
-    fn a_failure_is_not_final_before_its_rollback() {
-        let progress = |on_failure: &str, message: &str| {
-            let conditions = ["Ready", "Progressing"].map(|type_| {
-                json!({"type": type_, "status": "False", "reason": "RolloutFailed",
-                    "message": message, "lastTransitionTime": "2020-01-01T00:00:00Z"})
-            });
-            let set =
-                json!({"spec": {"onFailure": on_failure}, "status": {"conditions": conditions}});
-            Progress::from_set(&serde_json::from_value(set).unwrap())
-        };
-        assert_eq!(progress("Rollback", ""), Progress::UnderWay);
-        assert_eq!(progress("Rollback", NO_ROLLBACK_TARGET), Progress::Failed);
-        assert_eq!(progress("Stop", ""), Progress::Failed);
-    }
 
     /// The hub's state for one set, with a manual clock.
     struct Hub {
@@ -337,7 +320,7 @@ mod tests {
             let object = self.object();
             let progress = Progress::from_set(&object);
 
-            let mut wordless = object.clone();
+            let mut wordless = object;
             let status = wordless.status.as_mut().unwrap();
             status.message.clear();
             status
@@ -345,11 +328,6 @@ mod tests {
                 .iter_mut()
                 .for_each(|it| it.message.clear());
             assert_eq!(Progress::from_set(&wordless), progress, "without messages");
-
-            let mut legacy = object;
-            let status = legacy.status.as_mut().unwrap();
-            status.conditions.retain(|it| it.type_ != "Settled");
-            assert_eq!(Progress::from_set(&legacy), progress, "for release 0.3");
             progress
         }
     }
@@ -627,7 +605,7 @@ mod tests {
         })]
 
         #[test]
-        fn earlier_clients_reach_the_same_verdict(
+        fn no_verdict_depends_on_a_message(
             concurrency in 1..4,
             failures in 0..3,
             deadline in "30s|None",

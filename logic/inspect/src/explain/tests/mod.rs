@@ -94,6 +94,12 @@ impl Fleet {
         }
     }
 
+    /// Gives the status a blocker.
+    fn blocked(mut self, blocker: &Value) -> Self {
+        self.set["status"]["blockers"] = json!([blocker]);
+        self
+    }
+
     /// Adds a work.
     fn with_work(mut self, work: Value) -> Self {
         self.works.push(work);

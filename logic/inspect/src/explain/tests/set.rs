@@ -282,9 +282,9 @@ fn a_cluster_that_took_too_long_has_failed() {
 
 #[test]
 fn an_unwritten_work_is_refused_or_pending() {
-    let refused = "ManifestWorks available in 0/2 clusters; cluster c1: namespaces \"c1\" not \
-                   found, and 1 more";
-    let fleet = Fleet::new(&["c1", "c2"], refused);
+    let refused =
+        json!({"reason": "WriteRefused", "name": "c1", "message": "namespaces \"c1\" not found"});
+    let fleet = Fleet::new(&["c1", "c2"], "").blocked(&refused);
     assert_cause(
         &fleet,
         "ManagedCluster c1 @c1 failed WriteRefused: the hub API rejected its work: namespaces \
@@ -325,11 +325,12 @@ fn an_offline_agent_is_the_cause_unless_the_work_failed() {
         &fleet,
         "ManifestWork c1/web-1 @c1 failed R: no such type since 00:00",
     );
-    // With a bus, the hub reports offline agents in the set's message.
-    let message = "ManifestWorks available in 0/1 clusters, unknown in 1: the agent of c1 has been \
-                   offline since 2026-01-02T00:00:00Z";
+    // With a bus, the hub reports offline agents in the set's status.
+    let away = json!({"reason": "AgentOffline", "name": "c1", "message": "", "since": "2026-01-02T00:00:00Z"});
     assert_cause(
-        &Fleet::new(&["c1"], message).with_work(work("c1", &[])),
+        &Fleet::new(&["c1"], "")
+            .blocked(&away)
+            .with_work(work("c1", &[])),
         "ManagedCluster c1 @c1 unknown AgentAway: its agent is offline since 00:00",
     );
 }
@@ -354,14 +355,16 @@ fn the_oldest_failure_ranks_first() {
 #[test]
 fn a_terminating_set_shows_its_blockers() {
     let waits = "deletion waits for 1 ManifestWork, first c1/web-1: ManifestWork is being deleted";
-    let message = format!("ManifestWorks available in 0/1 clusters; {waits}");
-    let mut fleet = Fleet::new(&["c1"], &message).with_work(work("c1", &healthy()));
+    let blocker = json!({"reason": "DeletionWaiting", "message": waits});
+    let mut fleet = Fleet::new(&["c1"], "")
+        .blocked(&blocker)
+        .with_work(work("c1", &healthy()));
     fleet.set["metadata"]["deletionTimestamp"] = json!(SINCE);
     assert_cause(
         &fleet,
         &format!("ManifestWorkReplicaSet default/web @- waiting Deleting: {waits} since 00:00"),
     );
-    fleet.set["status"]["message"] = json!("");
+    fleet.set["status"]["blockers"] = json!([]);
     assert_cause(
         &fleet,
         "ManifestWorkReplicaSet default/web @- waiting Deleting: it is being deleted since 00:00",
@@ -430,8 +433,11 @@ fn an_unreadable_placement_is_not_a_failure() {
 
 #[test]
 fn revision_errors_are_warnings() {
-    let message = "ManifestWorks available in 1/1 clusters; revisions are not kept: no, sorry";
-    let fleet = Fleet::new(&["c1"], message).with_work(work("c1", &healthy()));
+    let blocker =
+        json!({"reason": "RevisionsNotKept", "message": "revisions are not kept: no, sorry"});
+    let fleet = Fleet::new(&["c1"], "")
+        .blocked(&blocker)
+        .with_work(work("c1", &healthy()));
     let tree = fleet.explain();
     assert_eq!(tree.warnings, ["revisions are not kept: no, sorry"]);
     assert_eq!(cause(&tree), "none");
@@ -439,13 +445,15 @@ fn revision_errors_are_warnings() {
 
 #[test]
 fn a_cluster_that_is_not_bound_is_the_cause_of_its_missing_work() {
-    let message = "ManifestWorks available in 0/3 clusters; no updates for 2 clusters, first c2, \
-                   because no ManagedClusterSetBinding admits namespace default";
-    let fleet = Fleet::new(&["c1", "c2", "c3"], message).with_work(outdated("c3"));
+    let blocker = json!({"reason": "NotBound", "name": "c2", "count": 2, "message": ""});
+    let fleet = Fleet::new(&["c1", "c2", "c3"], "")
+        .blocked(&blocker)
+        .with_work(outdated("c3"));
     let reasons = ["c1", "c2", "c3"].map(|name| cluster(&fleet, name).reason);
     assert_eq!(reasons, ["NotWritten", "NotBound", "NotBound"]);
     // Their works stay when the placement stops selecting them.
-    let fleet = Fleet::new(&["c1"], message)
+    let fleet = Fleet::new(&["c1"], "")
+        .blocked(&blocker)
         .with_work(work("c2", &healthy()))
         .with_work(work("c3", &healthy()));
     let reasons = ["c2", "c3"].map(|name| cluster(&fleet, name).reason);
