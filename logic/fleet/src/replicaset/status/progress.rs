@@ -228,6 +228,7 @@ mod tests {
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
     use serde_json::{Value, json};
 
+    use super::super::phrases::NO_ROLLBACK_TARGET;
     use super::*;
     use crate::replicaset::tests::basics::{key, selects, stopped, work};
     use crate::replicaset::{Pause, PlacementRef, Policy, ReplicaSet, Template};
