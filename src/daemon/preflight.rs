@@ -257,7 +257,9 @@ password_file = \"/no/password\"
                 "/no/cert",
             ),
             (
-                format!("{mqtt}username = \"u\"\npassword_file = \"/no/password\"\n"),
+                format!(
+                    "{mqtt}username = \"u\"\npassword_file = \"/no/password\"\nsource = \"u\"\n"
+                ),
                 "muster.toml:6: mqtt.password_file: ",
                 "/no/password",
             ),

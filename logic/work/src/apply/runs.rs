@@ -75,7 +75,7 @@ pub fn note_occasion(manifest: &mut Value, occasion: &Digest) {
     }
 }
 
-/// Returns whether an object has the annotation that [`mark`] writes for this occasion.
+/// Returns whether an object has the annotation that [`note_occasion`] writes for this occasion.
 pub fn has_occasion(live: &Value, occasion: &Digest) -> bool {
     live["metadata"]["annotations"][MANIFEST_ANNOTATION] == json!(occasion)
 }

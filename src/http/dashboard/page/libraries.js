@@ -11,7 +11,7 @@ import uPlot from "./vendor/uplot.js";
 export const html = htm.bind(preact.h);
 /** @type {(view: View, parent: Element) => void} */
 export const render = /** @type {any} */ (preact.render);
-/** @type {<T>(initial: T) => [T, (next: T) => void]} */
+/** @type {<T>(initial: T) => [T, (next: T | ((last: T) => T)) => void]} */
 export const useState = /** @type {any} */ (hooks.useState);
 /** @type {(effect: () => void | (() => void), inputs: unknown[]) => void} */
 export const useEffect = hooks.useEffect;
