@@ -31,7 +31,7 @@ async fn a_secret_that_an_override_targets_stays_out_of_parts(
     let apply = format!("apply db {flags} --wait");
     site.bed.exits(0, &apply, &secret("0").to_string()).await?;
     let overrides = json!([{"target": {"kind": "Secret", "name": "db"},
-        "jsonPatch": [{"op": "add", "path": "/metadata/labels", "value": {"a": "b"}}]}]);
+        "jsonPatch": [{"op": "copy", "from": "/stringData/password", "path": "/stringData/password"}]}]);
     let set = site.on_hub("default", "manifestworkreplicasets", "db");
     set.merge(json!({"spec": {"overrides": overrides}})).await?;
     site.bed.exits(0, &apply, &secret("1").to_string()).await?;
