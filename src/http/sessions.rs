@@ -144,9 +144,12 @@ mod tests {
 
         tokio::time::advance(Duration::from_secs(1)).await;
         let later: Vec<_> = (0..MAX_SESSIONS).map(|_| begin()).collect();
-        assert!(sessions.token(&oldest).await.is_err());
+        assert_eq!(sessions.token(&oldest).await, Err(StatusCode::UNAUTHORIZED));
         assert!(sessions.token(&later[0]).await.is_ok());
         tokio::time::advance(MAX_AGE).await;
-        assert!(sessions.token(&later[0]).await.is_err());
+        assert_eq!(
+            sessions.token(&later[0]).await,
+            Err(StatusCode::UNAUTHORIZED)
+        );
     }
 }
