@@ -115,6 +115,7 @@ impl Daemon {
         roles: Roles,
         telemetry: Option<Telemetry>,
     ) -> Result<Self, StartError> {
+        muster_kubeclient::keep_plugins_out_of_log();
         let mut daemon = Self {
             context: Context::new(),
             telemetry: None,

@@ -34,5 +34,6 @@ pub use list_watch::{Events, Step, Steps, answer_of, list_watch, watcher};
 pub use listing::{PAGE_SIZE, list_each};
 pub use object::{AnyObject, Versioned};
 pub use own_writes::{OwnWrites, Writing};
+pub use plugin::keep_plugins_out_of_log;
 pub use pool::route;
 pub use throttling::patient;

@@ -1,9 +1,9 @@
 //! Runs a credential plugin. Its arguments, environment and output may be secret, so no error has them.
-//! As under kubectl, it has the process's standard error, where it may show a code or a URL.
 
 use std::io::{ErrorKind, IsTerminal};
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -20,6 +20,14 @@ use crate::login_error::{LoginError, PluginError};
 /// terminal has no limit.
 const TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
+
+static HAS_LOG: AtomicBool = AtomicBool::new(false);
+
+/// Keeps plugins from the process's standard error, unless that is a terminal, because a log must have no
+/// secret. Otherwise they can show a code or a URL there, as under kubectl.
+pub fn keep_plugins_out_of_log() {
+    HAS_LOG.store(true, Ordering::Relaxed);
+}
 
 /// The `status` of an `ExecCredential`.
 #[derive(Clone, Default, Deserialize)]
@@ -79,13 +87,18 @@ async fn output(
     } else {
         Stdio::null
     };
+    let messages = if !HAS_LOG.load(Ordering::Relaxed) || std::io::stderr().is_terminal() {
+        Stdio::inherit()
+    } else {
+        Stdio::null()
+    };
     let mut command = Command::new(program);
     command
         .args(plugin.args.iter().flatten())
         .envs(variables.filter_map(|it| it.get("name").zip(it.get("value"))))
         .env("KUBERNETES_EXEC_INFO", info.to_string())
         .stdin(terminal())
-        .stderr(Stdio::inherit())
+        .stderr(messages)
         .stdout(Stdio::piped())
         .kill_on_drop(true);
     for name in plugin.drop_env.iter().flatten() {

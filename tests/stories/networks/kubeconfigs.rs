@@ -74,6 +74,7 @@ fn issuing(status: &Value) -> Value {
 }
 
 const FAILING: &str = "echo $KEY $0; echo $KEY $0 >&2; exit 1";
+const PROMPTING: &str = "echo $KEY $0; echo enter the code >&2; exit 1";
 
 /// Makes a key and an X.509 v1 certificate, and adds that to the file `clients.pem`.
 async fn old_certificate(dir: &Path, curve: &str) -> Result<Value> {
@@ -148,7 +149,7 @@ async fn muster_takes_the_route_and_the_credentials_that_kubectl_takes(
         (&hub, json!({"tokenFile": "absent"}), [Fails; 2]),
         (&hub, json!({"token": "wrong"}), [Fails; 2]),
         (&hub, issuing(&ann), [Direct; 2]),
-        (&hub, plugin(FAILING), [Fails; 2]),
+        (&hub, plugin(PROMPTING), [Fails; 2]),
         (&guarded, ann.clone(), [Fails; 2]),
         (&guarded, old, [Direct; 2]),
         (&guarded, issuing(&pair), [Direct; 2]),
@@ -164,6 +165,8 @@ async fn muster_takes_the_route_and_the_credentials_that_kubectl_takes(
         let theirs = outcome(theirs, (&file, &env), &proxy).await?;
         let ours = outcome(ours, (&file, &env), &proxy).await?;
         leaks::search("muster clusters", &ours.1);
+        let prompts = [&theirs.1, &ours.1].map(|it| it.contains("enter the code"));
+        ensure!(prompts[0] == prompts[1], "{theirs:?} {ours:?}");
         ensure!(
             [theirs.0, ours.0] == expected,
             "case {number}: {theirs:?} {ours:?}"
