@@ -31,7 +31,7 @@ use muster_inspect::explain::{work_problem, work_unjudged, work_unsupported, wor
 use muster_work::apply::raw_spec_hash;
 use muster_work::extensions;
 use muster_work::feedback::is_truncated;
-use muster_work::safeguard::Safeguard;
+use muster_work::safeguard::{self, Safeguard};
 use muster_work::wanted::ObjectHash;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -216,7 +216,7 @@ impl OwnedWork {
     }
 
     fn with_hash(
-        work: WorkView,
+        mut work: WorkView,
         hash: impl FnOnce(&WorkKey, Option<&RawValue>) -> SpecHash,
     ) -> Result<Self, WorkKey> {
         let key = work_key(&work.metadata);
@@ -242,7 +242,18 @@ impl OwnedWork {
             .unwrap_or_default();
         let spec = work.spec.as_deref().map_or("", RawValue::get);
         let safeguard = Safeguard::read(&annotations);
-        let has_stand_ins = safeguard == Some(Safeguard::DeleteOption);
+        let (conditions, resources) = (&work.status.conditions, &work.status.resource_status);
+        // Only an agent holds a work and lists its objects.
+        let has_other_agent = work.metadata.finalizers.is_some_and(|it| !it.is_empty())
+            && !resources.manifests.is_empty()
+            && safeguard::was_ignored(&labels, conditions);
+        let needed_safeguard =
+            safeguard.map(|it| it.needed(&labels, conditions, generation, has_other_agent));
+        if has_other_agent && safeguard == Some(Safeguard::ReadOnly) {
+            // That agent has only read the objects.
+            work.status = StatusView::default();
+        }
+        let has_stand_ins = safeguard.is_some_and(|it| it != Safeguard::Label);
         let ignored = extensions::ignored(
             spec,
             &labels,
@@ -255,8 +266,8 @@ impl OwnedWork {
         let facts = WorkFacts {
             objects: ObjectHash::of_status(manifests, &work.status.conditions).collect(),
             safeguard,
-            needed_safeguard: safeguard
-                .map(|it| it.needed(&labels, &work.status.conditions, generation)),
+            needed_safeguard,
+            has_other_agent,
             placement,
             generation,
             version,

@@ -44,11 +44,11 @@ pub(super) enum WriteError {
     /// The Secret of the reference at this position has never existed.
     #[error("secretRefs[{0}]: Secret {1} does not exist")]
     NoSecret(usize, String),
-    /// No admission policy checks that the author of the reference at this position may read its Secret.
+    /// No admission policy checks that the author of a set may read its Secrets.
     #[error(
-        "secretRefs[{0}]: no admission policy checks that the set's author may read this Secret; install deploy/policies/hub.yaml"
+        "secretRefs: no admission policy checks that the set's author may read these Secrets; install deploy/policies/hub.yaml"
     )]
-    Unguarded(usize),
+    Unguarded,
     /// The set is older than the policy's binding with this UID.
     #[error(
         "secretRefs[{0}]: the set is older than the admission policy that checks its author; check \
@@ -68,6 +68,14 @@ pub(super) enum WriteError {
     /// A part is invalid, or an option does not fit the parts.
     #[error(transparent)]
     InvalidPart(Box<BlueprintError>),
+    /// OCM's agent would take over these objects.
+    #[error("{0}")]
+    Foreign(String),
+    /// OCM's agent has not answered a survey.
+    #[error(
+        "the agent would overwrite any object with the name of a manifest, and does not say which exist"
+    )]
+    Unsurveyed,
     /// A work of that name exists without this set's label.
     #[error("ManifestWork {0} exists and does not belong to this replica set")]
     WorkNotOwned(String),

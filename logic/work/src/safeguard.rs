@@ -1,7 +1,8 @@
 //! How the work of a protected set protects its data.
 //!
 //! OCM's agent ignores the label, so a work has [stand-ins](crate::stand_ins) unless its agent has
-//! reported that it follows the label but cannot skip the stand-ins.
+//! reported that it follows the label but cannot skip the stand-ins. In a new work, the stand-ins let that
+//! agent only read, until the hub has [surveyed](crate::survey) the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +26,8 @@ pub enum Safeguard {
     Label,
     /// Rules that orphan the data, for an agent that ignores the label.
     DeleteOption,
+    /// The same rules, and a strategy with which such an agent writes nothing.
+    ReadOnly,
 }
 
 impl Safeguard {
@@ -33,13 +36,14 @@ impl Safeguard {
         match self {
             Self::Label => "Label",
             Self::DeleteOption => "DeleteOption",
+            Self::ReadOnly => "ReadOnly",
         }
     }
 
     /// Reads the annotations of a work.
     pub fn read(annotations: &BTreeMap<String, String>) -> Option<Self> {
         let text = annotations.get(SAFEGUARD_ANNOTATION)?;
-        let mut all = [Self::Label, Self::DeleteOption].into_iter();
+        let mut all = [Self::Label, Self::DeleteOption, Self::ReadOnly].into_iter();
         all.find(|it| it.as_str() == text)
     }
 
@@ -53,9 +57,14 @@ impl Safeguard {
         labels: &BTreeMap<String, String>,
         conditions: &[Condition],
         generation: i64,
+        has_other_agent: bool,
     ) -> Self {
         let follows = |key| extensions::follows(key, conditions, generation);
-        if is_ignored(labels, conditions, generation) {
+        let is_other = match self {
+            Self::ReadOnly => has_other_agent,
+            Self::Label | Self::DeleteOption => is_ignored(labels, conditions, generation),
+        };
+        if is_other {
             Self::DeleteOption
         } else if follows(PROTECT_DATA_LABEL) && !follows(STAND_INS) {
             Self::Label
@@ -75,6 +84,12 @@ pub fn is_ignored(
     Policy::of(labels).is_on()
         && applied.is_some_and(|it| it.observed_generation == Some(generation))
         && !extensions::follows(PROTECT_DATA_LABEL, conditions, generation)
+}
+
+/// Returns whether the last report on a protected work is from an agent that ignores the label.
+pub fn was_ignored(labels: &BTreeMap<String, String>, conditions: &[Condition]) -> bool {
+    let generation = find(conditions, WORK_APPLIED).and_then(|it| it.observed_generation);
+    generation.is_some_and(|it| is_ignored(labels, conditions, it))
 }
 
 /// Returns the keys of the objects in a work's status that its orphaning rules keep on the cluster.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_api::work::UpdateStrategy;
+use muster_api::work::{UpdateStrategy, UpdateStrategyType};
 use serde_json::{Value, json};
 
 use crate::keys::{Keys, Replacement};
@@ -125,6 +125,7 @@ fn strategies(
         .filter(|it| Replacement::of(it) == Replacement::Nothing);
     let fixed = fixed
         .chain(unasked.copied())
+        .filter(|_| strategy.is_none_or(|it| it.type_ != UpdateStrategyType::ReadOnly))
         .flat_map(|it| identifiers(it, manifests));
     let mut entries: Vec<_> = fixed
         .map(|it| entry(it, json!({"type": "CreateOnly"})))

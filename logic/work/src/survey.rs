@@ -3,18 +3,26 @@
 //! That agent overwrites whatever has the name of a manifest, and deletes it with the work. It knows no
 //! dry run, but it reports on objects that a work only reads.
 
+use std::collections::BTreeSet;
+
 use muster_api::conditions::{TRUE, find};
 use muster_api::constants::{DEFAULT_FIELD_MANAGER, MANIFEST_APPLIED, MANIFEST_AVAILABLE};
-use muster_api::work::{ManifestCondition, ManifestWorkStatus};
+use muster_api::work::{ManifestCondition, ManifestConfigOption, ManifestWorkStatus};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::manifest_config::ManifestConfigs;
+use crate::ownership::ObjectId;
 use crate::protection::has_kept_values;
 use crate::stand_ins::identifiers;
-use muster_contract::consent::object_key;
+use muster_contract::consent::{key_of, object_key};
 use muster_contract::manifest::Gvk;
 
 /// The name of the value that has the first field manager of an object.
 const WRITER: &str = "writer";
+
+/// Keeps a survey and its answer well within the size of a work.
+pub const OBJECTS_PER_WORK: usize = 200;
 
 /// Returns whether a field manager is that of a work agent. OCM's updates have the name of its program.
 fn is_of_a_work(manager: &str) -> bool {
@@ -25,6 +33,46 @@ fn is_of_a_work(manager: &str) -> bool {
 /// Returns whether a work could harm an existing object with this manifest.
 pub fn includes(manifest: &Value) -> bool {
     Gvk::of(manifest).kind != "Namespace" && !has_kept_values(manifest)
+}
+
+/// Returns the manifests of the spec `new` that `old` lacks, and that could harm an object unasked. An
+/// update strategy that the user has written for an object is permission.
+pub fn unknown<'a>(old: &Value, new: &'a Value) -> Vec<&'a Value> {
+    fn manifests(spec: &Value) -> &[Value] {
+        let all = spec["workload"]["manifests"].as_array();
+        all.map_or(&[], Vec::as_slice)
+    }
+    let known: BTreeSet<_> = manifests(old).iter().map(key_of).collect();
+    let entries = Vec::<ManifestConfigOption>::deserialize(&new["manifestConfigs"]);
+    let entries = entries.unwrap_or_default();
+    let mut configs = ManifestConfigs::new(&entries);
+    let mut is_permitted = |id: &Value| {
+        let field = |name| id[name].as_str().unwrap_or_default();
+        let found = configs.find(ObjectId {
+            group: field("group"),
+            resource: field("resource"),
+            namespace: field("namespace"),
+            name: field("name"),
+        });
+        found.is_ok_and(|it| it.has_own_strategy)
+    };
+    let all = manifests(new);
+    all.iter()
+        .filter(|it| includes(it) && !known.contains(&key_of(it)))
+        .filter(|it| !identifiers(it, all).iter().any(&mut is_permitted))
+        .collect()
+}
+
+/// Says why the `found` objects forbid a write, if one of them belongs to no work.
+pub fn refusal(found: &[Existing]) -> Option<String> {
+    let foreign = found.iter().filter(|it| it.is_foreign).map(|it| &*it.key);
+    let foreign = foreign.collect::<Vec<_>>().join(", ");
+    (!foreign.is_empty()).then(|| {
+        format!(
+            "muster did not create {foreign}, and the agent would overwrite that and delete it with \
+             the set; if that is meant, use --take-over, or set adoptionPolicy: Always"
+        )
+    })
 }
 
 /// Returns the spec of a work that reads the objects of these manifests.

@@ -195,7 +195,12 @@ async fn a_set_on_one_cluster_moves_once_the_new_one_has_succeeded(
 }
 
 /// Writes the set `app` by hand, with a placement for the clusters in `values`.
-async fn write(app: &App, clusters: &[&str], manifests: &[Value], configs: Value) -> Result<()> {
+pub(super) async fn write(
+    app: &App,
+    clusters: &[&str],
+    manifests: &[Value],
+    configs: Value,
+) -> Result<()> {
     let (name, mut manifests) = (clusters.concat(), manifests.to_vec());
     for manifest in &mut manifests {
         manifest["metadata"]["namespace"] = json!(app.namespace);

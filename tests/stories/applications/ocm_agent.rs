@@ -8,12 +8,14 @@ use serde_json::{Value, json};
 use super::data::uid;
 use super::fixture::{App, WAIT, has};
 use super::keys::database;
+use super::leaving::write;
 use crate::support::bed::EDGE;
+use crate::support::live::LIMIT;
 use crate::support::manifests::{
     annotated, claim, config_map, deployment, documents, object, secret,
 };
 use crate::support::ocm_agent::OcmAgent;
-use crate::support::{Servers, Story};
+use crate::support::{Servers, Story, eventually};
 
 pub(super) fn stories() -> Vec<Story> {
     once![
@@ -21,6 +23,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_first_release_that_fails_loses_no_namespace,
         a_deletion_that_would_lose_data_needs_a_yes,
         the_object_of_a_stranger_needs_a_takeover,
+        a_set_that_is_written_by_hand_leaves_a_stranger_alone,
         what_the_agent_cannot_check_or_run_is_refused,
         a_key_stays_and_a_new_installation_does_not_replace_it,
     ]
@@ -139,6 +142,44 @@ async fn the_object_of_a_stranger_needs_a_takeover(servers: Arc<Servers>) -> Res
     map.has_data(json!({"text": "theirs"})).await?;
     app.apply(&format!("{WAIT} --take-over"), &all).await?;
     map.has_data(json!({"text": "mine"})).await.map(drop)
+}
+
+async fn a_set_that_is_written_by_hand_leaves_a_stranger_alone(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let (own, mine) = (config_map("own", ""), config_map("shared", "mine"));
+    let map = app.live(&mine);
+    (map.create_as("workflow-controller", &config_map("shared", "theirs"))).await?;
+    let both = [own.clone(), mine];
+    let is_refused = async || {
+        eventually(LIMIT, "the refusal", || async {
+            let set = app.bed.kubectl("get mwrs app -o json", "").await?;
+            has(&set, &["did not create ConfigMap", "/shared"])
+        })
+        .await?;
+        map.has_data(json!({"text": "theirs"})).await
+    };
+
+    // The first work of a cluster, whose agent the hub does not know yet.
+    write(&app, &[EDGE], &both, json!([])).await?;
+    is_refused().await?;
+    app.live(&own).is_absent().await?;
+    write(&app, &[EDGE], &both[..1], json!([])).await?;
+    app.bed.exits(0, "rollout status app", "").await?;
+    uid(&app.live(&own)).await?;
+
+    write(&app, &[EDGE], &both, json!([])).await?;
+    is_refused().await?;
+    app.bed.kubectl("delete mwrs app", "").await?;
+    app.live(&own).disappears().await?;
+    map.has_data(json!({"text": "theirs"})).await?;
+
+    let id = json!({"resource": "configmaps", "namespace": app.namespace, "name": "shared"});
+    let permission = json!([{"resourceIdentifier": id, "updateStrategy": {"type": "Update"}}]);
+    write(&app, &[EDGE], &both, permission).await?;
+    map.has_data(json!({"text": "mine"})).await?;
+    app.live(&own).appears().await.map(drop)
 }
 
 async fn a_key_stays_and_a_new_installation_does_not_replace_it(

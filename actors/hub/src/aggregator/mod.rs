@@ -34,6 +34,7 @@ mod state;
 mod status_builder;
 mod status_updates;
 mod successors;
+mod survey;
 mod sweep;
 mod updates;
 mod work_annotations;

@@ -22,6 +22,7 @@ use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
+use super::survey;
 use super::work_template::{Rendered, WorkTemplate};
 use crate::views::{OwnedWork, WorkView};
 use crate::write_error::WriteError;
@@ -99,6 +100,7 @@ impl WorkRequest {
                 || facts.inputs == inputs && facts.safeguard != facts.needed_safeguard);
         Self::Patch(WorkPatch {
             only_rules,
+            needs_survey: facts.has_other_agent && set.is_guarded(),
             stale_labels,
             labels,
             template: with_template.then_some(template),
@@ -127,6 +129,8 @@ pub(super) struct WorkPatch {
     hands_over: bool,
     /// Whether the new spec differs in nothing but health rules or orphaning rules.
     only_rules: bool,
+    /// Whether the agent would take over any object with the name of a manifest.
+    needs_survey: bool,
     /// The work's resource version, if it has no annotations.
     unannotated_version: Option<String>,
 }
@@ -310,6 +314,9 @@ pub(super) async fn send(
                 Some(None) => return delete(client, &key, order).await,
                 rendered => rendered.flatten(),
             };
+            if let Some(rendered) = rendered.as_ref().filter(|_| changes.needs_survey) {
+                Box::pin(survey::check(&client, &key, &rendered.spec)).await?;
+            }
             let path = format!("{url}/{}", key.name);
             let request = http::Request::patch(path)
                 .header(http::header::CONTENT_TYPE, "application/json-patch+json")

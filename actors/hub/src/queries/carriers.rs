@@ -30,7 +30,7 @@ pub(super) struct Carrier {
 }
 
 /// Returns the works of a cluster, or of all.
-pub(super) fn api(client: Client, cluster: Option<&str>) -> Api<DynamicObject> {
+pub(crate) fn api(client: Client, cluster: Option<&str>) -> Api<DynamicObject> {
     match cluster {
         Some(cluster) => Api::namespaced_with(client, cluster, &carrier::resource()),
         None => Api::all_with(client, &carrier::resource()),
@@ -49,7 +49,7 @@ pub(super) async fn create(
 }
 
 /// What has come of one carrier.
-pub(super) enum Reply<T> {
+pub(crate) enum Reply<T> {
     Answered(T),
     /// A cluster has no namespace for works before it is accepted.
     NotAccepted,
@@ -57,7 +57,7 @@ pub(super) enum Reply<T> {
 }
 
 /// Creates a carrier, waits until `read` finds an answer in its status, and deletes it.
-pub(super) async fn exchange<T>(
+pub(crate) async fn exchange<T>(
     api: Api<DynamicObject>,
     work: DynamicObject,
     limit: Duration,

@@ -49,6 +49,8 @@ pub struct WorkFacts {
     pub safeguard: Option<Safeguard>,
     /// What should, going by its agent's report.
     pub needed_safeguard: Option<Safeguard>,
+    /// Whether the agent that has reported last is not muster's.
+    pub has_other_agent: bool,
     /// The objects that its agent has reported.
     pub objects: Arc<[ObjectHash]>,
     /// Why its cluster has gone back alone, if it has.

@@ -235,6 +235,7 @@ impl FetchedSet {
                 has_consent: false,
                 safeguard: None,
                 needed_safeguard: None,
+                has_other_agent: false,
                 objects: [].into(),
                 unannotated: None,
                 deleting: work.metadata.deletion_timestamp.is_some(),

@@ -32,8 +32,6 @@ const FIRST_ANSWER: Duration = Duration::from_secs(3);
 /// OCM's agent looks at objects every ten seconds.
 const FULL_ANSWER: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Keeps a survey and its answer well within the size of a work.
-const OBJECTS_PER_WORK: usize = 200;
 
 /// Returns whether a cluster may have an agent that is not muster's.
 fn may_have_other_agent(cluster: &Entry) -> bool {
@@ -142,7 +140,7 @@ async fn blocker(
         FIRST_ANSWER
     };
     let mut found = Vec::new();
-    for manifests in added.chunks(OBJECTS_PER_WORK) {
+    for manifests in added.chunks(survey::OBJECTS_PER_WORK) {
         match ask(target, cluster, &survey::spec(manifests), timeout).await {
             Answer::Existing(all) => found.extend(all),
             Answer::Silence if !is_other => return None,
@@ -159,14 +157,8 @@ async fn blocker(
             }
         }
     }
-    let foreign = found.iter().filter(|it| it.is_foreign && !takes_over);
-    let foreign: Vec<_> = foreign.map(|it| &*it.key).collect();
-    if !foreign.is_empty() {
-        return Some(format!(
-            "muster did not create {}; the agent would overwrite that and delete it with the set; \
-             if that is meant, use --take-over",
-            foreign.join(", ")
-        ));
+    if let Some(refusal) = survey::refusal(&found).filter(|_| !takes_over) {
+        return Some(refusal);
     }
     let mut at_risk = added.iter().filter(is_key);
     let key = at_risk.find(|key| found.iter().any(|it| it.key == key_of(key)))?;

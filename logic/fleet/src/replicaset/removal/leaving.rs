@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use muster_api::ClusterName;
 use muster_api::blockers::{Blocker, BlockerReason};
 use muster_api::constants as names;
+use muster_work::adoption::GUARD_LABEL;
 use muster_work::protection::Policy;
 use muster_work::safeguard::Safeguard;
 
@@ -53,9 +54,19 @@ impl ReplicaSet {
 
     /// Returns what protects the data of a work that is written now.
     pub fn safeguard(&self, key: &WorkKey) -> Option<Safeguard> {
-        let work = self.work(key).or_else(|| self.first_work(&key.cluster));
-        let needed = work.and_then(|it| it.needed_safeguard);
-        (self.is_protected()).then(|| needed.unwrap_or(Safeguard::DeleteOption))
+        let own = self.work(key);
+        let needed =
+            (own.or_else(|| self.first_work(&key.cluster))).and_then(|it| it.needed_safeguard);
+        (self.is_protected()).then(|| match needed {
+            Some(Safeguard::Label) => Safeguard::Label,
+            _ if own.is_none() && self.is_guarded() => Safeguard::ReadOnly,
+            _ => needed.unwrap_or(Safeguard::DeleteOption),
+        })
+    }
+
+    /// Returns whether its works must leave the objects of others alone.
+    pub fn is_guarded(&self) -> bool {
+        (self.template.iter()).any(|it| it.labels.contains_key(GUARD_LABEL))
     }
 
     /// Returns whether it would be a mass removal to take the set from all its clusters.

@@ -116,6 +116,7 @@ pub(crate) fn work(hash: [u8; 32], conditions: &str) -> WorkFacts {
         has_consent: false,
         safeguard: None,
         needed_safeguard: None,
+        has_other_agent: false,
         objects: [].into(),
         is_rollback: false,
         failure: None,

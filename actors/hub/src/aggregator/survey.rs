@@ -1,0 +1,55 @@
+//! Keeps a spec from OCM's agent if that agent would take over the objects of others.
+
+use std::time::Duration;
+
+use kube::{Api, Client, ResourceExt};
+use muster_api::constants::PROTECT_DATA_LABEL;
+use muster_api::work::{ManifestWorkStatus, RawManifestWork};
+use muster_contract::conditions::notes::EXTENSIONS;
+use muster_fleet::replicaset::WorkKey;
+use muster_query::carrier::{self, Purpose};
+use muster_work::safeguard::Safeguard;
+use muster_work::survey::{self, Existing};
+use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::queries::carriers::{self, Reply};
+use crate::write_error::WriteError;
+
+/// OCM's agent looks at objects every ten seconds.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+fn answer(status: &Value) -> Option<Vec<Existing>> {
+    let status = ManifestWorkStatus::deserialize(status).ok()?;
+    // muster's agent has taken the place of the other, and judges each object itself.
+    let is_own = EXTENSIONS.find(&status.conditions).is_some();
+    is_own.then(Vec::new).or_else(|| survey::existing(&status))
+}
+
+/// Fails if `spec` adds an object to a work which exists already, and belongs to no work.
+pub(super) async fn check(
+    client: &Client,
+    key: &WorkKey,
+    spec: &RawValue,
+) -> Result<(), WriteError> {
+    let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &key.cluster);
+    let work = works.get_opt(&key.name).await?;
+    let work = work.filter(|it| Safeguard::read(it.annotations()) != Some(Safeguard::ReadOnly));
+    let old = work.and_then(|it| it.spec);
+    let old: Value = serde_json::from_str(old.as_deref().map_or("{}", RawValue::get))?;
+    let new: Value = serde_json::from_str(spec.get())?;
+    for manifests in survey::unknown(&old, &new).chunks(survey::OBJECTS_PER_WORK) {
+        let id = format!("{:016x}", rand::random::<u64>());
+        let mut work = carrier::work(Purpose::DryRun(0), &id, &survey::spec(manifests));
+        (work.labels_mut()).insert(PROTECT_DATA_LABEL.to_owned(), "true".to_owned());
+        let api = carriers::api(client.clone(), Some(&key.cluster));
+        let Reply::Answered(found) = carriers::exchange(api, work, TIMEOUT, answer).await? else {
+            return Err(WriteError::Unsurveyed);
+        };
+        if let Some(refusal) = survey::refusal(&found) {
+            return Err(WriteError::Foreign(refusal));
+        }
+    }
+    Ok(())
+}
