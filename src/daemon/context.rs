@@ -10,6 +10,7 @@ use tokio_util::task::TaskTracker;
 
 use super::storage_health;
 use crate::http::Ports;
+use crate::http::tls::Presented;
 
 /// Handles to the shared services. Cheap to clone.
 #[derive(Clone)]
@@ -22,6 +23,8 @@ pub(super) struct Context {
         allow(dead_code, reason = "only a hub has one")
     )]
     pub(super) hub_config: Arc<OnceLock<kube::Config>>,
+    /// The certificate of this process's HTTPS port.
+    pub(super) certificate: Arc<Presented>,
     /// The HTTPS port of the leading hub, while this one is on standby.
     pub(super) dashboard_relay: watch::Sender<Option<std::net::SocketAddr>>,
     /// Set when an agent has chosen another hub.
@@ -49,6 +52,7 @@ impl Context {
         Self {
             hub: Arc::default(),
             hub_config: Arc::default(),
+            certificate: Arc::default(),
             dashboard_relay: watch::Sender::default(),
             hub_switched: watch::Sender::default(),
             io: Io::current(),

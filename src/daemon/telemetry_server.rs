@@ -57,7 +57,10 @@ impl TelemetryServer {
             let dir = settings.hub.data_dir.as_ref().filter(|_| roles.hub());
             let file = dir.map(|it| it.join("https.pem"));
             let tls = http::tls::identity(file.as_deref(), &settings.telemetry.allowed_hosts)
-                .and_then(|it| http::tls::config(&it, min_version, suites))
+                .and_then(|it| context.certificate.set(&it))
+                .and_then(|()| {
+                    http::tls::config(Arc::clone(&context.certificate), min_version, suites)
+                })
                 .map_err(|error| match &file {
                     Some(file) => std::io::Error::other(format!("{}: {error}", file.display())),
                     None => error,

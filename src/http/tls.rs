@@ -2,11 +2,13 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use muster_net::pem;
 use rustls::ServerConfig;
 use rustls::crypto::{CryptoProvider, ring};
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
 use tracing::warn;
 
@@ -36,31 +38,56 @@ pub fn identity(file: Option<&Path>, hosts: &[String]) -> io::Result<Vec<u8>> {
     Ok(both)
 }
 
-/// Builds a TLS configuration for an [`identity`].
+/// The certificate that the port presents.
+#[derive(Debug, Default)]
+pub struct Presented(RwLock<Option<Arc<CertifiedKey>>>);
+
+impl Presented {
+    /// Uses an [`identity`] for new connections.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the identity is unusable.
+    pub fn set(&self, identity: &[u8]) -> io::Result<()> {
+        let chain = pem::certificates(identity).map_err(io::Error::other)?;
+        let key = pem::private_key(identity).map_err(io::Error::other)?;
+        let both = CertifiedKey::from_der(chain, key, &ring::default_provider());
+        let both = Arc::new(both.map_err(io::Error::other)?);
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(both);
+        Ok(())
+    }
+}
+
+impl ResolvesServerCert for Presented {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        (self.0.read().unwrap_or_else(PoisonError::into_inner)).clone()
+    }
+}
+
+/// Builds the TLS configuration of the port.
 ///
 /// `suites` are IANA names. As in Go, they apply only to TLS 1.2; the TLS 1.3 suites are always
 /// enabled. Unknown names are skipped with a warning. Go supports more suites, all of them weaker.
 ///
 /// # Errors
 ///
-/// Fails if the identity is unusable or rustls rejects the configuration.
+/// Fails if rustls rejects the configuration.
 pub fn config(
-    identity: &[u8],
+    certificate: Arc<Presented>,
     min_version: Option<TlsVersion>,
     suites: &[String],
 ) -> io::Result<ServerConfig> {
-    let chain = pem::certificates(identity).map_err(io::Error::other)?;
-    let key = pem::private_key(identity).map_err(io::Error::other)?;
     let versions: &[_] = match min_version {
         None | Some(TlsVersion::V12) => &[&TLS12, &TLS13],
         Some(TlsVersion::V13) => &[&TLS13],
     };
-    ServerConfig::builder_with_provider(Arc::new(provider(suites)))
-        .with_protocol_versions(versions)
-        .map_err(io::Error::other)?
-        .with_no_client_auth()
-        .with_single_cert(chain, key)
-        .map_err(io::Error::other)
+    Ok(
+        ServerConfig::builder_with_provider(Arc::new(provider(suites)))
+            .with_protocol_versions(versions)
+            .map_err(io::Error::other)?
+            .with_no_client_auth()
+            .with_cert_resolver(certificate),
+    )
 }
 
 fn provider(suites: &[String]) -> CryptoProvider {
@@ -112,7 +139,9 @@ mod tests {
     use super::*;
 
     fn config(min_version: Option<TlsVersion>, suites: &[String]) -> io::Result<ServerConfig> {
-        super::config(&identity(None, &[])?, min_version, suites)
+        let certificate = Arc::new(Presented::default());
+        certificate.set(&identity(None, &[])?)?;
+        super::config(certificate, min_version, suites)
     }
 
     #[test]

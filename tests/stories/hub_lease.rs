@@ -7,8 +7,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use muster_testing::free_ports;
 use serde_json::{Value, json};
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
 
+use crate::support::live::Live;
 use crate::support::own_process::OwnProcess;
 use crate::support::proxy::Proxy;
 use crate::support::works::condition;
@@ -22,6 +28,7 @@ pub(crate) fn stories() -> Vec<Story> {
         a_hub_that_ends_hands_over_at_once_and_one_that_is_replaced_fails,
         a_hub_that_cannot_renew_ends_before_another_begins,
         agents_beside_a_hub_that_waits_work_and_follow_the_settings,
+        hubs_share_a_certificate_and_a_standby_relays_the_dashboard,
     ]
 }
 
@@ -509,4 +516,49 @@ async fn agents_beside_a_hub_that_waits_work_and_follow_the_settings(world: Worl
     write(5)?;
     cap_is(5).await?;
     is_ready(&run).await
+}
+
+async fn hubs_share_a_certificate_and_a_standby_relays_the_dashboard(world: World) -> Result<()> {
+    let site = Site::new(&world).await?;
+    let [port] = free_ports();
+    let start = |ip: &str| {
+        let https = [
+            ("telemetry.https_listen", &*format!("{ip}:{port}")),
+            ("telemetry.https_requires_login", "true"),
+        ];
+        OwnProcess::of_role("hub", &[site.flags("60s 40s 200ms")?, set(&https)].concat())
+    };
+    let first = start("127.0.0.1")?;
+    first.says("acquired the lease").await?;
+    let path = format!("/api/v1/namespaces/{NAMESPACE}/secrets");
+    let secret = Live::new(site.rest(), &path, "muster-https")
+        .appears()
+        .await?;
+    let identity = BASE64_STANDARD.decode(text(&secret["data"]["https.pem"]))?;
+    let roots = muster_net::pem::certificates(&identity)?;
+    // Only the stored certificate passes.
+    let ask = async |ip: &str| {
+        let mut config = kube::Config::new(format!("https://{ip}:{port}").parse()?);
+        config.root_cert = Some(roots.iter().map(|it| it.to_vec()).collect());
+        config.tls_server_name = Some("localhost".to_owned());
+        let rest = Rest::new(config.try_into()?);
+        let answer = timeout(Duration::from_secs(5), rest.get("/metrics")).await;
+        ensure!(answer??.code == 401);
+        Ok(())
+    };
+    eventually(LIMIT, "the leader's certificate", || ask("127.0.0.1")).await?;
+
+    let second = start("127.0.0.2")?;
+    eventually(LIMIT, "the standby to answer", || ask("127.0.0.2")).await?;
+    first.signal("-STOP").await?;
+    eventually(LIMIT, "the standby to depend on the leader", || async {
+        let failure = ask("127.0.0.2").await.err().context("it has answered")?;
+        ensure!(failure.is::<Elapsed>(), "{failure:#}");
+        Ok(())
+    })
+    .await?;
+    first.signal("-CONT").await?;
+    first.terminate().await?;
+    second.says("acquired the lease").await?;
+    eventually(LIMIT, "the same certificate", || ask("127.0.0.2")).await
 }

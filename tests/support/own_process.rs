@@ -121,7 +121,7 @@ impl OwnProcess {
         Ok(self.child.kill().await?)
     }
 
-    async fn signal(&self, signal: &str) -> Result<()> {
+    pub(crate) async fn signal(&self, signal: &str) -> Result<()> {
         let id = self.id()?.to_string();
         let sent = Command::new("kill").args([signal, &id]).status().await?;
         ensure!(sent.success(), "kill failed");

@@ -5,6 +5,7 @@ mod api;
 mod audit_file;
 mod auth;
 mod ca_bundle;
+mod certificate;
 mod cluster_admission;
 mod controllers;
 #[cfg_attr(not(feature = "hub"), path = "no_grpc.rs")]
@@ -156,8 +157,13 @@ impl Hub {
         if let Some(grpc) = &self.grpc {
             grpc.follow_lease(client.clone(), lease, context);
         }
-        // Otherwise that port has the metrics and probes of each replica.
         let telemetry = &settings.telemetry;
+        if telemetry.https_listen.is_some() && settings.hub.data_dir.is_none() {
+            let secrets = kube::Api::namespaced(client.clone(), &lease.namespace);
+            let (hosts, port) = (telemetry.allowed_hosts.clone(), context.certificate.clone());
+            context.spawn(certificate::share(secrets, hosts, port));
+        }
+        // Otherwise that port has the metrics and probes of each replica.
         if let Some(listen) = telemetry
             .https_listen
             .filter(|_| telemetry.https_requires_login)
