@@ -785,6 +785,13 @@ spec:
                       required:
                       - name
                       type: object
+                    variables:
+                      additionalProperties:
+                        type: string
+                      description: >-
+                        The entries in which variables are replaced, each with the variables that its
+                        text has.
+                      type: object
                   required:
                   - name
                   - target

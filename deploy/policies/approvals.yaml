@@ -92,7 +92,8 @@ spec:
   policyName: muster-approvals
   validationActions: [Deny]
 ---
-# A set that is created again would have no gates.
+# A set that is created again would have no gates. A part that is created again would change a release
+# that has passed them.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -104,6 +105,10 @@ spec:
         apiVersions: ["*"]
         operations: [DELETE]
         resources: [manifestworkreplicasets]
+      - apiGroups: [apps, ""]
+        apiVersions: ["*"]
+        operations: [DELETE]
+        resources: [controllerrevisions, secrets]
   matchConditions:
     - name: is-no-administrator
       expression: "!('system:masters' in request.userInfo.groups)"
@@ -113,11 +118,20 @@ spec:
         && request.userInfo.username != 'system:kube-controller-manager'
   validations:
     - expression: >-
-        size(oldObject.?spec.?gates.orValue([])) == 0 && !oldObject.metadata.?annotations[?'muster.dev/gates'].hasValue()
+        request.resource.resource != 'manifestworkreplicasets'
+        || size(oldObject.?spec.?gates.orValue([])) == 0 && !oldObject.metadata.?annotations[?'muster.dev/gates'].hasValue()
         || authorizer.group('work.open-cluster-management.io').resource('manifestworkreplicasets')
         .namespace(request.namespace).name(oldObject.metadata.name).check('approve').allowed()
       reason: Forbidden
       message: the user cannot delete a set that has gates without the verb approve on it
+    - expression: >-
+        !oldObject.metadata.?labels[?'muster.dev/part-of'].hasValue()
+        || authorizer.group('work.open-cluster-management.io').resource('manifestworkreplicasets')
+        .namespace(request.namespace).subresource('status').check('patch').allowed()
+        || authorizer.group('work.open-cluster-management.io').resource('manifestworkreplicasets')
+        .namespace(request.namespace).check('approve').allowed()
+      reason: Forbidden
+      message: the user cannot delete a part of a set without the verb approve
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

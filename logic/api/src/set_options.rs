@@ -25,6 +25,10 @@ pub struct SecretRef {
 
     /// The manifest that gets its entries.
     pub target: SecretTarget,
+
+    /// The entries in which variables are replaced, each with the variables that its text has.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub variables: BTreeMap<String, String>,
 }
 
 /// Names a Secret as the template spells it.

@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 use super::fixture::{App, WAIT, has};
 use crate::support::bed::{Bed, EDGE, HubKind, Setup};
 use crate::support::live::LIMIT;
-use crate::support::manifests::{bulk, config_map, deployment, documents, hook, job, secret};
+use crate::support::manifests::{
+    bulk, claim, config_map, deployment, documents, hook, job, secret,
+};
 use crate::support::{Servers, Story, eventually};
 
 pub(super) fn stories() -> Vec<Story> {
@@ -16,6 +18,7 @@ pub(super) fn stories() -> Vec<Story> {
         stages_are_approved_by_name_and_by_those_who_may,
         a_policy_restricts_approvals_on_kubernetes,
         a_promotion_has_all_parts_and_hooks_and_only_the_secrets_that_are_asked_for,
+        a_team_gets_no_kept_data_unasked,
         wrong_flags_write_nothing,
         drift_and_a_freeze_show_on_the_hub,
     ]
@@ -101,7 +104,12 @@ async fn three_stages(servers: &Servers, hub: HubKind) -> Result<String> {
         let refused = bed.exits_as("ann", 1, line, &input).await?;
         has(&refused, &["verb approve"])?;
     }
+    let part = json!({"apiVersion": "apps/v1", "kind": "ControllerRevision", "revision": 0, "data": {},
+        "metadata": {"name": "part", "labels": {"muster.dev/part-of": "default.app"}}});
+    bed.kubectl("create -f - --as ann", &part.to_string())
+        .await?;
     for (line, refusal) in [
+        ("delete controllerrevision part", "verb approve"),
         (
             r#"patch placement app --type merge -p {"spec":{"numberOfClusters":1}}"#,
             "verb approve",
@@ -191,6 +199,16 @@ async fn a_promotion_has_all_parts_and_hooks_and_only_the_secrets_that_are_asked
     let older = format!("{promote} --from-revision 1");
     bed.exits(0, &older, "").await?;
     has(&web().await?.to_string(), &["web:1"])
+}
+
+async fn a_team_gets_no_kept_data_unasked(servers: Arc<Servers>) -> Result<()> {
+    let app = App::start(&servers).await?;
+    app.apply(WAIT, &[claim("data")]).await?;
+    app.bed.exits(0, "delete app", "").await?;
+    prints(&app.bed, "kept -A", &["/data"]).await?;
+    let line = format!("team create {} --cluster-set global", app.namespace);
+    let refused = app.bed.exits(1, &line, "").await?;
+    has(&refused, &["others use", "/data", "--yes"])
 }
 
 async fn wrong_flags_write_nothing(servers: Arc<Servers>) -> Result<()> {

@@ -329,6 +329,16 @@ async fn a_reference_waits_until_a_policy_has_checked_its_author(
     site.bed.exits(0, &apply, &manifest.to_string()).await?;
     let set = site.on_hub("default", SETS, "db");
     reports(&set, "no admission policy checks").await?;
+    let mut applied = secret("1");
+    applied["metadata"]["name"] = "applied".into();
+    let line = apply.replace("apply db", "apply applied");
+    site.bed.exits(0, &line, &applied.to_string()).await?;
+    reports(
+        &site.on_hub("default", SETS, "applied"),
+        "no admission policy checks",
+    )
+    .await?;
+    site.bed.exits(0, "delete applied", "").await?;
 
     // Times of creation are in whole seconds.
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
@@ -346,5 +356,15 @@ async fn a_reference_waits_until_a_policy_has_checked_its_author(
     site.bed
         .kubectl(&format!("annotate mwrs db {guard}"), "")
         .await?;
+    has(&site, "1").await?;
+
+    site.bed.kubectl(&format!("delete {binding}"), "").await?;
+    let mut other = secret("2");
+    other["metadata"]["name"] = "other".into();
+    site.bed.kubectl("create -f -", &other.to_string()).await?;
+    let reference = json!({"name": "other", "target": {"name": "db"}});
+    set.merge(json!({"spec": {"secretRefs": [reference]}}))
+        .await?;
+    reports(&set, "no admission policy checks").await?;
     has(&site, "1").await
 }

@@ -31,13 +31,19 @@ pub(super) struct Pinning {
 /// The admission policy by which only those who may read a Secret can refer to it.
 const GUARD: &str = "muster-sets";
 
-/// Fails unless [`GUARD`] has checked the author of a set. muster's own API has that policy built in.
-async fn check_guard(client: &Client, id: &ObjectName, index: usize) -> Result<(), WriteError> {
-    if client
-        .apiserver_version()
-        .await?
-        .git_version
-        .contains("+muster")
+/// Fails unless [`GUARD`] has checked the author of a set with these references. muster's own API has
+/// that policy built in.
+async fn check_guard(
+    client: &Client,
+    id: &ObjectName,
+    references: &[SecretRef],
+) -> Result<(), WriteError> {
+    if references.is_empty()
+        || client
+            .apiserver_version()
+            .await?
+            .git_version
+            .contains("+muster")
     {
         return Ok(());
     }
@@ -46,9 +52,14 @@ async fn check_guard(client: &Client, id: &ObjectName, index: usize) -> Result<(
     let binding = match tokio::try_join!(policies.get_metadata(GUARD), bindings.get_metadata(GUARD))
     {
         Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {
-            return Err(WriteError::Unguarded(index));
+            return Err(WriteError::Unguarded);
         }
         found => found?.1,
+    };
+    // `muster apply` has written the others with the set, as a user who may write Secrets.
+    let is_foreign = |it: &SecretRef| it.name != secret_name(&id.name, &it.target);
+    let Some(index) = references.iter().position(is_foreign) else {
+        return Ok(());
     };
     // The policy has not seen what was written before it. Nobody could know its UID then.
     let set = Api::<SetView>::namespaced(client.clone(), &id.namespace)
@@ -125,11 +136,7 @@ pub(super) async fn read(
     id: &ObjectName,
     variations: &Variations,
 ) -> Result<Vec<Value>, WriteError> {
-    // `muster apply` has written the others with the set.
-    let is_foreign = |it: &SecretRef| it.name != secret_name(&id.name, &it.target);
-    if let Some(index) = variations.secret_refs.iter().position(is_foreign) {
-        Box::pin(check_guard(&client, id, index)).await?;
-    }
+    Box::pin(check_guard(&client, id, &variations.secret_refs)).await?;
     let (api, mut all) = (Api::<Secret>::namespaced(client, &id.namespace), Vec::new());
     let owner = owner_label(&id.namespace, &id.name);
     for (index, reference) in variations.secret_refs.iter().enumerate() {

@@ -123,8 +123,10 @@ impl Oidc {
             return Err(Refusal::Overage(self.groups_claim.clone()));
         }
         let name = |value: &Value, claim: &String| match value.as_str() {
-            None | Some("") => Err(Refusal::Name(claim.clone())),
-            Some(name) => Ok(format!("{}{name}", self.prefix)),
+            Some(name) if !name.is_empty() && !name.contains(char::is_control) => {
+                Ok(format!("{}{name}", self.prefix))
+            }
+            _ => Err(Refusal::Name(claim.clone())),
         };
         let groups = items(groups).iter().filter(|it| *it != "");
         let user = UserInfo {
@@ -178,6 +180,7 @@ mod tests {
                 Refusal::Name(oidc.groups_claim.clone()),
             ),
             ("email", json!(""), Refusal::Name(named("email"))),
+            ("email", json!("ann\nbob"), Refusal::Name(named("email"))),
             ("email_verified", json!(false), Refusal::Unverified),
             (
                 "org",

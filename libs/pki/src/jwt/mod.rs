@@ -299,10 +299,23 @@ mod tests {
         let key = signer().jwks()["keys"][0].take();
         let mut for_encryption = key.clone();
         for_encryption["use"] = "enc".into();
-        assert!(parse(vec![for_encryption, json!({"kty": "oct", "k": "YQ"})]).is_err());
+        let refusal = |parsed: Result<KeySet, PkiError>| parsed.err().unwrap().to_string();
+        let none = refusal(parse(vec![
+            for_encryption,
+            json!({"kty": "oct", "k": "YQ"}),
+        ]));
+        assert!(none.contains("it has 0 signing keys"), "{none}");
         assert!(parse(vec![json!({"kty": "new"}), key.clone()]).is_ok());
         assert!(parse(vec![key.clone(); MAX_KEYS]).is_ok());
-        assert!(parse(vec![key; MAX_KEYS + 1]).is_err());
-        assert!(KeySet::parse(b"<html>").is_err());
+        let many = refusal(parse(vec![key; MAX_KEYS + 1]));
+        assert!(
+            many.contains(&format!("it has {} signing keys", MAX_KEYS + 1)),
+            "{many}"
+        );
+        let page = refusal(KeySet::parse(b"<html>"));
+        assert!(
+            page.contains("key set") && page.contains("expected value"),
+            "{page}"
+        );
     }
 }

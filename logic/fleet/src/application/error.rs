@@ -50,6 +50,12 @@ pub enum ApplicationError {
          once from files with its own"
     )]
     NoValues(String),
+    /// An override would show values of this Secret.
+    #[error(
+        "Secret {0}: an override changes its values, which every reader of the set would see; ship \
+         the Secret in one set for each group of clusters, or use a variable"
+    )]
+    OverriddenSecret(String),
     /// A promotion would copy values unasked.
     #[error("{0}: it contains the values of a Secret; copy them with --copy-secrets")]
     SecretInside(String),

@@ -63,8 +63,8 @@ impl Promotion<'_> {
         let reference = references.position(|it| is_target(&it.target, secret));
         remove_annotation(secret, DATA_FROM_ANNOTATION);
         if let Some(all) = &self.secret_data {
-            if let Some(data) = reference.and_then(|at| all.get(at)) {
-                fill_secret(secret, data);
+            if let Some((at, data)) = reference.and_then(|at| Some((at, all.get(at)?))) {
+                fill_secret(secret, &self.variations.secret_refs[at], data);
             }
         } else if reference.is_some() || mask(&mut secret.clone()) {
             *secret = without_data(secret);

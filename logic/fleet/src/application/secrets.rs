@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::error::ApplicationError;
-use crate::blueprint::is_target;
+use crate::blueprint::{is_target, only_variables};
 use crate::stable_text::{optional, quoted};
 
 /// Collects the references of one set.
@@ -62,8 +62,10 @@ impl Extraction<'_> {
         }
         let metadata = &object["metadata"];
         let target = SecretTarget::deserialize(metadata)?;
-        let (fixed, variable) = self.split(&object);
-        let data = values_of(&fixed).filter(|_| !self.has_overridden_values(&object));
+        if self.has_overridden_values(&object) {
+            return Err(ApplicationError::OverriddenSecret(target.name));
+        }
+        let (data, mut variables) = (values_of(&object), BTreeMap::new());
         let name = if let Some(name) = metadata["annotations"][DATA_FROM_ANNOTATION].as_str() {
             name.to_owned()
         } else if data.as_ref().is_some_and(|it| !it.is_empty()) {
@@ -77,11 +79,9 @@ impl Extraction<'_> {
             secret.metadata.labels =
                 Some([(SECRET_OF_LABEL.to_owned(), self.owner.to_owned())].into());
             self.secrets.push(secret);
+            variables = self.variables_in(&object);
             object = without_data(&object);
             object["data"] = UNRESOLVED.into();
-            if !variable.is_empty() {
-                object["stringData"] = variable.into();
-            }
             *manifest = Manifest::from_value(&object)?;
             name
         } else {
@@ -98,27 +98,26 @@ impl Extraction<'_> {
             self.references.extend(kept.into_iter().cloned());
             return Ok(());
         };
-        self.references.push(SecretRef { name, target });
+        self.references.push(SecretRef {
+            name,
+            target,
+            variables,
+        });
         Ok(())
     }
 
-    /// Takes the entries with a variable out of a Secret. The hub renders those, so they stay in the manifest.
-    fn split(&self, secret: &Value) -> (Value, Map<String, Value>) {
-        let (mut fixed, mut variable) = (secret.clone(), Map::new());
-        if self.options.substitute == Some(true)
-            && let Some(Value::Object(texts)) = fixed.get_mut("stringData")
-        {
-            let has_variable =
-                |(key, text): &(String, Value)| format!("{key} {text}").contains("${");
-            (variable, *texts) = std::mem::take(texts).into_iter().partition(has_variable);
-            if let Some(Value::Object(data)) = fixed.get_mut("data") {
-                data.retain(|key, _| !variable.contains_key(key));
-            }
-        }
-        (fixed, variable)
+    /// Returns the variables of each entry that has any. The hub must see which values of a cluster it needs.
+    fn variables_in(&self, secret: &Value) -> BTreeMap<String, String> {
+        let texts = secret["stringData"].as_object();
+        let texts = texts.filter(|_| self.options.substitute == Some(true));
+        let variables = |(key, text): (&String, &Value)| {
+            let text = text.as_str().filter(|it| it.contains("${"))?;
+            Some((key.clone(), only_variables(text)))
+        };
+        texts.into_iter().flatten().filter_map(variables).collect()
     }
 
-    /// Returns whether an override may change the values of a Secret, which must then stay in the manifest.
+    /// Returns whether an override may change the values of a Secret, which the set would then show.
     fn has_overridden_values(&self, secret: &Value) -> bool {
         let is_harmless =
             |field: &str| ["apiVersion", "kind", "metadata", "type", "immutable"].contains(&field);
@@ -171,11 +170,13 @@ mod tests {
     }
 
     #[test]
-    fn only_the_values_that_the_hub_renders_stay_in_the_set() {
+    fn no_value_stays_in_the_set() {
         use serde_json::json;
 
+        use crate::blueprint::{Additions, Blueprint, Variations};
+
         let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db", "labels": {"c": "${cluster.name}"}},
-            "stringData": {"password": "hidden", "host": "db.${cluster.name}"}});
+            "stringData": {"password": "hidden", "url": "db://ann:hidden@${cluster.name}/$${hidden}"}});
         for (patch, hides) in [
             (
                 json!({"strategicMerge": {"metadata": {"labels": {"a": "b"}}}}),
@@ -203,10 +204,29 @@ mod tests {
                 secrets: Vec::new(),
             };
             let mut manifest = Manifest::from_value(&secret).unwrap();
-            extraction.add(&mut manifest).unwrap();
-            assert_eq!(manifest.as_json().contains("hidden"), !hides, "{patch}");
-            assert!(manifest.as_json().contains("db.${cluster.name}"));
-            assert_eq!(extraction.secrets.len(), usize::from(hides));
+            let added = extraction.add(&mut manifest);
+            if !hides {
+                assert!(matches!(added, Err(ApplicationError::OverriddenSecret(it)) if it == "db"));
+                continue;
+            }
+            added.unwrap();
+            assert!(!manifest.as_json().contains("hidden"), "{patch}");
+            let template = json!({"workload": {"manifests": [manifest]}});
+            let variations = Variations {
+                substitute: true,
+                secret_refs: extraction.references,
+                ..Variations::default()
+            };
+            let template = serde_json::value::to_raw_value(&template).unwrap().into();
+            let blueprint = Blueprint::new(template, variations, Additions::default()).unwrap();
+            let blueprint = blueprint.with_secrets(vec![json!(extraction.secrets[0].data)]);
+            let (spec, _) = blueprint
+                .render("edge", None, |_, _| unreachable!())
+                .unwrap();
+            let spec: Value = spec.get().parse().unwrap();
+            let values = values_of(&spec["workload"]["manifests"][0]).unwrap();
+            assert_eq!(values["url"].0, b"db://ann:hidden@edge/${hidden}");
+            assert_eq!(values["password"].0, b"hidden");
         }
     }
 }

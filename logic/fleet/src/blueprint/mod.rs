@@ -51,6 +51,7 @@ pub use self::stamp::{Stamp, differ_in_rules_only, template_id};
 pub use self::values::ClusterValues;
 use self::variables::Source;
 pub use self::variables::VariableError;
+pub(crate) use self::variables::only as only_variables;
 
 /// What belongs to a revision besides its template.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -131,7 +132,7 @@ pub fn forced_apply() -> UpdateStrategy {
 struct Unrendered {
     spec: Arc<RawValue>,
     /// For each [`Safeguard`] and for none, the result and its hash, if all clusters get the same.
-    shared: [OnceLock<(Arc<RawValue>, [u8; 32])>; 3],
+    shared: [OnceLock<(Arc<RawValue>, [u8; 32])>; 4],
 }
 
 impl From<Arc<RawValue>> for Unrendered {
@@ -332,7 +333,11 @@ impl Blueprint {
             }
             if self.variations.substitute {
                 let mut sources = BTreeSet::new();
-                for text in self.patches.iter().map(|it| it.body.clone()).chain(specs) {
+                let patches = self.patches.iter().map(|it| it.body.clone());
+                let entries = references.iter().map(|it| {
+                    json!({"kind": "Secret", "metadata": it.target, "stringData": it.variables})
+                });
+                for text in patches.chain(specs).chain(entries) {
                     variables::collect(text, &mut sources)?;
                 }
                 self.sources = Arc::new(sources);
@@ -482,7 +487,7 @@ impl Blueprint {
         patcher: Patcher,
         safeguard: Option<Safeguard>,
     ) -> Result<(Arc<RawValue>, Option<Stamp>), RenderError> {
-        if part == 0 && self.is_plain() && safeguard != Some(Safeguard::DeleteOption) {
+        if part == 0 && self.is_plain() && safeguard.is_none_or(|it| it == Safeguard::Label) {
             return Ok((Arc::clone(self.template()), None));
         }
         let (spec, stamp) = self.render_with(part, name, cluster, patcher, safeguard)?;
@@ -519,7 +524,7 @@ impl Blueprint {
             spec.extend(self.executor.clone().map(|it| ("executor".to_owned(), it)));
             return self.stamped(&spec.into(), cluster);
         };
-        let cache = &source.shared[safeguard.map_or(2, |it| it as usize)];
+        let cache = &source.shared[safeguard.map_or(3, |it| it as usize)];
         let (spec, hash) = if let Some(shared) = cache.get() {
             shared.clone()
         } else {
@@ -529,7 +534,15 @@ impl Blueprint {
             let mut spec = self.evaluate(part, &source.spec, name, values, patcher)?;
             if safeguard != Some(Safeguard::Label) {
                 let keys = safeguard.map(|_| self.keys_in(part));
-                stand_ins::add(&mut spec, self.strategy().as_ref(), keys);
+                let reading = (safeguard == Some(Safeguard::ReadOnly)).then(|| UpdateStrategy {
+                    type_: UpdateStrategyType::ReadOnly,
+                    server_side_apply: None,
+                });
+                stand_ins::add(
+                    &mut spec,
+                    reading.or_else(|| self.strategy()).as_ref(),
+                    keys,
+                );
             }
             let encoded = encode(&spec)?;
             if !self.varies() {
@@ -583,9 +596,19 @@ impl Blueprint {
             restart::stamp(&mut spec, time);
         }
         // After the steps whose errors can quote what they work on.
-        for ((within, ordinal), data) in self.secret_targets.iter().zip(&self.secret_data) {
+        let targets = self.variations.secret_refs.iter().zip(&self.secret_targets);
+        for ((reference, (within, ordinal)), data) in targets.zip(&self.secret_data) {
             if *within == part {
-                secrets::fill(&mut spec["workload"]["manifests"][ordinal], data);
+                let secret = &mut spec["workload"]["manifests"][ordinal];
+                secrets::fill(secret, reference, data);
+                for key in reference
+                    .variables
+                    .keys()
+                    .filter(|_| self.variations.substitute)
+                {
+                    let text = secret.get_mut("stringData").and_then(|it| it.get_mut(key));
+                    text.map_or(Ok(()), |it| variables::substitute(it, name, cluster))?;
+                }
             }
         }
         if let Some(executor) = &self.executor {

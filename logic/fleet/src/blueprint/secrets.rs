@@ -1,8 +1,10 @@
 //! Gives the Secrets among the manifests the data that `secretRefs` names.
 
+use k8s_openapi::ByteString;
 use muster_api::set_options::{SecretRef, SecretTarget};
 use muster_contract::manifest::Gvk;
 use muster_contract::secrets::is_secret;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::error::{BlueprintError, MAX_SECRET_REFS};
@@ -55,14 +57,23 @@ pub(super) fn locate(
     references.iter().enumerate().map(find).collect()
 }
 
-/// Adds the entries of `data` to a Secret. They replace its own.
-pub(crate) fn fill(manifest: &mut Value, data: &Value) {
+/// Adds the entries of `data` to a Secret. They replace its own. Those with variables become text.
+pub(crate) fn fill(manifest: &mut Value, reference: &SecretRef, data: &Value) {
     let Value::Object(fields) = manifest else {
         return;
     };
-    let entries = data.as_object().cloned().unwrap_or_default();
+    let mut entries = data.as_object().cloned().unwrap_or_default();
     if let Some(Value::Object(texts)) = fields.get_mut("stringData") {
         texts.retain(|key, _| !entries.contains_key(key));
+    }
+    for key in reference.variables.keys() {
+        if let Some(Ok(ByteString(text))) = entries.remove(key).map(ByteString::deserialize) {
+            let texts = fields.entry("stringData").or_insert(Value::Null);
+            if !texts.is_object() {
+                *texts = Value::Object(serde_json::Map::new());
+            }
+            texts[key] = String::from_utf8_lossy(&text).into();
+        }
     }
     match fields.entry("data").or_insert(Value::Null) {
         Value::Object(own) => own.extend(entries),

@@ -127,6 +127,25 @@ pub(super) fn collect(
     })
 }
 
+/// Returns the variables of a text, without the text around them. What is no variable stays an error, and
+/// is not copied.
+pub(crate) fn only(text: &str) -> String {
+    let (mut found, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once("${") {
+        rest = after;
+        if !before.ends_with('$') {
+            let (inner, after) = after.split_once('}').unwrap_or_default();
+            found.extend([
+                "${",
+                Variable::parse(inner.trim()).map_or("…", |_| inner),
+                "}",
+            ]);
+            rest = after;
+        }
+    }
+    found
+}
+
 /// Replaces the variables in all string values. Keys stay as they are.
 pub(super) fn substitute(
     value: &mut Value,

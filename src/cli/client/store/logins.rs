@@ -292,6 +292,20 @@ mod tests {
     }
 
     #[test]
+    fn a_team_gets_no_cluster_set_back() {
+        let kind = "managedclustersetbindings.cluster.open-cluster-management.io";
+        let binding = |name| entry(kind, name, 1, json!({"spec": {"clusterSet": name}}));
+        let backup = store([binding("prod"), binding("test")]);
+        let (restored, report) = restore(&backup, &store([binding("test")]), 9);
+        let names = restored.iter().map(|it| &it.object["metadata"]["name"]);
+        assert_eq!(names.collect::<Vec<_>>(), ["test", HOME]);
+        assert!(
+            report.contains("managedclustersetbindings prod"),
+            "{report}"
+        );
+    }
+
+    #[test]
     fn a_later_backup_brings_back_what_an_earlier_restore_has_undone() {
         let account = |name, second| entry("serviceaccounts", name, second, json!({}));
         let (monday, tuesday) = (
