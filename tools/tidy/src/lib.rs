@@ -6,14 +6,12 @@
 mod checks;
 mod comments;
 mod finding;
-mod graph;
 mod markdown;
 mod reference;
 mod repo;
-mod rust;
+mod syntax;
 
 pub use checks::{CHECKS, Check};
 pub use finding::Finding;
-pub use graph::Graph;
 pub use reference::{StalePage, stale_pages};
 pub use repo::Repo;

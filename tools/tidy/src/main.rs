@@ -5,11 +5,10 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-use muster_tidy::{CHECKS, Check, Graph, Repo, stale_pages};
+use muster_tidy::{CHECKS, Check, Repo, stale_pages};
 
 const USAGE: &str = "\
 Usage: muster-tidy [CHECK...]     Run the given checks, or all of them
-       muster-tidy graph [CRATE]  Draw the imports of a package or target in DOT
        muster-tidy generate       Rewrite the generated reference pages
 
 Run it in the repository root. The exit code is 1 if there are findings.
@@ -24,8 +23,6 @@ fn main() -> ExitCode {
     let outcome = match args[..] {
         ["-h" | "--help"] => help(),
         ["generate"] => generate(),
-        ["graph"] => graph(None),
-        ["graph", name] => graph(Some(name)),
         [] => check(&CHECKS.map(|check| check.name)),
         _ => check(&args),
     };
@@ -40,12 +37,6 @@ fn help() -> Outcome {
     for check in CHECKS {
         writeln!(io::stdout(), "  {:11}{}", check.name, check.rule)?;
     }
-    Ok(ExitCode::SUCCESS)
-}
-
-fn graph(name: Option<&str>) -> Outcome {
-    let graph = Graph::of_imports(&load()?, name)?;
-    write!(io::stdout(), "{graph}")?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -49,7 +49,8 @@ impl Repo {
         Ok(())
     }
 
-    pub(crate) fn exists(&self, path: &str) -> bool {
+    /// Returns whether it has a file.
+    pub fn exists(&self, path: &str) -> bool {
         path.is_empty() || self.entries.contains_key(path)
     }
 

@@ -1,32 +1,17 @@
 //! Reports `String` as an error type outside tests.
 
-use std::collections::BTreeSet;
-
 use syn::visit::{self, Visit};
 use syn::{GenericArgument, PathArguments, Type};
 
 use crate::finding::{Finding, Result};
 use crate::repo::Repo;
-use crate::rust::{collect, is_test_file, syntax, targets};
+use crate::syntax::{self, is_test_file};
 
 const MESSAGE: &str = "String as an error type: use a thiserror enum";
 
 pub(super) fn check(repo: &Repo) -> Result<Vec<Finding>> {
-    let mut files = BTreeSet::new();
-    for target in targets(repo)?
-        .iter()
-        .filter(|target| !is_test_file(&target.root))
-    {
-        files.extend(
-            collect(repo, &target.root)?
-                .scopes
-                .into_iter()
-                .map(|scope| scope.file),
-        );
-    }
     let mut findings = Vec::new();
-    // Benches include test support.
-    for file in files.iter().filter(|file| !is_test_file(file)) {
+    for (file, _) in repo.files_of_type("rs").filter(|it| !is_test_file(it.0)) {
         let mut errors = StringErrors::default();
         errors.visit_file(&syntax::parse(repo, file)?);
         findings.extend(

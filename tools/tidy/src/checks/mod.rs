@@ -2,7 +2,6 @@
 
 mod errors;
 mod ids;
-mod imports;
 mod links;
 mod locks;
 mod modules;
@@ -23,16 +22,11 @@ pub struct Check {
 }
 
 /// All checks.
-pub const CHECKS: [Check; 8] = [
-    Check {
-        name: "imports",
-        rule: "Files do not depend on each other in a cycle",
-        find: imports::check,
-    },
+pub const CHECKS: [Check; 7] = [
     Check {
         name: "modules",
         rule: "A module with submodule files is a mod.rs",
-        find: modules::check,
+        find: |repo| Ok(modules::check(repo)),
     },
     Check {
         name: "locks",

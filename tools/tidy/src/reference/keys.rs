@@ -6,8 +6,8 @@ use syn::visit::{self, Visit};
 
 use super::text::{one_line, table};
 use crate::finding::Result;
-use crate::repo::{Repo, file_name};
-use crate::rust::{is_test_file, syntax};
+use crate::repo::Repo;
+use crate::syntax::{self, is_test_file};
 
 const SOURCES: [&str; 5] = ["actors/", "libs/", "logic/", "src/", "transports/"];
 const MUSTER: &str = "muster.dev";
@@ -20,9 +20,8 @@ const USES: [&str; 4] = ["annotation", "label", "finalizer", "taint"];
 pub(super) fn tables(repo: &Repo) -> Result<String> {
     let mut keys = Keys::default();
     for (path, text) in repo.files_of_type("rs") {
-        let is_product = SOURCES.iter().any(|folder| path.starts_with(folder))
-            && !is_test_file(path)
-            && file_name(path) != "tests.rs";
+        let is_product =
+            SOURCES.iter().any(|folder| path.starts_with(folder)) && !is_test_file(path);
         if is_product && (text.contains(MUSTER) || text.contains(OCM)) {
             keys.visit_file(&syntax::parse(repo, path)?);
         }

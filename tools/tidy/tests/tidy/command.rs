@@ -4,12 +4,9 @@ use std::process::Command;
 
 use crate::fixture::checkout;
 
-/// Runs the program on a package with a cycle. Returns its exit code and output.
+/// Runs the program on a package with a string as an error. Returns its exit code and output.
 fn run(args: &[&str]) -> (i32, String) {
-    let root = checkout(&[
-        ("src/lib.rs", "mod b; struct A(b::B);"),
-        ("src/b.rs", "pub struct B(crate::A);"),
-    ]);
+    let root = checkout(&[("src/lib.rs", "type A = Result<(), String>;")]);
     let output = Command::new(env!("CARGO_BIN_EXE_muster-tidy"))
         .args(args)
         .current_dir(&root)
@@ -26,16 +23,6 @@ fn the_exit_code_distinguishes_findings_from_usage_errors() {
     assert_eq!(run(&["modules", "locks"]), (0, String::new()));
     let (code, output) = run(&[]);
     assert_eq!(code, 1);
-    assert!(output.starts_with("src/b.rs:1: cycle"), "{output}");
+    assert!(output.starts_with("src/lib.rs:1: String"), "{output}");
     assert_eq!(run(&["unknown"]).0, 2);
-    assert_eq!(run(&["graph", "unknown"]).0, 2);
-}
-
-#[test]
-fn the_graph_marks_cycles() {
-    let (_, output) = run(&["graph", "fixture"]);
-    assert!(
-        output.contains(r#""src/b.rs" -> "src/lib.rs" [color=red]"#),
-        "{output}"
-    );
 }

@@ -6,7 +6,6 @@
 mod code;
 mod command;
 mod fixture;
-mod imports;
 mod prose;
 mod reference;
 mod workspace;

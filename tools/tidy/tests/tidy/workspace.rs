@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
-use muster_tidy::{Check, Graph, Repo};
+use muster_tidy::{Check, Repo};
 
 static REPO: LazyLock<Repo> =
     LazyLock::new(|| Repo::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap());
@@ -18,13 +18,7 @@ fn assert_passes(check: &str) {
 /// The other tests would also pass on an empty directory.
 #[test]
 fn the_repository_is_found() {
-    let graph = Graph::of_imports(&REPO, Some("muster-tidy")).unwrap();
-    assert!(graph.to_string().contains("tools/tidy/src/graph.rs"));
-}
-
-#[test]
-fn imports_have_no_cycles() {
-    assert_passes("imports");
+    assert!(REPO.exists("tools/tidy/src/lib.rs"));
 }
 
 #[test]

@@ -6,6 +6,11 @@ use syn::{Attribute, Expr, ImplItem, Item, Meta, Token};
 use crate::finding::{Finding, Result};
 use crate::repo::Repo;
 
+/// Returns whether a file is under a `tests` directory, or has the tests of a module.
+pub(crate) fn is_test_file(path: &str) -> bool {
+    path.split('/').any(|part| part == "tests") || path.ends_with("tests.rs")
+}
+
 pub(crate) fn parse(repo: &Repo, path: &str) -> Result<syn::File> {
     let text = repo
         .text(path)
