@@ -24,6 +24,8 @@ use crate::tests_support::parts::MissingPart;
 use crate::tests_support::proxy::Proxy;
 use crate::tests_support::{Cluster, Servers, install_definitions};
 
+/// The name of the baseline.
+pub(crate) const EARLIER_BUILD: &str = "the earlier build";
 const CLUSTER: &str = "far";
 /// The time after a step, for its last statuses.
 const SETTLING: Duration = lasting(10_000, 3_000);
@@ -106,7 +108,7 @@ pub(crate) fn run() -> Result<()> {
                 let figure = Figure::new(format!("{}, {link}", step.name), value, step.unit);
                 let figure = figure.params(json!({"application": application.name}));
                 report.add(match values.next() {
-                    Some(earlier) => figure.below(earlier, "the earlier build"),
+                    Some(earlier) => figure.below(earlier, EARLIER_BUILD),
                     None => figure,
                 });
             }
