@@ -32,10 +32,6 @@ features:
 coverage *args:
     .ci/coverage {{args}}
 
-# Package the publishable crates without uploading them.
-package *args:
-    .ci/package {{args}}
-
 # Build the book into target/book.
 book:
     .ci/book

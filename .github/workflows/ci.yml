@@ -68,7 +68,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: [book, deny, features, msrv, package, simulate]
+        script: [book, deny, features, msrv, simulate]
         include:
           - script: deny
             args: --require-advisories

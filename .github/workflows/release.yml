@@ -95,18 +95,3 @@ jobs:
           .ci/release-notes "$GITHUB_REF_NAME" >notes.md
           gh release create "$GITHUB_REF_NAME" dist/* --verify-tag \
             --notes-file notes.md --prerelease="$PRERELEASE"
-
-  crates:
-    needs: github
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    environment: crates-io
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - run: rustup toolchain install --no-self-update
-      # CI has built the packages. Building them here would expose the token to build scripts.
-      - run: cargo publish --workspace --locked --no-verify
-        env:
-          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
