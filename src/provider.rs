@@ -89,9 +89,9 @@ impl Provider {
     }
 
     fn client_secret(&self) -> Result<Option<String>, ProviderError> {
-        let text = |file: &Path| std::fs::read_to_string(file).map_err(at(file.display()));
+        let text = |file: &Path| muster_privatefiles::read_text(file).map_err(at(file.display()));
         let secret = self.0.client_secret_file.as_deref().map(text).transpose()?;
-        Ok(secret.map(|it| it.trim_start_matches('\u{feff}').trim().to_owned()))
+        Ok(secret.map(|it| it.trim().to_owned()))
     }
 
     /// Checks its files, and returns its keys if those are in one. The hub starts without the others.

@@ -306,11 +306,12 @@ impl Branch {
     fn wire<'s>(&'s self, store: &'s Store) -> Wire<'s> {
         let mut credentials = self.config.credentials.clone();
         if let Credentials::Basic { password, .. } = &mut credentials
-            && let Some(Ok(text)) = self.password_file.as_ref().map(std::fs::read_to_string)
+            && let Some(Ok(text)) = self
+                .password_file
+                .as_ref()
+                .map(muster_privatefiles::read_text)
         {
-            text.trim_start_matches('\u{feff}')
-                .trim_end()
-                .clone_into(password);
+            text.trim_end().clone_into(password);
         }
         Wire {
             config: &self.config,

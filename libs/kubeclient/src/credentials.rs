@@ -102,8 +102,7 @@ fn token(user: &AuthInfo) -> Result<Option<String>, LoginError> {
     }
     let inline = user.token.as_ref().map(|it| it.expose_secret().to_owned());
     match user.token_file.as_ref().filter(|it| !it.is_empty()) {
-        Some(file) => std::fs::read_to_string(file)
-            .map(|text| text.trim_start_matches('\u{feff}').to_owned())
+        Some(file) => muster_privatefiles::read_text(file)
             .or_else(|error| inline.ok_or_else(|| unreadable("tokenFile", file, &error)))
             .map(Some),
         None => Ok(inline),

@@ -12,6 +12,21 @@ use std::path::Path;
 #[cfg(unix)]
 const OTHERS: u32 = 0o077;
 
+/// Reads a file that a user has saved, such as one with a password or a token.
+///
+/// # Errors
+///
+/// Fails like [`fs::read`], and unless the file is UTF-8, or UTF-16 with a byte order mark.
+pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
+    match encoding_rs::UTF_8.decode(&fs::read(path)?) {
+        (text, _, false) => Ok(text.into_owned()),
+        _ => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "not valid UTF-8",
+        )),
+    }
+}
+
 /// Creates a directory and its missing parents, all owner-only. Restricts the directory if it
 /// exists, but leaves existing parents alone.
 ///
@@ -134,6 +149,23 @@ mod tests {
     use std::os::unix::net::UnixListener;
 
     use super::*;
+
+    #[test]
+    fn a_text_is_the_same_however_it_was_saved() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |bytes: &[u8]| fs::write(&file, bytes).and_then(|()| read_text(&file));
+        for bytes in [
+            &b"a\xc3\xa9"[..],
+            b"\xef\xbb\xbfa\xc3\xa9",
+            b"\xff\xfea\0\xe9\0",
+        ] {
+            assert_eq!(read(bytes).unwrap(), "aé");
+        }
+        assert_eq!(
+            read(b"a\xe9").unwrap_err().kind(),
+            io::ErrorKind::InvalidData
+        );
+    }
 
     #[test]
     fn special_files_keep_their_permissions() {

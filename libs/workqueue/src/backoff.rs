@@ -1,4 +1,6 @@
 //! Exponential backoff with jitter.
+//!
+//! `backon` has no reset after a quiet time, and its jitter only lengthens a delay beyond the stated limit.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

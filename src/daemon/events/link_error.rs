@@ -144,7 +144,7 @@ fn tls_file(error: &TlsError) -> &Path {
 
 /// Reads the file that the setting `key` refers to.
 pub(in crate::daemon) fn read(key: &'static str, path: &Path) -> Result<String, LinkError> {
-    std::fs::read_to_string(path).map_err(|source| LinkError::Read {
+    muster_privatefiles::read_text(path).map_err(|source| LinkError::Read {
         key,
         path: path.to_owned(),
         source,

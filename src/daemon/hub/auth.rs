@@ -11,6 +11,7 @@ use muster_apiserver::{
 };
 use muster_pki::jwt::KeySet;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
+use muster_settings::Settings;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
@@ -20,7 +21,6 @@ use crate::daemon::HubError;
 use crate::daemon::context::Context;
 use crate::daemon::file_changes::wait_for_change;
 use crate::provider::Provider;
-use muster_settings::Settings;
 
 const KEYS_INTERVAL: Duration = Duration::from_secs(60);
 /// Anyone can send a token with an unknown key, which asks for a fetch.
@@ -54,7 +54,7 @@ fn parse<T, E>(
 where
     E: Error + Send + Sync + 'static,
 {
-    parser(&std::fs::read_to_string(path).map_err(unusable(key, path))?)
+    parser(&muster_privatefiles::read_text(path).map_err(unusable(key, path))?)
         .map_err(unusable(key, path))
 }
 

@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use muster_hub::Notification;
 use muster_net::client::{basic_login, fetch};
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
+use muster_settings::Hub;
 use ring::hmac;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -18,7 +19,6 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use crate::daemon::HubError;
-use muster_settings::Hub;
 
 /// The most notifications that wait for a slow receiver.
 const QUEUE: usize = 1024;
@@ -63,7 +63,7 @@ pub(super) fn start(
 }
 
 fn read_key(path: &Path) -> Result<hmac::Key, BoxError> {
-    Ok(signing_key(&std::fs::read_to_string(path)?)?)
+    Ok(signing_key(&muster_privatefiles::read_text(path)?)?)
 }
 
 /// Returns the pause that a receiver asks for, in seconds or as a date.

@@ -2,16 +2,12 @@
 
 use std::time::Duration;
 
-use jiff::SignedDuration;
 use muster_apimachinery::go_duration;
 use serde::{Deserialize, Deserializer, de};
 
-/// Parses a duration in Go's syntax or in one of jiff's (`PT10M`, `10 min`). Returns `None` if it
-/// is invalid or negative.
+/// Parses a duration. Returns `None` if it is invalid or negative.
 pub fn parse(text: &str) -> Option<Duration> {
-    go_duration::parse(text)
-        .ok()
-        .or_else(|| text.parse::<SignedDuration>().ok()?.try_into().ok())
+    go_duration::parse(text).ok()
 }
 
 /// Deserializes a duration field.
@@ -38,7 +34,6 @@ mod tests {
         assert_eq!(parse("20ms"), Some(Duration::from_millis(20)));
         assert_eq!(parse("60s"), Some(Duration::from_secs(60)));
         assert_eq!(parse("1h30m"), Some(Duration::from_secs(90 * 60)));
-        assert_eq!(parse("PT10M"), Some(Duration::from_secs(10 * 60)));
         assert_eq!(parse("0s"), Some(Duration::ZERO));
         for (go, seconds) in [
             ("1h0m0s", 3600),
@@ -58,6 +53,7 @@ mod tests {
             "s",
             "-5s",
             "5 parsecs",
+            "PT10M",
             "1y",
             "1.5h-30m",
             "1h30",

@@ -20,12 +20,7 @@ pub struct TokenFileError {
 /// Fails if a line has too few fields or repeats a token.
 pub fn parse_token_file(text: &str) -> Result<BTreeMap<String, UserInfo>, TokenFileError> {
     let mut tokens = BTreeMap::new();
-    for (text, line) in text
-        .trim_start_matches('\u{feff}')
-        .lines()
-        .map(str::trim)
-        .zip(1..)
-    {
+    for (text, line) in text.lines().map(str::trim).zip(1..) {
         if text.is_empty() || text.starts_with('#') {
             continue;
         }

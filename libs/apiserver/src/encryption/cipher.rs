@@ -16,7 +16,7 @@ use ring::hmac;
 use super::error::KeyError;
 
 /// The first byte of an encrypted value. JSON cannot start with it.
-const MARK: u8 = 1;
+const PREFIX: u8 = 1;
 const PREFIX_BYTES: usize = 9;
 const HEADER_BYTES: usize = PREFIX_BYTES + 24;
 
@@ -38,13 +38,13 @@ impl Cipher {
 
     /// Returns the ID of the key that has encrypted a value, or `None` for JSON.
     pub(crate) fn id_of(value: &[u8]) -> Option<u64> {
-        let id = value.strip_prefix(&[MARK])?.first_chunk()?;
+        let id = value.strip_prefix(&[PREFIX])?.first_chunk()?;
         Some(u64::from_be_bytes(*id))
     }
 
     /// Returns what [`Self::seal`] puts at the start of a JSON object.
     pub(crate) fn prefix(&self) -> Vec<u8> {
-        let of_key = |id: u64| [&[MARK][..], &id.to_be_bytes()].concat();
+        let of_key = |id: u64| [&[PREFIX][..], &id.to_be_bytes()].concat();
         self.id().map_or_else(|| b"{".to_vec(), of_key)
     }
 

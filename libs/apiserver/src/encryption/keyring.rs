@@ -86,7 +86,7 @@ impl Keyring {
 
 fn parse(text: &str) -> Result<Vec<Cipher>, KeyError> {
     let mut keys = Vec::new();
-    for (line, number) in text.trim_start_matches('\u{feff}').lines().zip(1..) {
+    for (line, number) in text.lines().zip(1..) {
         match line.split('#').next().unwrap_or_default().trim() {
             "" => {}
             "none" => keys.push(Cipher::default()),
@@ -136,7 +136,7 @@ mod tests {
     fn a_key_is_the_same_however_it_is_written() {
         let (hex, base64) = (hex::encode([7; 32]), STANDARD.encode([7; 32]));
         for text in [
-            format!("\u{feff}# new\r\n\r\n  {base64} # of May\r\nnone\r\n"),
+            format!("# new\r\n\r\n  {base64} # of May\r\nnone\r\n"),
             hex.to_uppercase(),
         ] {
             let keys = Keyring::parse(&text).unwrap();

@@ -79,8 +79,9 @@ fn convert_whole_floats(value: &mut Value) {
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
-    serde_saphyr::to_string(value)
-        .expect("YAML can represent all JSON")
+    serde_json::to_string(value)
+        .and_then(|json| muster_yaml::from_json(&json))
+        .expect("objects nest less deeply than the writer can")
         .into_bytes()
 }
 

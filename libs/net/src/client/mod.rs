@@ -1,5 +1,9 @@
 //! Outgoing connections: directly or through a proxy, with or without TLS.
 //!
+//! Kubernetes, MQTT, gRPC and plain HTTP all connect here, so that one proxy setting means the same for
+//! each. `reqwest` would serve only the last. The matcher of `hyper-util` knows no ports in `NO_PROXY`, and
+//! takes a malformed proxy URL for no proxy, which would bypass the proxy.
+//!
 //! ```no_run
 //! # async fn example() -> std::io::Result<()> {
 //! let socket = muster_net::client::Connector::default().connect("broker.example.org", 1883).await?;

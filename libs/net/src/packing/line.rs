@@ -9,16 +9,16 @@ use base64::engine::general_purpose::STANDARD;
 use super::message::Damaged;
 use super::unpacker::Unpacker;
 
-const MARK: char = 'z';
+const PREFIX: char = 'z';
 
 /// Returns a line with its end. `event` is empty for the item of a list.
 pub fn write(event: &str, uid: &str, message: &[u8]) -> Vec<u8> {
-    format!("{MARK}{event} {uid} {}\n", STANDARD.encode(message)).into_bytes()
+    format!("{PREFIX}{event} {uid} {}\n", STANDARD.encode(message)).into_bytes()
 }
 
 /// Returns whether a line is packed.
 pub fn is_packed(line: &[u8]) -> bool {
-    line.first().is_some_and(|it| char::from(*it) == MARK)
+    line.first().is_some_and(|it| char::from(*it) == PREFIX)
 }
 
 impl Unpacker {
@@ -29,7 +29,7 @@ impl Unpacker {
     /// Fails like [`Self::unpack`].
     pub fn unpack_line(&mut self, line: &[u8], limit: usize) -> Result<Vec<u8>, Damaged> {
         let line = str::from_utf8(line).map_err(|_| Damaged)?;
-        let fields = line.trim_end().strip_prefix(MARK).and_then(|it| {
+        let fields = line.trim_end().strip_prefix(PREFIX).and_then(|it| {
             let (event, rest) = it.split_once(' ')?;
             let (uid, message) = rest.rsplit_once(' ')?;
             Some((event, uid, STANDARD.decode(message).ok()?))

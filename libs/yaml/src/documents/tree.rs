@@ -1,4 +1,7 @@
 //! Builds the values of a stream of JSON or YAML documents.
+//!
+//! `serde-saphyr` would deliver other objects than kubectl: it reads `oN` and `tRue` as booleans, keeps the
+//! key `yes` as it is, and lets a key win over a later merge. As in kubectl, JSON is tried first.
 
 use std::collections::HashMap;
 

@@ -93,7 +93,7 @@ impl Dialer {
         let token = match &self.options.token {
             None => return Ok(None),
             Some(Token::Inline(token)) => token.clone(),
-            Some(Token::File(path)) => std::fs::read_to_string(path).map_err(|source| {
+            Some(Token::File(path)) => muster_privatefiles::read_text(path).map_err(|source| {
                 let path = path.clone();
                 DialError::TokenFile { path, source }
             })?,

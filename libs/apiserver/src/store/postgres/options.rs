@@ -134,7 +134,7 @@ impl Postgres {
     pub(super) fn login(&self) -> Result<(Config, MakeRustlsConnect), PostgresError> {
         let mut config = Config::clone(&self.config);
         if let Some(path) = &self.password_file {
-            let password = std::fs::read_to_string(path).map_err(unusable(path))?;
+            let password = muster_privatefiles::read_text(path).map_err(unusable(path))?;
             // Editors add a trailing newline.
             config.password(password.trim_end_matches(['\r', '\n']));
         }

@@ -1,4 +1,6 @@
 //! Takes the parameters out of a connection string that libpq knows and tokio-postgres does not.
+//!
+//! A URL parser would refuse several hosts with ports, and `form_urlencoded` would read `+` as a space.
 
 use std::collections::BTreeMap;
 

@@ -37,8 +37,8 @@ pub(super) async fn migrate(client: &mut Client) -> Result<(), PostgresError> {
         transaction.batch_execute(lock).await?;
         let done = version(transaction.client()).await?;
         for (sql, version) in MIGRATIONS.iter().zip(1..).filter(|(_, next)| *next > done) {
-            let mark = format!("UPDATE muster_store SET schema_version = {version}");
-            transaction.batch_execute(&[sql, &*mark].concat()).await?;
+            let update = format!("UPDATE muster_store SET schema_version = {version}");
+            transaction.batch_execute(&[sql, &*update].concat()).await?;
         }
         transaction.commit().await
     };

@@ -194,8 +194,12 @@ async fn dial(
     let stream = transport::connect(&address, tls, &options.alpn).await;
     let (read, mut write) = tokio::io::split(stream.map_err(refused)?);
     let mut login = options.base.clone();
-    if let Some(Ok(text)) = options.password_file.as_ref().map(std::fs::read_to_string) {
-        login.password = Some(text.trim_start_matches('\u{feff}').trim_end().to_owned());
+    if let Some(Ok(text)) = options
+        .password_file
+        .as_ref()
+        .map(muster_privatefiles::read_text)
+    {
+        login.password = Some(text.trim_end().to_owned());
     }
     write
         .write_all(&wire::connect(&login, session, retains)?)
