@@ -15,9 +15,9 @@ use kube::api::{Patch, PatchParams, PostParams, Request};
 use muster_api::constants::{
     MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as OWNER,
     MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY as PLACEMENT,
-    ROLLOUT_STARTED_ANNOTATION as STARTED,
 };
 use muster_api::work::RawManifestWork;
+use muster_contract::annotations::ROLLOUT_STARTED_ANNOTATION as STARTED;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 

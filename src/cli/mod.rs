@@ -2,7 +2,7 @@
 
 mod agent;
 mod check;
-#[cfg(any(feature = "client", feature = "dashboard"))]
+#[cfg(feature = "client")]
 pub mod client;
 mod commands;
 #[cfg(feature = "broker")]

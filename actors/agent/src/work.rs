@@ -13,30 +13,28 @@ use jiff::Timestamp;
 use kube::api::ObjectMeta;
 use muster_api::WorkName;
 use muster_api::constants::{
-    CONSENT_ANNOTATION, EPOCH_ANNOTATION, HANDOVER_LABEL, HOOKS_LABEL, MANIFEST_WORK_FINALIZER,
-    MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY, PART_LABEL, REMOVAL_ANNOTATION,
-    ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION,
+    MANIFEST_WORK_FINALIZER, MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY,
 };
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
 use muster_contract::annotations::{
-    MIN_SUCCESS_ANNOTATION, NO_HOOKS_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION,
+    CONSENT_ANNOTATION, EPOCH_ANNOTATION, HANDOVER_LABEL, HOOKS_LABEL, MIN_SUCCESS_ANNOTATION,
+    NO_HOOKS_ANNOTATION, PART_LABEL, RELEASED_ANNOTATION, REMOVAL_ANNOTATION, ROLLBACK_ANNOTATION,
+    ROLLOUT_STARTED_ANNOTATION, SEND_BACK_ANNOTATION, SET_GENERATION_ANNOTATION,
+    TEMPLATE_ANNOTATION, UNDO_ANNOTATION, WANTED_ANNOTATION,
 };
 use muster_contract::conditions::notes::EXTENSIONS;
 use muster_contract::consent::Consent;
 use muster_contract::freeze::FROZEN_UNTIL_ANNOTATION;
 use muster_contract::manifest::ParsedManifest;
 use muster_contract::parts::{Header, split_name};
+use muster_contract::wanted::Wanted;
 use muster_query::{carrier, kept};
 use muster_work::apply::Digest;
 use muster_work::executor::Rights;
 use muster_work::extensions;
-use muster_work::lineage::{
-    Author, Lineage, Offer, RELEASED_ANNOTATION, Restore, SEND_BACK_ANNOTATION,
-    SET_GENERATION_ANNOTATION,
-};
+use muster_work::lineage::{Author, Lineage, Offer, Restore};
 use muster_work::protection::Policy;
-use muster_work::wanted::{WANTED_ANNOTATION, Wanted};
 use serde_json::value::RawValue;
 
 /// One state of a work. Cheap to clone.
@@ -316,8 +314,8 @@ impl Work {
 
     /// Returns whether a restore has brought this spec back.
     pub(crate) fn is_restored(&self) -> bool {
-        let mark = self.restored.as_deref().and_then(|it| it.split_once('@'));
-        mark.is_some_and(|it| it.0.parse() == Ok(self.generation))
+        let epoch = self.restored.as_deref().and_then(|it| it.split_once('@'));
+        epoch.is_some_and(|it| it.0.parse() == Ok(self.generation))
     }
 
     /// Returns whether a user has sent the cluster back to this spec after a restore.

@@ -13,12 +13,12 @@
 
 mod aggregator;
 mod departures;
-mod exposed_parts;
 mod finished_works;
 mod known_keys;
 mod leftovers;
 mod managed_clusters;
 mod metrics;
+mod migration;
 mod notifications;
 mod pending_deletions;
 mod placement_resolver;

@@ -7,6 +7,7 @@ use actix::{Message, Recipient};
 use jiff::Timestamp;
 use muster_api::ClusterName;
 use muster_api::constants::UNDONE_ANNOTATION;
+use muster_contract::wanted::{ObjectHash, Wanted};
 use muster_fleet::blueprint::{Blueprint, ClusterValues};
 use muster_fleet::release::undone_to;
 use muster_fleet::replicaset::{
@@ -14,7 +15,6 @@ use muster_fleet::replicaset::{
     WorkKey,
 };
 use muster_fleet::rollout::WindowState;
-use muster_work::wanted::{ObjectHash, Wanted};
 use tokio::sync::watch;
 
 use crate::teams::TeamRules;

@@ -20,8 +20,12 @@ use muster_api::work::{
     StatusFeedbackResult,
 };
 use muster_apimachinery::interner::Interner;
-use muster_contract::annotations::{MIN_SUCCESS_ANNOTATION, RULES_CHANGED_ANNOTATION};
+use muster_contract::annotations::{
+    CONSENT_ANNOTATION, MIN_SUCCESS_ANNOTATION, ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION,
+    RULES_CHANGED_ANNOTATION,
+};
 use muster_contract::consent::{Consent, Scope};
+use muster_contract::wanted::ObjectHash;
 use muster_fleet::blueprint::Stamp;
 use muster_fleet::departures::is_unanswered;
 use muster_fleet::release::{Failure, Mark};
@@ -32,7 +36,6 @@ use muster_work::apply::raw_spec_hash;
 use muster_work::extensions;
 use muster_work::feedback::is_truncated;
 use muster_work::safeguard::{self, Safeguard};
-use muster_work::wanted::ObjectHash;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tracing::warn;
@@ -233,7 +236,7 @@ impl OwnedWork {
         let deleting = work.metadata.deletion_timestamp.is_some();
         let annotations = work.metadata.annotations.unwrap_or_default();
         let time = |key| annotations.get(key)?.parse::<jiff::Timestamp>().ok();
-        let started = time(names::ROLLOUT_STARTED_ANNOTATION).max(time(RULES_CHANGED_ANNOTATION));
+        let started = time(ROLLOUT_STARTED_ANNOTATION).max(time(RULES_CHANGED_ANNOTATION));
         let spec_hash = hash(&key, work.spec.as_deref());
         let (spec_hash, inputs) = Stamp::origin(Some(&annotations), spec_hash);
         let placement = labels
@@ -278,8 +281,8 @@ impl OwnedWork {
                 .any(|it| it.observed_generation == Some(generation)),
             labels: Arc::new(labels),
             started,
-            is_rollback: annotations.contains_key(names::ROLLBACK_ANNOTATION),
-            has_consent: (annotations.get(names::CONSENT_ANNOTATION))
+            is_rollback: annotations.contains_key(ROLLBACK_ANNOTATION),
+            has_consent: (annotations.get(CONSENT_ANNOTATION))
                 .and_then(|it| Consent::parse(it))
                 .is_some_and(|it| it.scope == Scope::Pruning),
             failure: Failure::read(Some(&annotations)).map(Arc::new),
@@ -408,6 +411,7 @@ fn report(status: StatusView) -> Report {
 
 #[cfg(test)]
 mod tests {
+    use muster_contract::annotations::KEEP_ANNOTATION;
     use muster_fleet::replicaset::{Decision, PlacementFacts, PlacementRef, ReplicaSet, Template};
     use muster_fleet::rollout::{Strategy, Truth};
     use serde_json::json;
@@ -441,10 +445,10 @@ mod tests {
 
     #[test]
     fn an_agent_that_names_no_extensions_is_said_to_ignore_them() {
-        let manifest = json!({"metadata": {"annotations": {names::KEEP_ANNOTATION: "true"}}});
+        let manifest = json!({"metadata": {"annotations": {KEEP_ANNOTATION: "true"}}});
         let problem = |spec| OwnedWork::new(work(2, &spec)).unwrap().facts.problem;
         let found = problem(json!({"workload": {"manifests": [manifest]}}));
-        let expected = work_unsupported(names::KEEP_ANNOTATION);
+        let expected = work_unsupported(KEEP_ANNOTATION);
         assert_eq!(found.as_deref(), Some(&expected));
         assert_eq!(problem(json!({})), None);
     }

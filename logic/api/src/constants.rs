@@ -141,9 +141,6 @@ pub const ABANDONED: &str = "muster.dev/abandoned";
 /// Value of the label [`ABANDONED`] that the hub sets on a work whose ManagedCluster was deleted, so
 /// that the next hub process knows. Users set `true`.
 pub const ABANDONED_CLUSTER_DELETED: &str = "cluster-deleted";
-/// Annotation on a work: when it received its template (RFC 3339). Soak time and deadline never
-/// count from earlier. Not in upstream.
-pub const ROLLOUT_STARTED_ANNOTATION: &str = "muster.dev/rollout-started";
 /// Annotation on a work that was rendered for its cluster: hashes of its template, of the values and
 /// of the result. Not in upstream.
 pub const RENDERED_ANNOTATION: &str = "muster.dev/rendered";
@@ -158,8 +155,6 @@ pub const OUTCOME_ANNOTATION: &str = "muster.dev/outcome";
 /// Annotation on an AppliedManifestWork: the objects that its work may have created, as JSON. Not in
 /// upstream.
 pub const INVENTORY_ANNOTATION: &str = "muster.dev/inventory";
-/// Label on a work: whether it takes over objects that exist. Not in upstream.
-pub const ADOPTION_POLICY_LABEL: &str = "muster.dev/adoption-policy";
 /// Condition, only present while True: the rollout needs a person. As in kstatus.
 pub const MANIFEST_WORK_REPLICA_SET_CONDITION_STALLED: &str = "Stalled";
 /// Condition, only present while the phase is Failed: the failure is final, and any rollback is over.
@@ -253,21 +248,9 @@ pub const EXECUTE_AS_VERB: &str = "execute-as";
 
 // --- Applications (not in upstream) -----------------------------------------------------------
 
-/// Label on a work: the value of its set's `hooks`.
-pub const HOOKS_LABEL: &str = "muster.dev/hooks";
 /// Label on a ControllerRevision that holds manifests of a large set: the set, in the format of the
 /// owner label of works.
 pub const PART_OF_LABEL: &str = "muster.dev/part-of";
-/// Label on the further works of a large set: the position of the part, from 1.
-pub const PART_LABEL: &str = "muster.dev/part";
-/// Annotation on a work: `true` while its spec is that of a rollback.
-pub const ROLLBACK_ANNOTATION: &str = "muster.dev/rollback";
-/// Annotation on a manifest: `true` deletes and creates the object if a change is immutable.
-pub const RECREATE_ANNOTATION: &str = "muster.dev/recreate";
-/// Annotation on a manifest or object: `ignore` exempts it from the health check.
-pub const HEALTH_ANNOTATION: &str = "muster.dev/health";
-/// Annotation on a manifest or object: `true` releases it where it would be deleted.
-pub const KEEP_ANNOTATION: &str = "muster.dev/keep";
 /// Applied is Unknown: a hook has not finished.
 pub const REASON_WAITING_FOR_HOOK: &str = "WaitingForHook";
 /// Applied is False: the manifest would replace the values of a Secret that data needs.
@@ -288,8 +271,6 @@ pub const REASON_OBJECTS_DROPPED: &str = "ObjectsDropped";
 /// Annotation on a replica set: mass removals that were announced up to this time go ahead. With
 /// `@GENERATION` instead of a time, that generation may drop most objects.
 pub const REMOVAL_APPROVAL_ANNOTATION: &str = "approved.muster.dev/mass-removal";
-/// Label on a work of a large set: it still holds objects that have left its part.
-pub const HANDOVER_LABEL: &str = "muster.dev/handover";
 /// A work is deleted because its set was.
 pub const REASON_SET_DELETED: &str = "SetDeleted";
 /// A work is deleted because the namespace of its set was.
@@ -408,9 +389,6 @@ pub const REASON_SINK_FAILING: &str = "SinkFailing";
 pub const REASON_HELD_AFTER_RESTORE: &str = "HeldAfterRestore";
 /// Applied is False: the cluster has works from the same hub under another name.
 pub const REASON_CLUSTER_HAS_ANOTHER_NAME: &str = "ClusterHasAnotherName";
-/// Annotation on a work: `GENERATION@TIME` of its last restore. Later generations that an agent knew
-/// before it saw this value are lost. Without `GENERATION@`, all of them may be.
-pub const EPOCH_ANNOTATION: &str = "muster.dev/epoch";
 /// Label on a namespace of the hub: the service account that its sets run as on the clusters, as
 /// `NAMESPACE.NAME`, or `NAMESPACE` for the name [`DEFAULT_EXECUTOR`].
 pub const EXECUTOR_LABEL: &str = "muster.dev/executor";
@@ -432,18 +410,6 @@ pub const SNAPSHOT_OF_LABEL: &str = "muster.dev/snapshot-of";
 /// Annotation on a revision: when the hub first stored it, with fractions of a second. A copy of the
 /// revision keeps this time.
 pub const CREATED_ANNOTATION: &str = "muster.dev/created";
-/// Label on a work: the value of its set's `protectData`.
-pub const PROTECT_DATA_LABEL: &str = "muster.dev/protect-data";
-/// Label on a work: the value of its set's `takeOver`.
-pub const TAKE_OVER_LABEL: &str = "muster.dev/take-over";
-/// Annotation on a work that is about to be deleted: why. The objects of a protected set's work
-/// stay if it is deleted without this.
-pub const REMOVAL_ANNOTATION: &str = "muster.dev/removal";
-/// Annotation on a replica set or a work: the data that a user has agreed to delete, as JSON.
-pub const CONSENT_ANNOTATION: &str = "muster.dev/consent";
-/// Annotation on a work: the objects that stay when they leave it, because a set that has yet to arrive
-/// in its cluster wants them, or because a release has marked them.
-pub const WANTED_ANNOTATION: &str = "muster.dev/wanted";
 /// Annotation on a replica set: the generation that `muster rollout undo` has reverted to an
 /// earlier revision.
 pub const UNDONE_ANNOTATION: &str = "muster.dev/undone";

@@ -1,4 +1,4 @@
-//! Annotations by which commands and the hub tell an agent about hooks, Secrets and health.
+//! The labels and annotations by which users, commands and the hub steer an agent.
 
 /// On a work whose spec `muster rollout undo` has brought back: when that was first rolled out. On a
 /// set: which revision that is.
@@ -19,6 +19,51 @@ pub const MIN_SUCCESS_ANNOTATION: &str = "muster.dev/min-success-seconds";
 /// On a work: when the hub last wrote it only because a health rule or its safeguard had changed.
 /// That restarts the rollout's deadline, and is no release.
 pub const RULES_CHANGED_ANNOTATION: &str = "muster.dev/health-rules-changed";
-
-/// The group and the resource of the entry in a work after which the stand-ins for OCM's agent follow.
-pub const STAND_INS_MARKER: (&str, &str) = ("muster.dev", "standins");
+/// Annotation on a work: when it received its template (RFC 3339). Soak time and deadline never
+/// count from earlier.
+pub const ROLLOUT_STARTED_ANNOTATION: &str = "muster.dev/rollout-started";
+/// Label on a work: whether it takes over objects that exist.
+pub const ADOPTION_POLICY_LABEL: &str = "muster.dev/adoption-policy";
+/// Label on a work: the value of its set's `hooks`.
+pub const HOOKS_LABEL: &str = "muster.dev/hooks";
+/// Label on the further works of a large set: the position of the part, from 1.
+pub const PART_LABEL: &str = "muster.dev/part";
+/// Annotation on a work: `true` while its spec is that of a rollback.
+pub const ROLLBACK_ANNOTATION: &str = "muster.dev/rollback";
+/// Annotation on a manifest: `true` deletes and creates the object if a change is immutable.
+pub const RECREATE_ANNOTATION: &str = "muster.dev/recreate";
+/// Annotation on a manifest or object: `ignore` exempts it from the health check.
+pub const HEALTH_ANNOTATION: &str = "muster.dev/health";
+/// Annotation on a manifest or object: `true` releases it where it would be deleted.
+pub const KEEP_ANNOTATION: &str = "muster.dev/keep";
+/// Label on a work of a large set: it still holds objects that have left its part.
+pub const HANDOVER_LABEL: &str = "muster.dev/handover";
+/// Annotation on a work: `GENERATION@TIME` of its last restore. Later generations that an agent knew
+/// before it saw this value are lost. Without `GENERATION@`, all of them may be.
+pub const EPOCH_ANNOTATION: &str = "muster.dev/epoch";
+/// Label on a work: the value of its set's `protectData`.
+pub const PROTECT_DATA_LABEL: &str = "muster.dev/protect-data";
+/// Label on a work: the value of its set's `takeOver`.
+pub const TAKE_OVER_LABEL: &str = "muster.dev/take-over";
+/// Annotation on a work that is about to be deleted: why. The objects of a protected set's work
+/// stay if it is deleted without this.
+pub const REMOVAL_ANNOTATION: &str = "muster.dev/removal";
+/// Annotation on a replica set or a work: the data that a user has agreed to delete, as JSON.
+pub const CONSENT_ANNOTATION: &str = "muster.dev/consent";
+/// Annotation on a work: the objects that stay when they leave it, because a set that has yet to arrive
+/// in its cluster wants them, or because a release has marked them.
+pub const WANTED_ANNOTATION: &str = "muster.dev/wanted";
+/// Label on a work of a set with safe defaults: it replaces no value of another writer in an object
+/// that muster did not create.
+pub const GUARD_LABEL: &str = "muster.dev/keep-foreign-values";
+/// Annotation on the manifest of a Secret that data needs: whether it may replace the values in a
+/// cluster. Write `"true"` for a Secret that may always change. `muster apply` writes `"requested"` for
+/// `--replace-secret`, and `"false"` for other new values.
+pub const REPLACE_ANNOTATION: &str = "muster.dev/replace-values";
+/// Annotation on a work: when the release of its spec has started.
+pub const RELEASED_ANNOTATION: &str = "muster.dev/released";
+/// Annotation on a work: the generation of its set when that has written the spec.
+pub const SET_GENERATION_ANNOTATION: &str = "muster.dev/set-generation";
+/// Annotation on a work: the generation that its agent may apply although a restore has brought it
+/// back. Any text may follow after `@`. Each value counts once.
+pub const SEND_BACK_ANNOTATION: &str = "muster.dev/send-back";

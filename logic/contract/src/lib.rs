@@ -3,7 +3,7 @@
 //!
 //! | Direction | Modules |
 //! |---|---|
-//! | To the agent | [`annotations`], [`consent`], [`dry_run`], [`freeze`], [`hook_events`], [`parts`] |
+//! | To the agent | [`annotations`], [`consent`], [`dry_run`], [`entries`], [`freeze`], [`hook_events`], [`parts`], [`wanted`] |
 //! | To the hub | [`conditions::notes`], [`diff`], [`inventory`], [`kept`] |
 //! | Names and values on which both agree | [`applied_work`], [`event_draft`], [`hash`], [`manifest`], [`secrets`] |
 
@@ -13,6 +13,7 @@ pub mod conditions;
 pub mod consent;
 pub mod diff;
 pub mod dry_run;
+pub mod entries;
 pub mod event_draft;
 pub mod freeze;
 pub mod hash;
@@ -22,3 +23,4 @@ pub mod kept;
 pub mod manifest;
 pub mod parts;
 pub mod secrets;
+pub mod wanted;

@@ -6,9 +6,10 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::entries::{GROUP, PARTS};
+
 /// Stands between the name of the first work and the position in the name of a further one.
 pub const INFIX: &str = "-part-";
-const RESOURCE: &str = "applicationparts";
 
 /// The place of a work in its application.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,7 +26,7 @@ impl Header {
     /// Returns the entry for `manifestConfigs`.
     pub fn entry(&self) -> Value {
         let name = format!("{}-{}-{}", self.position, self.count, self.revision);
-        json!({"resourceIdentifier": {"group": "muster.dev", "resource": RESOURCE, "name": name}})
+        json!({"resourceIdentifier": {"group": GROUP, "resource": PARTS, "name": name}})
     }
 
     /// Finds the header in a spec. The hub's entry follows those of the template.
@@ -35,10 +36,10 @@ impl Header {
         struct Spec {
             manifest_configs: Vec<Value>,
         }
-        let spec = Some(spec).filter(|it| it.contains(RESOURCE))?;
+        let spec = Some(spec).filter(|it| it.contains(PARTS))?;
         let entries = serde_json::from_str::<Spec>(spec).ok()?.manifest_configs;
         let mut identifiers = entries.iter().map(|it| &it["resourceIdentifier"]);
-        let entry = identifiers.rfind(|it| it["resource"] == RESOURCE)?;
+        let entry = identifiers.rfind(|it| it["resource"] == PARTS)?;
         let mut fields = entry["name"].as_str()?.splitn(3, '-');
         Some(Self {
             position: fields.next()?.parse().ok()?,

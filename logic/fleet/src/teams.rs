@@ -2,12 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_api::constants::{
-    DEFAULT_EXECUTOR, EXECUTOR_LABEL, KEEP_ANNOTATION, TEAM_LABEL, WORK_GROUP_NAME,
-};
-use serde_json::{Value, json};
-
+use muster_api::constants::{DEFAULT_EXECUTOR, EXECUTOR_LABEL, TEAM_LABEL, WORK_GROUP_NAME};
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_contract::annotations::KEEP_ANNOTATION;
+use serde_json::{Value, json};
 
 /// The namespace of the sets that create the teams' executors on their clusters.
 pub const EXECUTORS_NAMESPACE: &str = "muster-teams";

@@ -6,9 +6,10 @@ use muster_api::cluster::{ManagedCluster, Taint, TaintEffect};
 use muster_api::constants::{
     MANAGED_CLUSTER_CONDITION_AVAILABLE, MANAGED_CLUSTER_CONDITION_HUB_ACCEPTED,
     MANAGED_CLUSTER_CONDITION_JOINED, MANAGED_CLUSTER_TAINT_UNAVAILABLE,
-    MANAGED_CLUSTER_TAINT_UNREACHABLE, PROTECT_DATA_LABEL, REMOVAL_ANNOTATION,
+    MANAGED_CLUSTER_TAINT_UNREACHABLE,
 };
 use muster_api::{Condition, Time, conditions as read};
+use muster_contract::annotations::{PROTECT_DATA_LABEL, REMOVAL_ANNOTATION};
 use muster_contract::conditions::{Status, new};
 
 use crate::names::{AUTO_ACCEPTED_ON, annotation};

@@ -2,17 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use muster_api::constants::{ADOPTION_POLICY_LABEL, DEFAULT_FIELD_MANAGER};
+use muster_api::constants::DEFAULT_FIELD_MANAGER;
 use muster_api::set_options::AdoptionPolicy;
+use muster_contract::annotations::{
+    ADOPTION_POLICY_LABEL, KEEP_VALUES_ANNOTATION, REPLACE_ANNOTATION,
+};
 use serde_json::Value;
 
 use crate::apply::Desired;
-use crate::keys::REPLACE_ANNOTATION;
-use muster_contract::annotations::KEEP_VALUES_ANNOTATION;
-
-/// Label on a work of a set with safe defaults: it replaces no value of another writer in an object
-/// that muster did not create.
-pub const GUARD_LABEL: &str = "muster.dev/keep-foreign-values";
 
 /// Why an object is left alone.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -8,6 +8,7 @@ use std::fmt;
 
 use muster_api::work::ManifestConfigOption;
 use muster_apimachinery::validation::is_dns_subdomain;
+use muster_contract::entries::{DATA_KINDS, GROUP, HARMLESS_KINDS};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -16,9 +17,6 @@ use crate::protection::is_custom;
 /// The most kinds in each list of a hub.
 pub const MAX_KINDS: usize = 100;
 const MAX_KIND_LENGTH: usize = 63;
-const GROUP: &str = "muster.dev";
-const DATA_RESOURCE: &str = "datakinds";
-const HARMLESS_RESOURCE: &str = "harmlesskinds";
 
 /// Their operators destroy data, at least in some setups, without a finalizer.
 const DATA: [&str; 4] = [
@@ -150,15 +148,15 @@ impl DataKinds {
             names.take(MAX_KINDS).collect()
         };
         Self {
-            data: names(DATA_RESOURCE),
-            harmless: names(HARMLESS_RESOURCE),
+            data: names(DATA_KINDS),
+            harmless: names(HARMLESS_KINDS),
         }
     }
 
     /// Returns the entries for `manifestConfigs`.
     pub fn entries(&self) -> Vec<Value> {
-        let data = self.data.iter().map(|it| (DATA_RESOURCE, it));
-        let harmless = self.harmless.iter().map(|it| (HARMLESS_RESOURCE, it));
+        let data = self.data.iter().map(|it| (DATA_KINDS, it));
+        let harmless = self.harmless.iter().map(|it| (HARMLESS_KINDS, it));
         let entry = |(resource, name)| {
             let id = json!({"group": GROUP, "resource": resource, "name": name});
             json!({"resourceIdentifier": id})

@@ -7,17 +7,16 @@ use std::collections::BTreeMap;
 
 use muster_api::Condition;
 use muster_api::conditions::is_true_for;
-use muster_api::constants::{
-    HOOKS_LABEL, KEEP_ANNOTATION, PROTECT_DATA_LABEL, RECREATE_ANNOTATION, WORK_APPLIED,
-};
-
-use crate::health::hub_rules;
-use crate::protection::{ARGO_KEEPS, ARGO_OPTIONS, FLUX_PRUNE, HELM_POLICY_ANNOTATION, Policy};
+use muster_api::constants::WORK_APPLIED;
 use muster_contract::annotations::{
-    DEFERRED_HOOK_ANNOTATION, HOOK_VARIANTS_ANNOTATION, KEEP_VALUES_ANNOTATION,
+    DEFERRED_HOOK_ANNOTATION, HOOK_VARIANTS_ANNOTATION, HOOKS_LABEL, KEEP_ANNOTATION,
+    KEEP_VALUES_ANNOTATION, PROTECT_DATA_LABEL, RECREATE_ANNOTATION,
 };
 use muster_contract::conditions::notes::EXTENSIONS;
 use muster_contract::parts::Header;
+
+use crate::health::hub_rules;
+use crate::protection::{ARGO_KEEPS, ARGO_OPTIONS, FLUX_PRUNE, HELM_POLICY_ANNOTATION, Policy};
 
 const SEPARATOR: &str = ", ";
 /// An agent that treats each work of a large set by itself runs the wrong hooks.

@@ -7,19 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use muster_contract::annotations::REPLACE_ANNOTATION;
+use muster_contract::manifest::Gvk;
+use muster_contract::secrets::is_secret;
 use serde_json::{Map, Value};
 
 use crate::protection::{PROTECTED_ANNOTATION, Policy, is_custom};
-use muster_contract::manifest::Gvk;
-use muster_contract::secrets::is_secret;
 
 /// Annotation on a Secret: the claims that pods have mounted together with it. `*` stands for the
 /// ordinal of a StatefulSet's pod.
 pub const KEY_ANNOTATION: &str = "muster.dev/key-to";
-/// Annotation on the manifest of a Secret that data needs: whether it may replace the values in a
-/// cluster. Write `"true"` for a Secret that may always change. `muster apply` writes `"requested"` for
-/// `--replace-secret`, and `"false"` for other new values.
-pub const REPLACE_ANNOTATION: &str = "muster.dev/replace-values";
 /// The value of [`REPLACE_ANNOTATION`] after `--replace-secret`.
 pub const REQUESTED: &str = "requested";
 

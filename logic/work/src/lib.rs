@@ -32,4 +32,3 @@ pub mod scaling;
 pub mod schema_loss;
 pub mod stand_ins;
 pub mod survey;
-pub mod wanted;

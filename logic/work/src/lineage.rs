@@ -7,29 +7,22 @@
 
 use jiff::Timestamp;
 use muster_api::work::AppliedManifestResourceMeta;
+use muster_contract::manifest::Gvk;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::apply::Digest;
 use crate::ownership::ObjectId;
-use muster_contract::manifest::Gvk;
 
 /// Annotation on a record: which spec of its work the cluster has, as JSON.
 pub const LINEAGE_ANNOTATION: &str = "muster.dev/lineage";
 /// Annotation on a record: since when the hub has lacked its work.
 pub const MISSING_ANNOTATION: &str = "muster.dev/missing-since";
-/// Annotation on a work: when the release of its spec has started.
-pub const RELEASED_ANNOTATION: &str = "muster.dev/released";
-/// Annotation on a work: the generation of its set when that has written the spec.
-pub const SET_GENERATION_ANNOTATION: &str = "muster.dev/set-generation";
-/// Annotation on a work: the generation that its agent may apply although a restore has brought it
-/// back. Any text may follow after `@`. Each value counts once.
-pub const SEND_BACK_ANNOTATION: &str = "muster.dev/send-back";
 
 /// After this many releases, the hub's last good one is taken to be newer than the backup.
 const MAX_WAY_BACK: usize = 8;
 
-/// The value of [`EPOCH_ANNOTATION`](muster_api::constants::EPOCH_ANNOTATION).
+/// The value of [`EPOCH_ANNOTATION`](muster_contract::annotations::EPOCH_ANNOTATION).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restore(pub String);
 

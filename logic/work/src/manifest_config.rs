@@ -6,11 +6,10 @@ use muster_api::work::{
     ConditionRule, FeedbackRule, FeedbackScrapeType, ManifestConfigOption, UpdateStrategy,
     UpdateStrategyType,
 };
-
+use muster_contract::entries::STAND_INS_MARKER;
 use thiserror::Error;
 
 use crate::ownership::ObjectId;
-use muster_contract::annotations::STAND_INS_MARKER;
 
 /// The options for one object, merged from all matching entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,9 +5,8 @@ use std::collections::HashSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use muster_api::constants::WORK_GROUP_NAME;
 use muster_api::work::{AppliedManifestResourceMeta, DeleteOption, DeletePropagationPolicyType};
+use muster_contract::entries::STAND_INS_MARKER;
 use serde_json::{Map, Value};
-
-use muster_contract::annotations::STAND_INS_MARKER;
 
 const OWNER_API_VERSION: &str = "work.open-cluster-management.io/v1";
 const OWNER_KIND: &str = "AppliedManifestWork";

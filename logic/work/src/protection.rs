@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use muster_api::constants::{
-    DEFAULT_FIELD_MANAGER, KEEP_ANNOTATION,
-    MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as SET_LABEL, PROTECT_DATA_LABEL,
-    TAKE_OVER_LABEL,
+    DEFAULT_FIELD_MANAGER, MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as SET_LABEL,
 };
 use muster_api::work::{DeleteOption, DeletePropagationPolicyType};
+use muster_contract::annotations::{
+    KEEP_ANNOTATION, KEEP_VALUES_ANNOTATION, PROTECT_DATA_LABEL, TAKE_OVER_LABEL,
+};
 use serde_json::{Map, Value};
 
 use crate::ownership::{ObjectId, is_anchor, is_record, references_of};
-use muster_contract::annotations::KEEP_VALUES_ANNOTATION;
 
 /// Annotation on an object: whether muster has created it, taken it over, adopted it or released it.
 pub const ORIGIN_ANNOTATION: &str = "muster.dev/origin";

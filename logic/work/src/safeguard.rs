@@ -8,13 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::Condition;
 use muster_api::conditions::find;
-use muster_api::constants::{PROTECT_DATA_LABEL, WORK_APPLIED};
+use muster_api::constants::WORK_APPLIED;
 use muster_api::work::{DeleteOption, DeletePropagationPolicyType, ManifestWorkStatus};
+use muster_contract::annotations::PROTECT_DATA_LABEL;
+use muster_contract::consent::object_key;
+use muster_contract::manifest::Gvk;
 
 use crate::extensions::{self, STAND_INS};
 use crate::protection::Policy;
-use muster_contract::consent::object_key;
-use muster_contract::manifest::Gvk;
 
 /// Annotation on the work of a protected set: whether its label or its `deleteOption` protects data.
 pub const SAFEGUARD_ANNOTATION: &str = "muster.dev/safeguard";

@@ -7,12 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::work::{UpdateStrategy, UpdateStrategyType};
+use muster_contract::entries::STAND_INS_MARKER;
+use muster_contract::manifest::Gvk;
 use serde_json::{Value, json};
 
 use crate::keys::{Keys, Replacement};
 use crate::protection::{deletes_its_claims, has_kept_values, is_custom, keep_annotation};
-use muster_contract::annotations::STAND_INS_MARKER;
-use muster_contract::manifest::Gvk;
 
 fn marker() -> Value {
     let (group, resource) = STAND_INS_MARKER;

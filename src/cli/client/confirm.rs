@@ -7,6 +7,10 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
 use jiff::Timestamp;
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_ctl::error::CommandError;
+use muster_ctl::output::print_line;
+use muster_ctl::print;
+use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
 use muster_fleet::blueprint::Shrinkage;
 use muster_fleet::replicaset::{Change, Listed, SetConsent};
@@ -16,10 +20,6 @@ use muster_work::preview::Preview;
 use super::agents_set::agent_manifest;
 use super::diff::{self, Plan, Report};
 use super::interrupt::interruptible;
-use super::set::Target;
-use muster_ctl::error::CommandError;
-use muster_ctl::output::print_line;
-use muster_ctl::print;
 
 pub(super) const CANCELLED: &str = "cancelled; nothing was changed";
 

@@ -9,12 +9,16 @@ use futures::{StreamExt, TryStreamExt, stream};
 use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, Preconditions};
 use muster_api::conditions;
-use muster_api::constants::{
-    CONSENT_ANNOTATION, PAUSED_ANNOTATION, REASON_SET_DELETED, WORK_DELETING,
-};
+use muster_api::constants::{PAUSED_ANNOTATION, REASON_SET_DELETED, WORK_DELETING};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
-use muster_contract::annotations::NO_HOOKS_ANNOTATION;
+use muster_contract::annotations::{CONSENT_ANNOTATION, NO_HOOKS_ANNOTATION};
+use muster_ctl::error::{CommandError, finish};
+use muster_ctl::output::print_line;
+use muster_ctl::target::CONCURRENT_WRITES;
+use muster_ctl::target::Target;
+use muster_ctl::value_parsers::duration;
+use muster_ctl::{fetch, print, process};
 use muster_fleet::replicaset::{Progress, find_cycle};
 use muster_kubeclient::list_each;
 use serde_json::json;
@@ -24,11 +28,7 @@ use super::confirm::Question;
 use super::diff::{self, Plan};
 use super::interrupt::interruptible;
 use super::orphan::{GoneArgs, Orphaning, orphaning_spec, some_of};
-use super::set::{CONCURRENT_WRITES, SetArgs, Target};
-use muster_ctl::error::{CommandError, finish};
-use muster_ctl::output::print_line;
-use muster_ctl::value_parsers::duration;
-use muster_ctl::{fetch, print, process};
+use super::set::SetArgs;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The least time before and between the notes on what a deletion waits for.
@@ -76,7 +76,7 @@ pub struct DeleteArgs {
 impl DeleteArgs {
     pub fn run(self) -> ExitCode {
         finish(process::block_on(Box::pin(async {
-            let target = Target::open(&self.set).await?;
+            let target = self.set.open().await?;
             let set = match target.get().await {
                 Err(missing @ CommandError::NotFound(_)) if self.no_hooks && !self.dry_run => {
                     return interruptible(self.skip_hooks_of_works(&target, missing)).await;

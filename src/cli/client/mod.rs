@@ -1,6 +1,4 @@
 //! The commands that operate a hub and its fleet, and end when they are done.
-//!
-//! The dashboard shares the public modules, so a build may have them without the `client` feature.
 
 #![allow(missing_docs, reason = "clap would print a type's comment as its help")]
 
@@ -8,37 +6,27 @@ mod agents_set;
 pub mod apply;
 pub mod completion;
 mod confirm;
+mod crds;
 pub mod delete;
 pub mod diff;
+pub(super) mod dispatch;
 pub mod explain;
 mod failure_log;
+mod fleet;
 pub mod get;
+mod init;
 mod interrupt;
 pub mod kept;
+mod kubeconfig;
 pub mod live;
+mod manual;
 pub mod orphan;
 mod pagination;
-mod parts;
 mod proposal;
 pub mod rollout;
 pub mod set;
 pub mod status;
+mod store;
+mod uninstall;
 pub mod upgrade;
 mod wrap;
-
-#[cfg(feature = "client")]
-mod crds;
-#[cfg(feature = "client")]
-pub(super) mod dispatch;
-#[cfg(feature = "client")]
-mod fleet;
-#[cfg(feature = "client")]
-mod init;
-#[cfg(feature = "client")]
-mod kubeconfig;
-#[cfg(feature = "client")]
-mod manual;
-#[cfg(feature = "client")]
-mod store;
-#[cfg(feature = "client")]
-mod uninstall;

@@ -1,10 +1,10 @@
 //! Deletes works and leaves their objects, for `delete --orphan`, `detach --orphan` and `uninstall`.
 //!
 //! ```text
-//! mark each work ─► every agent reports on the marked spec ─► delete ─► every agent lets go
+//! patch each work ─► every agent reports on the patched spec ─► delete ─► every agent lets go
 //! ```
 //!
-//! A deletion event has no spec, so each agent must have the marked one beforehand. No work is
+//! A deletion event has no spec, so each agent must have the patched one beforehand. No work is
 //! deleted until all have confirmed, and a second run continues where the first has stopped.
 
 use std::collections::BTreeSet;
@@ -15,19 +15,20 @@ use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream};
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, Preconditions};
 use kube::{Client, ResourceExt};
-use muster_api::constants::{MANIFEST_WORK_FINALIZER, REMOVAL_ANNOTATION};
+use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
+use muster_contract::annotations::REMOVAL_ANNOTATION;
+use muster_ctl::error::{CommandError, failed_to};
+use muster_ctl::names::cluster_name;
+use muster_ctl::print;
+use muster_ctl::target::CONCURRENT_WRITES;
+use muster_ctl::value_parsers::ValueError;
 use muster_kubeclient::list_each;
 use muster_query::carrier::OTHER_WORKS;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::diff::parse;
-use super::set::CONCURRENT_WRITES;
-use muster_ctl::error::{CommandError, failed_to};
-use muster_ctl::names::cluster_name;
-use muster_ctl::print;
-use muster_ctl::value_parsers::ValueError;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long an agent may take before the user learns of it. One that is said to be gone gets this
@@ -105,11 +106,11 @@ impl fmt::Display for Unconfirmed {
 /// How far a work has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
-    Unmarked,
-    Marked,
+    Unpatched,
+    Patched,
     Confirmed,
     Deleted,
-    /// It was deleted without the mark.
+    /// It was deleted without the patch.
     TooLate,
 }
 
@@ -135,9 +136,9 @@ impl Work {
             step: match (work.metadata.deletion_timestamp.is_some(), is_marked) {
                 (true, true) => Step::Deleted,
                 (true, false) => Step::TooLate,
-                (false, false) => Step::Unmarked,
+                (false, false) => Step::Unpatched,
                 _ if seen.any(|it| it == work.metadata.generation) => Step::Confirmed,
-                _ => Step::Marked,
+                _ => Step::Patched,
             },
         }
     }
@@ -215,7 +216,7 @@ impl Orphaning<'_> {
             let is_overdue = asked.elapsed() >= ANSWER_TIME;
             let is_gone = |work: &Work| is_overdue && self.gone.contains(&work.cluster);
             let is_open = |work: &Work| {
-                work.step == Step::Unmarked || work.step == Step::Marked && !is_gone(work)
+                work.step == Step::Unpatched || work.step == Step::Patched && !is_gone(work)
             };
             let may_delete = !works.iter().any(is_open);
             let open = works.iter().filter(|it| may_delete || is_open(it));
@@ -234,18 +235,18 @@ impl Orphaning<'_> {
                     ));
                 }
                 let is_due = match work.step {
-                    Step::Unmarked => true,
-                    Step::Marked | Step::Confirmed => may_delete,
+                    Step::Unpatched => true,
+                    Step::Patched | Step::Confirmed => may_delete,
                     Step::Deleted | Step::TooLate => is_gone(&work),
                 };
-                if is_due && matches!(work.step, Step::Marked | Step::Deleted) {
+                if is_due && matches!(work.step, Step::Patched | Step::Deleted) {
                     unconfirmed.insert(work.cluster.clone());
                 }
                 due.extend(is_due.then_some(work));
             }
             let asks = due
                 .iter()
-                .any(|it| matches!(it.step, Step::Unmarked | Step::Confirmed));
+                .any(|it| matches!(it.step, Step::Unpatched | Step::Confirmed));
             let writes = stream::iter(due).map(|work| self.write(work));
             let written = writes.buffer_unordered(CONCURRENT_WRITES);
             written.try_collect::<()>().await?;
@@ -283,7 +284,7 @@ impl Orphaning<'_> {
         let (name, params) = (&work.name, &PatchParams::default());
         let mut metadata = json!({"resourceVersion": work.version});
         match work.step {
-            Step::Unmarked => {
+            Step::Unpatched => {
                 let patch = Patch::Merge(json!({"spec": orphaning_spec()}));
                 return api.patch(name, params, &patch).await.map(drop);
             }
@@ -294,7 +295,7 @@ impl Orphaning<'_> {
                 return api.patch(name, params, &patch).await.map(drop);
             }
             // Without the annotation, an agent that returns still keeps the objects of a protected work.
-            Step::Marked => {}
+            Step::Patched => {}
             Step::Confirmed => {
                 metadata["annotations"] = json!({REMOVAL_ANNOTATION: self.cause});
                 let patch = Patch::Merge(json!({"metadata": metadata}));

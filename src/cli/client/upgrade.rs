@@ -5,8 +5,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use muster_api::constants::HEALTH_ANNOTATION;
 use muster_api::work::RawManifestWork;
+use muster_contract::annotations::HEALTH_ANNOTATION;
+use muster_ctl::error::{CommandError, finish};
+use muster_ctl::output::print_line;
+use muster_ctl::target::Target;
+use muster_ctl::value_parsers::duration;
+use muster_ctl::{fetch, print, process};
 use muster_work::health::pods::NO_RESTARTS;
 use muster_work::plan::departure::BORROWED_ANNOTATION;
 use muster_yaml::documents::Document;
@@ -17,11 +22,7 @@ use super::apply::write::{self, Written};
 use super::interrupt::interruptible;
 use super::proposal::{Proposal, SetFlags};
 use super::rollout::{self, OwnRelease};
-use super::set::{SetArgs, Target};
-use muster_ctl::error::{CommandError, finish};
-use muster_ctl::output::print_line;
-use muster_ctl::value_parsers::duration;
-use muster_ctl::{fetch, print, process};
+use super::set::SetArgs;
 
 const CONTAINER: &str = "muster";
 const IMAGE: &str = "/spec/template/spec/containers/0/image";
@@ -90,7 +91,7 @@ impl AgentsArgs {
                 self.image
             )));
         }
-        let target = Target::open(&self.set).await?;
+        let target = self.set.open().await?;
         let existing = fetch::get(&target.sets(), &target.name).await;
         let existing = existing.map_err(|source| target.failed("read", source))?;
         let foreign = || target.refused("it does not upgrade agents; pass another name");

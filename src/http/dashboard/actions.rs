@@ -4,9 +4,6 @@
 
 use std::time::Duration;
 
-use crate::cli::client::live::{event_cells, events_of};
-use crate::cli::client::rollout::Action;
-use crate::cli::client::set::Target;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
@@ -17,6 +14,10 @@ use kube::config::AuthInfo;
 use kube::{Api, Client};
 use muster_ctl::access::Access;
 use muster_ctl::error::failed_to;
+use muster_ctl::events::event_cells;
+use muster_ctl::events::events_of;
+use muster_ctl::steering::Action;
+use muster_ctl::target::Target;
 use muster_ctl::{names, query, value_parsers};
 use muster_fleet::blueprint::template_id;
 use muster_fleet::replicaset::owner_label;

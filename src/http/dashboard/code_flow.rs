@@ -64,7 +64,13 @@ async fn session(State(login): State<Login>, Json(step): Json<Step>) -> Answer {
         ("redirect_uri", &step.redirect),
     ];
     let tokens = provider(&login)?.tokens(&grant).await;
-    let tokens = tokens.map_err(Refusal::unavailable)?;
+    let tokens = tokens.map_err(|error| {
+        if error.is_refusal {
+            Refusal(StatusCode::UNAUTHORIZED, error.to_string())
+        } else {
+            Refusal::unavailable(error)
+        }
+    })?;
     match User::of(login.hub.get().cloned(), &tokens.id_token).await {
         Ok(_) => Ok(Json(json!({"session": login.sessions.begin(tokens)}))),
         Err(StatusCode::UNAUTHORIZED) => {

@@ -1,12 +1,12 @@
 //! The gates and revisions of a set, and the differences between two of those.
 
-use crate::cli::client::rollout::history::{
-    StoredRevision, cause, revisions, running_template, shipped, whole_spec,
-};
-use crate::cli::client::set::Target;
 use axum::http::Uri;
 use muster_contract::diff::Diff;
 use muster_ctl::access::Access;
+use muster_ctl::revisions::{
+    StoredRevision, cause, revisions, running_template, shipped, whole_spec,
+};
+use muster_ctl::target::Target;
 use muster_fleet::blueprint::template_id;
 use muster_fleet::release::Releases;
 use muster_fleet::replicaset::{Undo, masked_spec, undo};

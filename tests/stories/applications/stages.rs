@@ -18,6 +18,7 @@ pub(super) fn stories() -> Vec<Story> {
         stages_are_approved_by_name_and_by_those_who_may,
         a_policy_restricts_approvals_on_kubernetes,
         a_promotion_has_all_parts_and_hooks_and_only_the_secrets_that_are_asked_for,
+        a_promotion_changes_no_text_that_looks_like_a_variable,
         a_team_gets_no_kept_data_unasked,
         wrong_flags_write_nothing,
         drift_and_a_freeze_show_on_the_hub,
@@ -199,6 +200,32 @@ async fn a_promotion_has_all_parts_and_hooks_and_only_the_secrets_that_are_asked
     let older = format!("{promote} --from-revision 1");
     bed.exits(0, &older, "").await?;
     has(&web().await?.to_string(), &["web:1"])
+}
+
+async fn a_promotion_changes_no_text_that_looks_like_a_variable(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let plain = App::start(&servers).await?;
+    let (bed, other) = (&plain.bed, plain.bed.cluster().namespace().await?);
+    plain
+        .apply(WAIT, &[config_map("map", "$${a} ${b}")])
+        .await?;
+    let line =
+        format!("apply other -f - --all-clusters --target-namespace {other} --substitute {WAIT}");
+    bed.exits(
+        0,
+        &line,
+        &documents(&[config_map("map", "${cluster.name}")]),
+    )
+    .await?;
+    has(
+        &bed.exits(1, "apply app --from other", "").await?,
+        &["has variables", "--substitute"],
+    )?;
+    bed.exits(0, &format!("apply other --from app {WAIT}"), "")
+        .await?;
+    let map = bed.live(&format!("/api/v1/namespaces/{other}/configmaps"), "map");
+    map.has_data(json!({"text": "$${a} ${b}"})).await.map(drop)
 }
 
 async fn a_team_gets_no_kept_data_unasked(servers: Arc<Servers>) -> Result<()> {

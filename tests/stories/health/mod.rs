@@ -10,7 +10,6 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use crate::support::bed::{Bed, EDGE};
-
 use crate::support::live::Live;
 use crate::support::works::condition;
 use crate::support::{Driver, Servers, Story, unique_name};
@@ -48,7 +47,7 @@ impl App {
         }
         let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
             "metadata": {"name": self.name}, "spec": {"workload": {"manifests": manifests},
-                "manifestConfigs": [muster_work::health::request()]}});
+                "manifestConfigs": [muster_contract::entries::health_request()]}});
         match self.work.find().await? {
             Some(_) => self.work.merge(work).await?,
             None => self.work.create(&work).await?,

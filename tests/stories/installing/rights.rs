@@ -509,7 +509,7 @@ impl Site {
                 "resources": {"requests": {"storage": "1Gi"}}}});
         let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
             "metadata": {"name": "claim"}, "spec": {"workload": {"manifests": [claim]},
-                "manifestConfigs": [muster_work::health::request()]}});
+                "manifestConfigs": [muster_contract::entries::health_request()]}});
         self.create(WORKS, &work).await?;
         let path = format!("{WORKS}/claim");
         eventually(LIMIT, "the claim to be healthy", || async {
@@ -552,7 +552,7 @@ impl Site {
         let manifests = [job.clone(), workload("Deployment"), workload("DaemonSet")];
         let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
             "metadata": {"name": name}, "spec": {"workload": {"manifests": manifests},
-                "manifestConfigs": [muster_work::health::request()]}});
+                "manifestConfigs": [muster_contract::entries::health_request()]}});
         self.create(WORKS, &work).await?;
         eventually(LIMIT, "the work to name the warning", || async {
             let status = rest.get(&format!("{WORKS}/{name}")).await?.ok()?["status"].to_string();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use muster_api::constants::HOOKS_LABEL;
+use muster_contract::annotations::HOOKS_LABEL;
 use serde_json::{Value, json};
 
 use super::fixture::{Site, set_of};

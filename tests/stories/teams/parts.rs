@@ -53,8 +53,9 @@ async fn no_value_of_a_secret_stays_in_a_set_or_its_parts(
     let said = site.bed.exits(0, &line, &second.to_string()).await?;
     says(&said, &["gets new values for password"])?;
     let url = BASE64_STANDARD.encode(format!("{}@edge", CANARY[0]));
-    let live = site.on_edge("secrets", "db");
-    live.is("have the URL", |it| it["data"]["url"] == url)
+    let shipped = site.on_edge("secrets", "db");
+    shipped
+        .is("have the URL", |it| it["data"]["url"] == url)
         .await?;
     site.bed.exits(0, "diff db", "").await?;
     let all = site.all("default", "controllerrevisions");

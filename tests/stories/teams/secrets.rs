@@ -167,6 +167,24 @@ async fn a_reference_follows_its_secret(servers: Arc<Servers>, hub: HubKind) -> 
     site.bed.exits(0, "rollout undo db", "").await?;
     has(&site, "1").await?;
 
+    // The next apply ends that, and the manifest's own entries stay out of the set too.
+    let mixed = json!({"apiVersion": "v1", "kind": "Secret", "stringData": {"extra": CANARY[0], "password": "replaced"},
+        "metadata": {"name": "db", "annotations": {"muster.dev/data-from": "db-login"}}});
+    let password = BASE64_STANDARD.encode(format!("{}-2", CANARY[0]));
+    for (line, input) in [
+        ("apply db -f - --wait", mixed.to_string()),
+        ("apply db --from db --wait", String::new()),
+    ] {
+        site.bed.exits(0, line, &input).await?;
+        let data = json!({"extra": BASE64_STANDARD.encode(CANARY[0]), "password": password});
+        site.on_edge("secrets", "db").has_data(data).await?;
+        is_unseen(&site, &[SETS, "controllerrevisions"]).await?;
+    }
+    site.bed
+        .exits(0, "rollout undo db --to-revision 1", "")
+        .await?;
+    has(&site, "1").await?;
+
     // A new value waits like any other revision.
     site.bed.exits(0, "rollout pause db", "").await?;
     change("3").await?;

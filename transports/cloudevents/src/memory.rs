@@ -220,7 +220,7 @@ impl<S: Data, T: Data> SourceStore for MemoryStore<S, T> {
     async fn store_status(
         &self,
         received: Document<S, T>,
-        mark: StatusMeta,
+        status_meta: StatusMeta,
     ) -> Result<StatusOutcome, WriteError> {
         if received.gone {
             let is_wanted = |stored: Arc<Document<S, T>>| stored.deleting.is_none();
@@ -231,10 +231,10 @@ impl<S: Data, T: Data> SourceStore for MemoryStore<S, T> {
             return Ok(StatusOutcome::Stored);
         }
         if let Some(entry) = self.state().documents.get_mut(&received.uid) {
-            entry.hash = mark.hash;
+            entry.hash = status_meta.hash;
             let document = Arc::make_mut(&mut entry.document);
             document.status = received.status;
-            document.last_sequence_id = mark.sequence_id;
+            document.last_sequence_id = status_meta.sequence_id;
         }
         self.bump();
         Ok(StatusOutcome::Stored)

@@ -1482,9 +1482,9 @@ impl SourceStore for Lagging {
     async fn store_status(
         &self,
         thing: Thing,
-        mark: StatusMeta,
+        status_meta: StatusMeta,
     ) -> Result<StatusOutcome, WriteError> {
-        self.0.store_status(thing, mark).await
+        self.0.store_status(thing, status_meta).await
     }
 }
 

@@ -321,13 +321,17 @@ fn a_work_and_its_status_round_trip() {
     let id = agent.next_sequence_id();
     let sent = agent.send(Action::UpdateRequest, &id, &arrived).unwrap();
     let received = source.receive(&sent.topic, sent.message).unwrap();
-    let ToSource::Status { resource, mark } = received else {
+    let ToSource::Status {
+        resource,
+        status_meta,
+    } = received
+    else {
         panic!("{received:?}");
     };
     assert_eq!(resource.metadata.uid, work.metadata.uid);
     assert_eq!(resource.status, arrived.status);
-    assert_eq!(mark.sequence_id, Some(id));
-    assert_eq!(mark.hash, Some(CODEC.status_hash(&arrived)));
+    assert_eq!(status_meta.sequence_id, Some(id));
+    assert_eq!(status_meta.hash, Some(CODEC.status_hash(&arrived)));
 }
 
 /// Statuses of a restarted agent must not look stale if its clock was set back.

@@ -6,6 +6,7 @@ use muster_api::conditions as read;
 use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_COMPLETE};
 use muster_api::set_options::AdoptionPolicy;
 use muster_api::work::{ManifestResourceMeta, UpdateStrategyType as Strategy};
+use muster_contract::annotations::GUARD_LABEL;
 use muster_contract::manifest::ParsedManifest;
 use muster_work::adoption;
 use muster_work::apply::runs::{self, Run, asks_for_recreation};
@@ -91,7 +92,7 @@ pub(super) async fn plan<'a>(
     let mut history = past(pass, subject);
     let is_guarded = subject.is_active()
         && (adoption::policy(&part.work.labels) != AdoptionPolicy::Always
-            || part.work.labels.contains_key(adoption::GUARD_LABEL))
+            || part.work.labels.contains_key(GUARD_LABEL))
         && !part.has_applied(meta);
     let guarded = is_guarded.then(|| Desired::new(parsed.clone(), !meta.namespace.is_empty()));
     let occasion = match role {

@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_contract::consent::Consent;
 use muster_contract::manifest::{Gvk, ParsedManifest};
+use muster_contract::wanted::Wanted;
 use muster_work::executor::Rights;
 use muster_work::keys::Claims;
 use muster_work::ownership::{ObjectId, Orphans, Owner};
@@ -18,7 +19,6 @@ use muster_work::protection::{
 use muster_work::removal::{
     Candidate, Cause, Contents, Facts, Findings, Keep, Occupant, Removal, Screening, screen,
 };
-use muster_work::wanted::Wanted;
 use serde_json::Value;
 
 use crate::client::applied_work;
@@ -279,7 +279,10 @@ impl<'a> Judge<'a> {
                 });
             }
         }
-        self.terms.wanted?.occupant(live)
+        Some(Occupant {
+            what: format!("set {} wants it", self.terms.wanted?.wanted_by(live)?),
+            is_leaving: false,
+        })
     }
 
     /// Finds the claims that keep a Secret, or else the keys that the deletion of an object puts at

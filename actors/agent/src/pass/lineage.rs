@@ -3,11 +3,10 @@
 use jiff::Timestamp;
 use muster_api::constants::{REASON_CLUSTER_HAS_ANOTHER_NAME, REASON_HELD_AFTER_RESTORE};
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
+use muster_contract::annotations::SEND_BACK_ANNOTATION;
 use muster_work::apply::ledger::LEDGER_ANNOTATION;
 use muster_work::conditions::Status;
-use muster_work::lineage::{
-    Admission, LINEAGE_ANNOTATION, Lineage, Offer, SEND_BACK_ANNOTATION, drops_most_workloads,
-};
+use muster_work::lineage::{Admission, LINEAGE_ANNOTATION, Lineage, Offer, drops_most_workloads};
 use muster_work::removal::{CAUSE_ANNOTATION, Cause};
 use serde_json::{Map, Value, json};
 

@@ -12,7 +12,6 @@ use muster_contract::manifest::{Gvk, ParsedManifest};
 use muster_informers::SubscriptionClient;
 use muster_work::apply::server_side::{IgnoreFields, Intent};
 use muster_work::feedback::{FeedbackLimits, FeedbackPlan};
-use muster_work::health;
 use muster_work::manifest_config::{EffectiveConfig, ManifestConfigs};
 use muster_work::plan::object::Failure;
 use tracing::warn;
@@ -63,7 +62,9 @@ impl<'a> Observer<'a> {
         Self {
             configs: parts.iter().map(configs).collect(),
             limits,
-            checks_health: health::is_requested(&parts[0].spec.manifest_configs),
+            checks_health: muster_contract::entries::has_health_request(
+                &parts[0].spec.manifest_configs,
+            ),
             informers,
             compiled: HashMap::new(),
             ignore_fields: HashMap::new(),

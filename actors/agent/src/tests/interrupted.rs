@@ -232,7 +232,7 @@ async fn a_write_whose_result_is_lost_counts_as_new_pods() {
         web["spec"]["template"]["spec"]["containers"][0]["image"] = json!(image);
         let mut spec = with_default(workload([web]), "ServerSideApply");
         let configs = spec["manifestConfigs"].as_array_mut().unwrap();
-        configs.push(muster_work::health::request());
+        configs.push(muster_contract::entries::health_request());
         spec
     };
     let ready = |generation: i64| {

@@ -1,6 +1,6 @@
 //! Jobs, hooks and recreation.
 
-use muster_api::constants::{HOOKS_LABEL, RECREATE_ANNOTATION};
+use muster_contract::annotations::{HOOKS_LABEL, RECREATE_ANNOTATION};
 
 use super::*;
 
@@ -57,7 +57,7 @@ async fn a_job_that_finishes_and_expires_while_the_agent_is_down_does_not_run_ag
             ];
             let mut spec = with_default(workload(manifests), strategy);
             let configs = spec["manifestConfigs"].as_array_mut().unwrap();
-            configs.push(muster_work::health::request());
+            configs.push(muster_contract::entries::health_request());
             spec
         };
         world.create_work("w", spec("a:1", "1")).await;

@@ -1,6 +1,7 @@
 //! What stays on the cluster when its manifest, its work or its record goes.
 
-use muster_api::constants::{HANDOVER_LABEL, ROLLBACK_ANNOTATION, WORK_DELETING};
+use muster_api::constants::WORK_DELETING;
+use muster_contract::annotations::{HANDOVER_LABEL, ROLLBACK_ANNOTATION};
 use muster_contract::dry_run::DryRun;
 use muster_work::preview::{Manifests, Preview};
 
@@ -160,7 +161,7 @@ async fn pruning_waits_for_health_and_a_rollback_releases_data_at_once() {
     let world = AgentFixture::with_garbage_collector().await;
     let spec = |manifests: &[Value]| {
         let mut spec = workload(manifests);
-        spec["manifestConfigs"] = json!([muster_work::health::request()]);
+        spec["manifestConfigs"] = json!([muster_contract::entries::health_request()]);
         spec
     };
     world

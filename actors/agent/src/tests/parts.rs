@@ -1,10 +1,12 @@
 //! An application in several works, and its hooks.
 
 use muster_api::constants::{
-    HOOKS_LABEL, KEEP_ANNOTATION, MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as SET_LABEL,
-    PART_LABEL, REMOVAL_ANNOTATION, ROLLOUT_STARTED_ANNOTATION, WORK_DELETING,
+    MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as SET_LABEL, WORK_DELETING,
 };
-use muster_contract::annotations::NO_HOOKS_ANNOTATION;
+use muster_contract::annotations::{
+    HOOKS_LABEL, KEEP_ANNOTATION, NO_HOOKS_ANNOTATION, PART_LABEL, REMOVAL_ANNOTATION,
+    ROLLOUT_STARTED_ANNOTATION,
+};
 use muster_contract::parts::Header;
 
 use super::jobs::{annotated, job, run};

@@ -1,7 +1,7 @@
 //! The data of protected sets.
 
 use jiff::Timestamp;
-use muster_api::constants::{
+use muster_contract::annotations::{
     CONSENT_ANNOTATION, PROTECT_DATA_LABEL, REMOVAL_ANNOTATION, ROLLBACK_ANNOTATION,
     TAKE_OVER_LABEL,
 };

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use kube::api::{ObjectMeta, Patch, PatchParams};
 use kube::{Api, Client};
 use muster_api::ClusterName;
-use muster_api::constants::PART_LABEL;
+use muster_contract::annotations::PART_LABEL;
 use muster_contract::freeze::{FROZEN_ANNOTATION, FROZEN_UNTIL_ANNOTATION, Freeze};
 use serde_json::json;
 use tracing::warn;

@@ -2,10 +2,10 @@
 //! that have missed that release.
 
 use actix::Context;
-use muster_api::constants::WANTED_ANNOTATION;
+use muster_contract::annotations::WANTED_ANNOTATION;
+use muster_contract::wanted::Wanted;
 use muster_fleet::blueprint::Keeping;
 use muster_fleet::replicaset::WorkKey;
-use muster_work::wanted::Wanted;
 use serde_json::{Value, json};
 use tracing::warn;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use jiff::Timestamp;
-use muster_api::constants::CONSENT_ANNOTATION;
+use muster_contract::annotations::CONSENT_ANNOTATION;
 use muster_fleet::release::{
     Change, Clusters, History, OUTDATED_ANNOTATION, PROVENANCE_ANNOTATION, Provenance, RevisionId,
     State,

@@ -57,7 +57,7 @@ async fn check_guard(
         found => found?.1,
     };
     // `muster apply` has written the others with the set, as a user who may write Secrets.
-    let is_foreign = |it: &SecretRef| it.name != secret_name(&id.name, &it.target);
+    let is_foreign = |it: &SecretRef| !it.name.starts_with(&secret_name(&id.name, &it.target));
     let Some(index) = references.iter().position(is_foreign) else {
         return Ok(());
     };

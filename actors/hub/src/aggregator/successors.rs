@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use actix::{Context, Handler, MessageResult};
 use muster_api::ClusterName;
+use muster_contract::wanted::Wanted;
 use muster_fleet::blueprint::Blueprint;
 use muster_fleet::replicaset::{Successor, WorkKey};
-use muster_work::wanted::Wanted;
 
 use super::lookup::{Lookup, Wake};
 use super::state::{Reconcile, ReplicaSetAggregator};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kube::{Api, Client, ResourceExt};
-use muster_api::constants::PROTECT_DATA_LABEL;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
+use muster_contract::annotations::PROTECT_DATA_LABEL;
 use muster_contract::conditions::notes::EXTENSIONS;
 use muster_fleet::replicaset::WorkKey;
 use muster_query::carrier::{self, Purpose};

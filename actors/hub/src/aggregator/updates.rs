@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use kube::api::ObjectMeta;
 use muster_api::ClusterName;
 use muster_api::{conditions, constants as names};
+use muster_contract::annotations::PROTECT_DATA_LABEL;
 use muster_contract::freeze::Freeze;
 use muster_fleet::blueprint::Blueprint;
 use muster_fleet::release::{Releases, approved_removal};
@@ -122,7 +123,7 @@ impl ReplicaSetAggregator {
         self.set.set_inputs(inputs);
         let mut labels = view.metadata.labels.clone().unwrap_or_default();
         if self.deps.settings.protects_data {
-            labels.insert(names::PROTECT_DATA_LABEL.to_owned(), "true".to_owned());
+            labels.insert(PROTECT_DATA_LABEL.to_owned(), "true".to_owned());
         }
         labels.extend(config.labels.clone());
         self.set.set_template(Template {

@@ -11,13 +11,14 @@ use kube::core::Resource;
 use muster_api::constants as names;
 use muster_api::work::{ManifestWork, RawManifestWork};
 use muster_contract::annotations::{
-    MIN_SUCCESS_ANNOTATION, RULES_CHANGED_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION,
+    CONSENT_ANNOTATION, HANDOVER_LABEL, MIN_SUCCESS_ANNOTATION, PART_LABEL, REMOVAL_ANNOTATION,
+    ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION, RULES_CHANGED_ANNOTATION, TEMPLATE_ANNOTATION,
+    UNDO_ANNOTATION, WANTED_ANNOTATION,
 };
 use muster_contract::freeze::FROZEN_UNTIL_ANNOTATION;
 use muster_fleet::blueprint::differ_in_rules_only;
 use muster_fleet::replicaset::{ReplicaSet, WorkAction, WorkFacts, WorkKey};
 use muster_work::safeguard::SAFEGUARD_ANNOTATION;
-use muster_work::wanted::WANTED_ANNOTATION;
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -75,7 +76,7 @@ impl WorkRequest {
         let mut labels = set.work_labels(placement);
         let catch_up = names::CATCH_UP_LABEL.to_owned();
         if !matches!(action, WorkAction::Part { part: 1.., .. })
-            && facts.is_none_or(|it| !it.labels.contains_key(names::PART_LABEL))
+            && facts.is_none_or(|it| !it.labels.contains_key(PART_LABEL))
         {
             let value = set.catch_up_label(&action.key().cluster);
             labels.extend(value.map(|it| (catch_up.clone(), it)));
@@ -84,8 +85,8 @@ impl WorkRequest {
             return Self::Create { labels, template };
         };
         let mut stale_labels: Vec<_> = set.stale_labels(&facts.labels).cloned().collect();
-        if with_template && facts.labels.contains_key(names::HANDOVER_LABEL) {
-            stale_labels.push(names::HANDOVER_LABEL.to_owned());
+        if with_template && facts.labels.contains_key(HANDOVER_LABEL) {
+            stale_labels.push(HANDOVER_LABEL.to_owned());
         }
         if facts.labels.contains_key(&catch_up)
             && !labels.contains_key(&catch_up)
@@ -156,7 +157,7 @@ impl WorkPatch {
                 None if self.only_rules => {
                     for (from, to) in [
                         (names::RENDERED_ANNOTATION, names::RENDERED_ANNOTATION),
-                        (names::ROLLOUT_STARTED_ANNOTATION, RULES_CHANGED_ANNOTATION),
+                        (ROLLOUT_STARTED_ANNOTATION, RULES_CHANGED_ANNOTATION),
                         (SAFEGUARD_ANNOTATION, SAFEGUARD_ANNOTATION),
                     ] {
                         let (path, value) =
@@ -173,13 +174,13 @@ impl WorkPatch {
                     // removed.
                     for key in [
                         names::RENDERED_ANNOTATION,
-                        names::ROLLBACK_ANNOTATION,
+                        ROLLBACK_ANNOTATION,
                         names::FAILED_ANNOTATION,
                         UNDO_ANNOTATION,
                         TEMPLATE_ANNOTATION,
                         MIN_SUCCESS_ANNOTATION,
-                        names::CONSENT_ANNOTATION,
-                        names::REMOVAL_ANNOTATION,
+                        CONSENT_ANNOTATION,
+                        REMOVAL_ANNOTATION,
                         FROZEN_UNTIL_ANNOTATION,
                         SAFEGUARD_ANNOTATION,
                         WANTED_ANNOTATION,
@@ -331,7 +332,7 @@ pub(super) async fn send(
         }
         WorkRequest::EndConsent => {
             let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
-            let patch = json!({"metadata": {"annotations": {names::CONSENT_ANNOTATION: null}}});
+            let patch = json!({"metadata": {"annotations": {CONSENT_ANNOTATION: null}}});
             let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
             match works.patch(&key.name, &params, &patch).await {
                 Ok(work) => Ok(WriteOutcome::stored(work)),

@@ -7,14 +7,17 @@ use std::time::Duration;
 use jiff::Timestamp;
 use muster_api::constants as names;
 use muster_api::work::ManifestWorkStatus;
-use muster_contract::annotations::{MIN_SUCCESS_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION};
+use muster_contract::annotations::{
+    CONSENT_ANNOTATION, HANDOVER_LABEL, MIN_SUCCESS_ANNOTATION, PART_LABEL, RELEASED_ANNOTATION,
+    ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION, SET_GENERATION_ANNOTATION,
+    TEMPLATE_ANNOTATION, UNDO_ANNOTATION, WANTED_ANNOTATION,
+};
 use muster_contract::consent::Consent;
+use muster_contract::wanted::Wanted;
 use muster_fleet::blueprint::{Blueprint, ClusterValues, Patcher, RenderError, template_id};
 use muster_fleet::release::{Failure, Mark, RELEASE_ANNOTATION};
 use muster_fleet::replicaset::Departing;
-use muster_work::lineage::{RELEASED_ANNOTATION, SET_GENERATION_ANNOTATION};
 use muster_work::safeguard::{SAFEGUARD_ANNOTATION, Safeguard};
-use muster_work::wanted::{WANTED_ANNOTATION, Wanted};
 use serde_json::value::RawValue;
 
 const PATCHER: Patcher = |object, patch| Ok(muster_apiserver::patch_object(object, patch)?);
@@ -71,7 +74,7 @@ impl WorkTemplate {
                 blueprint.render_part(part, cluster, values, PATCHER)?;
             }
         } else {
-            labels.insert(names::PART_LABEL.to_owned(), self.part.to_string());
+            labels.insert(PART_LABEL.to_owned(), self.part.to_string());
         }
         let (mut spec, mut stamp) =
             blueprint.render_work(self.part, cluster, values, PATCHER, self.safeguard)?;
@@ -85,13 +88,13 @@ impl WorkTemplate {
                 departing.hold_in(&mut value);
                 let held = blueprint.stamped(&value, values)?;
                 (spec, stamp) = (held.0, Some(held.1));
-                labels.insert(names::HANDOVER_LABEL.to_owned(), "true".to_owned());
+                labels.insert(HANDOVER_LABEL.to_owned(), "true".to_owned());
             } else if self.part > parts {
                 return Ok(None);
             }
         }
         let started = Timestamp::now().to_string();
-        let mut annotations = BTreeMap::from([(names::ROLLOUT_STARTED_ANNOTATION, started)]);
+        let mut annotations = BTreeMap::from([(ROLLOUT_STARTED_ANNOTATION, started)]);
         annotations.extend(stamp.map(|stamp| (names::RENDERED_ANNOTATION, stamp.to_string())));
         let safeguard = self.safeguard.map(|it| it.as_str().to_owned());
         annotations.extend(safeguard.map(|it| (SAFEGUARD_ANNOTATION, it)));
@@ -119,9 +122,9 @@ impl WorkTemplate {
             annotations.insert(WANTED_ANNOTATION, self.wanted.to_string());
         }
         if self.goes_back {
-            annotations.insert(names::ROLLBACK_ANNOTATION, "true".to_owned());
+            annotations.insert(ROLLBACK_ANNOTATION, "true".to_owned());
         } else if let Some(consent) = &self.consent {
-            annotations.insert(names::CONSENT_ANNOTATION, consent.to_string());
+            annotations.insert(CONSENT_ANNOTATION, consent.to_string());
         }
         Ok(Some(Rendered {
             spec,

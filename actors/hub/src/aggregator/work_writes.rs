@@ -6,10 +6,10 @@ use std::time::Duration;
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use jiff::Timestamp;
 use muster_contract::event_draft::EventDraft;
+use muster_contract::wanted::Wanted;
 use muster_fleet::release::Provenance;
 use muster_fleet::replicaset::{RemovalCause, RemovalOrder, WorkAction, WorkKey, owner_label};
 use muster_inspect::events::reasons;
-use muster_work::wanted::Wanted;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 

@@ -12,6 +12,9 @@ use muster_api::placement::PlacementDecision;
 use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_api::work::RawManifestWork;
 use muster_apimachinery::validation::is_dns_subdomain;
+use muster_contract::annotations::{
+    ADOPTION_POLICY_LABEL, HOOKS_LABEL, PROTECT_DATA_LABEL, TAKE_OVER_LABEL,
+};
 use muster_contract::secrets::mask;
 use muster_fleet::application::STAGED_LABEL;
 use muster_fleet::blueprint::Stamp;
@@ -34,10 +37,10 @@ use crate::Teams;
 const MAX_WAITING: usize = 32;
 /// The labels that the options of a set give its works.
 const OPTION_LABELS: [&str; 4] = [
-    names::ADOPTION_POLICY_LABEL,
-    names::HOOKS_LABEL,
-    names::PROTECT_DATA_LABEL,
-    names::TAKE_OVER_LABEL,
+    ADOPTION_POLICY_LABEL,
+    HOOKS_LABEL,
+    PROTECT_DATA_LABEL,
+    TAKE_OVER_LABEL,
 ];
 
 /// Why a request gets no answer. The user reads this.

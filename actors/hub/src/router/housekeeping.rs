@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::self_checks::check_in_turn;
 use super::state::ReplicaSets;
-use crate::exposed_parts::{self, Checked};
 use crate::leftovers::{self, Unused};
+use crate::migration;
 use crate::uptime::CHECK_INTERVAL;
 
 impl ReplicaSets {
@@ -56,14 +56,15 @@ impl ReplicaSets {
         });
     }
 
-    /// Runs a round of [`exposed_parts::conceal`], and schedules the next.
-    pub(super) fn conceal_parts(&self, before: Checked, ctx: &mut Context<Self>) {
-        let round = exposed_parts::conceal(self.deps.client.clone(), before);
-        let task = self.deps.io.run(round).into_actor(self);
-        ctx.spawn(task.map(|checked, actor, ctx| {
-            ctx.run_later(actor.deps.settings.self_check, |actor, ctx| {
-                actor.conceal_parts(checked.unwrap_or_default(), ctx);
-            });
-        }));
+    /// Starts the [`migration`].
+    pub(super) fn migrate(&self, ctx: &mut Context<Self>) {
+        let migration = migration::run(self.deps.client.clone(), self.deps.settings.self_check);
+        ctx.spawn(
+            self.deps
+                .io
+                .run(migration)
+                .into_actor(self)
+                .map(|_, _, _| {}),
+        );
     }
 }

@@ -37,7 +37,6 @@ use self::sets::STOP_TIMEOUT;
 pub use self::state::ReplicaSets;
 use self::watches::{AgentsChanged, Event, open_watches, presence_changes, watch_secrets};
 use crate::HubDeps;
-use crate::exposed_parts::Checked;
 use crate::leftovers::Unused;
 use crate::pending_deletions::ListPendingDeletions;
 use crate::set_messages::{FromSet, SetUpdate};
@@ -69,7 +68,7 @@ impl Actor for ReplicaSets {
         ctx.run_later(self.deps.settings.self_check, Self::check_sets);
         self.check_uptime(ctx);
         self.collect_leftovers(Unused::new(), ctx);
-        self.conceal_parts(Checked::new(), ctx);
+        self.migrate(ctx);
     }
 }
 

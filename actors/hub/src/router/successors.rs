@@ -2,9 +2,9 @@
 
 use actix::{Context, Handler, ResponseFuture};
 use futures::future::join_all;
+use muster_contract::wanted::Wanted;
 use muster_fleet::blueprint::Objects;
 use muster_fleet::replicaset::Successor;
-use muster_work::wanted::Wanted;
 
 use super::state::{ReplicaSets, SetEntry};
 use crate::set_messages::{FindSuccessors, FindWanted, IsSuccessor, Wants};

@@ -1,6 +1,7 @@
 //! Sets with parts, and sets that depend on each other.
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
+use muster_contract::annotations::HANDOVER_LABEL;
 
 use super::*;
 
@@ -110,7 +111,7 @@ async fn an_object_that_moves_between_parts_always_has_a_work() {
     hub.report_objects(&hub.wait_for_objects("a z b, b c").await[1])
         .await;
     let first = hub.wait_for_objects("a z, b c").await.remove(0);
-    assert!(!first.labels().contains_key(names::HANDOVER_LABEL));
+    assert!(!first.labels().contains_key(HANDOVER_LABEL));
     hub.report_objects(&first).await;
     hub.says("web", "available in 1/1").await;
 

@@ -2,6 +2,7 @@
 
 use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use muster_contract::annotations::PROTECT_DATA_LABEL;
 use muster_contract::conditions::notes::EXTENSIONS;
 use muster_fleet::replicaset::{Peaks, RemovalRules, pending_removal};
 
@@ -257,7 +258,7 @@ async fn data_is_orphaned_for_as_long_as_an_agent_ignores_the_protection() {
     let work = orphans(rule("second")).await;
     let mut conditions = Vec::new();
     let (generation, now) = (work.metadata.generation.unwrap(), jiff::Timestamp::now());
-    EXTENSIONS.set(&mut conditions, names::PROTECT_DATA_LABEL, generation, now);
+    EXTENSIONS.set(&mut conditions, PROTECT_DATA_LABEL, generation, now);
     let mut applied = conditions[0].clone();
     (applied.type_, applied.status) = ("Applied".into(), "True".into());
     conditions.push(applied);

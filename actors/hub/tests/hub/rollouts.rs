@@ -1,5 +1,7 @@
 //! Rollout strategies and pauses, tested through the hub API.
 
+use muster_contract::annotations::ROLLOUT_STARTED_ANNOTATION;
+
 use super::*;
 
 impl Hub {
@@ -177,7 +179,7 @@ async fn the_next_cluster_starts_after_the_soak() {
             .list(&ListParams::default())
             .await
             .unwrap();
-        let started = &works.items[0].annotations()[names::ROLLOUT_STARTED_ANNOTATION];
+        let started = &works.items[0].annotations()[ROLLOUT_STARTED_ANNOTATION];
         started.parse::<jiff::Timestamp>().unwrap()
     };
     let between = started_at("c2")

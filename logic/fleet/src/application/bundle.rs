@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use muster_api::constants::RECREATE_ANNOTATION;
+use muster_contract::annotations::RECREATE_ANNOTATION;
 use muster_contract::consent::{key_of, object_key};
 use muster_contract::hook_events::{self, RELEASE_EVENTS};
 use muster_contract::manifest::{Gvk, is_cluster_scoped};

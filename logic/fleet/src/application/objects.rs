@@ -4,16 +4,17 @@ use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use muster_api::constants::{
-    CONSENT_ANNOTATION, FAILED_ANNOTATION, MANAGED_CLUSTER_TAINT_UNAVAILABLE,
-    MANAGED_CLUSTER_TAINT_UNREACHABLE, PART_OF_LABEL, UNDONE_ANNOTATION,
+    FAILED_ANNOTATION, MANAGED_CLUSTER_TAINT_UNAVAILABLE, MANAGED_CLUSTER_TAINT_UNREACHABLE,
+    PART_OF_LABEL, UNDONE_ANNOTATION,
 };
 use muster_api::placement::Placement;
 use muster_api::replicaset::{CascadeDeletionPolicy, LocalPlacementReference};
 use muster_api::rollout::{RolloutStrategy, RolloutType};
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set::SetOptions;
 use muster_api::set_options::{ANNOTATION_PREFIX, AdoptionPolicy, Hooks};
 use muster_api::work::{Manifest, ManifestConfigOption, ManifestWorkSpec};
-use muster_contract::annotations::UNDO_ANNOTATION;
+use muster_contract::annotations::{CONSENT_ANNOTATION, UNDO_ANNOTATION};
 use serde_json::{Value, from_value, json};
 
 use super::bundle::Bundle;
@@ -25,7 +26,6 @@ use super::split::split;
 use crate::blueprint::{Essentials, forced_apply};
 use crate::replicaset::{Choices, TARGET_NAMESPACE_ANNOTATION, owner_label, placement_label};
 use crate::rollout::{Gates, Strategy};
-use muster_api::set::ManifestWorkReplicaSet;
 
 /// Label on the Placement that a set owns: the set, in the format of the owner label of works.
 pub const PLACEMENT_OF_LABEL: &str = "muster.dev/placement-of";
@@ -33,7 +33,7 @@ pub const PLACEMENT_OF_LABEL: &str = "muster.dev/placement-of";
 /// deletes those that no set uses.
 pub const STAGED_LABEL: &str = "muster.dev/staged";
 /// The group of an entry in `manifestConfigs` that matches no object. See [`Objects::annotate`].
-const MARK_GROUP: &str = "parts.muster.dev";
+const DIGEST_GROUP: &str = "parts.muster.dev";
 const ARGO_OPTIONS: &str = "argocd.argoproj.io/sync-options";
 
 /// Returns the target namespace of the last `muster apply`.
@@ -232,10 +232,10 @@ impl Objects {
             if field == "parts" || field == "secretRefs" {
                 // An annotation does not count as a new generation, so the status of the previous
                 // parts would pass for that of these.
-                let mark = json!({"resourceIdentifier":
-                    {"group": MARK_GROUP, "resource": "digests", "name": digest(&text)}});
+                let entry = json!({"resourceIdentifier":
+                    {"group": DIGEST_GROUP, "resource": "digests", "name": digest(&text)}});
                 let template = &mut self.set.spec.manifest_work_template;
-                template.manifest_configs.push(from_value(mark)?);
+                template.manifest_configs.push(from_value(entry)?);
             }
             self.set
                 .annotations_mut()
@@ -248,18 +248,18 @@ impl Objects {
 
     /// Prepares the objects for Flux and Argo CD. A rollback needs the parts of earlier versions, so
     /// only the hub may remove them. Client-side apply cannot record objects of this size.
-    pub fn mark_for_git_ops(&mut self) {
+    pub fn prepare_for_git_ops(&mut self) {
         let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
         for part in &mut self.parts {
-            let marks = [
+            let options = [
                 ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
                 ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
                 (ARGO_OPTIONS, "Prune=false,ServerSideApply=true"),
             ];
-            part.annotations_mut().extend(marks.map(owned));
+            part.annotations_mut().extend(options.map(owned));
         }
-        let mark = owned((ARGO_OPTIONS, "ServerSideApply=true"));
-        self.set.annotations_mut().extend([mark]);
+        let entry = owned((ARGO_OPTIONS, "ServerSideApply=true"));
+        self.set.annotations_mut().extend([entry]);
     }
 }
 
@@ -302,7 +302,7 @@ fn configure(
     template.manifest_configs.retain(|it| {
         !ours.contains(it)
             && earlier.as_ref() != Some(it)
-            && it.resource_identifier.group != MARK_GROUP
+            && it.resource_identifier.group != DIGEST_GROUP
     });
     template.manifest_configs.extend(ours);
     Ok(())

@@ -24,6 +24,8 @@ pub struct Promotion<'a> {
     pub secret_data: Option<Vec<Value>>,
     /// The target namespace of its set, which becomes that of the other.
     pub namespace: Option<&'a str>,
+    /// Whether the other set replaces variables.
+    pub substitutes: bool,
 }
 
 impl Promotion<'_> {
@@ -42,6 +44,9 @@ impl Promotion<'_> {
                 if is_secret(Gvk::of(&object)) {
                     self.resolve(&mut object);
                 }
+                if self.substitutes && !self.variations.substitute {
+                    escape(&mut object);
+                }
                 let origin = self.origin.clone();
                 let document = self
                     .moved(object, namespace)
@@ -59,14 +64,16 @@ impl Promotion<'_> {
 
     /// Gives a Secret its values, or else leaves them to the other set.
     fn resolve(&self, secret: &mut Value) {
-        let mut references = self.variations.secret_refs.iter();
-        let reference = references.position(|it| is_target(&it.target, secret));
+        let references = self.variations.secret_refs.iter().enumerate();
+        let references: Vec<_> = references
+            .filter(|it| is_target(&it.1.target, secret))
+            .collect();
         remove_annotation(secret, DATA_FROM_ANNOTATION);
         if let Some(all) = &self.secret_data {
-            if let Some((at, data)) = reference.and_then(|at| Some((at, all.get(at)?))) {
-                fill_secret(secret, &self.variations.secret_refs[at], data);
+            for (at, reference) in references {
+                fill_secret(secret, reference, all.get(at).unwrap_or(&Value::Null));
             }
-        } else if reference.is_some() || mask(&mut secret.clone()) {
+        } else if !references.is_empty() || mask(&mut secret.clone()) {
             *secret = without_data(secret);
             secret["data"] = UNRESOLVED.into();
         }
@@ -97,6 +104,16 @@ impl Promotion<'_> {
             subject["namespace"] = namespace.into();
         }
         Some(object)
+    }
+}
+
+/// Keeps texts that look like variables as they are.
+fn escape(value: &mut Value) {
+    match value {
+        Value::String(text) => *text = text.replace("${", "$${"),
+        Value::Array(all) => all.iter_mut().for_each(escape),
+        Value::Object(all) => all.values_mut().for_each(escape),
+        _ => {}
     }
 }
 

@@ -8,12 +8,13 @@ use std::fmt;
 use k8s_openapi::ByteString;
 use kube::ResourceExt;
 use muster_api::constants::DATA_FROM_ANNOTATION;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::SecretTarget;
-use muster_contract::annotations::KEEP_VALUES_ANNOTATION;
+use muster_contract::annotations::{KEEP_VALUES_ANNOTATION, REPLACE_ANNOTATION};
 use muster_contract::hook_events;
 use muster_contract::manifest::Gvk;
 use muster_contract::secrets::is_secret;
-use muster_work::keys::{REPLACE_ANNOTATION, Replacement};
+use muster_work::keys::Replacement;
 use muster_work::plan::hook::has_policy;
 use muster_work::protection::has_kept_values;
 use muster_yaml::documents::Document;
@@ -23,7 +24,6 @@ use super::bundle::Bundle;
 use super::changes::Edit;
 use super::error::ApplicationError;
 use super::secrets::values_of;
-use muster_api::set::ManifestWorkReplicaSet;
 
 /// Annotation on a set: the last values of `--keep-values`, separated by commas.
 const KEPT_ANNOTATION: &str = "muster.dev/kept-values";

@@ -65,13 +65,16 @@ impl Extraction<'_> {
         if self.has_overridden_values(&object) {
             return Err(ApplicationError::OverriddenSecret(target.name));
         }
-        let (data, mut variables) = (values_of(&object), BTreeMap::new());
-        let name = if let Some(name) = metadata["annotations"][DATA_FROM_ANNOTATION].as_str() {
-            name.to_owned()
-        } else if data.as_ref().is_some_and(|it| !it.is_empty()) {
+        let source = metadata["annotations"][DATA_FROM_ANNOTATION].as_str();
+        let source = source.map(|name| SecretRef {
+            name: name.to_owned(),
+            target: target.clone(),
+            variables: BTreeMap::new(),
+        });
+        if let Some(data) = values_of(&object).filter(|it| !it.is_empty()) {
             let name = secret_name(self.set, &target);
             let mut secret = Secret {
-                data,
+                data: Some(data),
                 ..Secret::default()
             };
             secret.metadata.name = Some(name.clone());
@@ -79,12 +82,16 @@ impl Extraction<'_> {
             secret.metadata.labels =
                 Some([(SECRET_OF_LABEL.to_owned(), self.owner.to_owned())].into());
             self.secrets.push(secret);
-            variables = self.variables_in(&object);
+            let variables = self.variables_in(&object);
+            self.references.push(SecretRef {
+                name,
+                target,
+                variables,
+            });
             object = without_data(&object);
             object["data"] = UNRESOLVED.into();
             *manifest = Manifest::from_value(&object)?;
-            name
-        } else {
+        } else if source.is_none() {
             // A reference that was added by hand stays, and so does any for a promoted Secret.
             let (prefix, needs_one) = (secret_prefix(self.set), object["data"] == UNRESOLVED);
             let earlier = self.options.secret_refs.iter().flatten();
@@ -96,13 +103,9 @@ impl Extraction<'_> {
                 return Err(ApplicationError::NoValues(target.name));
             }
             self.references.extend(kept.into_iter().cloned());
-            return Ok(());
-        };
-        self.references.push(SecretRef {
-            name,
-            target,
-            variables,
-        });
+        }
+        // The entries of a later reference replace those of an earlier one.
+        self.references.extend(source);
         Ok(())
     }
 

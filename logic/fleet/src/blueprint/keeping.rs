@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use muster_contract::inventory::Item;
-use muster_work::wanted::ObjectHash;
+use muster_contract::wanted::ObjectHash;
 use serde_json::{Value, json};
 
 use super::names::{Names, rendered};

@@ -28,7 +28,7 @@ use muster_api::set_options::{Override, SecretRef};
 use muster_api::work::{ServerSideApplyConfig, UpdateStrategy, UpdateStrategyType};
 use muster_contract::parts::Header;
 use muster_work::apply::{raw_spec_hash, value_hash};
-use muster_work::health::{self, hub_rules};
+use muster_work::health::hub_rules;
 use muster_work::keys::Keys;
 use muster_work::kind_rules::KindRules;
 use muster_work::safeguard::Safeguard;
@@ -534,7 +534,7 @@ impl Blueprint {
             let mut spec = self.evaluate(part, &source.spec, name, values, patcher)?;
             if safeguard != Some(Safeguard::Label) {
                 let keys = safeguard.map(|_| self.keys_in(part));
-                let reading = (safeguard == Some(Safeguard::ReadOnly)).then(|| UpdateStrategy {
+                let reading = (safeguard == Some(Safeguard::ReadOnly)).then_some(UpdateStrategy {
                     type_: UpdateStrategyType::ReadOnly,
                     server_side_apply: None,
                 });
@@ -601,13 +601,18 @@ impl Blueprint {
             if *within == part {
                 let secret = &mut spec["workload"]["manifests"][ordinal];
                 secrets::fill(secret, reference, data);
-                for key in reference
-                    .variables
-                    .keys()
-                    .filter(|_| self.variations.substitute)
-                {
-                    let text = secret.get_mut("stringData").and_then(|it| it.get_mut(key));
-                    text.map_or(Ok(()), |it| variables::substitute(it, name, cluster))?;
+                if self.variations.substitute && !reference.variables.is_empty() {
+                    // An error names the Secret and the entry. The rest is rendered already.
+                    let mut texts = secret["stringData"]
+                        .as_object()
+                        .cloned()
+                        .unwrap_or_default();
+                    texts.retain(|key, _| reference.variables.contains_key(key));
+                    let mut entries = json!({"kind": "Secret", "metadata": reference.target, "stringData": texts});
+                    variables::substitute(&mut entries, name, cluster)?;
+                    for (key, text) in entries["stringData"].as_object().into_iter().flatten() {
+                        secret["stringData"][key] = text.clone();
+                    }
                 }
             }
         }
@@ -618,7 +623,10 @@ impl Blueprint {
             let all = json!({"group": "*", "resource": "*", "namespace": "*", "name": "*"});
             json!({"resourceIdentifier": all, "updateStrategy": strategy})
         });
-        let request = self.additions.checks_health.then(health::request);
+        let request = self
+            .additions
+            .checks_health
+            .then(muster_contract::entries::health_request);
         let header = Header {
             position: part,
             count: self.variations.parts.len(),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use muster_contract::consent::object_key;
 use muster_contract::inventory::Item;
+use muster_contract::wanted::ObjectHash;
 use muster_work::protection::keep_annotation;
-use muster_work::wanted::ObjectHash;
 use serde_json::Value;
 
 use super::values::ClusterValues;

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use muster_api::constants::{
-    APPROVAL_ANNOTATION_PREFIX, CONSENT_ANNOTATION, FAILED_ANNOTATION, REMOVAL_APPROVAL_ANNOTATION,
+    APPROVAL_ANNOTATION_PREFIX, FAILED_ANNOTATION, REMOVAL_APPROVAL_ANNOTATION,
 };
+use muster_contract::annotations::CONSENT_ANNOTATION;
 
 use super::annotations::{Approval, Failure};
 use super::identity::RevisionId;

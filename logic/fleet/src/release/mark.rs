@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use muster_api::constants::{CATCH_UP_LABEL, ROLLBACK_ANNOTATION};
+use muster_api::constants::CATCH_UP_LABEL;
+use muster_contract::annotations::ROLLBACK_ANNOTATION;
 use serde::{Deserialize, Serialize};
 
 use super::identity::Pin;

@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_api::constants::{
-    ADOPTION_POLICY_LABEL, HOOKS_LABEL, PROTECT_DATA_LABEL, TAKE_OVER_LABEL,
-};
 use muster_api::replicaset::LocalPlacementReference;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set::SetOptions;
 use muster_api::set_options::{
     AdoptionPolicy, AnnotationError, HealthCheck, Hooks, MassRemoval, OfflinePolicy, OnFailure,
@@ -15,7 +13,9 @@ use muster_api::set_options::{
 };
 use muster_api::work::UpdateStrategyType;
 use muster_apimachinery::go_duration;
-use muster_work::adoption::GUARD_LABEL;
+use muster_contract::annotations::{
+    ADOPTION_POLICY_LABEL, GUARD_LABEL, HOOKS_LABEL, PROTECT_DATA_LABEL, TAKE_OVER_LABEL,
+};
 use muster_work::apply::{raw_spec_hash, spec_hash};
 use serde_json::value::RawValue;
 
@@ -28,7 +28,6 @@ use crate::blueprint::{
 };
 use crate::release::RevisionId;
 use crate::rollout::{GateError, Gates, Strategy};
-use muster_api::set::ManifestWorkReplicaSet;
 
 /// An invalid option. The message starts with its field or annotation.
 #[derive(Debug, thiserror::Error)]

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::set::SetOptions;
 use muster_api::set_options::{HealthCheck, Hooks, OfflinePolicy, OnFailure};
 
 use crate::release::{Releases, RevisionId};
-use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 
 /// Annotation on a set: the namespace of its manifests that had none. Only `muster apply` writes it.
 pub(crate) const TARGET_NAMESPACE_ANNOTATION: &str = "muster.dev/target-namespace";
@@ -167,6 +167,8 @@ impl Defaults {
 
 #[cfg(test)]
 mod tests {
+    use muster_contract::annotations::GUARD_LABEL;
+    use muster_contract::annotations::HOOKS_LABEL;
     use proptest::prelude::*;
     use serde_json::json;
     use serde_json::value::to_raw_value;
@@ -192,8 +194,8 @@ mod tests {
             config.checks_health,
             config.on_failure == Some(OnFailure::Rollback),
             config.offline_policy == OfflinePolicy::CatchUp,
-            label(muster_api::constants::HOOKS_LABEL) == Some("Helm"),
-            label(muster_work::adoption::GUARD_LABEL).is_some(),
+            label(HOOKS_LABEL) == Some("Helm"),
+            label(GUARD_LABEL).is_some(),
             spec.get().contains("ServerSideApply"),
         ]
     }

@@ -10,8 +10,8 @@ use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::replicaset::LocalPlacementReference;
 use muster_api::rollout::RolloutStrategy;
 use muster_contract::freeze::{self, Freeze};
+use muster_contract::wanted::ObjectHash;
 use muster_work::safeguard::Safeguard;
-use muster_work::wanted::ObjectHash;
 
 use super::status::feedback_report::Report;
 use super::status::problems::WorkProblem;

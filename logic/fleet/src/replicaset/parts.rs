@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use jiff::Timestamp;
-use muster_api::constants as names;
 use muster_api::{ClusterName, WorkName};
+use muster_contract::annotations::{HANDOVER_LABEL, PART_LABEL};
 use muster_contract::parts::{INFIX, split_name};
 
 use super::inputs::WorkFacts;
@@ -41,7 +41,7 @@ fn split_key(key: &WorkKey) -> Option<(WorkKey, usize)> {
 
 /// Returns whether a work still holds objects that have left its part.
 pub(super) fn is_handing_over(work: &WorkFacts) -> bool {
-    work.labels.contains_key(names::HANDOVER_LABEL)
+    work.labels.contains_key(HANDOVER_LABEL)
 }
 
 /// Returns whether the agent of a first work applies all parts as one, and so needs no stubs.
@@ -92,7 +92,7 @@ impl Parts {
 
     /// Returns the key of the first work and the position, if this is a further work.
     pub(super) fn position(key: &WorkKey, work: &WorkFacts) -> Option<(WorkKey, usize)> {
-        work.labels.get(names::PART_LABEL)?;
+        work.labels.get(PART_LABEL)?;
         split_key(key)
     }
 

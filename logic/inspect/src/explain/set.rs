@@ -11,6 +11,7 @@ use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_contract::annotations::ROLLBACK_ANNOTATION;
 use muster_fleet::release::{Failure, Mark};
 use muster_fleet::replicaset::{
     self, Decision, DeclaredGroup, Dependencies, Neighbour, Pause, PlacementFacts, PlacementRef,
@@ -230,7 +231,7 @@ impl FetchedSet {
                 is_seen: conditions.any(|it| it.observed_generation == work.metadata.generation),
                 labels: Arc::new(labels),
                 started: started(&work.metadata),
-                is_rollback: annotations.contains_key(names::ROLLBACK_ANNOTATION),
+                is_rollback: annotations.contains_key(ROLLBACK_ANNOTATION),
                 failure: Failure::read(Some(&annotations)).map(Arc::new),
                 has_consent: false,
                 safeguard: None,

@@ -5,6 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::work::{ManifestCondition, ManifestWorkStatus, RawManifestWork};
+use muster_contract::annotations::{PART_LABEL, ROLLOUT_STARTED_ANNOTATION};
 use muster_contract::conditions::notes::{CONTESTED, KEPT, NOT_JUDGED, PRUNING_DEFERRED, is_note};
 use muster_fleet::blueprint::Stamp;
 use muster_fleet::replicaset::{ProblemKind, WorkProblem};
@@ -53,7 +54,7 @@ impl FetchedWork {
 
     /// Returns the position of its part in a large set. The first work has 0.
     pub fn part(&self) -> usize {
-        self.label(names::PART_LABEL).parse().unwrap_or_default()
+        self.label(PART_LABEL).parse().unwrap_or_default()
     }
 
     /// Returns a label's value, or an empty string if it is missing.
@@ -67,7 +68,7 @@ impl FetchedWork {
 /// Returns when a work received its template, if the hub recorded it.
 pub(super) fn started(metadata: &ObjectMeta) -> Option<Timestamp> {
     let annotations = metadata.annotations.as_ref()?;
-    let started = annotations.get(names::ROLLOUT_STARTED_ANNOTATION)?;
+    let started = annotations.get(ROLLOUT_STARTED_ANNOTATION)?;
     started.parse().ok()
 }
 

@@ -5,7 +5,7 @@
 //!
 //! Differs from upstream, which creates a missing Job again unless it has a `Complete` rule.
 
-use muster_api::constants::RECREATE_ANNOTATION;
+use muster_contract::annotations::RECREATE_ANNOTATION;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

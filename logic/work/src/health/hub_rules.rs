@@ -9,18 +9,18 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions::{TRUE, find};
 use muster_api::constants::CONDITION_RULE_EVALUATED;
 use muster_api::work::{ConditionRule, ManifestConfigOption};
+use muster_contract::entries::{GROUP, HEALTH_RULES};
+use muster_contract::manifest::Gvk;
+use muster_contract::secrets::is_secret;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::state::Health;
 use crate::expressions::check_expression;
-use muster_contract::manifest::Gvk;
-use muster_contract::secrets::is_secret;
 
 /// The most JSON in the entries of all rules of a hub. The carrier of a query has room for that.
 pub const MAX_RULES_BYTES: usize = 32 << 10;
 const MAX_KIND_BYTES: usize = 317;
-const RESOURCE: &str = "healthrules";
 const HEALTHY: &str = "Healthy";
 const FAILED: &str = "Failed";
 
@@ -98,7 +98,7 @@ impl HubRule {
         let rules: Value = failed
             .chain([rule(HEALTHY, &self.healthy, "it is not healthy yet")])
             .collect();
-        json!({"resourceIdentifier": {"group": "muster.dev", "resource": RESOURCE, "name": self.kind},
+        json!({"resourceIdentifier": {"group": GROUP, "resource": HEALTH_RULES, "name": self.kind},
             "conditionRules": rules})
     }
 }
@@ -147,14 +147,14 @@ pub fn entries_for(rules: &[HubRule], spec: &str) -> Vec<Value> {
 
 /// Returns whether a spec, which is compact JSON, has the entry of a rule.
 pub fn are_in(spec: &str) -> bool {
-    spec.contains(&format!("\"resource\":\"{RESOURCE}\""))
+    spec.contains(&format!("\"resource\":\"{HEALTH_RULES}\""))
 }
 
 /// Returns the condition rules that judge a kind. The hub's entry follows those of the template.
 pub fn find_for<'a>(entries: &'a [ManifestConfigOption], gvk: Gvk<'_>) -> &'a [ConditionRule] {
     let found = entries.iter().rfind(|entry| {
         let id = &entry.resource_identifier;
-        id.resource == RESOURCE && id.name == name_of(gvk) && !is_secret(gvk)
+        id.resource == HEALTH_RULES && id.name == name_of(gvk) && !is_secret(gvk)
     });
     found.map_or(&[], |it| &it.condition_rules)
 }

@@ -31,9 +31,8 @@ mod workloads;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use muster_api::constants::{HEALTH_ANNOTATION, MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
-use muster_api::work::{ConditionRuleType, ManifestConfigOption};
-use serde_json::{Value, json};
+use muster_contract::annotations::HEALTH_ANNOTATION;
+use serde_json::Value;
 
 pub use self::cause::Cause;
 pub use self::finding::{Finding, Suspect};
@@ -149,27 +148,6 @@ fn is_ignored(object: &Value) -> bool {
 fn is_built_in(gvk: Gvk<'_>) -> bool {
     let name = gvk.group.strip_suffix(".k8s.io");
     !gvk.group.contains('.') || name.is_some_and(|it| BUILT_IN_GROUPS.contains(&it))
-}
-
-/// Returns the entry of `manifestConfigs` that asks for the health of all objects.
-pub fn request() -> Value {
-    let rule = |condition| json!({"condition": condition, "type": "WellKnownConditions"});
-    json!({
-        "resourceIdentifier": {"group": "*", "resource": "*", "namespace": "*", "name": "*"},
-        "conditionRules": [rule(MANIFEST_PROGRESSING), rule(MANIFEST_DEGRADED)],
-    })
-}
-
-/// Returns whether the options of a work contain the [`request`].
-pub fn is_requested(entries: &[ManifestConfigOption]) -> bool {
-    entries.iter().any(|entry| {
-        let mut rules = entry.condition_rules.iter();
-        entry.resource_identifier.resource == "*"
-            && rules.any(|rule| {
-                rule.condition == MANIFEST_PROGRESSING
-                    && rule.type_ == ConditionRuleType::WellKnownConditions
-            })
-    })
 }
 
 /// Returns whether an object of this type is progressing because it gets new pods that keep running.

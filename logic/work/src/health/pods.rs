@@ -1,7 +1,8 @@
 //! The health of pods. Only they say why a workload does not become ready.
 
-use muster_api::constants::HEALTH_ANNOTATION;
 use muster_apimachinery::labels::selector_text;
+use muster_contract::annotations::HEALTH_ANNOTATION;
+use muster_contract::manifest::Gvk;
 use serde_json::Value;
 
 use super::containers::{exits, has_crashed, has_crashed_again, last_exit};
@@ -10,7 +11,6 @@ use super::history::Inherited;
 use super::object::Object;
 use super::revision::Revision;
 use super::state::Health;
-use muster_contract::manifest::Gvk;
 
 /// The value of the health annotation with which a new pod fails its Deployment by ending once.
 pub const NO_RESTARTS: &str = "no-restarts";

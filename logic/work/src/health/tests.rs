@@ -1,5 +1,9 @@
 //! The states on which kstatus, Argo CD and kubectl were compared, with muster's verdict.
 
+use muster_api::work::ManifestConfigOption;
+use muster_contract::annotations::HEALTH_ANNOTATION;
+use serde_json::json;
+
 use super::history::{Inherited, own_failure};
 use super::pods::{CurrentPods, stuck_pod};
 use super::restarts::Restarts;
@@ -240,8 +244,13 @@ fn the_worst_pod_explains_its_workload() {
 
 #[test]
 fn the_request_is_recognized_and_static_kinds_are_not_watched() {
-    assert!(is_requested(&[serde_json::from_value(request()).unwrap()]));
-    assert!(!is_requested(&[ManifestConfigOption::default()]));
+    use muster_contract::entries::{has_health_request, health_request};
+
+    assert!(has_health_request(&[serde_json::from_value(
+        health_request()
+    )
+    .unwrap()]));
+    assert!(!has_health_request(&[ManifestConfigOption::default()]));
     for (kind, expected) in [("ConfigMap", false), ("Deployment", true), ("Widget", true)] {
         assert_eq!(applies_to(Gvk::of(&object(kind, ""))), expected);
     }

@@ -1,8 +1,9 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use muster_api::constants::PROTECT_DATA_LABEL;
 use muster_api::work::ServerSideApplyConfig;
+use muster_contract::annotations::PROTECT_DATA_LABEL;
+use muster_contract::manifest::ParsedManifest;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -19,7 +20,6 @@ use crate::executor::{Rights, Verb};
 use crate::ownership::{Owner, OwnerChange};
 use crate::protection::Policy;
 use crate::removal::{Facts, Findings, Screening, screen};
-use muster_contract::manifest::ParsedManifest;
 
 const KINDS: [[&str; 3]; 3] = [
     ["v1", "ConfigMap", "configmaps"],

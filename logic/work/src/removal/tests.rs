@@ -1,11 +1,11 @@
-use muster_api::constants::KEEP_ANNOTATION;
+use muster_contract::annotations::KEEP_ANNOTATION;
+use muster_contract::consent::key_of;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::json;
 
 use super::*;
 use crate::protection::{HELM_POLICY_ANNOTATION, ORIGIN_ANNOTATION, PROTECTED_ANNOTATION};
-use muster_contract::consent::key_of;
 
 const CREATED: &str = "created";
 const ADOPTED: &str = "adopted";

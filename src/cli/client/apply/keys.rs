@@ -4,10 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use muster_ctl::error::CommandError;
+use muster_ctl::target::Target;
+
 use crate::cli::client::diff::{self, Plan};
 use crate::cli::client::proposal::Proposal;
-use crate::cli::client::set::Target;
-use muster_ctl::error::CommandError;
 
 /// Fails if the set's earlier values, or a cluster that answers, show such a Secret.
 pub(super) async fn check(target: &Target, proposal: &Proposal) -> Result<(), CommandError> {

@@ -13,10 +13,16 @@ use std::time::Duration;
 use clap::Args;
 use jiff::Timestamp;
 use kube::ResourceExt;
-use muster_api::constants::{CONSENT_ANNOTATION, REMOVAL_APPROVAL_ANNOTATION};
+use muster_api::constants::REMOVAL_APPROVAL_ANNOTATION;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set::SetOptions;
+use muster_contract::annotations::CONSENT_ANNOTATION;
 use muster_contract::secrets::mask;
+use muster_ctl::error::{CommandError, finish};
+use muster_ctl::output::{Format, print_line, print_objects};
+use muster_ctl::target::Target;
+use muster_ctl::value_parsers::duration;
+use muster_ctl::{print, process};
 use muster_fleet::application::{EarlierValues, conceal_part};
 use muster_fleet::release::{Approval, MAX_MESSAGE_BYTES, Releases, shrinkage_approval};
 use muster_fleet::replicaset::UNCONFIRMED_ANNOTATION;
@@ -30,11 +36,7 @@ use super::diff::{self, Plan};
 use super::interrupt::interruptible;
 use super::proposal::{FileArgs, Proposal, SetFlags};
 use super::rollout::{self, OwnRelease, earlier_failure};
-use super::set::{SetArgs, Target};
-use muster_ctl::error::{CommandError, finish};
-use muster_ctl::output::{Format, print_line, print_objects};
-use muster_ctl::value_parsers::duration;
-use muster_ctl::{print, process};
+use super::set::SetArgs;
 
 #[derive(Debug, Args)]
 #[command(mut_arg("files", |it| it.required_unless_present("from")))]
@@ -110,7 +112,7 @@ impl ApplyArgs {
             &earlier,
         )?;
         let mut objects = proposal.objects;
-        objects.mark_for_git_ops();
+        objects.prepare_for_git_ops();
         if self.as_annotations {
             let annotated = objects.annotate(&SetOptions::default());
             annotated.map_err(CommandError::usage)?;
@@ -150,7 +152,7 @@ impl ApplyArgs {
         match record.shrinkage(&proposal.objects.essentials()) {
             Some(_) if yes => {
                 let (user, time) = (
-                    rollout::user(target).await,
+                    muster_ctl::steering::user::user(target).await,
                     format!("{:.0}", Timestamp::now()),
                 );
                 let approval = Approval {
@@ -166,7 +168,7 @@ impl ApplyArgs {
     }
 
     async fn apply(mut self, mut documents: Vec<Document>) -> Result<(), CommandError> {
-        let target = Target::open(&self.set).await?;
+        let target = self.set.open().await?;
         if let Some(promoted) = Box::pin(self.promotion.read(&target, &mut self.flags)).await? {
             (self.message).get_or_insert_with(|| format!("promoted from {}", promoted.origin));
             documents = promoted.documents;

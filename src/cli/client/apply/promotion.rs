@@ -3,6 +3,13 @@
 use clap::Args;
 use k8s_openapi::api::core::v1::Secret;
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_ctl::access::Access;
+use muster_ctl::error::{CommandError, failed_to};
+use muster_ctl::names::{revision_number, set_name};
+use muster_ctl::revisions::{StoredRevision, revisions, whole_spec};
+use muster_ctl::target::Target;
+use muster_ctl::value_parsers::ValueError;
+use muster_ctl::{fetch, print};
 use muster_fleet::application::{Promotion, target_namespace};
 use muster_fleet::release::Releases;
 use muster_fleet::replicaset::{Outcome, stored_variations};
@@ -10,13 +17,6 @@ use muster_yaml::documents::Document;
 use serde_json::{Value, json};
 
 use crate::cli::client::proposal::SetFlags;
-use crate::cli::client::rollout::history::{StoredRevision, revisions, whole_spec};
-use crate::cli::client::set::Target;
-use muster_ctl::access::Access;
-use muster_ctl::error::{CommandError, failed_to};
-use muster_ctl::names::{revision_number, set_name};
-use muster_ctl::value_parsers::ValueError;
-use muster_ctl::{fetch, print};
 
 #[derive(Debug, Args)]
 pub(super) struct PromotionArgs {
@@ -99,7 +99,28 @@ impl PromotionArgs {
             Value::Array(all) => all,
             _ => Vec::new(),
         };
+        let options = existing.map(|it| {
+            it.spec
+                .options
+                .with_annotations(it.metadata.annotations.as_ref())
+        });
+        let own = options.map(|it| it.is_ok_and(|it| it.substitute == Some(true)));
+        if variations.substitute && flags.substitute.is_none() {
+            let has_variables = manifests.iter().any(|it| it.to_string().contains("${"))
+                || self.copy_secrets
+                    && variations
+                        .secret_refs
+                        .iter()
+                        .any(|it| !it.variables.is_empty());
+            if own == Some(false) && has_variables {
+                return Err(target.refused(format_args!(
+                    "{origin} has variables, and this set replaces none; pass --substitute, which then holds for its later applies too"
+                )));
+            }
+            flags.substitute = own.is_none().then_some(true);
+        }
         let promotion = Promotion {
+            substitutes: flags.substitute.or(own) == Some(true),
             origin: origin.clone(),
             manifests,
             variations: &variations,
@@ -108,9 +129,6 @@ impl PromotionArgs {
         };
         let documents = promotion.documents(&home).map_err(CommandError::usage)?;
         flags.target_namespace = Some(home);
-        if variations.substitute {
-            flags.substitute.get_or_insert(true);
-        }
         Ok(Some(Promoted { documents, origin }))
     }
 

@@ -10,15 +10,15 @@ use muster_api::constants::WORK_GROUP_NAME;
 use muster_contract::consent::key_of;
 use muster_contract::manifest::Gvk;
 use muster_contract::secrets::{is_secret, without_data};
+use muster_ctl::error::CommandError;
+use muster_ctl::print;
+use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::plan::Plan;
 use super::sides::{manifests, parse};
-use crate::cli::client::set::Target;
-use muster_ctl::error::CommandError;
-use muster_ctl::print;
 
 /// Returns whether the user is such a one.
 pub(super) async fn is_previewer(target: &Target) -> bool {

@@ -17,6 +17,10 @@ use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_contract::dry_run::DryRun;
 use muster_contract::manifest::Gvk;
 use muster_contract::secrets::is_secret;
+use muster_ctl::error::{CommandError, api_message};
+use muster_ctl::print;
+use muster_ctl::target::CONCURRENT_WRITES;
+use muster_ctl::target::Target;
 use muster_fleet::replicaset::owner_label;
 use muster_query::carrier::{self, LABEL, Purpose};
 use muster_query::relay;
@@ -27,9 +31,6 @@ use serde_json::Value;
 use super::plan::Plan;
 use super::sides::{Contents, Sides, manifests, parse};
 use crate::cli::client::interrupt::interruptible;
-use crate::cli::client::set::{CONCURRENT_WRITES, Target};
-use muster_ctl::error::{CommandError, api_message};
-use muster_ctl::print;
 
 /// The hub has to store the questions. Clusters beyond this many bytes get an estimate.
 const MAX_QUESTION_BYTES: usize = 256 << 20;

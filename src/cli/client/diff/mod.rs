@@ -25,11 +25,12 @@ pub(super) use self::sides::parse;
 pub(super) use self::survey::refuse_takeovers;
 use super::completion;
 use super::proposal::{self, FileArgs, Proposal, SetFlags};
-use super::set::{SetArgs, Target};
+use super::set::SetArgs;
 use muster_ctl::error::CommandError;
 use muster_ctl::exit::fail;
 use muster_ctl::names::cluster_name;
 use muster_ctl::output::print_line;
+use muster_ctl::target::Target;
 use muster_ctl::value_parsers::duration;
 use muster_ctl::{print, process};
 
@@ -107,7 +108,7 @@ impl DiffCommand {
     }
 
     async fn diff(&self) -> Result<Report, CommandError> {
-        let target = Target::open(&self.args.set).await?;
+        let target = self.args.set.open().await?;
         let is_previewer = Box::pin(blind::is_previewer(&target)).await;
         let objects = Box::pin(self.objects(&target, !is_previewer)).await?;
         let plan = if is_previewer {

@@ -14,6 +14,11 @@ use muster_api::constants as names;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::Hooks;
 use muster_api::work::{DeleteOption, ManifestWorkStatus, RawManifestWork};
+use muster_contract::annotations::{HOOKS_LABEL, PART_LABEL};
+use muster_ctl::error::{CommandError, failed_to};
+use muster_ctl::fetch;
+use muster_ctl::parts;
+use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
 use muster_fleet::blueprint::{ClusterValues, Patcher, Variations};
 use muster_fleet::replicaset::{Progress, SetConfig, pending_removal};
@@ -27,10 +32,6 @@ use serde_json::{Value, json};
 use super::selection::selected;
 use super::sides::{Sides, Work, parse};
 use crate::cli::client::pagination::list_each;
-use crate::cli::client::parts;
-use crate::cli::client::set::Target;
-use muster_ctl::error::{CommandError, failed_to};
-use muster_ctl::fetch;
 
 /// The two sides of a diff.
 #[derive(Default)]
@@ -300,9 +301,9 @@ async fn existing(
     let mut last = HashMap::<_, Arc<RawValue>>::new();
     let each = |work: RawManifestWork| {
         let (name, cluster) = (work.name_any(), work.namespace().unwrap_or_default());
-        let is_first = !work.labels().contains_key(names::PART_LABEL);
+        let is_first = !work.labels().contains_key(PART_LABEL);
         let is_protected = Policy::of(work.labels()).is_on();
-        let hooks = work.labels().get(names::HOOKS_LABEL);
+        let hooks = work.labels().get(HOOKS_LABEL);
         let runs_hooks = hooks.is_some_and(|it| it == Hooks::Helm.as_str());
         let orphaned = orphaned(&work);
         let Some(spec) = work.spec else { return };

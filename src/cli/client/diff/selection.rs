@@ -7,15 +7,15 @@ use kube::api::{Api, ListParams};
 use muster_api::cluster::ManagedCluster;
 use muster_api::cluster_set::ManagedClusterSet;
 use muster_api::placement::Placement;
+use muster_ctl::error::{CommandError, failed_to};
+use muster_ctl::fetch;
+use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
 use muster_fleet::cluster_sets::Membership;
 use muster_fleet::placement::{ClusterFacts, Decided, select};
 use muster_query::relay::View;
 
 use crate::cli::client::pagination::list_each;
-use crate::cli::client::set::Target;
-use muster_ctl::error::{CommandError, failed_to};
-use muster_ctl::fetch;
 
 /// Goes by the decisions on the hub, except for the placements that `objects` would change.
 pub(super) async fn selected(

@@ -9,6 +9,7 @@ use muster_api::set::ManifestWorkReplicaSet;
 use muster_contract::consent::{key_of, object_key};
 use muster_contract::manifest::Gvk;
 use muster_ctl::error::CommandError;
+use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
 use muster_work::preview::Preview;
 use serde_json::Value;
@@ -16,7 +17,6 @@ use serde_json::Value;
 use super::plan::{decided, unrendered};
 use super::sides::manifests;
 use crate::cli::client::pagination::list_each;
-use crate::cli::client::set::Target;
 
 /// Keeps the data that another set wants. What cannot be read changes nothing.
 pub(super) async fn keep_wanted(target: &Target, previews: &mut BTreeMap<String, Preview>) {

@@ -7,11 +7,15 @@ use futures::{StreamExt, stream};
 use kube::api::{DeleteParams, ListParams, PostParams};
 use kube::{Api, ResourceExt};
 use muster_api::conditions::{TRUE, find};
-use muster_api::constants::{PROTECT_DATA_LABEL, WORK_APPLIED};
+use muster_api::constants::WORK_APPLIED;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
+use muster_contract::annotations::PROTECT_DATA_LABEL;
 use muster_contract::consent::key_of;
 use muster_contract::hook_events;
+use muster_ctl::error::CommandError;
+use muster_ctl::target::CONCURRENT_WRITES;
+use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
 use muster_membership::roster::{self, Entry};
 use muster_query::carrier::{self, Purpose};
@@ -24,8 +28,6 @@ use tokio::time::{Instant, sleep};
 use super::plan::{Plan, unrendered};
 use super::selection::selected;
 use super::sides::{Sides, manifests, parse};
-use crate::cli::client::set::{CONCURRENT_WRITES, Target};
-use muster_ctl::error::CommandError;
 
 /// A cluster counts as having no agent if none has ever reported, and none reacts in this time.
 const FIRST_ANSWER: Duration = Duration::from_secs(3);

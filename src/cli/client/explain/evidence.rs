@@ -4,14 +4,14 @@ use std::fmt;
 use std::time::Duration;
 
 use kube::Client;
-use muster_inspect::explain::{Node, first_cause};
-use muster_query::{Content, Form, Log, Question, pods};
-use serde::Serialize;
-
-use crate::cli::client::live::{event_cells, events_of};
+use muster_ctl::events::event_cells;
+use muster_ctl::events::events_of;
 use muster_ctl::fetch::Notes;
 use muster_ctl::query;
 use muster_ctl::table::one_line;
+use muster_inspect::explain::{Node, first_cause};
+use muster_query::{Content, Form, Log, Question, pods};
+use serde::Serialize;
 
 const LOG_LINES: u32 = 20;
 const MAX_WARNINGS: usize = 10;

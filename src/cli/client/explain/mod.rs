@@ -9,15 +9,15 @@ mod tree;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-
-use super::completion;
-use super::set::{SetArgs, Target};
 use muster_ctl::access::{Access, AccessArgs};
 use muster_ctl::error::{CommandError, finish};
 use muster_ctl::exit::{USAGE_ERROR, fail};
 use muster_ctl::names::{RuleArg, cluster_name, rule_name, work_name};
 use muster_ctl::output::Output;
 use muster_ctl::process;
+
+use super::completion;
+use super::set::SetArgs;
 
 /// The kind of object to explain.
 #[derive(Debug, Subcommand)]
@@ -116,7 +116,7 @@ impl ExplainCommand {
         finish(process::block_on(async {
             let (mut explanation, output, hub) = match self {
                 Self::Mwrs(args) => {
-                    let target = Target::open(&args.set).await?;
+                    let target = args.set.open().await?;
                     (read::set(&target).await?, args.show.output, target.access)
                 }
                 Self::Work(args) => {

@@ -8,6 +8,11 @@ use muster_api::constants as names;
 use muster_api::rules::{ClusterWatchRule, WatchRule};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
+use muster_ctl::access::{Access, is_missing};
+use muster_ctl::error::CommandError;
+use muster_ctl::fetch;
+use muster_ctl::names::RuleArg;
+use muster_ctl::target::Target;
 use muster_fleet::replicaset::blockers_of;
 use muster_fleet::replicaset::owner_label;
 use muster_inspect::explain::{
@@ -18,11 +23,6 @@ use serde::de::DeserializeOwned;
 use super::explanation::Explanation;
 use crate::cli::client::failure_log::FailureLog;
 use crate::cli::client::pagination::{Notes, list_each, optional};
-use crate::cli::client::set::Target;
-use muster_ctl::access::{Access, is_missing};
-use muster_ctl::error::CommandError;
-use muster_ctl::fetch;
-use muster_ctl::names::RuleArg;
 
 /// Reads a set with its placements, their decisions, its works and their clusters.
 pub(super) async fn set(target: &Target) -> Result<Explanation, CommandError> {

@@ -12,10 +12,17 @@ use muster_api::cluster::ManagedCluster;
 use muster_api::constants::{
     ABANDONED, MANIFEST_WORK_FINALIZER,
     MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as SET_LABEL, PAUSED_ANNOTATION,
-    REMOVAL_ANNOTATION,
 };
 use muster_api::work::ManifestWork;
+use muster_contract::annotations::REMOVAL_ANNOTATION;
+use muster_ctl::access::HubArgs;
+use muster_ctl::error::{CommandError, failed_to, finish};
+use muster_ctl::names::cluster_name;
+use muster_ctl::output::print_line;
+use muster_ctl::print;
+use muster_ctl::value_parsers::duration;
 use muster_fleet::departures::AbandonReason;
+use muster_kubeclient::list_each;
 use muster_query::carrier::OTHER_WORKS;
 use muster_registration::cluster::was_accepted;
 use serde_json::json;
@@ -26,13 +33,6 @@ use crate::cli::client::confirm::{CANCELLED, Terminal, print_or_refuse};
 use crate::cli::client::orphan::{GoneArgs, Orphaning, Unconfirmed};
 use crate::cli::client::{completion, kept};
 use crate::daemon;
-use muster_ctl::access::HubArgs;
-use muster_ctl::error::{CommandError, failed_to, finish};
-use muster_ctl::names::cluster_name;
-use muster_ctl::output::print_line;
-use muster_ctl::print;
-use muster_ctl::value_parsers::duration;
-use muster_kubeclient::list_each;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The command says what it waits for after this long.

@@ -3,13 +3,10 @@
 use std::fs::File;
 use std::io::Read;
 
-use jiff::Timestamp;
-use muster_apimachinery::age::age;
 use muster_apimachinery::jsonpath::{EvalError, JsonPath, MAX_PATH_BYTES, ParseError};
+use muster_ctl::output::Output;
 use muster_query::Form;
 use serde_json::Value;
-
-use muster_ctl::output::Output;
 
 /// The most that is read of a file with a template or columns.
 const MAX_FILE_BYTES: u64 = 64 * MAX_PATH_BYTES as u64;
@@ -44,10 +41,13 @@ pub(super) enum FormatError {
 }
 
 fn read(file: &str) -> Result<String, FormatError> {
-    let mut text = String::new();
-    let read = File::open(file).and_then(|it| it.take(MAX_FILE_BYTES).read_to_string(&mut text));
-    read.map_err(|error| FormatError::Read(file.to_owned(), error))?;
-    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+    let (mut bytes, failed) = (Vec::new(), |error| {
+        FormatError::Read(file.to_owned(), error)
+    });
+    let read = File::open(file).and_then(|it| it.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
+    read.map_err(failed)?;
+    let text = muster_yaml::documents::decode(file, &bytes).map_err(std::io::Error::other);
+    Ok(text.map_err(failed)?.replace("\r\n", "\n"))
 }
 
 /// A path may lack its braces and its first dot.
@@ -133,39 +133,6 @@ pub(super) fn evaluate(
     });
     Ok(parts.collect())
 }
-
-/// Returns when an Event was last seen, and its age, type, reason, object and message.
-pub fn event_cells(event: &Value) -> (Option<Timestamp>, [String; 5]) {
-    let field = |pointer| {
-        event
-            .pointer(pointer)
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-    };
-    let times = [
-        "/series/lastObservedTime",
-        "/lastTimestamp",
-        "/eventTime",
-        "/metadata/creationTimestamp",
-    ];
-    let seen = times.into_iter().find_map(|it| field(it).parse().ok());
-    let mut last = seen.map_or_else(String::new, |it| age(it, Timestamp::now()));
-    let count = event["series"]["count"]
-        .as_i64()
-        .or(event["count"].as_i64());
-    if let Some(count @ 2..) = count {
-        last = format!("{last} (x{count})");
-    }
-    let object = format!(
-        "{}/{}",
-        field("/involvedObject/kind"),
-        field("/involvedObject/name")
-    );
-    let [type_, reason, message] = ["/type", "/reason", "/message"].map(|it| field(it).to_owned());
-    (seen, [last, type_, reason, object, message])
-}
-
-pub(super) const EVENT_HEADERS: [&str; 5] = ["LAST SEEN", "TYPE", "REASON", "OBJECT", "MESSAGE"];
 
 #[cfg(test)]
 mod tests {

@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use muster_ctl::error::CommandError;
+use muster_ctl::events::EVENT_HEADERS;
+use muster_ctl::events::event_cells;
+use muster_ctl::output::{Output, document, print_line};
+use muster_ctl::print;
+use muster_ctl::table::one_line;
 use muster_query::{Column, Content, Row};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::audience::Sink;
-use super::format::{EVENT_HEADERS, Format, FormatError, evaluate, event_cells, text};
-use muster_ctl::error::CommandError;
-use muster_ctl::output::{Output, document, print_line};
-use muster_ctl::print;
-use muster_ctl::table::one_line;
+use super::format::{Format, FormatError, evaluate, text};
 
 /// Annotation on an object in the output of `muster get`: its cluster.
 const CLUSTER_ANNOTATION: &str = "muster.dev/cluster";

@@ -9,16 +9,16 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use muster_ctl::error::{CommandError, finish};
+use muster_ctl::events::events_of;
+use muster_ctl::output::print_line;
+use muster_ctl::value_parsers::duration;
+use muster_ctl::{print, process};
 use muster_query::{Form, Log, MAX_LOG_LINES, Question};
 
 use self::audience::{AudienceArgs, Sink};
 use self::format::Format;
-pub use self::format::event_cells;
 use self::listing::{Layout, Listing};
-use muster_ctl::error::{CommandError, finish};
-use muster_ctl::output::print_line;
-use muster_ctl::value_parsers::duration;
-use muster_ctl::{print, process};
 
 /// Flags of the commands that list objects.
 #[derive(Debug, Args)]
@@ -129,26 +129,6 @@ pub struct EventsArgs {
     list: ListArgs,
     #[command(flatten)]
     audience: AudienceArgs,
-}
-
-/// Returns the question for Events, of one type or all, and of one object or all.
-pub fn events_of(name: Option<&str>, type_: Option<&str>) -> Question {
-    let escape = |text: &str| {
-        text.replace('\\', r"\\")
-            .replace(',', r"\,")
-            .replace('=', r"\=")
-    };
-    let name = name.map(|it| format!("involvedObject.name={}", escape(it)));
-    let terms: Vec<_> = name
-        .into_iter()
-        .chain(type_.map(|it| format!("type={it}")))
-        .collect();
-    Question {
-        resource: "events".to_owned(),
-        fields: terms.join(","),
-        form: Form::Objects,
-        ..Question::default()
-    }
 }
 
 impl EventsArgs {

@@ -5,16 +5,15 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::Secret;
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_ctl::error::{CommandError, failed_to};
+use muster_ctl::parts;
+use muster_ctl::print;
+use muster_ctl::revisions::restored_revision;
+use muster_ctl::target::Target;
 use muster_fleet::application::{EarlierValues, secret_prefix};
 use muster_fleet::blueprint::Variations;
 use muster_fleet::replicaset::{Pins, stored_template, stored_variations};
 use muster_yaml::documents::Document;
-
-use crate::cli::client::parts;
-use crate::cli::client::rollout::history::restored_revision;
-use crate::cli::client::set::Target;
-use muster_ctl::error::{CommandError, failed_to};
-use muster_ctl::print;
 
 /// Reads only what the Secrets among the `documents` need.
 pub(super) async fn earlier_values(

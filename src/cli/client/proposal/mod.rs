@@ -21,8 +21,8 @@ use serde::de::DeserializeOwned;
 use self::earlier_values::earlier_values;
 pub(super) use self::flags::{FileArgs, SetFlags};
 use self::keys::KeysAtRisk;
-use super::set::Target;
 use muster_ctl::error::{CommandError, failed_to};
+use muster_ctl::target::Target;
 use muster_ctl::{fetch, input, print};
 
 /// The objects for the hub, and the set that they replace.

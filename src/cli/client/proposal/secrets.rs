@@ -7,12 +7,12 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_ctl::error::{CommandError, failed_to};
+use muster_ctl::target::Target;
 use muster_fleet::application::{STAGED_LABEL, secret_prefix};
 use muster_fleet::replicaset::Pins;
 
 use super::Proposal;
-use crate::cli::client::set::Target;
-use muster_ctl::error::{CommandError, failed_to};
 
 /// Returns the names of the Secrets that `muster apply` has written for a set.
 fn own_secrets(set: &ManifestWorkReplicaSet) -> Vec<String> {
@@ -32,6 +32,7 @@ fn own_secrets(set: &ManifestWorkReplicaSet) -> Vec<String> {
 impl Proposal {
     /// Keeps each Secret on the hub whose values are unchanged, and gives the others new names.
     pub(super) async fn name_secrets(&mut self, target: &Target) -> Result<(), CommandError> {
+        Pins::catch_up(&mut self.objects.set.metadata, &secret_prefix(&target.name));
         let mut earlier = Vec::new();
         if let Some(set) = &self.existing {
             let pins = Pins::read(&set.metadata);

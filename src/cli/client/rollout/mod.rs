@@ -1,37 +1,27 @@
 //! `muster rollout`: follow and steer the rollout of a ManifestWorkReplicaSet.
 
-mod action;
-mod approve;
 mod args;
-mod failure;
-mod freeze;
-pub mod history;
+mod history;
 mod own_release;
-mod pause;
 mod progress;
-mod removal;
 mod restart;
-mod send_back;
-mod settings;
-mod update;
-mod user;
 mod waves;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
+use muster_ctl::steering::Action;
 
-pub use self::action::Action;
 use self::args::{
     AbortArgs, ApproveArgs, FreezeArgs, HistoryArgs, PauseArgs, RetryArgs, StatusArgs, UndoArgs,
 };
 pub(super) use self::own_release::{OwnRelease, earlier_failure};
-pub(super) use self::user::{signature, user};
-use super::set::{SetArgs, Target};
+use super::set::SetArgs;
 use muster_ctl::error::{CommandError, finish};
 use muster_ctl::output::print_line;
 use muster_ctl::process;
+use muster_ctl::target::Target;
 
 /// The subcommands of `muster rollout`.
 #[derive(Debug, Subcommand)]
@@ -96,7 +86,7 @@ impl RolloutCommand {
                 Self::Abort(args) => (args.set, Action::Abort),
                 Self::Retry(RetryArgs { set, failed }) => (set, Action::Retry { failed }),
             };
-            print_line(action.run(&Target::open(&set).await?).await?)
+            print_line(action.run(&set.open().await?).await?)
         })))
     }
 }

@@ -1,10 +1,9 @@
 //! The release that a command has started, and that its `--wait` is about.
 
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_ctl::steering::failure::failure;
 use muster_fleet::release::{Releases, RevisionId, State, undone_to};
 use muster_fleet::replicaset::{revision_hash, written_hash};
-
-use super::failure::failure;
 
 /// Recognizes a release in the later states of its set.
 #[derive(Debug)]

@@ -9,6 +9,11 @@ use kube::ResourceExt;
 use kube::runtime::{WatchStreamExt, watcher};
 use muster_api::replicaset::{ManifestWorkReplicaSetSummary, PlacementSummary, RolloutStatus};
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_ctl::error::{CommandError, permanent_watch_error, watch_message};
+use muster_ctl::output::{self, Output, print_line};
+use muster_ctl::print;
+use muster_ctl::table::table;
+use muster_ctl::target::Target;
 use muster_fleet::replicaset::{Progress, progress_line};
 use serde::Serialize;
 
@@ -16,14 +21,9 @@ use super::args::StatusArgs;
 use super::own_release::OwnRelease;
 use super::waves;
 use crate::cli::client::failure_log::FailureLog;
-use crate::cli::client::set::Target;
-use muster_ctl::error::{CommandError, permanent_watch_error, watch_message};
-use muster_ctl::output::{self, Output, print_line};
-use muster_ctl::print;
-use muster_ctl::table::table;
 
 pub(super) async fn run(args: &StatusArgs) -> Result<(), CommandError> {
-    let target = Target::open(&args.set).await?;
+    let target = args.set.open().await?;
     let printer = Printer::new(args.output, args.wait_for_all, None);
     show(&target, args.watch, args.timeout, printer).await
 }

@@ -2,24 +2,25 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use muster_api::constants::{CONSENT_ANNOTATION, UNDONE_ANNOTATION};
+use muster_api::constants::UNDONE_ANNOTATION;
 use muster_api::set::ManifestWorkReplicaSet;
-use muster_contract::annotations::UNDO_ANNOTATION;
+use muster_contract::annotations::{CONSENT_ANNOTATION, UNDO_ANNOTATION};
+use muster_ctl::error::{CommandError, failed_to};
+use muster_ctl::output::print_line;
+use muster_ctl::steering::failure::failure;
+use muster_ctl::steering::update::{Change, Write, update_set};
+use muster_ctl::steering::user::signature;
+use muster_ctl::target::Target;
 use muster_fleet::application::masked_part;
 use muster_fleet::blueprint::{RESTARTED_ANNOTATION, is_restartable};
 use muster_fleet::release::PROVENANCE_ANNOTATION;
 use muster_fleet::replicaset::{SetConfig, is_paused};
 use serde_json::{Value, json};
 
-use super::failure::failure;
-use super::update::{Change, Write, update_set};
-use super::user::signature;
-use crate::cli::client::set::{SetArgs, Target};
-use muster_ctl::error::{CommandError, failed_to};
-use muster_ctl::output::print_line;
+use crate::cli::client::set::SetArgs;
 
 pub(super) async fn run(args: &SetArgs) -> Result<(), CommandError> {
-    let target = Target::open(args).await?;
+    let target = args.open().await?;
     let signature = signature(&target, Some("restart".to_owned())).await;
     let message = update_set(&target, async |set: &ManifestWorkReplicaSet| {
         if is_paused(set.metadata.annotations.as_ref()) {

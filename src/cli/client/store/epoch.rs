@@ -1,4 +1,4 @@
-//! Marks sets and works as restored. An agent then knows that the generations after the mark may not be
+//! Annotates sets and works as restored. An agent then knows that the generations after the annotation may not be
 //! those that it has seen, however high they get.
 
 use std::process::ExitCode;
@@ -8,20 +8,20 @@ use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
-use muster_api::constants::{CONSENT_ANNOTATION, EPOCH_ANNOTATION};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
-use muster_fleet::release::OUTDATED_ANNOTATION;
-use muster_query::carrier::OTHER_WORKS;
-use muster_work::lineage::{Restore, SEND_BACK_ANNOTATION};
-use serde_json::{Value, json};
-
-use super::kinds::{SETS, WORKS, resource};
-use crate::cli::client::set::CONCURRENT_WRITES;
-use crate::daemon;
+use muster_contract::annotations::{CONSENT_ANNOTATION, EPOCH_ANNOTATION, SEND_BACK_ANNOTATION};
 use muster_ctl::access::HubArgs;
 use muster_ctl::error::{CommandError, failed_to, finish};
 use muster_ctl::output::print_line;
+use muster_ctl::target::CONCURRENT_WRITES;
+use muster_fleet::release::OUTDATED_ANNOTATION;
+use muster_query::carrier::OTHER_WORKS;
+use muster_work::lineage::Restore;
+use serde_json::{Value, json};
+
+use super::kinds::{SETS, WORKS, resource};
+use crate::daemon;
 
 /// One restore.
 #[derive(Debug, Clone, Copy)]
@@ -34,8 +34,8 @@ impl Epoch {
 
     /// Returns the merge patch for the annotations of an object that was restored to a generation.
     /// Consents and approvals end: what they were given for may have been undone since the backup.
-    pub(super) fn marks(self, resource: &str, generation: Option<i64>) -> Option<Value> {
-        let (key, mark) = match resource {
+    pub(super) fn annotations(self, resource: &str, generation: Option<i64>) -> Option<Value> {
+        let (key, value) = match resource {
             WORKS => (
                 EPOCH_ANNOTATION,
                 Restore::new(generation.unwrap_or_default(), self.0).0,
@@ -44,11 +44,15 @@ impl Epoch {
             SETS => (OUTDATED_ANNOTATION, generation.unwrap_or(1).to_string()),
             _ => return None,
         };
-        Some(json!({key: mark, CONSENT_ANNOTATION: null, SEND_BACK_ANNOTATION: null}))
+        Some(json!({key: value, CONSENT_ANNOTATION: null, SEND_BACK_ANNOTATION: null}))
     }
 
-    /// Marks the objects of one kind, and returns their number.
-    async fn mark_all(self, client: &Client, kind: &ApiResource) -> Result<usize, CommandError> {
+    /// Annotates the objects of one kind, and returns their number.
+    async fn annotate_all(
+        self,
+        client: &Client,
+        kind: &ApiResource,
+    ) -> Result<usize, CommandError> {
         let all = Api::<DynamicObject>::all_with(client.clone(), kind);
         let objects = match all
             .list_metadata(&ListParams::default().labels(OTHER_WORKS))
@@ -65,8 +69,8 @@ impl Epoch {
         let writes = stream::iter(&objects).map(async |object| {
             let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
             let api = Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, kind);
-            let marks = self.marks(&resource(kind), object.metadata.generation);
-            let patch = Patch::Merge(json!({"metadata": {"annotations": marks}}));
+            let annotations = self.annotations(&resource(kind), object.metadata.generation);
+            let patch = Patch::Merge(json!({"metadata": {"annotations": annotations}}));
             match api
                 .patch_metadata(&name, &PatchParams::default(), &patch)
                 .await
@@ -95,9 +99,9 @@ impl NewEpochArgs {
         finish(daemon::block_on(Box::pin(async {
             let (client, epoch) = (self.hub.client().await?, Epoch::new());
             let sets = ApiResource::erase::<ManifestWorkReplicaSet>(&());
-            epoch.mark_all(&client, &sets).await?;
+            epoch.annotate_all(&client, &sets).await?;
             let works = ApiResource::erase::<ManifestWork>(&());
-            let works = epoch.mark_all(&client, &works).await?;
+            let works = epoch.annotate_all(&client, &works).await?;
             print_line(format_args!("marked {works} works as restored"))
         })))
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use jiff::Timestamp;
 use muster_apiserver::{BackupEntry, RestoreError, Storage};
+use muster_settings::{HubApi, Settings};
 use serde_json::json;
 
 use super::epoch::Epoch;
@@ -16,7 +17,6 @@ use super::recreate::Recreation;
 use super::replaced;
 use super::survey::Survey;
 use crate::daemon::{self, LastSets, crds, keys, staged_restore};
-use muster_settings::{HubApi, Settings};
 
 /// What the flags allow.
 #[derive(Debug, Clone, Copy)]
@@ -175,12 +175,12 @@ async fn into_own_store(
     Ok(report)
 }
 
-/// Marks a set or a work as restored to a generation.
+/// Annotates a set or a work as restored to a generation.
 fn restored(mut entry: BackupEntry, epoch: Epoch, generation: Option<i64>) -> BackupEntry {
-    if let Some(marks) = epoch.marks(&entry.resource, generation) {
+    if let Some(annotations) = epoch.annotations(&entry.resource, generation) {
         json_patch::merge(
             &mut entry.object,
-            &json!({"metadata": {"annotations": marks}}),
+            &json!({"metadata": {"annotations": annotations}}),
         );
     }
     entry

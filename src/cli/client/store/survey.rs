@@ -145,7 +145,7 @@ impl Survey {
 
 #[cfg(test)]
 mod tests {
-    use muster_api::constants::PROTECT_DATA_LABEL;
+    use muster_contract::annotations::PROTECT_DATA_LABEL;
     use muster_contract::conditions::notes::EXTENSIONS;
     use muster_work::conditions::{Status, new};
     use serde_json::json;

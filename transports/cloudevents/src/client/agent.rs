@@ -309,11 +309,11 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
                 self.store.digest(uid)
             });
         }
-        Ok(requests.into_iter().map(|it| self.marked(it)).collect())
+        Ok(requests.into_iter().map(|it| self.stamped(it)).collect())
     }
 
     /// Lets the source know whether this agent evicts.
-    fn marked(&self, mut outgoing: Outgoing) -> Outgoing {
+    fn stamped(&self, mut outgoing: Outgoing) -> Outgoing {
         if self.store.evicts() {
             outgoing.message.set_flag(EVICTS);
         }
@@ -526,7 +526,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
             .agent
             .send_hashed(action.clone(), &sequence_id, &resource, hash)
         {
-            Ok(outgoing) => Encoded::Message(self.marked(outgoing), event, Some(resource)),
+            Ok(outgoing) => Encoded::Message(self.stamped(outgoing), event, Some(resource)),
             Err(error) => Encoded::Unsendable(error.to_string()),
         }
     }

@@ -122,7 +122,7 @@ pub trait SourceStore: Send + Sync + 'static {
     fn store_status(
         &self,
         resource: Self::Resource,
-        mark: StatusMeta,
+        status_meta: StatusMeta,
     ) -> impl Future<Output = Result<StatusOutcome, WriteError>> + Send;
     /// Runs after the broker has accepted a resource. Return `true` to request a status resync from
     /// its cluster.
@@ -396,7 +396,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
     async fn handle_status(
         &self,
         resource: C::Resource,
-        mark: StatusMeta,
+        status_meta: StatusMeta,
         evicts: bool,
         outbox: &Outbox,
     ) -> Result<&'static str, WriteError> {
@@ -438,7 +438,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
             known.version = known.version.max(current.version());
         }
         let last = known.last_sequence_id.as_deref().unwrap_or_default();
-        let incoming = mark.sequence_id.as_deref();
+        let incoming = status_meta.sequence_id.as_deref();
         let is_known_version = known.version == 0 || version <= known.version;
         if !is_known_version && !gone {
             outbox.add(&uid, OutboxEntry::Rewind { from: version });
@@ -457,7 +457,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
                         && self.sequence_restarted(
                             &uid,
                             id,
-                            mark.is_resync_response,
+                            status_meta.is_resync_response,
                             outbox,
                             &cluster,
                         )
@@ -476,7 +476,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
                 Ok(_) => return Ok("stale"),
             }
         }
-        if self.store.store_status(resource, mark).await? == StatusOutcome::ResendSpec {
+        if self.store.store_status(resource, status_meta).await? == StatusOutcome::ResendSpec {
             outbox.add(&uid, OutboxEntry::Change(Action::ResyncResponse));
         }
         Ok("taken")
@@ -631,13 +631,17 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         let (fingerprint, evicts) = (Fingerprint::of(&message), message.has_flag(EVICTS));
         let digests = message.extension(DIGESTS).unwrap_or_default().to_owned();
         let result = match self.source.receive(&delivery.topic, message) {
-            Ok(ToSource::Status { mark, .. })
-                if mark.sequence_id.is_none() && !self.repeats.insert(fingerprint) =>
+            Ok(ToSource::Status { status_meta, .. })
+                if status_meta.sequence_id.is_none() && !self.repeats.insert(fingerprint) =>
             {
                 Ok("repeated")
             }
-            Ok(ToSource::Status { resource, mark }) => {
-                self.handle_status(*resource, mark, evicts, outbox).await
+            Ok(ToSource::Status {
+                resource,
+                status_meta,
+            }) => {
+                self.handle_status(*resource, status_meta, evicts, outbox)
+                    .await
             }
             Ok(ToSource::ResyncRequest { cluster, reported }) => {
                 let digests = digests::read(&digests, &reported);

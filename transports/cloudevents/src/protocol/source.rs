@@ -66,7 +66,7 @@ pub enum ToSource<T> {
         /// The resource.
         resource: Box<T>,
         /// The metadata of the status event.
-        mark: StatusMeta,
+        status_meta: StatusMeta,
     },
     /// A spec resync request. See [`answer_specs`](crate::resync::answer_specs).
     ResyncRequest {
@@ -281,7 +281,7 @@ impl<C: Codec> Source<C> {
                 let mut text = |name| event.extensions.remove(name);
                 Ok(ToSource::Status {
                     resource: Box::new(resource),
-                    mark: StatusMeta {
+                    status_meta: StatusMeta {
                         sequence_id: text(SEQUENCE_ID),
                         hash: text(STATUS_HASH),
                         is_resync_response: event_type.action == Action::ResyncResponse,

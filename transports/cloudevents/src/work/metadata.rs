@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
-use muster_api::constants::{CONSENT_ANNOTATION, REMOVAL_ANNOTATION, WANTED_ANNOTATION};
+use muster_contract::annotations::{CONSENT_ANNOTATION, REMOVAL_ANNOTATION, WANTED_ANNOTATION};
 use serde::Serialize;
 
 use super::codec_error::{CodecError, MAX_METADATA_BYTES};

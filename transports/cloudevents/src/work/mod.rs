@@ -20,6 +20,7 @@ use muster_api::constants::{
     MANIFEST_WORK_FINALIZER, MANIFESTS_DELETED, STATUS_NOT_SENDABLE, STATUS_TRUNCATED,
 };
 use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus};
+use muster_contract::annotations::{EPOCH_ANNOTATION, NO_HOOKS_ANNOTATION};
 
 pub use codec_error::{CodecError, MAX_METADATA_BYTES};
 pub use form::Form;
@@ -40,13 +41,10 @@ use crate::{Action, DataType, Event, EventType, ExtensionError, Stamp, SubResour
 /// Annotation with the [digest](SPEC_DIGEST) that a source has sent with a spec.
 pub const DIGEST_ANNOTATION: &str = "muster.dev/spec-digest";
 
-/// Annotation on a work whose deletion is to run no hooks.
-pub const NO_HOOKS_ANNOTATION: &str = "muster.dev/no-hooks";
-
 /// The annotations that spec and status events of every form carry, and their extensions.
 const CARRIED: [(&str, &str); 5] = [
     (NO_HOOKS_ANNOTATION, NO_HOOKS),
-    (muster_api::constants::EPOCH_ANNOTATION, EPOCH),
+    (EPOCH_ANNOTATION, EPOCH),
     (DIGEST_ANNOTATION, SPEC_DIGEST),
     ("muster.dev/traceparent", TRACE_PARENT),
     ("muster.dev/tracestate", TRACE_STATE),

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_api::constants::{CATCH_UP_LABEL, PART_LABEL};
+use muster_api::constants::CATCH_UP_LABEL;
 use muster_api::{ClusterName, WorkName};
+use muster_contract::annotations::PART_LABEL;
 
 use super::targets::Delivery;
 use crate::replicaset::inputs::{Template, WorkFacts};

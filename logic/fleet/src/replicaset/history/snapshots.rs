@@ -11,12 +11,12 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::{Resource, ResourceExt};
 use muster_api::constants::SNAPSHOT_OF_LABEL;
+use muster_api::set::ManifestWorkReplicaSet;
 use muster_work::apply::value_hash;
 use serde_json::{Value, json};
 
 use crate::replicaset::naming::{owner_label, revision_name};
 use crate::stable_text::optional;
-use muster_api::set::ManifestWorkReplicaSet;
 
 /// Annotation on a set: the copy to use of each referenced Secret. `muster rollout undo` sets it
 /// back.
@@ -73,6 +73,18 @@ impl Pins {
                 .extend(present.or(seen).map(|it| (secret.to_owned(), it)));
         }
         next
+    }
+
+    /// Lets a set that has gone back to earlier values take the present ones again, except for the
+    /// Secrets whose names have this prefix.
+    pub fn catch_up(set: &mut ObjectMeta, except: &str) {
+        let pins = Self::read(set);
+        let mut pinned = pins.pinned.clone();
+        pinned.retain(|secret, _| secret.starts_with(except) || !pins.is_behind(secret));
+        if pinned != pins.pinned {
+            let annotations = set.annotations.get_or_insert_default();
+            annotations.insert(PINNED_ANNOTATION.to_owned(), json!(pinned).to_string());
+        }
     }
 
     /// Returns the `annotations` of a merge patch.

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use muster_api::ClusterName;
-use muster_api::constants as names;
+use muster_contract::annotations::{
+    CONSENT_ANNOTATION, HOOKS_LABEL, PART_LABEL, PROTECT_DATA_LABEL, REMOVAL_ANNOTATION,
+};
 use muster_contract::consent::{Consent, MAX_OBJECTS, Scope};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -105,7 +107,7 @@ impl SetConsent {
     /// Reads the consent of a set, unless its spec has changed since. The deletion of a set counts as
     /// a generation, too.
     pub fn read(set: &kube::api::ObjectMeta) -> Option<Self> {
-        let text = set.annotations.as_ref()?.get(names::CONSENT_ANNOTATION)?;
+        let text = set.annotations.as_ref()?.get(CONSENT_ANNOTATION)?;
         let consent: Self = serde_json::from_str(text).ok()?;
         let later = set.generation?.checked_sub(consent.generation)?;
         (0..=i64::from(set.deletion_timestamp.is_some()))
@@ -184,15 +186,11 @@ impl RemovalOrder<'_> {
                 .and_then(|it| it.to_delete(cluster, self.cause, now));
             (self.cause.as_str(), consent.map(|it| it.to_string()))
         };
-        let readers = [
-            names::PROTECT_DATA_LABEL,
-            names::HOOKS_LABEL,
-            names::PART_LABEL,
-        ];
+        let readers = [PROTECT_DATA_LABEL, HOOKS_LABEL, PART_LABEL];
         let is_read = readers.iter().any(|it| labels.contains_key(*it));
         (is_rollback || consent.is_some() || is_read).then(|| {
             json!({"metadata": {"annotations":
-                {names::REMOVAL_ANNOTATION: cause, names::CONSENT_ANNOTATION: consent}}})
+                {REMOVAL_ANNOTATION: cause, CONSENT_ANNOTATION: consent}}})
         })
     }
 }
@@ -207,8 +205,7 @@ mod tests {
         let objects = ["PersistentVolumeClaim shop/data".to_owned()].into();
         let listed = [("a".to_owned(), Listed { change, objects })].into();
         let text = SetConsent::annotation(2, TIME, listed).unwrap();
-        let set =
-            json!({"generation": generation, "annotations": {names::CONSENT_ANNOTATION: text}});
+        let set = json!({"generation": generation, "annotations": {CONSENT_ANNOTATION: text}});
         SetConsent::read(&serde_json::from_value(set).unwrap())
     }
 

@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use muster_api::conditions::{FALSE, find};
 use muster_api::constants as names;
 use muster_api::work::{ManifestResourceMeta, ManifestWorkStatus};
+use muster_contract::annotations::HEALTH_ANNOTATION;
 use serde_json::{Value, json};
 
 /// The objects that a work holds and its next spec does not name.
@@ -66,7 +67,7 @@ impl<'a> Departing<'a> {
         for it in &self.0 {
             let version = [&*it.group, &*it.version].join("/");
             let mut stub = json!({"apiVersion": version.trim_start_matches('/'), "kind": it.kind,
-                "metadata": {"name": it.name, "annotations": {names::HEALTH_ANNOTATION: "ignore"}}});
+                "metadata": {"name": it.name, "annotations": {HEALTH_ANNOTATION: "ignore"}}});
             if !it.namespace.is_empty() {
                 stub["metadata"]["namespace"] = json!(it.namespace);
             }

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use muster_api::ClusterName;
 use muster_api::blockers::{Blocker, BlockerReason};
 use muster_api::constants as names;
-use muster_work::adoption::GUARD_LABEL;
+use muster_contract::annotations::GUARD_LABEL;
 use muster_work::protection::Policy;
 use muster_work::safeguard::Safeguard;
 

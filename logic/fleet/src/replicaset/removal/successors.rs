@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use muster_api::ClusterName;
-use muster_work::wanted::ObjectHash;
+use muster_contract::wanted::ObjectHash;
 
 use crate::replicaset::dependencies::Successor;
 use crate::replicaset::inputs::WorkFacts;

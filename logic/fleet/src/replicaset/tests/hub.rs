@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 use muster_api::ClusterName;
-use muster_api::constants::{
-    APPROVAL_ANNOTATION_PREFIX, CATCH_UP_LABEL, FAILED_ANNOTATION, PART_LABEL,
-};
+use muster_api::constants::{APPROVAL_ANNOTATION_PREFIX, CATCH_UP_LABEL, FAILED_ANNOTATION};
+use muster_contract::annotations::PART_LABEL;
 use serde_json::Value;
 
 use super::basics::{NEW, OLD, in_groups, key, work};

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use muster_api::constants::{HANDOVER_LABEL, PART_LABEL};
 use muster_api::replicaset::ReplicaSetPhase;
+use muster_contract::annotations::{HANDOVER_LABEL, PART_LABEL};
 use serde_json::json;
 
 use super::basics::{NEW, OLD, actions, degraded, in_groups, key, selects, template, work};

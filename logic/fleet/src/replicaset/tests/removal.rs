@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
+use muster_contract::annotations::PROTECT_DATA_LABEL;
 use proptest::prelude::*;
 
 use super::basics::{NEW, OLD, actions, key, selects, template, work};
@@ -376,7 +377,7 @@ fn after_an_approval_removals_count_against_the_new_size() {
 
 fn protected(generation: i64) -> Template {
     let mut protected = template(generation, NEW, &["p"]);
-    let label = muster_api::constants::PROTECT_DATA_LABEL;
+    let label = PROTECT_DATA_LABEL;
     protected.labels.insert(label.to_owned(), "true".to_owned());
     protected
 }

@@ -31,26 +31,26 @@ pub(super) struct TooManySteps;
 /// Removes the values at `paths`, skipping paths that do not exist. All paths are resolved against
 /// the original object. Nothing is removed if the limit is exceeded.
 pub(super) fn remove_paths(object: &mut Value, paths: &[FieldPath]) -> Result<(), TooManySteps> {
-    let mut marks = Marks::default();
+    let mut selection = Selection::default();
     let mut steps_left = MAX_PATH_STEPS;
     for path in paths {
-        marks.mark(object, path, &mut steps_left)?;
+        selection.select(object, path, &mut steps_left)?;
     }
-    marks.remove_marked(object);
+    selection.remove_selected(object);
     Ok(())
 }
 
 /// The parts of a value that are selected for removal.
 #[derive(Default)]
-struct Marks {
+struct Selection {
     /// Whether the whole value is removed.
     whole: bool,
     entries: BTreeMap<String, Self>,
     items: BTreeMap<usize, Self>,
 }
 
-impl Marks {
-    fn mark(
+impl Selection {
+    fn select(
         &mut self,
         value: &Value,
         path: &[Step],
@@ -65,7 +65,7 @@ impl Marks {
             (Step::Key(key), Value::Object(entries)) => {
                 if let Some(value) = entries.get(key) {
                     let child = self.entries.entry(key.clone()).or_default();
-                    child.mark(value, rest, steps_left)?;
+                    child.select(value, rest, steps_left)?;
                 }
             }
             (Step::Index(index), Value::Array(items)) => {
@@ -74,7 +74,7 @@ impl Marks {
                     && let Some(value) = items.get(index.unsigned_abs())
                 {
                     let child = self.items.entry(index.unsigned_abs()).or_default();
-                    child.mark(value, rest, steps_left)?;
+                    child.select(value, rest, steps_left)?;
                 }
             }
             (Step::Range(from, to), Value::Array(items)) => {
@@ -87,7 +87,7 @@ impl Marks {
                 let (from, to) = (bound(*from, 0), bound(*to, items.len()));
                 for (index, value) in items.iter().enumerate().take(to).skip(from) {
                     let child = self.items.entry(index).or_default();
-                    child.mark(value, rest, steps_left)?;
+                    child.select(value, rest, steps_left)?;
                 }
             }
             _ => {}
@@ -96,25 +96,25 @@ impl Marks {
     }
 
     /// Removes the selected parts of a value, but not the value itself.
-    fn remove_marked(&self, value: &mut Value) {
+    fn remove_selected(&self, value: &mut Value) {
         match value {
             Value::Object(entries) => {
-                for (key, marks) in &self.entries {
-                    if marks.whole {
+                for (key, selection) in &self.entries {
+                    if selection.whole {
                         entries.remove(key);
                     } else if let Some(value) = entries.get_mut(key) {
-                        marks.remove_marked(value);
+                        selection.remove_selected(value);
                     }
                 }
             }
             Value::Array(items) => {
                 let mut index = 0..;
                 items.retain_mut(|item| {
-                    let marks = index.next().and_then(|index| self.items.get(&index));
-                    match marks {
-                        Some(marks) if marks.whole => false,
-                        Some(marks) => {
-                            marks.remove_marked(item);
+                    let selection = index.next().and_then(|index| self.items.get(&index));
+                    match selection {
+                        Some(selection) if selection.whole => false,
+                        Some(selection) => {
+                            selection.remove_selected(item);
                             true
                         }
                         None => true,

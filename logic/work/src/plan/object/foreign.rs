@@ -1,5 +1,6 @@
-//! Keeps a work with the [guard](adoption::GUARD_LABEL) from replacing the values of others.
+//! Keeps a work with the [guard](muster_contract::annotations::GUARD_LABEL) from replacing the values of others.
 
+use muster_contract::annotations::GUARD_LABEL;
 use serde_json::Value;
 
 use super::state::{ObjectPlan, Phase};
@@ -12,7 +13,7 @@ use crate::protection::is_intact;
 impl ObjectPlan {
     /// Fails if the next write would replace a value that someone else has given the object.
     pub(super) fn spare_values(&self, manifest: &Desired, live: &Value) -> Result<(), Refusal> {
-        if self.goal.may_overwrite || !self.goal.labels.contains_key(adoption::GUARD_LABEL) {
+        if self.goal.may_overwrite || !self.goal.labels.contains_key(GUARD_LABEL) {
             return Ok(());
         }
         let difference = || adoption::overwrite(manifest, live);

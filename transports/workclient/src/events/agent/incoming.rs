@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use muster_api::constants::{
-    CONSENT_ANNOTATION, MANIFEST_WORK_FINALIZER, PROTECT_DATA_LABEL, REMOVAL_ANNOTATION,
-    WANTED_ANNOTATION,
-};
+use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWork, ManifestWorkSpec};
 use muster_apiserver::{Mirror, MirrorError, RawObject};
 use muster_cloudevents::resync::Resource;
-use muster_cloudevents::work::{DIGEST_ANNOTATION, NO_HOOKS_ANNOTATION};
+use muster_cloudevents::work::DIGEST_ANNOTATION;
+use muster_contract::annotations::{
+    CONSENT_ANNOTATION, NO_HOOKS_ANNOTATION, PROTECT_DATA_LABEL, REMOVAL_ANNOTATION,
+    WANTED_ANNOTATION,
+};
 use serde_json::value::to_raw_value;
 
 use super::naming::{NAME_ANNOTATION, RECEIVED_LABEL};

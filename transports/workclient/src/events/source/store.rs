@@ -265,7 +265,7 @@ impl SourceStore for HubWorks {
     async fn store_status(
         &self,
         work: ManifestWork,
-        mark: StatusMeta,
+        status_meta: StatusMeta,
     ) -> Result<StatusOutcome, WriteError> {
         let uid = ResourceId::from(work.uid());
         if self.codec.is_deleted(&work) {
@@ -278,11 +278,11 @@ impl SourceStore for HubWorks {
         }
         let version = work.version();
         let status = work.status.unwrap_or_default();
-        let hash = mark.hash.unwrap_or_else(|| status_hash(&status));
-        if let Some(id) = &mark.sequence_id {
+        let hash = status_meta.hash.unwrap_or_else(|| status_hash(&status));
+        if let Some(id) = &status_meta.sequence_id {
             self.in_transit.sent(&uid, id);
         }
-        let sequence_id = mark.sequence_id;
+        let sequence_id = status_meta.sequence_id;
         self.session
             .send(SourceMessage::StatusReceived {
                 uid,

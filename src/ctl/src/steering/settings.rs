@@ -6,9 +6,9 @@ use muster_fleet::application::{History, Settings};
 use muster_fleet::replicaset::Revision;
 use serde_json::Value;
 
-use crate::cli::client::set::Target;
-use muster_ctl::error::{CommandError, failed_to};
-use muster_ctl::fetch;
+use crate::error::{CommandError, failed_to};
+use crate::fetch;
+use crate::target::Target;
 
 /// Returns the operations that undo the last change of a set, if that has kept its template.
 pub(super) async fn undo_last_change(

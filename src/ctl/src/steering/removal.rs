@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::update::{Change, Write, annotate, update_set};
 use super::user::user;
-use crate::cli::client::set::Target;
-use muster_ctl::error::CommandError;
+use crate::error::CommandError;
+use crate::target::Target;
 
 /// Returns when the waiting removal was announced.
 fn announced(target: &Target, set: &ManifestWorkReplicaSet) -> Result<Timestamp, CommandError> {

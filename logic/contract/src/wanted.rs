@@ -6,16 +6,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use muster_api::Condition;
-use muster_api::constants::KEEP_ANNOTATION;
-pub use muster_api::constants::WANTED_ANNOTATION;
 use muster_api::work::ManifestResourceMeta;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::apply::value_hash;
-use crate::removal::Occupant;
-use muster_contract::conditions::notes::LEAVING;
-use muster_contract::inventory::Item;
+use crate::annotations::KEEP_ANNOTATION;
+use crate::conditions::notes::LEAVING;
+use crate::hash::value_hash;
+use crate::inventory::Item;
 
 /// The most objects in the annotation.
 const MAX_OBJECTS: usize = 5000;
@@ -58,7 +56,7 @@ impl ObjectHash {
     }
 }
 
-/// The value of [`WANTED_ANNOTATION`]: for each set, the objects that it wants. In place of a set,
+/// The value of [`WANTED_ANNOTATION`](crate::annotations::WANTED_ANNOTATION): for each set, the objects that it wants. In place of a set,
 /// [`KEEP_ANNOTATION`] lists the objects that a release has annotated to be kept, since the cluster may
 /// have missed that release.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,12 +94,9 @@ impl Wanted {
     }
 
     /// Names the set that wants an object.
-    pub fn occupant(&self, live: &Value) -> Option<Occupant> {
+    pub fn wanted_by(&self, live: &Value) -> Option<&str> {
         let [object, _] = ObjectHash::of_manifest(live);
-        Some(Occupant {
-            what: format!("set {} wants it", self.set_of(object)?),
-            is_leaving: false,
-        })
+        self.set_of(object)
     }
 
     fn set_of(&self, object: ObjectHash) -> Option<&str> {
@@ -138,8 +133,8 @@ mod tests {
             ("A", "blog", false),
             ("B", "shop", false),
         ] {
-            let occupant = wanted.occupant(&object(kind, namespace));
-            assert_eq!(occupant.is_some(), is_wanted, "{kind} {namespace}");
+            let set = wanted.wanted_by(&object(kind, namespace));
+            assert_eq!(set.is_some(), is_wanted, "{kind} {namespace}");
         }
     }
 

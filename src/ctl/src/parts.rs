@@ -6,11 +6,11 @@ use kube::ResourceExt;
 use kube::api::PostParams;
 use muster_fleet::application::{conceal_part, is_part_concealed, reveal_part};
 
-use super::set::Target;
-use muster_ctl::error::{CommandError, failed_to};
+use crate::error::{CommandError, failed_to};
+use crate::target::Target;
 
 /// Returns a part of the hub with its values.
-pub(super) async fn read(target: &Target, name: &str) -> Result<ControllerRevision, CommandError> {
+pub async fn read(target: &Target, name: &str) -> Result<ControllerRevision, CommandError> {
     let part = target.api::<ControllerRevision>().get(name).await;
     reveal(
         target,
@@ -21,7 +21,7 @@ pub(super) async fn read(target: &Target, name: &str) -> Result<ControllerRevisi
 }
 
 /// Gives a part its values, from `secrets` or else from the hub.
-pub(super) async fn reveal(
+pub async fn reveal(
     target: &Target,
     mut part: ControllerRevision,
     secrets: &[Secret],
@@ -40,7 +40,7 @@ pub(super) async fn reveal(
 }
 
 /// The name of a part stands for its content, so one that exists is right.
-pub(super) async fn create(
+pub async fn create(
     target: &Target,
     mut part: ControllerRevision,
     params: &PostParams,

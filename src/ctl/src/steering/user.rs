@@ -4,7 +4,7 @@ use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use kube::api::{Api, PostParams};
 use muster_fleet::release::Provenance;
 
-use crate::cli::client::set::Target;
+use crate::target::Target;
 
 /// Asks the hub who the user is. Kubernetes answers that since 1.28.
 async fn login(target: &Target) -> Option<String> {
@@ -14,11 +14,11 @@ async fn login(target: &Target) -> Option<String> {
     review.ok()?.status?.user_info?.username
 }
 
-pub(in crate::cli::client) async fn user(target: &Target) -> String {
+pub async fn user(target: &Target) -> String {
     (login(target).await).unwrap_or_else(|| "an unknown user".to_owned())
 }
 
 /// Returns the annotation for a change that may start a release.
-pub(in crate::cli::client) async fn signature(target: &Target, message: Option<String>) -> String {
+pub async fn signature(target: &Target, message: Option<String>) -> String {
     Provenance::signature(login(target).await, message).to_string()
 }

@@ -1,10 +1,20 @@
 //! The ways to steer a rollout, for the command line and the dashboard.
 
+mod approve;
+pub mod failure;
+mod freeze;
+mod pause;
+mod removal;
+mod send_back;
+mod settings;
+mod undo;
+pub mod update;
+pub mod user;
+
 use std::time::Duration;
 
-use super::{approve, failure, freeze, history, pause, removal, send_back};
-use crate::cli::client::set::Target;
-use muster_ctl::error::CommandError;
+use crate::error::CommandError;
+use crate::target::Target;
 
 /// A change to a rollout. An empty list of clusters means the whole set.
 #[derive(Debug)]
@@ -45,7 +55,7 @@ impl Action {
             Self::Abort => failure::abort(target).await,
             Self::AbortRemoval => removal::abort(target).await,
             Self::Retry { failed } => failure::retry(target, *failed).await,
-            Self::Undo(revision) => history::roll_back(target, *revision).await,
+            Self::Undo(revision) => undo::roll_back(target, *revision).await,
         }
     }
 }

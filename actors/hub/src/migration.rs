@@ -1,9 +1,11 @@
-//! Moves the values of Secrets out of the parts that an earlier release has written.
+//! Converts the stored objects of earlier releases when the hub starts: it moves the values of Secrets out
+//! of parts.
 //!
 //! The data of a ControllerRevision is immutable, so such a part is deleted and created again. Its
-//! Secret comes first. If the hub stops in between, the next round restores the part from that.
+//! Secret comes first. If the hub stops in between, the next start restores the part from that.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::Secret;
@@ -17,54 +19,50 @@ use tracing::{debug, info, warn};
 
 use crate::write_error::WriteError;
 
-/// The UIDs of the parts that show no values.
-pub(super) type Checked = BTreeSet<String>;
+/// The namespaces and names of objects.
+type Found = BTreeSet<(String, String)>;
 
-/// The UID of each object by its namespace and name.
-type Found = BTreeMap<(String, String), String>;
+/// Converts all parts, and tries again after `pause` until none is left.
+pub(super) async fn run(client: Client, pause: Duration) {
+    while !Box::pin(conceal(&client)).await {
+        tokio::time::sleep(pause).await;
+    }
+}
 
-/// Runs one round. It reads only the parts that are not in `before`.
-pub(super) async fn conceal(client: Client, before: Checked) -> Checked {
-    let parts = match Box::pin(list::<ControllerRevision>(&client)).await {
+/// Returns whether no part shows values any longer.
+async fn conceal(client: &Client) -> bool {
+    let parts = match Box::pin(list::<ControllerRevision>(client)).await {
         Ok(parts) => parts,
         Err(error) => {
-            debug!(
-                error = WriteError::from(error).text(),
-                "failed to list the parts, retrying"
-            );
-            return before;
+            let error = WriteError::from(error).text();
+            debug!(error, "failed to list the parts, retrying");
+            return false;
         }
     };
     // A hub can run without rights to Secrets.
-    let secrets = Box::pin(list::<Secret>(&client)).await.unwrap_or_default();
-    let lost = secrets.keys().filter(|it| !parts.contains_key(*it));
-    let mut checked = Checked::new();
-    let all: Vec<_> = parts.keys().chain(lost).collect();
-    for place in all {
-        let ((namespace, name), uid) = (place, parts.get(place));
+    let secrets = Box::pin(list::<Secret>(client)).await.unwrap_or_default();
+    let mut is_done = true;
+    for place @ (namespace, name) in &(&parts | &secrets) {
         let part = Part {
             parts: Api::namespaced(client.clone(), namespace),
             secrets: Api::namespaced(client.clone(), namespace),
             name,
         };
-        let done = match uid {
-            Some(uid) if before.contains(uid) => Ok(()),
-            Some(_) => Box::pin(part.replace()).await,
-            None => Box::pin(part.restore()).await,
+        let done = if parts.contains(place) {
+            Box::pin(part.replace()).await
+        } else {
+            Box::pin(part.restore()).await
         };
-        match done {
-            Ok(()) => checked.extend(uid.cloned()),
-            Err(error) if error.is_not_found() => {}
-            Err(error) => {
-                let error = error.text();
-                warn!(
-                    namespace,
-                    name, error, "failed to move the values out of a part, retrying"
-                );
-            }
+        if let Some(error) = done.err().filter(|it| !it.is_not_found()) {
+            let error = error.text();
+            warn!(
+                namespace,
+                name, error, "failed to move the values out of a part, retrying"
+            );
+            is_done = false;
         }
     }
-    checked
+    is_done
 }
 
 async fn list<K>(client: &Client) -> kube::Result<Found>
@@ -76,8 +74,7 @@ where
         Found::new(),
     );
     list_each(&api, &ListParams::default().labels(PART_OF_LABEL), |it| {
-        let place = (it.namespace().unwrap_or_default(), it.name_any());
-        all.insert(place, it.uid().unwrap_or_default());
+        all.insert((it.namespace().unwrap_or_default(), it.name_any()));
     })
     .await?;
     Ok(all)

@@ -11,9 +11,9 @@ use muster_fleet::replicaset::Pause;
 use serde_json::json;
 
 use super::update::{Change, annotate, update_set};
-use crate::cli::client::set::Target;
-use muster_ctl::access::is_missing;
-use muster_ctl::error::CommandError;
+use crate::access::is_missing;
+use crate::error::CommandError;
+use crate::target::Target;
 
 /// The requested operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

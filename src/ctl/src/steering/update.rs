@@ -4,37 +4,37 @@ use kube::api::{Patch, PatchParams};
 use muster_api::set::ManifestWorkReplicaSet;
 use serde_json::Value;
 
-use crate::cli::client::set::Target;
-use muster_ctl::error::CommandError;
+use crate::error::CommandError;
+use crate::target::Target;
 
 /// Maximum number of attempts when writes conflict. The hub writes a set often while a release starts.
 const MAX_ATTEMPTS: usize = 30;
 
 /// A planned change to a set.
 #[derive(Debug, PartialEq)]
-pub(super) struct Change {
+pub struct Change {
     /// The patch, or `None` if nothing needs to change.
-    pub(super) patch: Option<Write>,
+    pub patch: Option<Write>,
     /// The message to print on success.
-    pub(super) message: String,
+    pub message: String,
 }
 
 /// A patch. It is applied only to the resource version it was planned for.
 #[derive(Debug, PartialEq)]
-pub(super) enum Write {
+pub enum Write {
     Merge(Value),
     /// JSON Patch operations. A merge patch cannot replace a template.
     Json(Vec<Value>),
 }
 
 /// Returns a patch that sets an annotation, or removes it if `value` is null.
-pub(super) fn annotate(name: &str, value: &Value) -> Write {
+pub fn annotate(name: &str, value: &Value) -> Write {
     Write::Merge(serde_json::json!({"metadata": {"annotations": {name: value}}}))
 }
 
 /// Applies the change that `plan` computes from the current set, retrying on conflicts. Returns the
 /// message for the user.
-pub(super) async fn update_set(
+pub async fn update_set(
     target: &Target,
     plan: impl AsyncFn(&ManifestWorkReplicaSet) -> Result<Change, CommandError>,
 ) -> Result<String, CommandError> {
@@ -82,7 +82,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use muster_ctl::access::Access;
+    use crate::access::Access;
 
     /// Creates a set on a hub without controllers.
     async fn target(api: &ApiServer) -> Target {
@@ -187,7 +187,7 @@ mod tests {
         );
         assert_eq!(
             (error.code(), plans.get()),
-            (muster_ctl::exit::FAILED, MAX_ATTEMPTS)
+            (crate::exit::FAILED, MAX_ATTEMPTS)
         );
         api.shutdown().await;
     }

@@ -7,15 +7,14 @@ use jiff::Timestamp;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
 use muster_api::work::ManifestWork;
-use muster_contract::annotations::RULES_CHANGED_ANNOTATION;
+use muster_contract::annotations::{RULES_CHANGED_ANNOTATION, SEND_BACK_ANNOTATION};
 use muster_fleet::rollout::WorkConditions;
 use muster_inspect::explain::FetchedWork;
-use muster_work::lineage::SEND_BACK_ANNOTATION;
 use muster_work::safeguard::is_ignored;
 use serde_json::json;
 
-use crate::cli::client::set::{CONCURRENT_WRITES, Target};
-use muster_ctl::error::{CommandError, failed_to};
+use crate::error::{CommandError, failed_to};
+use crate::target::{CONCURRENT_WRITES, Target};
 
 /// With no `clusters`, it sends back all that are held.
 pub(super) async fn run(target: &Target, clusters: &[String]) -> Result<String, CommandError> {

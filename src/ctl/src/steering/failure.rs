@@ -9,6 +9,7 @@ use kube::api::{Api, Patch, PatchParams};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_api::{conditions, constants as names};
+use muster_contract::annotations::ROLLOUT_STARTED_ANNOTATION;
 use muster_fleet::release::{Failure, PROVENANCE_ANNOTATION, Releases, RevisionId, State};
 use muster_fleet::replicaset::{Pause, Progress};
 use muster_inspect::explain::{FetchedWork, work_verdict};
@@ -16,16 +17,16 @@ use serde_json::json;
 
 use super::update::{Change, Write, annotate, update_set};
 use super::user::{signature, user};
-use crate::cli::client::set::{CONCURRENT_WRITES, Target};
-use muster_ctl::error::CommandError;
-use muster_ctl::print;
+use crate::error::CommandError;
+use crate::print;
+use crate::target::{CONCURRENT_WRITES, Target};
 
 /// How often and for how long `retry` checks that the hub has noticed it.
 const NOTICE_INTERVAL: Duration = Duration::from_millis(50);
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the failure of the set's release, whose revision has this hash.
-pub(super) fn failure(set: &ManifestWorkReplicaSet, revision: &[u8; 32]) -> Option<Failure> {
+pub fn failure(set: &ManifestWorkReplicaSet, revision: &[u8; 32]) -> Option<Failure> {
     Failure::read(set.metadata.annotations.as_ref()).filter(|it| it.is_of(RevisionId::of(revision)))
 }
 
@@ -141,7 +142,7 @@ async fn restart_deadlines(
         }
     };
     target.works(each).await?;
-    let patch = json!({"metadata": {"annotations": {names::ROLLOUT_STARTED_ANNOTATION: now}}});
+    let patch = json!({"metadata": {"annotations": {ROLLOUT_STARTED_ANNOTATION: now}}});
     let (patch, params) = (&Patch::Merge(patch), &PatchParams::default());
     let writes = stream::iter(unfinished).map(|(cluster, name)| async move {
         let api: Api<RawManifestWork> = Api::namespaced(target.access.client.clone(), &cluster);

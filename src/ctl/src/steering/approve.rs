@@ -10,8 +10,8 @@ use muster_fleet::replicaset::{Progress, SetConfig};
 
 use super::update::{Change, annotate, update_set};
 use super::user::user;
-use crate::cli::client::set::Target;
-use muster_ctl::error::CommandError;
+use crate::error::CommandError;
+use crate::target::Target;
 
 pub(super) async fn run(target: &Target, group: Option<&str>) -> Result<String, CommandError> {
     let user = user(target).await;

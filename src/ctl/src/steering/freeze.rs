@@ -9,8 +9,8 @@ use serde_json::json;
 
 use super::pause::clusters_exist;
 use super::update::{Change, annotate, update_set};
-use crate::cli::client::set::Target;
-use muster_ctl::error::CommandError;
+use crate::error::CommandError;
+use crate::target::Target;
 
 fn places(clusters: &[String]) -> String {
     match clusters {
