@@ -240,8 +240,10 @@ pub(crate) async fn run_with(args: &[&str], input: &str) -> Result<Ended> {
         .kill_on_drop(true)
         .spawn()?;
     let mut stdin = child.stdin.take().context("no stdin")?;
-    if !input.is_empty() {
-        stdin.write_all(input.as_bytes()).await?;
+    match stdin.write_all(input.as_bytes()).await {
+        // A command that refuses its flags ends without reading.
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => {}
+        written => written?,
     }
     drop(stdin);
     let output = child.wait_with_output().await?;

@@ -497,7 +497,10 @@ impl Session {
             let has_finished = ended.code == Some(0)
                 && (!command.starts_with("apply") || command.contains("--wait"))
                 && !ended.stdout.contains("estimated")
-                && self.frozen.is_empty();
+                && self.frozen.is_empty()
+                // A deletion may wait for a successor, and that for a cluster without an agent.
+                && (!command.contains("--wait=false")
+                    || self.clusters().iter().all(|it| self.bed.agent(it).is_ok()));
             let (set, step) = (set.to_owned(), self.step);
             let (stamp, of_kept) = (Stamp { set, step }, command.starts_with("kept "));
             let mut due = BTreeMap::new();

@@ -181,7 +181,7 @@ async fn a_reference_follows_its_secret(servers: Arc<Servers>, hub: HubKind) -> 
         is_unseen(&site, &[SETS, "controllerrevisions"]).await?;
     }
     site.bed
-        .exits(0, "rollout undo db --to-revision 1", "")
+        .exits(0, "rollout undo db --to-revision 3", "")
         .await?;
     has(&site, "1").await?;
 

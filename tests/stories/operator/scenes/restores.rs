@@ -28,8 +28,10 @@ pub(super) async fn after_backup(stage: &mut Stage<'_>) -> Result<()> {
     stage.turn_to(ADDED);
     stage.install(&application("1"), "").await?;
     stage.turn_to(DELETED);
-    // The hub may have been uninstalled since.
-    stage.install(&[release::server("web")], "").await?;
+    // The hub may have been uninstalled since, which has let the objects go.
+    stage
+        .install(&[release::server("web")], "--take-over")
+        .await?;
     stage.command("delete SET --timeout 2m").await?;
     ensure!(!stage.session.runs(DELETED), "failed to delete {DELETED}");
     Ok(())

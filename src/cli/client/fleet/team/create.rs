@@ -30,8 +30,9 @@ use muster_ctl::output::{Format, print_line, print_objects};
 use muster_ctl::print;
 use muster_ctl::value_parsers::duration;
 
-/// How long the clusters get to list the data that others have left.
-const KEPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the hub gets to list the data that others have left. It answers for all clusters at once, so
+/// this must outlast its wait for a silent agent.
+const KEPT_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct CreateArgs {
@@ -180,9 +181,14 @@ impl CreateArgs {
                     .await
                     .map_err(failed())?,
             );
-            let limit = self.timeout.min(KEPT_TIMEOUT);
             others.extend(
-                Box::pin(kept::left_by_others(client.clone(), team.name, home, limit)).await,
+                Box::pin(kept::left_by_others(
+                    client.clone(),
+                    team.name,
+                    home,
+                    KEPT_TIMEOUT,
+                ))
+                .await,
             );
         }
         if others.is_empty() {
