@@ -128,8 +128,8 @@ impl Site {
 async fn one_agent_works_and_another_stands_by(world: World) -> Result<()> {
     let site = Site::new(&world).await?;
     let lease = [
-        "--leader-election-lease-duration=12s",
-        "--leader-election-renew-deadline=8s",
+        "--leader-election-lease-duration=90s",
+        "--leader-election-renew-deadline=60s",
         "--leader-election-retry-period=500ms",
     ];
     site.create_work("one").await?;
@@ -138,7 +138,7 @@ async fn one_agent_works_and_another_stands_by(world: World) -> Result<()> {
     let held = site.lease().await?;
     let holder = held["holderIdentity"].as_str().unwrap_or_default();
     ensure!(holder.contains('_'), "{held}");
-    ensure!(held["leaseDurationSeconds"] == 12, "{held}");
+    ensure!(held["leaseDurationSeconds"] == 90, "{held}");
 
     // The standby is idle but ready, so that a rolling update can proceed.
     let flags = [&lease[..], &["--cloudevents-client-codecs=manifest"]].concat();

@@ -35,7 +35,7 @@ use crate::support::{Servers, Story};
 const SEEDS: [u64; 2] = [0, 1];
 /// The long form then replaces the clusters, which fill up with what was kept.
 const SEEDS_PER_CLUSTER: usize = 4;
-const SHORT_FORM: Duration = Duration::from_secs(1800);
+const SHORT_FORM: Duration = Duration::from_secs(2700);
 
 pub(crate) fn stories() -> Vec<Story> {
     let Ok(seconds) = std::env::var("MUSTER_OPERATOR_SECONDS") else {

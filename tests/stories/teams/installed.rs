@@ -89,7 +89,8 @@ async fn each_level_of_rights_takes_what_it_says_and_names_the_next(
     let chart = site.on_hub("default", SETS, "chart");
     reports(&chart, "the agent needs --with works-namespaced").await?;
     // The failure must end with the refusal, also for a kind that has no health.
-    reports(&chart, "1 degraded").await?;
+    let is_degraded = |it: &Value| it["status"]["summary"]["degraded"] == 1;
+    chart.is("be degraded", is_degraded).await?;
     let partial = site
         .bed
         .exits(3, "get all -n chart --cluster edge", "")

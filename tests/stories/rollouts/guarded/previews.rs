@@ -150,6 +150,8 @@ async fn an_existing_object_is_adopted_only_as_the_policy_allows(world: World) -
     fleet.create(&placement()).await?;
     let mut set = set(&json!([config_map("app")]));
     set["spec"]["adoptionPolicy"] = "Never".into();
+    // With a health check, a refusal that lasts five seconds would fail the release.
+    set["spec"]["healthCheck"] = "Applied".into();
     fleet.create(&set).await?;
     fleet
         .reaches(
