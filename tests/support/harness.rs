@@ -49,7 +49,7 @@ impl Story {
         Backend::ALL.map(on).into()
     }
 
-    /// A story on the test bed: one test for each driver, `NAME::kube` and so on.
+    /// A story on the test bed: one test for each of its [`drivers`], `NAME::kube` and so on.
     pub(crate) fn on_each_driver<Fut>(
         name: &str,
         body: fn(Arc<Servers>, Driver) -> Fut,
@@ -62,7 +62,7 @@ impl Story {
             limit: STORY_LIMIT,
             body: Box::new(move |servers| Box::pin(body(servers, driver))),
         };
-        Driver::ALL.map(on).into()
+        drivers(name).map(on).collect()
     }
 
     /// Like [`Self::on_each_driver`]. `tests/run --all` repeats each test with a hub on Kubernetes,
@@ -88,7 +88,7 @@ impl Story {
             }
         };
         let hubs = hubs.into_iter();
-        hubs.flat_map(|hub| Driver::ALL.map(|driver| on(hub, driver)))
+        hubs.flat_map(|hub| drivers(name).map(move |driver| on(hub, driver)))
             .collect()
     }
 
@@ -143,6 +143,13 @@ impl Story {
             }
         })
     }
+}
+
+/// Returns the drivers of a story. MQTT and gRPC share the code above their bus, so without
+/// `tests/run --all` each gets about half of the stories.
+fn drivers(story: &str) -> impl Iterator<Item = Driver> + use<> {
+    let omitted = [Driver::Mqtt, Driver::Grpc][story.len() % 2];
+    (Driver::ALL.into_iter()).filter(move |it| runs_all() || *it != omitted)
 }
 
 /// Returns whether this is a run of `tests/run --all`.

@@ -29,9 +29,10 @@ use self::plan::Plan;
 use self::session::{Pace, Session};
 use crate::support::knobs::number;
 use crate::support::muster::PROGRAM;
-use crate::support::{Servers, Story};
+use crate::support::{Servers, Story, runs_all};
 
 /// The seeds of the short form. Such a pair has every action and scene, both drivers and both sizes.
+/// The second runs only with `tests/run --all`.
 const SEEDS: [u64; 2] = [0, 1];
 /// The long form then replaces the clusters, which fill up with what was kept.
 const SEEDS_PER_CLUSTER: usize = 4;
@@ -82,7 +83,7 @@ async fn play(servers: &Servers, seeds: Vec<u64>, end: Option<Instant>) -> Resul
 }
 
 async fn no_slip_loses_data(servers: Arc<Servers>) -> Result<()> {
-    let failures = play(&servers, SEEDS.into(), None).await?;
+    let failures = play(&servers, SEEDS[..=usize::from(runs_all())].into(), None).await?;
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
 }
