@@ -13,6 +13,7 @@ use muster_contract::annotations::{
     KEEP_VALUES_ANNOTATION, PROTECT_DATA_LABEL, RECREATE_ANNOTATION,
 };
 use muster_contract::conditions::notes::EXTENSIONS;
+use muster_contract::entries::STAND_INS_MARKER;
 use muster_contract::parts::Header;
 
 use crate::health::hub_rules;
@@ -62,7 +63,10 @@ fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
 /// Returns the message of [`EXTENSIONS`] for a work.
 pub fn followed(spec: &str, labels: &BTreeMap<String, String>) -> String {
     let mut all = used(spec, labels);
-    all.extend(Policy::of(labels).is_on().then_some(STAND_INS));
+    // One dialect carries no labels. The hub must still learn that this agent has done more than read.
+    let has_text = |text: &str| spec.contains(&format!("\"{text}\""));
+    let others_read = has_text(STAND_INS_MARKER.1) && has_text("ReadOnly");
+    all.extend((Policy::of(labels).is_on() || others_read).then_some(STAND_INS));
     all.join(SEPARATOR)
 }
 

@@ -87,10 +87,13 @@ pub fn is_ignored(
         && !extensions::follows(PROTECT_DATA_LABEL, conditions, generation)
 }
 
-/// Returns whether the last report on a protected work is from an agent that ignores the label.
+/// Returns whether the last report on a protected work is from an agent that ignores the label, and
+/// follows the stand-ins.
 pub fn was_ignored(labels: &BTreeMap<String, String>, conditions: &[Condition]) -> bool {
     let generation = find(conditions, WORK_APPLIED).and_then(|it| it.observed_generation);
-    generation.is_some_and(|it| is_ignored(labels, conditions, it))
+    generation.is_some_and(|it| {
+        is_ignored(labels, conditions, it) && !extensions::follows(STAND_INS, conditions, it)
+    })
 }
 
 /// Returns the keys of the objects in a work's status that its orphaning rules keep on the cluster.
