@@ -60,16 +60,16 @@ pub struct Lineage {
     /// When the work was created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created: Option<Timestamp>,
-    /// See [`RELEASED_ANNOTATION`].
+    /// See [`RELEASED_ANNOTATION`](muster_contract::annotations::RELEASED_ANNOTATION).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub released: Option<Timestamp>,
-    /// See [`SET_GENERATION_ANNOTATION`].
+    /// See [`SET_GENERATION_ANNOTATION`](muster_contract::annotations::SET_GENERATION_ANNOTATION).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub set_generation: Option<i64>,
     /// The last restore of the work.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,
-    /// See [`SEND_BACK_ANNOTATION`].
+    /// See [`SEND_BACK_ANNOTATION`](muster_contract::annotations::SEND_BACK_ANNOTATION).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub approval: Option<String>,
     /// The digest of the manifests that the hub has, while the cluster is held.
@@ -84,7 +84,7 @@ pub struct Lineage {
     pub is_ahead: bool,
 }
 
-/// Returns whether a value of [`SEND_BACK_ANNOTATION`] is for a generation.
+/// Returns whether a value of [`SEND_BACK_ANNOTATION`](muster_contract::annotations::SEND_BACK_ANNOTATION) is for a generation.
 pub fn approves(approval: Option<&str>, generation: i64) -> bool {
     approval.and_then(|it| it.split('@').next()?.parse().ok()) == Some(generation)
 }

@@ -42,7 +42,9 @@ fn end_refusal(pass: &Pass<'_>, Object { part, report, .. }: &mut Object) {
 pub(super) fn fail_refused(pass: &mut Pass<'_>, objects: &mut [Object]) {
     let is_final = |it: &Object| it.report.applied.as_ref().is_err_and(|it| it.is_final);
     if pass.observer.checks_health {
-        objects.iter_mut().for_each(|it| end_refusal(pass, it));
+        for object in objects.iter_mut() {
+            end_refusal(pass, object);
+        }
     }
     if !pass.observer.checks_health || pass.dry_run.is_some() || !objects.iter().any(is_final) {
         pass.memory.refused_since = None;

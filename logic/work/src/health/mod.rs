@@ -6,7 +6,7 @@
 //!
 //! A state that Kubernetes can resolve by itself is progressing. The hub's deadline ends the wait.
 //!
-//! A work asks for them with one entry of `manifestConfigs`, see [`request`]. Other agents find no
+//! A work asks for them with one entry of `manifestConfigs`, see [request](muster_contract::entries::health_request). Other agents find no
 //! object for that entry, so it is harmless there.
 
 mod cause;
