@@ -36,6 +36,10 @@ pub(crate) fn objects(yaml: &str) -> Vec<Value> {
 }
 
 /// Creates or updates policies and bindings, unless the server has them built in.
+#[cfg_attr(
+    not(feature = "hub-core"),
+    allow(dead_code, reason = "only a hub has policies")
+)]
 pub(crate) async fn apply(client: &Client, objects: &[Value]) -> kube::Result<()> {
     if objects.is_empty() || is_embedded(client).await? {
         return Ok(());
