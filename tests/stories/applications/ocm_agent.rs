@@ -171,6 +171,13 @@ async fn a_set_that_is_written_by_hand_leaves_a_stranger_alone(
 
     write(&app, &[EDGE], &both, json!([])).await?;
     is_refused().await?;
+    // A policy that is stricter than the default is no permission.
+    let never = r#"patch mwrs app --type merge -p {"spec":{"adoptionPolicy":"Never"}}"#;
+    app.bed.kubectl(never, "").await?;
+    app.bed
+        .exits(3, "rollout status app --timeout 8s", "")
+        .await?;
+    is_refused().await?;
     app.bed.kubectl("delete mwrs app", "").await?;
     app.live(&own).disappears().await?;
     map.has_data(json!({"text": "theirs"})).await?;

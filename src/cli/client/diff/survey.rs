@@ -9,6 +9,7 @@ use kube::{Api, ResourceExt};
 use muster_api::conditions::{TRUE, find};
 use muster_api::constants::WORK_APPLIED;
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_api::set_options::AdoptionPolicy;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_contract::annotations::PROTECT_DATA_LABEL;
 use muster_contract::consent::key_of;
@@ -56,6 +57,10 @@ pub(in crate::cli::client) async fn refuse_takeovers(
     new: &Objects,
     takes_over: bool,
 ) -> Result<(), CommandError> {
+    let options =
+        (new.set.spec.options.clone()).with_annotations(new.set.metadata.annotations.as_ref());
+    let adopts_all = options.is_ok_and(|it| it.adoption_policy == Some(AdoptionPolicy::Always));
+    let takes_over = takes_over || adopts_all;
     if let Some(old) = old.filter(|it| it.spec.placement_refs == new.set.spec.placement_refs) {
         let keys = async |objects| {
             let all = manifests(&unrendered(target, objects).await.ok()?);

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use muster_api::ClusterName;
 use muster_api::blockers::{Blocker, BlockerReason};
 use muster_api::constants as names;
-use muster_contract::annotations::GUARD_LABEL;
+use muster_contract::annotations::{ADOPTION_POLICY_LABEL, GUARD_LABEL, TAKE_OVER_LABEL};
 use muster_work::protection::Policy;
 use muster_work::safeguard::Safeguard;
 
@@ -66,7 +66,11 @@ impl ReplicaSet {
 
     /// Returns whether its works must leave the objects of others alone.
     pub fn is_guarded(&self) -> bool {
-        (self.template.iter()).any(|it| it.labels.contains_key(GUARD_LABEL))
+        self.template.iter().any(|it| {
+            let label = |key| it.labels.get(key).map(String::as_str);
+            let refuses = matches!(label(ADOPTION_POLICY_LABEL), Some("Never" | "IfEqual"));
+            label(GUARD_LABEL).is_some() || refuses && label(TAKE_OVER_LABEL) != Some("true")
+        })
     }
 
     /// Returns whether it would be a mass removal to take the set from all its clusters.
