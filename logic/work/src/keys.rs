@@ -12,7 +12,7 @@ use muster_contract::manifest::Gvk;
 use muster_contract::secrets::is_secret;
 use serde_json::{Map, Value};
 
-use crate::protection::{PROTECTED_ANNOTATION, Policy, is_custom};
+use crate::protection::{PROTECTED_ANNOTATION, Policy};
 
 /// Annotation on a Secret: the claims that pods have mounted together with it. `*` stands for the
 /// ordinal of a StatefulSet's pod.
@@ -139,48 +139,21 @@ fn secrets_of(pod: &Value) -> impl Iterator<Item = &str> {
     variables.chain(files).filter_map(Value::as_str)
 }
 
-fn texts<'a>(value: &'a Value, found: &mut Vec<&'a str>) {
-    match value {
-        Value::String(text) => found.push(text),
-        Value::Object(all) => all.values().for_each(|it| texts(it, found)),
-        Value::Array(all) => all.iter().for_each(|it| texts(it, found)),
-        _ => {}
-    }
+/// Returns whether a manifest is a Secret that a pod could read. For an agent that does not look at
+/// pods, each of those may be a key, because the claim and its pods can be in another set.
+pub fn may_be_key(manifest: &Value) -> bool {
+    let is_for_kubernetes = matches!(
+        manifest["type"].as_str(),
+        Some(
+            "kubernetes.io/dockercfg"
+                | "kubernetes.io/dockerconfigjson"
+                | "kubernetes.io/service-account-token"
+        )
+    );
+    is_secret(Gvk::of(manifest)) && !is_for_kubernetes
 }
 
 impl Keys {
-    /// Also counts the Secrets that a custom resource names, and those beside a claim that no pod uses
-    /// at the moment. This is for an agent that neither looks at pods nor remembers keys.
-    pub fn possible<'a>(manifests: impl IntoIterator<Item = &'a Value>) -> Self {
-        let all: Vec<_> = manifests.into_iter().collect();
-        let (mut keys, mut mentioned) = (Self::of(all.iter().copied()), Vec::new());
-        let (mut used, mut with_claims) = (BTreeSet::new(), BTreeSet::new());
-        for manifest in &all {
-            let (namespace, mut names, mut pods) = (text(manifest, "namespace"), vec![], vec![]);
-            if is_custom(Gvk::of(manifest).group) {
-                texts(&manifest["spec"], &mut names);
-            }
-            mentioned.extend(names.into_iter().map(|it| (namespace, it)));
-            pod_specs(&manifest["spec"], 0, &mut pods);
-            used.extend(
-                pods.into_iter()
-                    .flat_map(secrets_of)
-                    .map(|it| (namespace, it)),
-            );
-            with_claims.extend((manifest["kind"] == "PersistentVolumeClaim").then_some(namespace));
-        }
-        for secret in all.iter().filter(|it| is_secret(Gvk::of(it))) {
-            let id = (text(secret, "namespace"), text(secret, "name"));
-            let is_opaque = secret["type"].as_str().is_none_or(|it| it == "Opaque");
-            let is_idle = is_opaque && with_claims.contains(id.0) && !used.contains(&id);
-            if is_idle || mentioned.contains(&id) {
-                let claims = keys.0.entry((id.0.to_owned(), id.1.to_owned()));
-                claims.or_default().insert(ANY_CLAIM);
-            }
-        }
-        keys
-    }
-
     /// Reads manifests or objects of any kind.
     pub fn of<'a>(objects: impl IntoIterator<Item = &'a Value>) -> Self {
         let mut keys = Self::default();

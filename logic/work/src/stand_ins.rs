@@ -11,7 +11,7 @@ use muster_contract::entries::STAND_INS_MARKER;
 use muster_contract::manifest::Gvk;
 use serde_json::{Value, json};
 
-use crate::keys::{Keys, Replacement};
+use crate::keys::{Replacement, may_be_key};
 use crate::protection::{deletes_its_claims, has_kept_values, is_custom, keep_annotation};
 
 fn marker() -> Value {
@@ -147,26 +147,20 @@ fn strategies(
 }
 
 /// Adds the stand-ins for the `strategy` of all objects to a spec, and for the protection of its data
-/// if it is protected. `known_keys` is set for a protected spec: the positions of its Secrets that are
-/// keys, going by all manifests of the set.
-pub fn add(spec: &mut Value, strategy: Option<&UpdateStrategy>, known_keys: Option<&[usize]>) {
+/// if it `is_protected`.
+pub fn add(spec: &mut Value, strategy: Option<&UpdateStrategy>, is_protected: bool) {
     let list = |pointer| {
         spec.pointer(pointer)
             .and_then(Value::as_array)
             .map_or(&[][..], Vec::as_slice)
     };
     let (manifests, configs) = (list("/workload/manifests"), list("/manifestConfigs"));
-    let keys = known_keys.map_or_else(Vec::new, |known| {
-        // An override may have added the use of a Secret.
-        let own = Keys::possible(manifests);
-        let all = manifests.iter().enumerate();
-        let keys = all.filter(|(at, it)| known.contains(at) || own.has(it));
-        keys.map(|it| it.1).collect()
-    });
+    let keys = manifests.iter().filter(|it| is_protected && may_be_key(it));
+    let keys: Vec<_> = keys.collect();
     let entries = strategies(manifests, configs, strategy, &keys);
     let policy = &spec["deleteOption"]["propagationPolicy"];
     let staying = manifests.iter().filter(|it| must_stay(it)).chain(keys);
-    let staying = staying.filter(|_| known_keys.is_some() && policy != "Orphan");
+    let staying = staying.filter(|_| is_protected && policy != "Orphan");
     let rules: Vec<_> = staying.flat_map(|it| identifiers(it, manifests)).collect();
     let own = list("/deleteOption/selectivelyOrphans/orphaningRules").iter();
     let own: Vec<_> = own

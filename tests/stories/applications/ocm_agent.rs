@@ -26,6 +26,8 @@ pub(super) fn stories() -> Vec<Story> {
         a_set_that_is_written_by_hand_leaves_a_stranger_alone,
         what_the_agent_cannot_check_or_run_is_refused,
         a_key_stays_and_a_new_installation_does_not_replace_it,
+        a_key_in_a_set_of_its_own_is_neither_replaced_nor_deleted,
+        a_set_that_adopts_everything_needs_no_takeover,
     ]
 }
 
@@ -215,6 +217,40 @@ async fn a_key_stays_and_a_new_installation_does_not_replace_it(
     app.apply(&format!("{WAIT} --replace-secret db"), &chart("two"))
         .await?;
     key.has_data(json!({"password": "dHdv"})).await.map(drop)
+}
+
+async fn a_key_in_a_set_of_its_own_is_neither_replaced_nor_deleted(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let (key, own) = (app.live(&secret("db", "")), config_map("own", ""));
+    let login = |password| [secret("db", password), own.clone()];
+    app.apply(WAIT, &login("one")).await?;
+    let namespace = &app.namespace;
+    let line = format!("apply data -f - --all-clusters --target-namespace {namespace} {WAIT}");
+    let data = documents(&[claim("data"), database()]);
+    app.bed.exits(0, &line, &data).await?;
+
+    let printed = (app
+        .bed
+        .exits(1, "apply app -f -", &documents(&login("two"))))
+    .await?;
+    has(&printed, &["--keep-values", "--replace-secret"])?;
+    app.bed.exits(0, "delete app", "").await?;
+    app.live(&own).disappears().await?;
+    key.has_data(json!({"password": "b25l"})).await.map(drop)
+}
+
+async fn a_set_that_adopts_everything_needs_no_takeover(servers: Arc<Servers>) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let (own, mine) = (config_map("own", ""), config_map("shared", "mine"));
+    let map = app.live(&mine);
+    (map.create_as("workflow-controller", &config_map("shared", "theirs"))).await?;
+    app.apply(WAIT, std::slice::from_ref(&own)).await?;
+    let always = r#"patch mwrs app --type merge -p {"spec":{"adoptionPolicy":"Always"}}"#;
+    app.bed.kubectl(always, "").await?;
+    app.apply(WAIT, &[own, mine]).await?;
+    map.has_data(json!({"text": "mine"})).await.map(drop)
 }
 
 async fn what_the_agent_cannot_check_or_run_is_refused(servers: Arc<Servers>) -> Result<()> {

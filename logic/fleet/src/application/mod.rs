@@ -34,5 +34,5 @@ pub use self::history::{History, Settings};
 pub use self::key_values::{Circumstances, Exposure, guard_values, request_replacement};
 pub use self::objects::{Objects, PLACEMENT_OF_LABEL, STAGED_LABEL, runs_hooks, target_namespace};
 pub use self::promotion::Promotion;
-pub use self::secret_values::{ChangedSecret, EarlierValues, mark_kept_values};
+pub use self::secret_values::{ChangedSecret, EarlierValues, full_name, mark_kept_values};
 pub use self::secrets::{secret_name, secret_prefix};

@@ -65,7 +65,8 @@ pub struct ChangedSecret {
     pub is_key: bool,
 }
 
-pub(super) fn full_name(secret: &Value) -> String {
+/// Returns the `namespace/name` of a Secret.
+pub fn full_name(secret: &Value) -> String {
     let text = |field| secret["metadata"][field].as_str().unwrap_or_default();
     format!("{}/{}", text("namespace"), text("name"))
 }

@@ -29,7 +29,6 @@ use muster_api::work::{ServerSideApplyConfig, UpdateStrategy, UpdateStrategyType
 use muster_contract::parts::Header;
 use muster_work::apply::{raw_spec_hash, value_hash};
 use muster_work::health::hub_rules;
-use muster_work::keys::Keys;
 use muster_work::kind_rules::KindRules;
 use muster_work::safeguard::Safeguard;
 use muster_work::stand_ins;
@@ -179,8 +178,6 @@ pub struct Blueprint {
     rules_hash: u32,
     essentials: OnceLock<Arc<Essentials>>,
     names: OnceLock<Names>,
-    /// For each work, the positions of the Secrets that may be keys.
-    keys: OnceLock<Vec<Vec<usize>>>,
 }
 
 impl Blueprint {
@@ -203,7 +200,6 @@ impl Blueprint {
             rules_hash: 0,
             essentials: OnceLock::new(),
             names: OnceLock::new(),
-            keys: OnceLock::new(),
         }
     }
 
@@ -222,7 +218,6 @@ impl Blueprint {
             health_rules: self.health_rules.clone(),
             essentials: OnceLock::new(),
             names: OnceLock::new(),
-            keys: OnceLock::new(),
             ..*self
         }
     }
@@ -363,17 +358,6 @@ impl Blueprint {
     /// Returns the objects of all its works.
     pub fn names(&self) -> &Names {
         self.names.get_or_init(|| Names::of(self.manifests()))
-    }
-
-    fn keys_in(&self, part: usize) -> &[usize] {
-        let find = || {
-            let works = [&self.template].into_iter().chain(&self.parts);
-            let works: Vec<_> = works.map(Unrendered::manifests).collect();
-            let keys = Keys::possible(works.iter().flatten());
-            let within = |all: &Vec<_>| (0..all.len()).filter(|at| keys.has(&all[*at])).collect();
-            works.iter().map(within).collect()
-        };
-        &self.keys.get_or_init(find)[part]
     }
 
     /// Returns the hash that identifies its revision.
@@ -533,7 +517,6 @@ impl Blueprint {
             let values = values.ok_or(RenderError::NoCluster)?;
             let mut spec = self.evaluate(part, &source.spec, name, values, patcher)?;
             if safeguard != Some(Safeguard::Label) {
-                let keys = safeguard.map(|_| self.keys_in(part));
                 let reading = (safeguard == Some(Safeguard::ReadOnly)).then_some(UpdateStrategy {
                     type_: UpdateStrategyType::ReadOnly,
                     server_side_apply: None,
@@ -541,7 +524,7 @@ impl Blueprint {
                 stand_ins::add(
                     &mut spec,
                     reading.or_else(|| self.strategy()).as_ref(),
-                    keys,
+                    safeguard.is_some(),
                 );
             }
             let encoded = encode(&spec)?;

@@ -20,7 +20,7 @@ use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
 use muster_membership::roster::{self, Entry};
 use muster_query::carrier::{self, Purpose};
-use muster_work::keys::{Keys, Replacement};
+use muster_work::keys::{Replacement, may_be_key};
 use muster_work::safeguard;
 use muster_work::survey::{self, Existing};
 use serde_json::Value;
@@ -132,8 +132,8 @@ async fn blocker(
     }
     // A status of muster's agent proves nothing, because OCM's may have taken its place since.
     let is_other = has_other_agent(target, cluster).await == Some(true);
-    let keys = Keys::possible(new.iter().filter(|_| is_protected));
-    let is_key = |it: &&&Value| keys.has(it) && Replacement::of(it) != Replacement::Any;
+    let is_key =
+        |it: &&&Value| is_protected && may_be_key(it) && Replacement::of(it) != Replacement::Any;
     let refuse_key = |key: &Value, state: &str| {
         let name = key["metadata"]["name"].as_str().unwrap_or_default();
         format!(

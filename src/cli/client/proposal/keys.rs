@@ -4,11 +4,12 @@ use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set::SetOptions;
 use muster_contract::manifest::Gvk;
 use muster_fleet::application::{
-    Bundle, ChangedSecret, Circumstances, EarlierValues, Edit, Exposure, guard_values,
+    Bundle, ChangedSecret, Circumstances, EarlierValues, Edit, Exposure, full_name, guard_values,
     mark_kept_values, request_replacement,
 };
-use muster_work::keys::Keys;
+use muster_work::keys::may_be_key;
 use muster_work::protection::is_custom;
+use serde_json::Value;
 
 use super::flags::SetFlags;
 use muster_ctl::error::CommandError;
@@ -72,17 +73,20 @@ impl KeysAtRisk {
             takes_over: changes.take_over,
             overrides: [&overrides, &patched].map(|it| it.as_deref().unwrap_or_default()),
         };
-        let keys = Keys::possible(bundle.all());
-        // An operator may run the pods.
-        let may_have_keys = !keys.is_empty() || bundle.all().any(|it| is_custom(Gvk::of(it).group));
+        // An operator may run the pods, and another set may have them.
+        let may_hold_data = |it: &Value| {
+            Gvk::of(it).kind == "PersistentVolumeClaim" || is_custom(Gvk::of(it).group)
+        };
+        let may_have_keys = !bundle.keys().is_empty() || bundle.all().any(may_hold_data);
+        let possible = bundle.all().filter(|it| may_be_key(it));
+        let possible: Vec<_> = possible.map(full_name).collect();
         for (name, exposure) in guard_values(bundle, earlier, circumstances) {
             let is_new_somewhere = exposure == Exposure::New || changes.clusters.is_some();
             found.needs_clusters |= exposure == Exposure::Changed
                 || changes.take_over
                 || earlier.are_doubtful && may_have_keys
                 || is_new_somewhere && may_have_keys;
-            let is_key =
-                (name.split_once('/')).is_some_and(|it| !keys.claims(it.0, it.1).is_empty());
+            let is_key = possible.contains(&name);
             let is_overwritten = changes.take_over || exposure == Exposure::Changed;
             (found.overwritten).extend((is_key && is_overwritten).then_some(name));
         }
