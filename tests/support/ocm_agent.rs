@@ -59,16 +59,40 @@ fn text<'a>(object: &'a Value, field: &str) -> &'a str {
     object[field].as_str().unwrap_or_default()
 }
 
-/// Returns the strategy of the first entry with the same group and resource (`FindManifestConfiguration`).
-fn strategy<'a>(spec: &'a Value, meta: &Value) -> &'a Value {
+/// Returns a field of the first entry that has it, and the same group and resource (`FindManifestConfiguration`).
+fn configured<'a>(spec: &'a Value, meta: &Value, field: &str) -> &'a Value {
     let matching = items(&spec["manifestConfigs"]).filter(|it| {
         let id = &it["resourceIdentifier"];
         let is_same = |field| text(id, field) == text(meta, field);
         let fits = |field| is_same(field) || id[field] == "*";
         is_same("group") && is_same("resource") && fits("namespace") && fits("name")
     });
-    let mut strategies = matching.map(|it| &it["updateStrategy"]);
-    strategies.find(|it| it.is_object()).unwrap_or(&Value::Null)
+    let mut values = matching.map(|it| &it[field]);
+    values.find(|it| !it.is_null()).unwrap_or(&Value::Null)
+}
+
+/// Returns the feedback for the paths that have only names, indexes and types of conditions.
+fn feedback(spec: &Value, meta: &Value, live: &Value) -> Vec<Value> {
+    let paths =
+        items(configured(spec, meta, "feedbackRules")).flat_map(|it| items(&it["jsonPaths"]));
+    let values = paths.filter_map(|it| {
+        let path = text(it, "path").replace(['.', '['], "/").replace(']', "");
+        let found = match path.split_once("/?(@/type==\"") {
+            Some((list, rest)) => {
+                let (type_, field) = rest.split_once("\")/")?;
+                items(live.pointer(list)?)
+                    .find(|it| it["type"] == type_)?
+                    .get(field)?
+            }
+            None => live.pointer(&path)?,
+        };
+        let value = match found {
+            Value::Number(_) => json!({"type": "Integer", "integer": found}),
+            _ => json!({"type": "String", "string": found}),
+        };
+        Some(json!({"name": it["name"], "fieldValue": value}))
+    });
+    values.collect()
 }
 
 /// Returns whether an object goes with its work (`OwnedByTheWork`).
@@ -95,7 +119,13 @@ impl State {
             let (metadata, name) = (&work["metadata"], text(&work["metadata"], "name"));
             let (path, known) = (format!("{}/{name}", self.works), self.applied.get(name));
             let is_deleted = metadata["deletionTimestamp"].is_string();
-            if !is_deleted && known.is_some_and(|it| it.0 == metadata["generation"]) {
+            // The status of a Deployment keeps changing.
+            let has_workload =
+                items(&work["spec"]["workload"]["manifests"]).any(|it| it["kind"] == "Deployment");
+            if !is_deleted
+                && !has_workload
+                && known.is_some_and(|it| it.0 == metadata["generation"])
+            {
                 continue;
             }
             let before = known.map(|it| it.1.clone()).unwrap_or_default();
@@ -157,7 +187,10 @@ impl State {
             let resource = collection.rsplit('/').next().context("no resource")?;
             let meta = json!({"ordinal": ordinal, "group": group, "version": version,
                 "kind": manifest["kind"], "resource": resource, "namespace": namespace, "name": name});
-            let (path, strategy) = (format!("{collection}/{name}"), strategy(spec, &meta));
+            let (path, strategy) = (
+                format!("{collection}/{name}"),
+                configured(spec, &meta, "updateStrategy"),
+            );
             let is_applied = self.apply(manifest, &collection, &path, strategy).await?;
             // Only a write changes the owners of an object.
             let is_written = is_applied && strategy["type"] != "ReadOnly";
@@ -168,12 +201,7 @@ impl State {
             );
             let live = self.spoke.get(&path).await?;
             let exists = live.code == 200;
-            let writer =
-                live.ok().unwrap_or_default()["metadata"]["managedFields"][0]["manager"].clone();
-            let value =
-                json!({"name": "writer", "fieldValue": {"type": "String", "string": writer}});
-            let values =
-                Vec::from_iter((exists && strategy["type"] == "ReadOnly").then_some(value));
+            let values = feedback(spec, &meta, &live.ok().unwrap_or_default());
             all = [all[0] && is_applied, all[1] && exists];
             let conditions = [("Applied", is_applied), ("Available", exists)];
             let conditions = conditions.map(|it| condition(it.0, it.1, generation));

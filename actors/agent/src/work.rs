@@ -18,10 +18,10 @@ use muster_api::constants::{
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
 use muster_contract::annotations::{
-    CONSENT_ANNOTATION, EPOCH_ANNOTATION, HANDOVER_LABEL, HOOKS_LABEL, MIN_SUCCESS_ANNOTATION,
-    NO_HOOKS_ANNOTATION, PART_LABEL, RELEASED_ANNOTATION, REMOVAL_ANNOTATION, ROLLBACK_ANNOTATION,
-    ROLLOUT_STARTED_ANNOTATION, SEND_BACK_ANNOTATION, SET_GENERATION_ANNOTATION,
-    TEMPLATE_ANNOTATION, UNDO_ANNOTATION, WANTED_ANNOTATION,
+    CONSENT_ANNOTATION, EPOCH_ANNOTATION, HANDOVER_LABEL, HOOK_EVENT_ANNOTATION, HOOKS_LABEL,
+    MIN_SUCCESS_ANNOTATION, NO_HOOKS_ANNOTATION, PART_LABEL, RELEASED_ANNOTATION,
+    REMOVAL_ANNOTATION, ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION, SEND_BACK_ANNOTATION,
+    SET_GENERATION_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION, WANTED_ANNOTATION,
 };
 use muster_contract::conditions::notes::EXTENSIONS;
 use muster_contract::consent::Consent;
@@ -102,8 +102,10 @@ pub struct Work {
 pub(crate) struct Hooks {
     /// When the hub has written its spec.
     pub(crate) written: Option<String>,
-    /// If a user has brought that spec back, when it was first rolled out.
+    /// If a user has brought that spec back, when it was first rolled out. Only version 0.5 says when.
     pub(crate) undone_to: Option<Timestamp>,
+    /// See [`HOOK_EVENT_ANNOTATION`].
+    pub(crate) event: Option<Box<str>>,
     /// Whether its deletion runs none.
     pub(crate) are_skipped: bool,
 }
@@ -135,6 +137,7 @@ impl From<RawManifestWork> for Work {
                 written: annotation(ROLLOUT_STARTED_ANNOTATION).map(str::to_owned),
                 undone_to: annotation(UNDO_ANNOTATION)
                     .map(|it| it.parse().unwrap_or(Timestamp::MIN)),
+                event: annotation(HOOK_EVENT_ANNOTATION).map(Into::into),
                 are_skipped: is_set(NO_HOOKS_ANNOTATION),
             });
         let set = labels.get(MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY);

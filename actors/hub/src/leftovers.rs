@@ -15,7 +15,8 @@ use kube::core::PartialObjectMeta;
 use kube::{Api, Client, Resource, ResourceExt};
 use muster_api::constants::{PART_OF_LABEL, REPLICA_SET_REVISION_LABEL};
 use muster_api::placement::Placement;
-use muster_fleet::application::{History, STAGED_LABEL};
+use muster_fleet::application::STAGED_LABEL;
+use muster_fleet::controller::SetView;
 use muster_fleet::replicaset::stored_variations;
 use muster_kubeclient::api_text::text;
 use muster_kubeclient::list_each;
@@ -23,7 +24,6 @@ use serde::de::DeserializeOwned;
 use tracing::{info, warn};
 
 use crate::queries::carriers;
-use crate::views::SetView;
 
 /// The UIDs of the objects that a round has found unused.
 pub(super) type Unused = BTreeSet<String>;
@@ -122,9 +122,7 @@ impl Candidates {
     }
 
     fn drop_used_by(&mut self, set: &SetView) {
-        let history = History::read(&set.metadata);
-        let current = set.spec.placement_refs.iter().map(|it| &it.name);
-        let placements: Vec<_> = current.chain(history.placements()).collect();
+        let placements: Vec<_> = set.spec.placement_refs.iter().map(|it| &it.name).collect();
         self.placements.retain(|it| !placements.contains(&&it.name));
         let options = set.spec.options.clone();
         let Ok(options) = options.with_annotations(set.metadata.annotations.as_ref()) else {

@@ -6,20 +6,19 @@ use std::sync::Arc;
 use actix::{Message, Recipient};
 use jiff::Timestamp;
 use muster_api::ClusterName;
-use muster_api::constants::UNDONE_ANNOTATION;
 use muster_contract::wanted::{ObjectHash, Wanted};
 use muster_fleet::blueprint::{Blueprint, ClusterValues};
-use muster_fleet::release::undone_to;
+use muster_fleet::controller::Compiled;
+use muster_fleet::controller::{Input, SetView};
 use muster_fleet::replicaset::{
-    ConfigError, Defaults, Dependencies, PlacementFacts, Presence, SetConfig, Successor, WorkFacts,
-    WorkKey,
+    Dependencies, PlacementFacts, Presence, Successor, WorkFacts, WorkKey,
 };
 use muster_fleet::rollout::WindowState;
+use muster_fleet::teams::TeamRules;
 use tokio::sync::watch;
 
-use crate::teams::TeamRules;
 use crate::uptime::Uptime;
-use crate::views::{ObjectName, SetView};
+use crate::views::ObjectName;
 
 /// The values of all ManagedClusters.
 pub(super) type ValuesByCluster = watch::Receiver<HashMap<ClusterName, Arc<ClusterValues>>>;
@@ -31,49 +30,6 @@ pub(super) struct Shared {
     pub(super) uptime: watch::Receiver<Uptime>,
     pub(super) successors: Recipient<FindSuccessors>,
     pub(super) wanted: Recipient<FindWanted>,
-}
-
-/// The options of a set.
-#[derive(Debug)]
-pub(super) struct Compiled {
-    /// Has no options if one is invalid.
-    pub(super) config: SetConfig,
-    pub(super) error: Option<ConfigError>,
-    /// Whether `muster rollout undo` has written this generation, and gone to an older revision.
-    pub(super) is_undone: bool,
-    /// If it has written this template, when that was first rolled out.
-    pub(super) undone_to: Option<String>,
-}
-
-impl Compiled {
-    pub(super) fn new(set: &SetView, defaults: Defaults) -> Self {
-        let (spec, template) = (&set.spec, &set.spec.manifest_work_template);
-        let options = spec
-            .options
-            .clone()
-            .with_annotations(set.metadata.annotations.as_ref());
-        let compile = |options| {
-            SetConfig::new(
-                Arc::clone(template),
-                options,
-                set.metadata.annotations.as_ref(),
-                &spec.placement_refs,
-                defaults.with_status(&set.status, set.metadata.generation),
-            )
-        };
-        let (config, error) = match options.map_err(ConfigError::from).and_then(compile) {
-            Ok(config) => (config, None),
-            Err(error) => (SetConfig::plain(Arc::clone(template)), Some(error)),
-        };
-        let annotations = set.metadata.annotations.as_ref();
-        let undone = annotations.and_then(|all| all.get(UNDONE_ANNOTATION)?.parse().ok());
-        Self {
-            undone_to: undone_to(&set.metadata, &config.blueprint.hash()),
-            config,
-            error,
-            is_undone: undone.is_some() && undone == set.metadata.generation,
-        }
-    }
 }
 
 /// The latest state of one input of a replica set.
@@ -124,6 +80,23 @@ pub(super) enum UpdateKey {
 }
 
 impl SetUpdate {
+    pub(super) fn into_input(self) -> Input {
+        match self {
+            Self::Set(view, compiled) => Input::Set(view, compiled),
+            Self::Values(cluster) => Input::Values(cluster),
+            Self::Placement(name, facts) => Input::Placement(name, facts),
+            Self::Work(key, facts) => Input::Work(key, facts),
+            Self::Relisting => Input::Relisting,
+            Self::OfflineClusters(clusters) => Input::OfflineClusters(clusters),
+            Self::Windows(windows) => Input::Windows(windows),
+            Self::Paused(cluster, is_paused) => Input::Paused(cluster, is_paused),
+            Self::Dependencies(dependencies) => Input::Dependencies(dependencies),
+            Self::Teams(teams) => Input::Teams(teams),
+            Self::Secrets => Input::Secrets,
+            Self::Synced => Input::Synced,
+        }
+    }
+
     pub(super) fn key(&self) -> UpdateKey {
         match self {
             Self::Set(..) => UpdateKey::Set,

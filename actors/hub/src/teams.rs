@@ -1,6 +1,6 @@
 //! Watches what limits the namespaces of a hub: cluster sets, their bindings, and executors.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::future::ready;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use kube::{Api, Resource, ResourceExt};
 use muster_api::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
 use muster_api::constants::{EXECUTOR_LABEL, TEAM_LABEL};
 use muster_fleet::cluster_sets::Membership;
-use muster_fleet::teams::Bindings;
+use muster_fleet::teams::{Bindings, TeamRules};
 use muster_kubeclient::answer_of;
 use muster_runtime::watching::{WATCH_TIMEOUT_SECONDS, watch_some};
 use serde::de::DeserializeOwned;
@@ -24,15 +24,6 @@ use crate::{HubDeps, Teams};
 
 /// A server that has just started can forbid everything for a moment.
 const REFUSALS_TO_BELIEVE: u32 = 3;
-
-/// The limits of all namespaces at one moment.
-#[derive(Debug, Default)]
-pub(super) struct TeamRules {
-    pub(super) membership: Membership,
-    pub(super) bindings: Bindings,
-    /// The value of [`EXECUTOR_LABEL`] by namespace.
-    pub(super) executors: HashMap<String, String>,
-}
 
 /// All objects of one kind.
 enum Update {

@@ -9,32 +9,21 @@ use std::sync::Arc;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::constants as names;
-use muster_api::metadata::without_managed_fields;
 use muster_api::null_as_default;
-use muster_api::replicaset::ManifestWorkReplicaSetStatus;
-use muster_api::replicaset::{CascadeDeletionPolicy, LocalPlacementReference};
-use muster_api::set::ManifestWorkReplicaSet;
-use muster_api::set::SetOptions;
 use muster_api::work::{
     FieldValue, ManifestResourceMeta, ManifestWork, ManifestWorkSpec, RawManifestWork,
     StatusFeedbackResult,
 };
 use muster_apimachinery::interner::Interner;
-use muster_contract::annotations::{
-    CONSENT_ANNOTATION, MIN_SUCCESS_ANNOTATION, ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION,
-    RULES_CHANGED_ANNOTATION,
-};
-use muster_contract::consent::{Consent, Scope};
 use muster_contract::wanted::ObjectHash;
 use muster_fleet::blueprint::Stamp;
 use muster_fleet::departures::is_unanswered;
-use muster_fleet::release::{Failure, Mark};
 use muster_fleet::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
-use muster_fleet::rollout::WorkConditions;
 use muster_inspect::explain::{work_problem, work_unjudged, work_unsupported, work_wait};
 use muster_work::apply::raw_spec_hash;
 use muster_work::extensions;
 use muster_work::feedback::is_truncated;
+use muster_work::health::by_feedback;
 use muster_work::safeguard::{self, Safeguard};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -42,35 +31,6 @@ use tracing::warn;
 
 /// The hash of a work spec. All zeros if it cannot be parsed.
 type SpecHash = [u8; 32];
-
-/// Delegates [`kube::Resource`] to the full type of the same kind.
-macro_rules! view_of {
-    ($view:ty, $full:ty) => {
-        impl kube::Resource for $view {
-            type DynamicType = ();
-            type Scope = NamespaceResourceScope;
-
-            fn kind(dt: &()) -> Cow<'_, str> {
-                <$full as kube::Resource>::kind(dt)
-            }
-            fn group(dt: &()) -> Cow<'_, str> {
-                <$full as kube::Resource>::group(dt)
-            }
-            fn version(dt: &()) -> Cow<'_, str> {
-                <$full as kube::Resource>::version(dt)
-            }
-            fn plural(dt: &()) -> Cow<'_, str> {
-                <$full as kube::Resource>::plural(dt)
-            }
-            fn meta(&self) -> &ObjectMeta {
-                &self.metadata
-            }
-            fn meta_mut(&mut self) -> &mut ObjectMeta {
-                &mut self.metadata
-            }
-        }
-    };
-}
 
 /// A ManifestWork with its spec left as JSON text.
 #[derive(Debug, Clone, Deserialize)]
@@ -80,7 +40,30 @@ pub(super) struct WorkView {
     spec: Option<Box<RawValue>>,
     pub(super) status: StatusView,
 }
-view_of!(WorkView, ManifestWork);
+
+impl kube::Resource for WorkView {
+    type DynamicType = ();
+    type Scope = NamespaceResourceScope;
+
+    fn kind(dt: &()) -> Cow<'_, str> {
+        ManifestWork::kind(dt)
+    }
+    fn group(dt: &()) -> Cow<'_, str> {
+        ManifestWork::group(dt)
+    }
+    fn version(dt: &()) -> Cow<'_, str> {
+        ManifestWork::version(dt)
+    }
+    fn plural(dt: &()) -> Cow<'_, str> {
+        ManifestWork::plural(dt)
+    }
+    fn meta(&self) -> &ObjectMeta {
+        &self.metadata
+    }
+    fn meta_mut(&mut self) -> &mut ObjectMeta {
+        &mut self.metadata
+    }
+}
 
 impl From<RawManifestWork> for WorkView {
     /// A malformed status counts as none, so that it affects only its own work.
@@ -113,6 +96,24 @@ pub(super) struct StatusView {
     resource_status: ResourcesView,
 }
 
+impl StatusView {
+    /// Adds the conditions that muster's agent would report for the workloads, and takes the values that
+    /// those follow from. Returns whether there are workloads.
+    fn judge_by_feedback(&mut self) -> bool {
+        let mut all = Vec::new();
+        for manifest in &mut self.resource_status.manifests {
+            let (meta, values) = (
+                &manifest.resource_meta,
+                &mut manifest.status_feedback.values,
+            );
+            all.extend(by_feedback::judge(meta, values).map(|it| (&*meta, it)));
+            values.retain(|it| !it.name.starts_with(by_feedback::PREFIX));
+        }
+        by_feedback::summarize(&all, &mut self.conditions);
+        !all.is_empty()
+    }
+}
+
 #[derive(Debug, Clone, Default, Deserialize)]
 struct ResourcesView {
     #[serde(default, deserialize_with = "null_as_default")]
@@ -139,42 +140,6 @@ impl WorkView {
     /// Returns the conditions of the work.
     pub(super) fn conditions(&self) -> &[Condition] {
         &self.status.conditions
-    }
-}
-
-/// A ManifestWorkReplicaSet with its template left as JSON text.
-#[derive(Debug, Clone, Deserialize)]
-pub(super) struct SetView {
-    #[serde(deserialize_with = "without_managed_fields")]
-    pub(super) metadata: ObjectMeta,
-    #[serde(default)]
-    pub(super) spec: SetViewSpec,
-    #[serde(default)]
-    pub(super) status: ManifestWorkReplicaSetStatus,
-}
-view_of!(SetView, ManifestWorkReplicaSet);
-
-/// The spec of a [`SetView`].
-#[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(super) struct SetViewSpec {
-    pub(super) manifest_work_template: Arc<RawValue>,
-    pub(super) placement_refs: Vec<LocalPlacementReference>,
-    pub(super) cascade_deletion_policy: CascadeDeletionPolicy,
-    #[serde(flatten)]
-    pub(super) options: SetOptions,
-}
-
-impl Default for SetViewSpec {
-    /// Uses an empty template, because the CRD does not require one.
-    fn default() -> Self {
-        let empty = RawValue::from_string("{}".to_owned()).expect("an empty object is JSON");
-        Self {
-            manifest_work_template: Arc::from(empty),
-            placement_refs: Vec::new(),
-            cascade_deletion_policy: CascadeDeletionPolicy::default(),
-            options: SetOptions::default(),
-        }
     }
 }
 
@@ -223,93 +188,50 @@ impl OwnedWork {
         hash: impl FnOnce(&WorkKey, Option<&RawValue>) -> SpecHash,
     ) -> Result<Self, WorkKey> {
         let key = work_key(&work.metadata);
-        let version = parse_version(&work.metadata);
         let deletion_pending = is_unanswered(&work.metadata, &work.status.conditions);
-        let labels = work.metadata.labels.unwrap_or_default();
-        let Some(owner) = labels
-            .get(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY)
-            .cloned()
-        else {
+        let (none, meta) = (BTreeMap::new(), &work.metadata);
+        let labels = meta.labels.as_ref().unwrap_or(&none);
+        let owner = labels.get(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY);
+        let Some(owner) = owner.cloned() else {
             return Err(key);
         };
-        let generation = work.metadata.generation.unwrap_or_default();
-        let deleting = work.metadata.deletion_timestamp.is_some();
-        let annotations = work.metadata.annotations.unwrap_or_default();
-        let time = |key| annotations.get(key)?.parse::<jiff::Timestamp>().ok();
-        let started = time(ROLLOUT_STARTED_ANNOTATION).max(time(RULES_CHANGED_ANNOTATION));
-        let spec_hash = hash(&key, work.spec.as_deref());
-        let (spec_hash, inputs) = Stamp::origin(Some(&annotations), spec_hash);
-        let placement = labels
-            .get(names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY)
-            .cloned()
-            .unwrap_or_default();
+        let generation = meta.generation.unwrap_or_default();
+        let origin = Stamp::origin(meta.annotations.as_ref(), hash(&key, work.spec.as_deref()));
         let spec = work.spec.as_deref().map_or("", RawValue::get);
-        let safeguard = Safeguard::read(&annotations);
+        let safeguard = meta.annotations.as_ref().and_then(Safeguard::read);
         let (conditions, resources) = (&work.status.conditions, &work.status.resource_status);
         // Only an agent holds a work and lists its objects.
-        let has_other_agent = work.metadata.finalizers.is_some_and(|it| !it.is_empty())
+        let has_other_agent = meta.finalizers.iter().any(|it| !it.is_empty())
             && !resources.manifests.is_empty()
-            && safeguard::was_ignored(&labels, conditions);
+            && safeguard::was_ignored(labels, conditions);
         let needed_safeguard =
-            safeguard.map(|it| it.needed(&labels, conditions, generation, has_other_agent));
+            safeguard.map(|it| it.needed(labels, conditions, generation, has_other_agent));
+        let mut has_workloads = false;
         if has_other_agent && safeguard == Some(Safeguard::ReadOnly) {
             // That agent has only read the objects.
             work.status = StatusView::default();
+        } else if has_other_agent && spec.contains(by_feedback::PREFIX) {
+            has_workloads = work.status.judge_by_feedback();
         }
+        let conditions = &work.status.conditions;
         let has_stand_ins = safeguard.is_some_and(|it| it != Safeguard::Label);
-        let ignored = extensions::ignored(
-            spec,
-            &labels,
-            has_stand_ins,
-            &work.status.conditions,
-            generation,
-        );
+        let ignored = extensions::ignored(spec, labels, has_stand_ins, conditions, generation);
         let manifests = work.status.resource_status.manifests.iter();
         let manifests = manifests.map(|it| &it.resource_meta);
-        let facts = WorkFacts {
-            objects: ObjectHash::of_status(manifests, &work.status.conditions).collect(),
-            safeguard,
+        let mut facts = WorkFacts {
+            objects: ObjectHash::of_status(manifests, conditions).collect(),
             needed_safeguard,
             has_other_agent,
-            placement,
-            generation,
-            version,
-            spec_hash,
-            inputs,
-            mark: Mark::read(&annotations, &labels),
-            is_seen: (work.status.conditions.iter())
-                .any(|it| it.observed_generation == Some(generation)),
-            labels: Arc::new(labels),
-            started,
-            is_rollback: annotations.contains_key(ROLLBACK_ANNOTATION),
-            has_consent: (annotations.get(CONSENT_ANNOTATION))
-                .and_then(|it| Consent::parse(it))
-                .is_some_and(|it| it.scope == Scope::Pruning),
-            failure: Failure::read(Some(&annotations)).map(Arc::new),
-            unannotated: annotations
-                .is_empty()
-                .then(|| work.metadata.resource_version.unwrap_or_default().into()),
-            deleting,
-            waits_for: deleting
-                .then(|| deletion_blocker(&work.status.conditions))
-                .flatten(),
-            last_repair: (muster_contract::conditions::notes::DRIFT_REPAIRED
-                .find(&work.status.conditions))
-            .map(|it| it.message.as_str().into()),
-            conditions: WorkConditions {
-                observed_seconds: annotations
-                    .get(MIN_SUCCESS_ANNOTATION)
-                    .and_then(|it| it.parse().ok())
-                    .unwrap_or_default(),
-                ..WorkConditions::read(&work.status.conditions)
-            },
-            problem: work_problem(&work.status.conditions, generation)
-                .or_else(|| work_wait(&work.status.conditions, generation))
+            problem: work_problem(conditions, generation)
+                .or_else(|| work_wait(conditions, generation))
                 .or_else(|| ignored.as_deref().map(work_unsupported))
-                .or_else(|| work_unjudged(&work.status.conditions, generation))
+                .or_else(|| work_unjudged(conditions, generation).filter(|_| !has_workloads))
                 .map(Arc::new),
-            report: report(work.status),
+            ..WorkFacts::read(work.metadata, origin, conditions)
         };
+        // That agent does not say whether it has replaced pods, and its first feedback may be of the old ones.
+        facts.conditions.has_replaced_pods |= has_workloads;
+        facts.report = report(work.status);
         Ok(Self {
             owner,
             key,
@@ -367,12 +289,6 @@ pub(super) fn parse_version(meta: &ObjectMeta) -> Option<u64> {
     meta.resource_version.as_deref()?.parse().ok()
 }
 
-/// Returns the agent's message on what is blocking the deletion of a work.
-fn deletion_blocker(all: &[Condition]) -> Option<Box<str>> {
-    let condition = muster_api::conditions::find(all, names::WORK_DELETING)?;
-    Some(condition.message.as_str().into())
-}
-
 fn report(status: StatusView) -> Report {
     let truncated = is_truncated(&status.conditions);
     let value = |value: FieldValue| -> Option<Value> {
@@ -412,8 +328,7 @@ fn report(status: StatusView) -> Report {
 #[cfg(test)]
 mod tests {
     use muster_contract::annotations::KEEP_ANNOTATION;
-    use muster_fleet::replicaset::{Decision, PlacementFacts, PlacementRef, ReplicaSet, Template};
-    use muster_fleet::rollout::{Strategy, Truth};
+    use muster_fleet::rollout::Truth;
     use serde_json::json;
 
     use super::*;
@@ -540,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_reports_works_with_a_truncated_status() {
+    fn a_truncated_status_is_noted() {
         let mut view = work(2, &json!({}));
         let whole = OwnedWork::new(view.clone()).unwrap();
         let mut condition = view.status.conditions[0].clone();
@@ -548,33 +463,11 @@ mod tests {
         view.status.conditions.push(condition);
         let truncated = OwnedWork::new(view).unwrap();
 
-        let mut set = ReplicaSet::new("default", "web");
-        set.set_template(Template {
-            generation: 1,
-            spec_hash: whole.facts.spec_hash,
-            labels: BTreeMap::new(),
-            placements: vec![PlacementRef {
-                name: "all".into(),
-                strategy: Ok(Strategy::default()),
-            }],
-        });
-        let decision = Decision {
-            clusters: vec!["c1".into()],
-            ..Decision::default()
-        };
-        set.set_placement(
-            "all",
-            Some(Arc::new(PlacementFacts::from_decisions(1, 1, [&decision]))),
+        assert_ne!(truncated.facts.report, whole.facts.report);
+        assert_eq!(
+            truncated.facts.report,
+            whole.facts.report.with_truncated(true)
         );
-
-        let note = "; feedback may be incomplete, clusters with StatusTruncated: 1, first c1";
-        for (owned, noted) in [(&truncated, true), (&whole, false), (&truncated, true)] {
-            set.set_work(owned.key.clone(), owned.facts.clone());
-            let message = set.status().message;
-            assert_eq!(message.ends_with(note), noted, "{message}");
-        }
-        set.remove_work(&truncated.key);
-        assert!(!set.status().message.contains("StatusTruncated"));
     }
 
     /// A list is ordered by cluster, so the works of different sets alternate.

@@ -33,7 +33,7 @@ pub(super) enum WriteError {
     #[error(transparent)]
     Render(#[from] RenderError),
     /// A stored revision is invalid.
-    #[error("failed to read the revision to go back to: {0}")]
+    #[error("failed to read an earlier revision: {0}")]
     Blueprint(#[from] Box<BlueprintError>),
     /// The part at this position cannot be read.
     #[error("parts[{0}]: {cause}", cause = .1.text())]

@@ -410,6 +410,3 @@ pub const SNAPSHOT_OF_LABEL: &str = "muster.dev/snapshot-of";
 /// Annotation on a revision: when the hub first stored it, with fractions of a second. A copy of the
 /// revision keeps this time.
 pub const CREATED_ANNOTATION: &str = "muster.dev/created";
-/// Annotation on a replica set: the generation that `muster rollout undo` has reverted to an
-/// earlier revision.
-pub const UNDONE_ANNOTATION: &str = "muster.dev/undone";

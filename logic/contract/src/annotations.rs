@@ -1,7 +1,7 @@
 //! The labels and annotations by which users, commands and the hub steer an agent.
 
-/// On a work whose spec `muster rollout undo` has brought back: when that was first rolled out. On a
-/// set: which revision that is.
+/// On a work whose spec `muster rollout undo` has brought back: `true`. On a set: from which release to
+/// which.
 pub const UNDO_ANNOTATION: &str = "muster.dev/undo";
 /// On a work, `"true"`: its deletion runs no hooks. A set that is being deleted passes it on.
 pub const NO_HOOKS_ANNOTATION: &str = "muster.dev/no-hooks";
@@ -30,6 +30,9 @@ pub const HOOKS_LABEL: &str = "muster.dev/hooks";
 pub const PART_LABEL: &str = "muster.dev/part";
 /// Annotation on a work: `true` while its spec is that of a rollback.
 pub const ROLLBACK_ANNOTATION: &str = "muster.dev/rollback";
+/// Annotation on a work that goes back to manifests which its cluster has never run: `upgrade` if they
+/// are newer than those that it ran, and otherwise `none`. It says which hooks run.
+pub const HOOK_EVENT_ANNOTATION: &str = "muster.dev/hook-event";
 /// Annotation on a manifest: `true` deletes and creates the object if a change is immutable.
 pub const RECREATE_ANNOTATION: &str = "muster.dev/recreate";
 /// Annotation on a manifest or object: `ignore` exempts it from the health check.

@@ -5,6 +5,7 @@
 pub mod application;
 pub mod blueprint;
 pub mod cluster_sets;
+pub mod controller;
 pub mod departures;
 pub mod placement;
 pub mod release;

@@ -1,11 +1,13 @@
 //! What the sets and placements of a namespace may use: which clusters, and with whose rights.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use muster_api::constants::{DEFAULT_EXECUTOR, EXECUTOR_LABEL, TEAM_LABEL, WORK_GROUP_NAME};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_contract::annotations::KEEP_ANNOTATION;
 use serde_json::{Value, json};
+
+use crate::cluster_sets::Membership;
 
 /// The namespace of the sets that create the teams' executors on their clusters.
 pub const EXECUTORS_NAMESPACE: &str = "muster-teams";
@@ -18,6 +20,17 @@ pub const DEFAULT_POD_SECURITY: &str = "baseline";
 const POD_SECURITY_LABEL: &str = "pod-security.kubernetes.io/enforce";
 const CLUSTER_GROUP: &str = "cluster.open-cluster-management.io";
 const RBAC: &str = "rbac.authorization.k8s.io/v1";
+
+/// The limits of all namespaces at one moment.
+#[derive(Debug, Default)]
+pub struct TeamRules {
+    /// Which cluster sets a cluster is in.
+    pub membership: Membership,
+    /// Which of those a namespace may use.
+    pub bindings: Bindings,
+    /// The value of [`EXECUTOR_LABEL`] by namespace.
+    pub executors: HashMap<String, String>,
+}
 
 /// The ManagedClusterSetBindings of a hub.
 #[derive(Debug, Default)]

@@ -125,18 +125,26 @@ fn pod_specs<'a>(value: &'a Value, depth: usize, found: &mut Vec<&'a Value>) {
     }
 }
 
-/// Names the Secrets that the containers of a pod can read.
-fn secrets_of(pod: &Value) -> impl Iterator<Item = &str> {
-    let containers = items(&pod["initContainers"]).chain(items(&pod["containers"]));
-    let variables = containers.flat_map(|it| {
-        let single = items(&it["env"]).map(|it| &it["valueFrom"]["secretKeyRef"]["name"]);
-        single.chain(items(&it["envFrom"]).map(|it| &it["secretRef"]["name"]))
-    });
-    let files = items(&pod["volumes"]).flat_map(|it| {
-        let projected = items(&it["projected"]["sources"]).map(|it| &it["secret"]["name"]);
-        projected.chain([&it["secret"]["secretName"]])
-    });
-    variables.chain(files).filter_map(Value::as_str)
+/// Returns the kinds and the names of the ConfigMaps and Secrets that the containers of a pod can read.
+pub fn configs_of(pod: &Value) -> BTreeSet<(&'static str, &str)> {
+    let mut found = BTreeSet::new();
+    for (kind, field, in_volume) in [
+        ("ConfigMap", "configMap", "name"),
+        ("Secret", "secret", "secretName"),
+    ] {
+        let (of_key, of_all) = (format!("{field}KeyRef"), format!("{field}Ref"));
+        let containers = items(&pod["initContainers"]).chain(items(&pod["containers"]));
+        let variables = containers.flat_map(|it| {
+            let single = items(&it["env"]).map(|it| &it["valueFrom"][&of_key]["name"]);
+            single.chain(items(&it["envFrom"]).map(|it| &it[&of_all]["name"]))
+        });
+        let files = items(&pod["volumes"]).flat_map(|it| {
+            let projected = items(&it["projected"]["sources"]).map(|it| &it[field]["name"]);
+            projected.chain([&it[field][in_volume]])
+        });
+        found.extend((variables.chain(files)).filter_map(|it| Some((kind, it.as_str()?))));
+    }
+    found
 }
 
 /// Returns whether a manifest is a Secret that a pod could read. For an agent that does not look at
@@ -175,7 +183,10 @@ impl Keys {
                 let name = volume["persistentVolumeClaim"]["claimName"].as_str();
                 claims.insert(name.unwrap_or_default());
             }
-            for secret in secrets_of(pod).filter(|_| !claims.is_empty()) {
+            let used = (!claims.is_empty())
+                .then(|| configs_of(pod))
+                .unwrap_or_default();
+            for (_, secret) in used.into_iter().filter(|it| it.0 == "Secret") {
                 let id = (text(object, "namespace").to_owned(), secret.to_owned());
                 let known = self.0.entry(id).or_default();
                 *known = std::mem::take(known).and(&claims);

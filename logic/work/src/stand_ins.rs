@@ -11,6 +11,7 @@ use muster_contract::entries::STAND_INS_MARKER;
 use muster_contract::manifest::Gvk;
 use serde_json::{Value, json};
 
+use crate::health::by_feedback;
 use crate::keys::{Replacement, may_be_key};
 use crate::protection::{deletes_its_claims, has_kept_values, is_custom, keep_annotation};
 
@@ -179,4 +180,38 @@ pub fn add(spec: &mut Value, strategy: Option<&UpdateStrategy>, is_protected: bo
         spec["deleteOption"]["propagationPolicy"] = "SelectivelyOrphan".into();
         spec["deleteOption"]["selectivelyOrphans"] = json!({"orphaningRules": rules});
     }
+}
+
+/// Asks OCM's agent for the feedback by which the hub [judges](by_feedback) the workloads of a spec.
+pub fn ask_for_health(spec: &mut Value) {
+    let manifests = spec["workload"]["manifests"].as_array();
+    let all = manifests.into_iter().flatten();
+    let wanted: BTreeMap<_, _> = all.filter_map(by_feedback::rules_for).collect();
+    let mut configs = spec["manifestConfigs"]
+        .as_array()
+        .cloned()
+        .unwrap_or_default();
+    let marker = json!({"resourceIdentifier": marker()});
+    if wanted.is_empty() {
+        return;
+    } else if !configs.contains(&marker) {
+        configs.push(marker);
+    }
+    for (resource, rule) in wanted {
+        let id = json!({"group": "apps", "resource": resource, "namespace": "*", "name": "*"});
+        let mut entry = json!({"resourceIdentifier": id, "feedbackRules": [rule]});
+        // That agent takes the rules of the first entry that has any, and the scrape type of the last.
+        for own in
+            (configs.iter_mut()).filter(|it| it["resourceIdentifier"]["resource"] == resource)
+        {
+            if own["feedbackScrapeType"] == "Watch" {
+                entry["feedbackScrapeType"] = "Watch".into();
+            }
+            if let Some(Value::Array(rules)) = own.get_mut("feedbackRules") {
+                rules.push(rule.clone());
+            }
+        }
+        configs.push(entry);
+    }
+    spec["manifestConfigs"] = configs.into();
 }

@@ -11,10 +11,12 @@ use muster_api::work::{ManifestCondition, ManifestConfigOption, ManifestWorkStat
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::keys::{Replacement, may_be_key};
 use crate::manifest_config::ManifestConfigs;
 use crate::ownership::ObjectId;
 use crate::protection::has_kept_values;
 use crate::stand_ins::identifiers;
+use muster_contract::annotations::{KEEP_VALUES_ANNOTATION, REPLACE_ANNOTATION};
 use muster_contract::consent::{key_of, object_key};
 use muster_contract::manifest::Gvk;
 
@@ -35,14 +37,39 @@ pub fn includes(manifest: &Value) -> bool {
     Gvk::of(manifest).kind != "Namespace" && !has_kept_values(manifest)
 }
 
-/// Returns the manifests of the spec `new` that `old` lacks, and that could harm an object unasked. An
-/// update strategy that the user has written for an object is permission.
-pub fn unknown<'a>(old: &Value, new: &'a Value) -> Vec<&'a Value> {
+fn key_in_status(entry: &ManifestCondition) -> String {
+    let meta = &entry.resource_meta;
+    let gvk = Gvk {
+        group: &meta.group,
+        version: &meta.version,
+        kind: &meta.kind,
+    };
+    object_key(gvk, &meta.namespace, &meta.name)
+}
+
+/// Returns the keys of the objects that a work has failed to apply. Someone else may have created them since.
+pub fn unapplied(status: &ManifestWorkStatus) -> BTreeSet<String> {
+    let has_failed = |it: &&ManifestCondition| {
+        find(&it.conditions, MANIFEST_APPLIED).is_some_and(|it| it.status != TRUE)
+    };
+    status
+        .resource_status
+        .manifests
+        .iter()
+        .filter(has_failed)
+        .map(key_in_status)
+        .collect()
+}
+
+/// Returns the manifests of the spec `new` that `old` lacks or has not applied, and that could harm an
+/// object unasked. An update strategy that the user has written for an object is permission.
+pub fn unknown<'a>(old: &Value, unapplied: &BTreeSet<String>, new: &'a Value) -> Vec<&'a Value> {
     fn manifests(spec: &Value) -> &[Value] {
         let all = spec["workload"]["manifests"].as_array();
         all.map_or(&[], Vec::as_slice)
     }
-    let known: BTreeSet<_> = manifests(old).iter().map(key_of).collect();
+    let known = manifests(old).iter().map(key_of);
+    let known: BTreeSet<_> = known.filter(|it| !unapplied.contains(it)).collect();
     let entries = Vec::<ManifestConfigOption>::deserialize(&new["manifestConfigs"]);
     let entries = entries.unwrap_or_default();
     let mut configs = ManifestConfigs::new(&entries);
@@ -73,6 +100,23 @@ pub fn refusal(found: &[Existing]) -> Option<String> {
              the set; if that is meant, use --take-over, or set adoptionPolicy: Always"
         )
     })
+}
+
+/// Says why the `found` objects forbid a write, if one of these manifests would replace the values of a key.
+pub fn key_refusal<'a>(
+    found: &[Existing],
+    added: impl IntoIterator<Item = &'a Value>,
+) -> Option<String> {
+    let keys = added
+        .into_iter()
+        .filter(|it| may_be_key(it) && Replacement::of(it) != Replacement::Any);
+    let key = keys
+        .map(key_of)
+        .find(|key| found.iter().any(|it| it.key == *key))?;
+    Some(format!(
+        "{key} exists, and may be the key to a claim; give its manifest the annotation \
+         {KEEP_VALUES_ANNOTATION} or {REPLACE_ANNOTATION} with the value \"true\""
+    ))
 }
 
 /// Returns the spec of a work that reads the objects of these manifests.
@@ -125,14 +169,8 @@ pub fn existing(status: &ManifestWorkStatus) -> Option<Vec<Existing>> {
     let all = entries.iter().filter(is_there).map(|it| {
         let values = it.status_feedback.values.iter();
         let mut writers = values.flat_map(|it| &it.value.string);
-        let meta = &it.resource_meta;
-        let gvk = Gvk {
-            group: &meta.group,
-            version: &meta.version,
-            kind: &meta.kind,
-        };
         Existing {
-            key: object_key(gvk, &meta.namespace, &meta.name),
+            key: key_in_status(it),
             is_foreign: !writers.any(|it| is_of_a_work(it)),
         }
     });

@@ -11,7 +11,10 @@ use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
-use muster_fleet::replicaset::{Neighbour, PlacementRef, SetConfig, blockers_of, owner_label};
+use muster_fleet::release::{Releases, RevisionId};
+use muster_fleet::replicaset::{
+    Neighbour, PlacementRef, Revision, SetConfig, blockers_of, owner_label, revision_hash,
+};
 use muster_inspect::explain::{FetchedSet, FetchedWork, Lookup};
 use muster_kubeclient::list_each;
 use serde::de::DeserializeOwned;
@@ -171,10 +174,12 @@ async fn own_objects(
 
     let (all, clusters) =
         Box::pin(fleet_side(client, namespace, &set.name_any(), &mut notes)).await?;
+    let revisions = revisions(client, &set, &mut notes).await?;
     let now = Timestamp::now();
     Ok((
         FetchedSet {
             set,
+            revisions,
             blockers,
             placements,
             decisions: decided,
@@ -185,6 +190,25 @@ async fn own_objects(
         },
         notes,
     ))
+}
+
+/// Reads the revisions of a set whose spec is not that of its current release.
+async fn revisions(
+    client: &Client,
+    set: &ManifestWorkReplicaSet,
+    notes: &mut Notes,
+) -> Result<Option<Vec<Revision>>, FetchError> {
+    let spec = revision_hash(set).ok().map(|it| RevisionId::of(&it));
+    let record = Releases::read(set.metadata.annotations.as_ref());
+    if record.is_none_or(|it| Some(it.current.revision) == spec) {
+        return Ok(None);
+    }
+    let listed = optional(
+        crate::revisions::list(client, set).await,
+        "its revisions",
+        notes,
+    )?;
+    Ok(listed.map(|all| all.into_iter().map(|it| it.0).collect()))
 }
 
 /// Reads the works of a set and the clusters. A member of a team gets its share of them from the hub.

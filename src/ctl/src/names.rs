@@ -76,7 +76,7 @@ pub fn work_name(text: &str) -> Result<String, ValueError> {
     parse_name(name, "ManifestWork")
 }
 
-pub fn revision_number(text: &str) -> Result<i64, ValueError> {
+pub fn revision_number(text: &str) -> Result<u32, ValueError> {
     let number = text.parse().ok().filter(|number| *number > 0);
     number.ok_or_else(|| ValueError::Revision(text.to_owned()))
 }

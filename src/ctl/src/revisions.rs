@@ -3,14 +3,14 @@
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::Secret;
-use kube::ResourceExt;
 use kube::api::{Api, ListParams};
+use kube::{Client, ResourceExt};
 use muster_api::constants as names;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::application::masked_part;
-use muster_fleet::release::{Releases, RevisionId};
+use muster_fleet::release::{Failure, Provenance, Release, Releases, RevisionId};
 use muster_fleet::replicaset::{
-    Revision, created, is_concealed, is_controlled_by, masked_spec, owner_label, reveal,
+    Revision, created, history, is_concealed, is_controlled_by, masked_spec, owner_label, reveal,
     stored_variations,
 };
 use serde_json::Value;
@@ -27,12 +27,19 @@ pub async fn revisions(
     target: &Target,
     set: &ManifestWorkReplicaSet,
 ) -> Result<Vec<StoredRevision>, CommandError> {
-    let owner = owner_label(&target.access.namespace, &target.name);
+    let listed = list(&target.access.client, set).await;
+    listed.map_err(|source| target.failed("list the revisions of", source))
+}
+
+pub(crate) async fn list(
+    client: &Client,
+    set: &ManifestWorkReplicaSet,
+) -> kube::Result<Vec<StoredRevision>> {
+    let namespace = set.namespace().unwrap_or_default();
+    let owner = owner_label(&namespace, &set.name_any());
     let selector = format!("{}={owner}", names::REPLICA_SET_REVISION_LABEL);
-    let api: Api<ControllerRevision> =
-        Api::namespaced(target.access.client.clone(), &target.access.namespace);
-    let list = api.list(&ListParams::default().labels(&selector)).await;
-    let list = list.map_err(|source| target.failed("list the revisions of", source))?;
+    let api: Api<ControllerRevision> = Api::namespaced(client.clone(), &namespace);
+    let list = api.list(&ListParams::default().labels(&selector)).await?;
     let uid = set.uid().unwrap_or_default();
     let ours = list.items.into_iter();
     let mut all: Vec<StoredRevision> = ours
@@ -85,22 +92,27 @@ pub async fn whole_spec(
     Ok(spec)
 }
 
-/// Returns the hash of the revision that most clusters get: the spec's, unless that was rolled back.
-pub fn running_template(
-    target: &Target,
+/// Returns the releases of a set that have a revision, oldest first, each with that.
+pub fn releases<'a>(
     set: &ManifestWorkReplicaSet,
-    found: &[StoredRevision],
-) -> Result<[u8; 32], CommandError> {
-    let template = target.revision(set)?;
-    // A template that the brake holds has no revision.
-    let is_known = found.iter().any(|it| it.0.template == Some(template));
-    let record = Releases::read(set.metadata.annotations.as_ref()).filter(|_| !is_known);
-    let released = record.map(|it| it.restored.unwrap_or(it.current.revision));
-    let restored = restored(set, &template).or(released);
-    let restored = found
-        .iter()
-        .find(|it| restored.is_some() && it.0.id() == restored);
-    Ok(restored.and_then(|it| it.0.template).unwrap_or(template))
+    found: &'a [StoredRevision],
+) -> Vec<(Release, &'a StoredRevision)> {
+    let record = Releases::read(set.metadata.annotations.as_ref());
+    let known: Vec<_> = found.iter().map(|it| it.0.clone()).collect();
+    let listed = Releases::listed(record.as_ref(), &history(&known)).into_iter();
+    let stored = |it: &Release| found.iter().find(|own| own.0.id() == Some(it.revision));
+    listed
+        .filter_map(|it| stored(&it).map(|own| (it, own)))
+        .collect()
+}
+
+/// Returns the number and the revision of the release that most clusters get: the current one, unless
+/// that was rolled back.
+pub fn running(set: &ManifestWorkReplicaSet) -> Option<(u32, RevisionId)> {
+    let record = Releases::read(set.metadata.annotations.as_ref())?;
+    let restored = record.restored.and_then(|it| record.get(it));
+    let release = restored.unwrap_or(&record.current);
+    Some((release.number, release.revision))
 }
 
 /// Returns the revision to which the hub has rolled a set back, with the values of its Secrets.
@@ -108,40 +120,46 @@ pub async fn restored_revision(
     target: &Target,
     set: &ManifestWorkReplicaSet,
 ) -> Result<Option<ControllerRevision>, CommandError> {
-    if restored(set, &target.revision(set)?).is_none() {
+    let own = target.revision(set)?;
+    let has_failed = Failure::read(set.metadata.annotations.as_ref()).is_some();
+    let running = running(set).filter(|it| has_failed && it.1 != RevisionId::of(&own));
+    let Some((_, running)) = running else {
         return Ok(None);
-    }
+    };
     let found = revisions(target, set).await?;
-    let running = running_template(target, set, &found)?;
-    match found.iter().find(|(it, _)| it.template == Some(running)) {
+    match found.iter().find(|(it, _)| it.id() == Some(running)) {
         Some((_, object)) => revealed(target, object).await.map(Some),
         None => Ok(None),
     }
 }
 
-/// Returns the revision that most clusters run, if the release of this template has been rolled back.
-fn restored(set: &ManifestWorkReplicaSet, template: &[u8; 32]) -> Option<RevisionId> {
-    let releases = Releases::read(set.metadata.annotations.as_ref())?;
-    (releases.restored).filter(|_| releases.current.revision == RevisionId::of(template))
-}
-
-/// Returns why a revision was last shipped. A set keeps its change cause for the next revision, which
-/// that does not describe.
-pub fn cause<'a>(revision: &'a Revision, earlier: &[StoredRevision]) -> Option<&'a str> {
-    let message = revision
+/// Returns what is known of the people behind a release of a revision.
+pub fn provenance(revision: &Revision, number: u32) -> Option<&Provenance> {
+    let own = revision
+        .releases
+        .iter()
+        .rfind(|it| it.release == Some(number));
+    // Version 0.5 has counted releases and revisions separately.
+    own.or(revision
         .releases
         .last()
-        .and_then(|it| it.message.as_deref());
-    let is_own = |it: &&str| {
-        earlier
-            .last()
-            .is_none_or(|last| last.0.cause.as_deref() != Some(it))
-    };
-    message.or(revision.cause.as_deref().filter(is_own))
+        .filter(|_| revision.number == i64::from(number)))
 }
 
-/// Returns when a revision was last shipped.
-pub fn shipped((revision, object): &StoredRevision) -> Option<Timestamp> {
-    let last = revision.releases.last().and_then(|it| it.time);
-    last.or_else(|| created(&object.metadata))
+/// Returns why a release was shipped. A set keeps its change cause for the next revision, which that does
+/// not describe.
+pub fn cause<'a>(
+    revision: &'a Revision,
+    number: u32,
+    earlier: &[(Release, &StoredRevision)],
+) -> Option<&'a str> {
+    let message = provenance(revision, number).and_then(|it| it.message.as_deref());
+    let before = earlier.last().and_then(|it| it.1.0.cause.as_deref());
+    message.or(revision.cause.as_deref().filter(|it| before != Some(it)))
+}
+
+/// Returns when a release was shipped.
+pub fn shipped(release: &Release, (revision, object): &StoredRevision) -> Option<Timestamp> {
+    let noted = provenance(revision, release.number).and_then(|it| it.time);
+    noted.or(release.time).or_else(|| created(&object.metadata))
 }

@@ -106,7 +106,7 @@ pub(super) struct Steering {
     template: String,
     cluster: Option<String>,
     group: Option<String>,
-    revision: Option<i64>,
+    revision: Option<u32>,
     length: String,
 }
 
@@ -122,7 +122,10 @@ impl Steering {
                 value_parsers::duration(&self.length).map_err(Refusal::invalid)?,
             ),
             "unfreeze" => Action::Unfreeze(clusters),
-            "approve" => Action::Approve(self.group.clone()),
+            "approve" => Action::Approve {
+                group: self.group.clone(),
+                release: None,
+            },
             "approve-removal" => Action::ApproveRemoval,
             "abort" => Action::Abort,
             "retry" => Action::Retry { failed: false },
@@ -146,7 +149,7 @@ pub(super) async fn steer(AsUser(client): AsUser, Json(asked): Json<Steering>) -
         };
         let is_about_template = matches!(
             action,
-            Action::Approve(_) | Action::Abort | Action::Retry { .. } | Action::Undo(_)
+            Action::Approve { .. } | Action::Abort | Action::Retry { .. } | Action::Undo(_)
         );
         if is_about_template
             && template_id(&target.revision(&target.get().await?)?) != asked.template

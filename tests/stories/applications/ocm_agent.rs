@@ -28,6 +28,9 @@ pub(super) fn stories() -> Vec<Story> {
         a_key_stays_and_a_new_installation_does_not_replace_it,
         a_key_in_a_set_of_its_own_is_neither_replaced_nor_deleted,
         a_set_that_adopts_everything_needs_no_takeover,
+        a_workload_is_judged_by_its_feedback,
+        an_object_that_was_never_applied_is_surveyed_again,
+        a_set_that_is_written_by_hand_replaces_no_key_that_it_finds,
     ]
 }
 
@@ -274,4 +277,70 @@ async fn what_the_agent_cannot_check_or_run_is_refused(servers: Arc<Servers>) ->
         &apply(config_map("added", "")).await?,
         &["does not say which exist"],
     )
+}
+
+async fn a_workload_is_judged_by_its_feedback(servers: Arc<Servers>) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    app.apply(WAIT, &[deployment("web", "web:1")]).await?;
+    let bad = annotated(
+        deployment("web", "web:2"),
+        "simulator.muster.dev/failure",
+        "image-pull",
+    );
+    let line = "apply app -f - --wait --progress-deadline 5s";
+    let printed = app.bed.exits(3, line, &documents(&[bad])).await?;
+    has(&printed, &["rolled back to revision 1", "Deployment"])
+}
+
+async fn an_object_that_was_never_applied_is_surveyed_again(servers: Arc<Servers>) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let (mine, mut invalid) = (config_map("shared", "mine"), config_map("shared", ""));
+    invalid["data"] = json!({"no key": ""});
+    app.apply("", &[invalid]).await?;
+    let has_failed = |it: &Value| {
+        let conditions = it["status"]["conditions"].as_array();
+        conditions.is_some_and(|all| {
+            all.iter()
+                .any(|it| it["type"] == "Applied" && it["status"] == "False")
+        })
+    };
+    app.works("fail", |all| all.iter().any(has_failed)).await?;
+    let map = app.live(&mine);
+    (map.create_as("workflow-controller", &config_map("shared", "theirs"))).await?;
+    let printed = app
+        .bed
+        .exits(
+            3,
+            "apply app -f - --wait --timeout 10s",
+            &documents(&[mine]),
+        )
+        .await?;
+    has(&printed, &["did not create ConfigMap", "/shared"])?;
+    map.has_data(json!({"text": "theirs"})).await.map(drop)
+}
+
+async fn a_set_that_is_written_by_hand_replaces_no_key_that_it_finds(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let with = |value: &str| {
+        let mut key = object("v1", "Secret", "key");
+        key["data"] = json!({"password": value});
+        key
+    };
+    let key = app.live(&with(""));
+    key.create_as("work-agent", &with("b2xk")).await?;
+    write(&app, &[EDGE], &[with("bmV3")], json!([])).await?;
+    eventually(LIMIT, "the refusal", || async {
+        let set = app.bed.kubectl("get mwrs app -o json", "").await?;
+        has(
+            &set,
+            &["may be the key to a claim", "muster.dev/replace-values"],
+        )
+    })
+    .await?;
+    key.has_data(json!({"password": "b2xk"})).await?;
+    let asked = annotated(with("bmV3"), "muster.dev/replace-values", "true");
+    write(&app, &[EDGE], &[asked], json!([])).await?;
+    key.has_data(json!({"password": "bmV3"})).await.map(drop)
 }

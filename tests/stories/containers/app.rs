@@ -14,6 +14,11 @@ pub(super) fn good() -> Vec<Value> {
 }
 
 pub(super) fn bad(case: &Case) -> Vec<Value> {
+    if let Some(text) = case.setting {
+        let mut objects = good();
+        objects[2] = config_map("settings", text);
+        return objects;
+    }
     let mut objects = revision("bad", &case.container);
     overwrite(&mut objects[0]["spec"]["template"]["spec"], &case.pod);
     objects.extend(case.hook.clone());
@@ -22,16 +27,19 @@ pub(super) fn bad(case: &Case) -> Vec<Value> {
 
 /// Returns whether a Deployment has the template of the good revision.
 pub(super) fn is_good(deployment: &Value) -> bool {
-    let container = &deployment["spec"]["template"]["spec"]["containers"][0];
-    container["env"] == env(GOOD)
+    let template = &deployment["spec"]["template"];
+    let has_other_settings =
+        template["metadata"]["annotations"]["muster.dev/config-digest"].is_string();
+    template["spec"]["containers"][0]["env"] == env(GOOD) && !has_other_settings
 }
 
 fn env(answer: &str) -> Value {
-    json!([{"name": "ANSWER", "value": answer}])
+    let flags = json!({"configMapKeyRef": {"name": "settings", "key": "text"}});
+    json!([{"name": "ANSWER", "value": answer}, {"name": "FLAGS", "valueFrom": flags}])
 }
 
 pub(super) fn revision(answer: &str, changes: &Value) -> Vec<Value> {
-    let serve = "echo $ANSWER >/tmp/index.html; exec httpd -f -h /tmp";
+    let serve = "echo $ANSWER >/tmp/index.html; exec httpd -f -h /tmp $FLAGS";
     let mut container = json!({"name": "main", "image": BUSYBOX, "command": ["sh", "-c", serve],
         "env": env(answer), "readinessProbe": probe("/", 60)});
     overwrite(&mut container, changes);

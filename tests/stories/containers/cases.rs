@@ -34,6 +34,8 @@ pub(super) struct Case {
     /// Fields of the pod's spec.
     pub(super) pod: Value,
     pub(super) hook: Option<Value>,
+    /// The text of the ConfigMap, if nothing else changes.
+    pub(super) setting: Option<&'static str>,
     /// More flags for `muster apply`.
     pub(super) flags: &'static str,
     /// Whether the pod replaces the good one before it fails, so that clients may notice.
@@ -101,6 +103,13 @@ pub(super) fn all() -> Vec<Case> {
             container: json!({"command": exits(3, "")}),
             cause: &["Deployment", "web", "code 3", "no database after 9 tries"],
             logs: Logs::Shown,
+            ..Case::default()
+        },
+        Case {
+            name: "broken_setting",
+            setting: Some("--no-such-flag"),
+            cause: &["Deployment", "web", "code 1"],
+            logs: Logs::Withheld,
             ..Case::default()
         },
         Case {

@@ -130,8 +130,9 @@ pub(super) struct Knowledge {
     /// Of the whole set.
     pub(super) paused: Span,
     pub(super) frozen: Span,
-    pub(super) no_canary: Span,
     pub(super) last_restart: Option<usize>,
+    /// The first request of the newest version that was complete, unless an undo has followed.
+    pub(super) stable_since: Option<usize>,
 }
 
 impl Knowledge {
@@ -151,8 +152,8 @@ impl Knowledge {
             members: (1..=NEWCOMER).map(member).collect(),
             paused: Span::default(),
             frozen: Span::default(),
-            no_canary: Span::default(),
             last_restart: None,
+            stable_since: None,
         }
     }
 
@@ -228,8 +229,9 @@ impl Knowledge {
         }
         record.is_failed &= !is_by_name;
         match step {
-            Step::Approve => record.is_approved = true,
+            Step::Approve | Step::ApproveRelease(_) => record.is_approved = true,
             Step::Abort => record.last_fault = Some(now),
+            Step::Undo | Step::UndoTo(_) | Step::Annotate(_) => self.stable_since = None,
             Step::Restart => self.last_restart = Some(now),
             _ => {}
         }
@@ -256,8 +258,6 @@ impl Knowledge {
             _ => return,
         };
         span.set(is_on, now);
-        let has_canary = self.members.values().any(|it| it.canary.is_on());
-        self.no_canary.set(!has_canary, now);
     }
 
     fn pause(&mut self, scope: Scope) -> &mut Span {
@@ -309,7 +309,15 @@ impl Knowledge {
         let version = stay.pods.version;
         let record = self.records.entry(version).or_default();
         match health {
-            Health::Healthy => drop(record.healthy_in.insert(id)),
+            Health::Healthy => {
+                record.healthy_in.insert(id);
+                // A first release goes on when its clusters recover.
+                record.is_failed &= self
+                    .members
+                    .values()
+                    .flat_map(|it| &it.stays)
+                    .any(|it| it.is_final);
+            }
             Health::Failing => record.last_fault = Some(now),
             Health::Starting => {}
         }
@@ -333,6 +341,7 @@ impl Knowledge {
         let has_succeeded = |it: &&mut Stay| Some(it.pods.version) == spec && it.was_healthy;
         if let Some(stays) = stays.filter(|all| all.iter().all(has_succeeded)) {
             record.may_be_good = true;
+            self.stable_since = Some(record.first_request);
             for stay in stays {
                 stay.is_final = true;
             }

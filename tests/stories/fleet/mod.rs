@@ -74,6 +74,8 @@ pub(crate) fn stories() -> Vec<Story> {
         }
     };
     add(Backend::Real, cases::on_kubernetes());
+    add(Backend::Real, cases::on_each_hub());
+    add(Backend::Embedded, cases::on_each_hub());
     add(Backend::Embedded, cases::on_any_hub());
     if runs_all() {
         add(Backend::Real, cases::on_any_hub());

@@ -91,10 +91,9 @@ fn has_passed_the_gate(known: &Knowledge, member: &Member, record: &Record) -> R
         shape.gate != Some(Gate::Manual),
         "that version has not been approved"
     );
-    let is_skipped = shape.gate.is_none() && known.no_canary.has_held_since(since);
     let mut healthy = record.healthy_in.iter();
     ensure!(
-        is_skipped || healthy.any(|id| was_canary(&known.members[id])),
+        healthy.any(|id| was_canary(&known.members[id])),
         "that version has not been healthy in a canary"
     );
     Ok(())

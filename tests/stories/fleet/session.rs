@@ -247,6 +247,11 @@ impl Session {
                 let is_right = ended.code == Some(0) && ended.stdout.contains(text);
                 ensure!(is_right, "{}", last_line(ended));
             }
+            Expected::Declined(text) => {
+                let ended = self.last.as_ref().context("no command has run")?;
+                let is_right = ended.code != Some(0) && ended.stderr.contains(text);
+                ensure!(is_right, "{}", last_line(ended));
+            }
             Expected::Refused => {
                 let ended = self.last.as_ref().context("no command has run")?;
                 let is_right = ended.code != Some(0) && self.site.set().await?.is_null();

@@ -34,6 +34,7 @@ pub(super) enum Step {
     Retry,
     Restart,
     Approve,
+    ApproveRelease(u32),
     /// `kubectl annotate` of the set, with this argument.
     Annotate(&'static str),
     History,
@@ -91,6 +92,8 @@ pub(super) enum Expected {
     Missed(ClusterId),
     /// The last command has succeeded, and has printed this.
     Printed(&'static str),
+    /// The last command has failed, and has said this.
+    Declined(&'static str),
     /// The last command has failed, and there is no set.
     Refused,
     /// The last `--wait` still waits.
@@ -153,6 +156,9 @@ impl Step {
             Self::Retry => rollout("retry", None),
             Self::Restart => rollout("restart", None),
             Self::Approve => rollout("approve", None),
+            Self::ApproveRelease(number) => {
+                format!("{} --release {number}", rollout("approve", None))
+            }
             Self::Annotate(change) => format!("kubectl annotate --overwrite mwrs {NAME} {change}"),
             Self::History => rollout("history", None),
             Self::Pause(scope) => rollout("pause", scope),
@@ -185,6 +191,7 @@ impl Step {
                 | Self::Retry
                 | Self::Restart
                 | Self::Approve
+                | Self::ApproveRelease(_)
         )
     }
 }

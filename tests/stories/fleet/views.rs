@@ -89,6 +89,18 @@ fn has_ended(status: Status<'_>, known: &Knowledge) -> Result<()> {
         status.reason() != "RollingBack",
         "the rollback does not end, although every cluster is healthy"
     );
+    for (id, member) in &known.members {
+        let requested = member.version().map(|it| known.records[&it].last_request);
+        let has_failed = member
+            .stays
+            .iter()
+            .any(|it| !it.was_healthy || it.was_failing);
+        let awaits_gate = member.stays.is_empty() && status.is_at_gate();
+        ensure!(
+            requested >= known.stable_since || member.is_absent() || has_failed || awaits_gate,
+            "c{id} lacks the stable release"
+        );
+    }
     let shape = known.shape;
     let can_start = |it: &Member| !it.is_absent() && (it.canary.is_on() || !shape.has_canary);
     let is_at_gate = shape.gate == Some(Gate::Manual) && status.is_at_gate();

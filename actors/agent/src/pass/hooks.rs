@@ -60,6 +60,7 @@ pub(super) async fn begin_release(
         has_stubs: first.is_handing_over(),
     };
     let goes_back = match hooks.undone_to {
+        _ if hooks.event.as_deref() == Some("upgrade") => false,
         // For a cluster that has missed the revision, it is a step forward.
         Some(created) => !previous.as_ref().is_some_and(|it| it.predates(created)),
         None => first.is_rollback,
@@ -86,7 +87,8 @@ pub(super) async fn begin_release(
         WORK_APPLIED,
         first.generation,
     );
-    let is_finished = previous.is_none() && is_applied && pass.dry_run.is_none();
+    let is_skipped = hooks.event.as_deref() == Some("none") && !starts_install;
+    let is_finished = is_skipped || previous.is_none() && is_applied && pass.dry_run.is_none();
     pass.memory.ledger.release = Some(if is_finished {
         release.into_finished()
     } else {

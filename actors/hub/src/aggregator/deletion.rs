@@ -11,14 +11,17 @@ use kube::{Api, Client, CustomResourceExt};
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_FINALIZER as FINALIZER;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_contract::annotations::NO_HOOKS_ANNOTATION;
+use muster_fleet::controller::{Input, SetView};
 use muster_fleet::replicaset::RemovalCause;
+use muster_workqueue::Retry;
 use serde_json::json;
 use tracing::{debug, warn};
 
 use super::lookup::{Prerequisite, RETRY_DELAY, Wake};
+use super::revisions;
 use super::state::{Reconcile, ReplicaSetAggregator};
 use super::work_annotations::annotate_works;
-use crate::views::SetView;
+use crate::metrics;
 use crate::write_error::WriteError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +32,7 @@ pub(super) enum FinalizerWrite {
 
 impl ReplicaSetAggregator {
     pub(super) fn write_finalizer(&mut self, write: FinalizerWrite, ctx: &mut Context<Self>) {
-        let Some(view) = &self.inputs.view else {
+        let Some(view) = self.controller.object() else {
             return;
         };
         if std::mem::replace(&mut self.is_writing_finalizer, true) {
@@ -48,11 +51,12 @@ impl ReplicaSetAggregator {
             actor.is_writing_finalizer = false;
             match result {
                 Ok(metadata) => {
-                    if let Some(view) = &actor.inputs.view {
+                    let known = actor.controller.object().zip(actor.controller.compiled());
+                    if let Some((view, compiled)) = known {
                         let mut view = SetView::clone(view);
                         view.metadata.finalizers = metadata.finalizers;
                         view.metadata.resource_version = metadata.resource_version;
-                        actor.inputs.view = Some(Arc::new(view));
+                        actor.take(Input::Set(Arc::new(view), Arc::clone(compiled)));
                     }
                     if write == FinalizerWrite::Add {
                         actor.reconcile(ctx);
@@ -75,7 +79,7 @@ impl ReplicaSetAggregator {
     /// If the set's deletion skips hooks, annotates its works, including those that are being
     /// deleted already. Is met once they all have the annotation.
     pub(super) fn pass_on_no_hooks(&mut self, ctx: &mut Context<Self>) -> Prerequisite {
-        let Some(set) = self.inputs.view.as_ref().map(|it| &it.metadata) else {
+        let Some(set) = self.controller.object().map(|it| &it.metadata) else {
             return Prerequisite::Met;
         };
         let annotations = set.annotations.as_ref();
@@ -84,7 +88,7 @@ impl ReplicaSetAggregator {
             return Prerequisite::Met;
         }
         // A work that is being created would be missed.
-        if self.lookups.no_hooks.lookup.is_busy() || !self.works.in_flight.is_empty() {
+        if self.lookups.no_hooks.lookup.is_busy() || self.controller.in_flight().len() > 0 {
             return Prerequisite::Pending;
         }
         let client = self.deps.client.clone();
@@ -114,16 +118,66 @@ impl ReplicaSetAggregator {
         Prerequisite::Pending
     }
 
+    /// Deletes the revisions of a terminating set. Is met once that is done.
+    ///
+    /// A garbage collector would delete them after the set, but a bare API server has none.
+    pub(super) fn clean_up_revisions(&mut self, ctx: &mut Context<Self>) -> Prerequisite {
+        let (controller, state) = (&self.controller, &self.lookups.clean_up);
+        let uid = controller.object().and_then(|it| it.metadata.uid.clone());
+        let Some(uid) = uid.filter(|_| !state.is_done) else {
+            return Prerequisite::Met;
+        };
+        if state.lookup.is_busy() || controller.is_writing_revisions() {
+            return Prerequisite::Pending;
+        }
+        let (known, own) = (controller.revisions(), controller.blueprint());
+        let has_parts = known.is_none_or(|all| all.iter().any(|it| !it.parts.is_empty()))
+            || own.is_some_and(|it| !it.variations().parts.is_empty());
+        let has_secrets = known.is_some_and(|all| all.iter().any(|it| !it.secrets.is_empty()))
+            || own.is_some_and(|it| !it.variations().secret_refs.is_empty());
+        let (client, id) = (self.deps.client.clone(), self.id.clone());
+        let response = self.request(revisions::delete_all(
+            client,
+            id,
+            uid,
+            has_parts,
+            has_secrets,
+        ));
+        self.lookups.clean_up.lookup.start(
+            ctx,
+            |actor| &mut actor.lookups.clean_up.lookup,
+            response,
+            Self::reconcile,
+            |actor, deleted, _| {
+                // A missing permission must not block the set's deletion.
+                let is_final = deleted.as_ref().is_err_and(|it| it.retry() == Retry::Never);
+                metrics::revision_written("delete", deleted.is_ok());
+                actor.lookups.clean_up.is_done = deleted.is_ok() || is_final;
+                let Err(error) = deleted else {
+                    return Wake::Now;
+                };
+                let next = if is_final {
+                    "leaving them to garbage collection"
+                } else {
+                    "retrying"
+                };
+                warn!(replica_set = %actor.id, error = error.text(), "failed to delete revisions, {next}");
+                if is_final { Wake::Now } else { Wake::AfterBackoff }
+            },
+        );
+        Prerequisite::Pending
+    }
+
     /// Finds out why the set is being deleted. Is met once that is known.
     pub(super) fn find_deletion_cause(&mut self, ctx: &mut Context<Self>) -> Prerequisite {
         if self.lookups.deletion_cause.is_busy() {
             return Prerequisite::Pending;
         }
-        if self.set.is_being_deleted() {
+        if self.controller.set().is_being_deleted() {
             return Prerequisite::Met;
         }
-        if !self.set.is_widespread() {
-            self.set.set_deletion(Some(RemovalCause::SetDeleted));
+        if !self.controller.set().is_widespread() {
+            self.take(Input::Deletion(RemovalCause::SetDeleted));
             return Prerequisite::Met;
         }
         let request = deletion_cause(self.deps.client.clone(), self.id.namespace.clone());
@@ -138,7 +192,7 @@ impl ReplicaSetAggregator {
             },
             |actor, cause, _| match cause {
                 Ok(cause) => {
-                    actor.set.set_deletion(actor.deleting().then_some(cause));
+                    actor.take(Input::Deletion(cause));
                     Wake::Now
                 }
                 Err(error) => {

@@ -13,13 +13,14 @@ use kube::{Api, Client};
 use muster_api::ClusterName;
 use muster_contract::annotations::PART_LABEL;
 use muster_contract::freeze::{FROZEN_ANNOTATION, FROZEN_UNTIL_ANNOTATION, Freeze};
+use muster_fleet::controller::SetView;
 use serde_json::json;
 use tracing::warn;
 
 use super::lookup::{RETRY_DELAY, Wake};
 use super::state::{Reconcile, ReplicaSetAggregator};
 use super::work_annotations::annotate_works;
-use crate::views::{ObjectName, SetView};
+use crate::views::ObjectName;
 use crate::write_error::WriteError;
 
 /// The wall clock can jump, so no timer runs longer.
@@ -40,19 +41,20 @@ impl ReplicaSetAggregator {
             *freeze == state.on_works && !state.is_stale && freeze.0.values().all(|end| *end > now);
         // A work that is being created would be missed.
         let is_writing = || {
-            self.works
-                .in_flight
-                .iter()
+            self.controller
+                .in_flight()
                 .any(|it| freeze.until(&it.cluster).is_some())
         };
         if is_copied || state.lookup.is_busy() || is_writing() {
             return;
         }
         let freeze = freeze.clone();
-        let clusters = self.set.work_keys().map(|it| it.cluster);
-        let behind: BTreeSet<_> = clusters.filter(|it| self.set.awaits_revision(it)).collect();
+        let clusters = self.controller.set().work_keys().map(|it| it.cluster);
+        let behind: BTreeSet<_> = clusters
+            .filter(|it| self.controller.set().awaits_revision(it))
+            .collect();
         (state.is_extended, state.is_stale) = (!behind.is_empty(), false);
-        let view = self.inputs.view.as_ref();
+        let view = self.controller.object();
         let version = view.and_then(|it| it.metadata.resource_version.clone());
         let request = copy_to_works(
             self.deps.client.clone(),
@@ -60,7 +62,7 @@ impl ReplicaSetAggregator {
             version,
             freeze,
             behind,
-            self.set.barred().clone(),
+            self.controller.set().barred().clone(),
         );
         let response = self.request(request);
         self.lookups.freezing.lookup.start(

@@ -15,10 +15,14 @@ use super::state::{Reconcile, ReplicaSetAggregator, StoredKeeping};
 impl ReplicaSetAggregator {
     /// Takes the marks of the set's template, and starts the write unless the set has the list as it is.
     pub(super) fn store_keeping(&mut self, ctx: &mut Context<Self>) {
-        let Some(view) = self.inputs.view.clone() else {
+        let Some(view) = self.controller.object().cloned() else {
             return;
         };
-        let blueprint = self.blueprint().filter(|it| it.has_parts()).cloned();
+        let blueprint = self
+            .controller
+            .blueprint()
+            .filter(|it| it.has_parts())
+            .cloned();
         let (state, metadata) = (&mut self.lookups.keeping, &view.metadata);
         if state.uid != metadata.uid {
             let stored = Keeping::read(metadata.annotations.as_ref());
@@ -61,15 +65,10 @@ impl ReplicaSetAggregator {
     /// Adds the objects to the patch that precedes the deletion of a work. One that has the template
     /// knows them already.
     pub(super) fn with_keeping(&self, key: &WorkKey, order: Option<Value>) -> Option<Value> {
-        let template = self.set.template_hash();
-        let is_behind = (self.set.work(key)).is_some_and(|it| Some(it.spec_hash) != template);
-        let values = self
-            .inputs
-            .shared
-            .values
-            .borrow()
-            .get(&key.cluster)
-            .cloned();
+        let template = self.controller.set().template_hash();
+        let is_behind =
+            (self.controller.set().work(key)).is_some_and(|it| Some(it.spec_hash) != template);
+        let values = self.shared.values.borrow().get(&key.cluster).cloned();
         let (keeping, mut wanted) = (&self.lookups.keeping.current, Wanted::default());
         wanted.keep(keeping.in_cluster(&key.cluster, values.as_deref(), |_| !is_behind));
         if wanted.is_empty() {

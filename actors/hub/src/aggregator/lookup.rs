@@ -30,8 +30,6 @@ pub(super) enum Wake {
     AfterBackoff,
     /// After this time. The backoff stays as it is.
     After(Duration),
-    /// The response is final, and the lookup stays busy.
-    Never,
 }
 
 /// Owns the busy flag, the backoff and the wake-up of one kind of request. Dropping it discards the
@@ -93,7 +91,6 @@ impl Lookup {
             }
             Wake::AfterBackoff => self.backoff.failed(),
             Wake::After(delay) => delay,
-            Wake::Never => return,
         };
         self.next.set(ctx, delay, move |actor, ctx| {
             field(actor).is_busy = false;
@@ -223,16 +220,6 @@ mod tests {
         assert_eq!(log_after(HOUR / 4, &addr).await.responses.len(), 1);
         assert_eq!(log_after(HOUR / 4, &addr).await.responses.len(), 1);
         assert_eq!(log_after(HOUR, &addr).await.responses.len(), 2);
-    }
-
-    #[actix::test]
-    async fn no_request_follows_a_final_response() {
-        tokio::time::pause();
-        let addr = start(&[Wake::Never, Wake::Now]).await;
-        log_after(HOUR, &addr).await;
-        let log = log_after(HOUR, &addr).await;
-        assert_eq!(log.responses.len(), 1);
-        assert!(log.wake_ups.is_empty());
     }
 
     #[actix::test]

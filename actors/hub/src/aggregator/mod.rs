@@ -1,8 +1,8 @@
 //! The actor of one ManifestWorkReplicaSet. It writes the set's works and aggregates their status.
 //!
 //! ```text
-//! SetUpdate ──► muster_fleet::replicaset::ReplicaSet ──► works: create, patch, delete (bounded)
-//!                                                   └─► status: one merge patch, coalesced
+//! SetUpdate ──► muster_fleet::controller::Controller ──► requests, each on a worker
+//!                                                    └─► status: one merge patch, coalesced
 //! ```
 //!
 //! Receives [`SetUpdate`]s from [`crate::ReplicaSets`]. Writes nothing before
@@ -12,11 +12,10 @@
 //! The response to a successful write is handled like a watch event. A write that fails, or that
 //! finds an object with another owner, is reported in the status and retried with its own backoff.
 
-mod content;
 mod deletion;
-mod failed_writes;
 mod freezing;
 mod history;
+mod inputs;
 mod keeping;
 mod lookup;
 mod parts;
@@ -24,8 +23,8 @@ mod peaks;
 mod phase_gauge;
 mod presence;
 mod reconcile;
-mod release;
-mod revision_writes;
+mod requests;
+mod retries;
 mod revisions;
 mod secrets;
 mod set_check;
@@ -36,17 +35,15 @@ mod status_updates;
 mod successors;
 mod survey;
 mod sweep;
-mod updates;
 mod work_annotations;
 mod work_requests;
-mod work_template;
-mod work_writes;
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, Recipient,
     ResponseActFuture, Supervised, WrapFuture,
 };
 use jiff::Timestamp;
+use muster_fleet::controller::Input;
 use muster_runtime::spans;
 use muster_runtime::supervision::{Registry, Stop};
 use tracing::{debug, error};
@@ -89,14 +86,19 @@ impl ReplicaSetAggregator {
     /// Updates the phase gauge. A stalled set gets no events, so this runs periodically.
     fn refresh_phase_gauge(&mut self) {
         if self.can_reconcile() {
-            let status = self.draft();
+            let status = self.controller.status();
             self.status.phase_gauge.observe(&status);
-            self.status.phase_gauge.export(&self.id, &self.set);
+            self.status
+                .phase_gauge
+                .export(&self.id, self.controller.set());
         }
     }
 
     fn check_counters(&self) {
-        let (running, recount) = (self.set.status(), self.set.recount());
+        let (running, recount) = (
+            self.controller.set().status(),
+            self.controller.set().recount(),
+        );
         if running != recount {
             error!(
                 replica_set = %self.id, ?running, ?recount,
@@ -115,9 +117,14 @@ impl Actor for ReplicaSetAggregator {
         let check = self.deps.settings.self_check;
         ctx.run_interval(check, |actor, ctx| {
             actor.refresh_phase_gauge();
-            actor.relist_revisions(ctx);
+            if actor.can_reconcile()
+                && !actor.controller.is_deleting()
+                && actor.take(Input::Revisions)
+            {
+                actor.reconcile(ctx);
+            }
         });
-        if self.works.listing == Listing::Initial {
+        if self.listing == Listing::Initial {
             self.list_works(ctx);
         }
     }
@@ -129,7 +136,7 @@ impl Supervised for ReplicaSetAggregator {
             self.deps.clone(),
             self.id.clone(),
             self.router.clone(),
-            self.inputs.shared.clone(),
+            self.shared.clone(),
             Listing::Initial,
         );
         // `send` waits for room in the mailbox. It fails only if the router has stopped, or has
@@ -147,42 +154,7 @@ impl Handler<SetUpdate> for ReplicaSetAggregator {
     type Result = ();
 
     fn handle(&mut self, update: SetUpdate, ctx: &mut Self::Context) {
-        match update {
-            SetUpdate::Set(view, compiled) if self.is_status_echo(&view, &compiled) => {
-                self.inputs.view = Some(view);
-                if !self.release.is_pending {
-                    return;
-                }
-            }
-            SetUpdate::Set(view, compiled) => self.set_changed(&view, compiled),
-            SetUpdate::Values(cluster) => self.values_changed(&cluster),
-            SetUpdate::Placement(name, facts) => {
-                self.set.set_placement(&name, facts);
-                self.check_bindings(None);
-            }
-            SetUpdate::Work(key, Some(facts)) if self.is_echo(&key, &facts) => {
-                self.works.relisted.remove(&key);
-                return;
-            }
-            SetUpdate::Relisting => self.works.relisted = self.set.work_keys().collect(),
-            SetUpdate::Work(key, facts) => self.work_changed(key, facts.map(|facts| *facts)),
-            SetUpdate::OfflineClusters(clusters) => {
-                // The deadline of a cluster that returns counts from now.
-                self.tick();
-                self.set.set_offline(clusters);
-            }
-            SetUpdate::Windows(windows) => self.set.set_windows(windows),
-            SetUpdate::Paused(cluster, is_paused) => self.pause_changed(cluster, is_paused),
-            SetUpdate::Dependencies(dependencies) => self.dependencies_changed(*dependencies),
-            SetUpdate::Teams(teams) => self.teams_changed(teams),
-            SetUpdate::Secrets => self.lookups.pinning.is_due = true,
-            SetUpdate::Synced => {
-                self.inputs.is_synced = true;
-                self.check_bindings(None);
-            }
-        }
-        self.status.dirty = true;
-        self.reconcile(ctx);
+        self.update(update.into_input(), ctx);
     }
 }
 
@@ -202,11 +174,14 @@ impl Handler<Stop> for ReplicaSetAggregator {
     fn handle(&mut self, _: Stop, _: &mut Self::Context) -> Self::Result {
         let flush = self.can_reconcile()
             && self.status.dirty
-            && !self.deleting()
-            && !self.release.holds_status;
+            && !self.controller.is_deleting()
+            && !self.controller.holds_status();
         self.stopping = true;
-        let next =
-            status_builder::build_status(self.draft(), &self.status.stored, Timestamp::now());
+        let next = status_builder::build_status(
+            self.controller.status(),
+            &self.status.stored,
+            Timestamp::now(),
+        );
         let task = (flush && !self.is_written(&next)).then(|| self.patch_status(next));
         let flushed = async move {
             if let Some(task) = task

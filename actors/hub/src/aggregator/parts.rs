@@ -8,43 +8,13 @@ use kube::api::{DeleteParams, ListParams};
 use kube::{Api, Client};
 use muster_api::constants as names;
 use muster_fleet::application::{is_part_concealed, reveal_part};
-use muster_fleet::blueprint::Additions;
 use muster_fleet::blueprint::Blueprint;
 use muster_fleet::replicaset::owner_label;
 use serde_json::Value;
 
-use super::lookup::Lookup;
 use super::secrets;
 use crate::views::ObjectName;
 use crate::write_error::WriteError;
-
-/// What decides the content of a set's parts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct PartsSource {
-    /// The hash of the template.
-    pub(super) template: [u8; 32],
-    pub(super) additions: Additions,
-}
-
-/// The set's own blueprint with the content of its parts. It is replaced when its source changes,
-/// which discards the response to a request for the old one.
-#[derive(Debug, Default)]
-pub(super) struct LoadedParts {
-    pub(super) source: Option<PartsSource>,
-    /// `None` until the first attempt to read them has ended.
-    pub(super) result: Option<Result<Arc<Blueprint>, WriteError>>,
-    pub(super) lookup: Lookup,
-}
-
-impl LoadedParts {
-    pub(super) fn blueprint(&self) -> Option<&Arc<Blueprint>> {
-        self.result.as_ref()?.as_ref().ok()
-    }
-
-    pub(super) fn error(&self) -> Option<&WriteError> {
-        self.result.as_ref()?.as_ref().err()
-    }
-}
 
 /// Returns the blueprint with the content of its parts and Secrets.
 pub(super) async fn load(

@@ -10,11 +10,13 @@ use super::state::{Reconcile, ReplicaSetAggregator};
 impl ReplicaSetAggregator {
     /// Starts the write, unless the set has the peaks as they are.
     pub(super) fn store_peaks(&mut self, ctx: &mut Context<Self>) {
-        if self.lookups.peaks.lookup.is_busy() || self.lookups.peaks.stored == *self.set.peaks() {
+        if self.lookups.peaks.lookup.is_busy()
+            || self.lookups.peaks.stored == *self.controller.set().peaks()
+        {
             return;
         }
-        let peaks = self.set.peaks().clone();
-        let uid = self.inputs.view.as_ref().map(|it| &it.metadata.uid);
+        let peaks = self.controller.set().peaks().clone();
+        let uid = self.controller.object().map(|it| &it.metadata.uid);
         let response = self.patch_metadata(&json!({"uid": uid, "annotations": peaks.patch()}));
         self.lookups.peaks.lookup.start(
             ctx,

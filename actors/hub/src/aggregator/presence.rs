@@ -17,17 +17,21 @@ const PRESENCE_INTERVAL_PER_CLUSTER: Duration = Duration::from_micros(50);
 impl ReplicaSetAggregator {
     /// Schedules a report of where the set is, if `dependsOn` concerns it.
     pub(super) fn schedule_presence(&mut self, ctx: &mut Context<Self>) {
-        if self.set.dependencies().is_empty() || self.timers.presence.is_set() {
+        if self.controller.set().dependencies().is_empty() || self.timers.presence.is_set() {
             return;
         }
-        let clusters = u32::try_from(self.set.desired_total()).unwrap_or(u32::MAX);
+        let clusters = u32::try_from(self.controller.set().desired_total()).unwrap_or(u32::MAX);
         let delay = PRESENCE_INTERVAL.max(PRESENCE_INTERVAL_PER_CLUSTER * clusters);
         self.timers.presence.set(ctx, delay, |actor, ctx| {
-            let Some(view) = &actor.inputs.view else {
+            let Some(view) = actor.controller.object() else {
                 return;
             };
             let generation = view.metadata.generation.unwrap_or_default();
-            let report = FromSet::Presence(actor.id.clone(), generation, actor.set.presence());
+            let report = FromSet::Presence(
+                actor.id.clone(),
+                generation,
+                actor.controller.set().presence(),
+            );
             if tell(&actor.router, report).is_err() {
                 actor.schedule_presence(ctx);
             }

@@ -18,9 +18,8 @@ impl Reconcile for ReplicaSetAggregator {
         if !self.can_reconcile() {
             return;
         }
-        self.tick();
         self.schedule_presence(ctx);
-        if self.deleting() {
+        if self.controller.is_deleting() {
             self.reconcile_deletion(ctx);
             return;
         }
@@ -30,20 +29,12 @@ impl Reconcile for ReplicaSetAggregator {
             return;
         }
         self.reconcile_freeze(ctx);
-        if self.pin_secrets(ctx) == Pending || self.load_parts(ctx) == Pending {
-            return;
-        }
         self.store_keeping(ctx);
         if self.confirm_set(ctx) == Pending {
             return self.schedule_status(ctx);
         }
-        self.set.check_consent();
-        let release = self.store_release(ctx);
-        if release == Met {
-            self.start_writes(ctx);
-            self.find_successors(ctx);
-        }
-        self.reconcile_revisions(ctx);
+        self.start_requests(ctx);
+        self.find_successors(ctx);
         self.store_peaks(ctx);
         self.schedule_requeue(ctx);
         self.schedule_status(ctx);
@@ -53,7 +44,7 @@ impl Reconcile for ReplicaSetAggregator {
 impl ReplicaSetAggregator {
     /// Schedules a reconcile for the end of the next soak, deadline or wait of a removal.
     fn schedule_requeue(&mut self, ctx: &mut Context<Self>) {
-        let at = self.set.wake_at();
+        let at = self.controller.wake_at();
         if self.timers.requeue.is_set() && self.timers.requeue_at == at {
             return;
         }
@@ -70,24 +61,25 @@ impl ReplicaSetAggregator {
     }
 
     fn reconcile_deletion(&mut self, ctx: &mut Context<Self>) {
-        if self.inputs.orphans_works {
+        if self.orphans_works {
             if self.has_finalizer() {
                 self.write_finalizer(FinalizerWrite::Remove, ctx);
             }
             return;
         }
-        let foreground = self.inputs.view.as_ref().is_some_and(|view| {
+        let foreground = self.controller.object().is_some_and(|view| {
             view.spec.cascade_deletion_policy == CascadeDeletionPolicy::Foreground
         });
         if self.pass_on_no_hooks(ctx) == Pending || self.find_deletion_cause(ctx) == Pending {
             return;
         }
         self.store_keeping(ctx);
-        self.start_writes(ctx);
+        self.start_requests(ctx);
         self.find_successors(ctx);
         self.schedule_requeue(ctx);
-        let all_requested = self.works.in_flight.is_empty() && !self.set.has_unwanted_works();
-        let all_deleted = self.set.work_keys().next().is_none();
+        let all_requested =
+            self.controller.in_flight().len() == 0 && !self.controller.set().has_unwanted_works();
+        let all_deleted = self.controller.set().work_keys().next().is_none();
         let works_done = all_deleted || (all_requested && !foreground);
         if self.has_finalizer() && works_done && self.clean_up_revisions(ctx) == Met {
             self.write_finalizer(FinalizerWrite::Remove, ctx);

@@ -1,11 +1,5 @@
-//! Stores a set's templates as ControllerRevisions, as planned by
-//! [`muster_fleet::replicaset::plan_revisions`].
-//!
-//! Works do not wait for revisions. A failed write is reported in the status and retried with its
-//! own backoff. Revisions are not watched. They are listed at startup, after a failed write and
-//! with each sweep.
+//! Lists, reads, writes and deletes the ControllerRevisions that hold the templates of a set.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -19,108 +13,21 @@ use muster_api::constants as names;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::blueprint::Additions;
 use muster_fleet::blueprint::Blueprint;
-use muster_fleet::release::{PROVENANCE_ANNOTATION, Provenance};
+use muster_fleet::controller::{RevisionOutcome, RevisionRequest, SetView};
+use muster_fleet::release::PROVENANCE_ANNOTATION;
 use muster_fleet::replicaset::{
-    Revision, RevisionWrite, WorkKey, conceal, history_limit, is_concealed, is_controlled_by,
+    Revision, RevisionWrite, TARGET_NAMESPACE_ANNOTATION, conceal, is_concealed, is_controlled_by,
     note_created, owner_label, reveal, revision_name, stored_template, stored_variations,
 };
 use muster_kubeclient::with_go_escapes;
-use muster_runtime::supervision::{Backoff, BackoffPolicy};
-use muster_workqueue::Retry;
 use serde_json::json;
 use tracing::info;
 
 use super::{parts, secrets};
-use crate::views::{ObjectName, SetView};
+use crate::views::ObjectName;
 use crate::write_error::WriteError;
 
-/// The revision history of one set.
-#[derive(Debug)]
-pub(super) struct Revisions {
-    /// The revisions on the API server. `None` if they must be listed.
-    pub(super) known: Option<Vec<Revision>>,
-    /// Whether a change may require a write.
-    pub(super) dirty: bool,
-    pub(super) request: RequestState,
-    pub(super) backoff: Backoff,
-    /// The last error. Cleared once the history is up to date.
-    pub(super) last_error: Option<String>,
-    /// What renders the earlier revisions that clusters get, by their hash.
-    pub(super) earlier: BTreeMap<[u8; 32], Arc<Blueprint>>,
-    /// The works whose write waits for such a revision to be read.
-    pub(super) awaited: BTreeMap<[u8; 32], BTreeSet<WorkKey>>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RequestState {
-    /// A request may be sent.
-    Idle,
-    /// A request is in flight.
-    InFlight,
-    /// A request failed and its backoff has not elapsed.
-    BackingOff,
-    /// The set is terminating and cleanup is done.
-    CleanedUp,
-}
-
-impl Default for Revisions {
-    fn default() -> Self {
-        Self {
-            known: None,
-            dirty: false,
-            request: RequestState::Idle,
-            backoff: Backoff::new(BackoffPolicy::REQUEST),
-            last_error: None,
-            earlier: BTreeMap::new(),
-            awaited: BTreeMap::new(),
-        }
-    }
-}
-
-/// The result of a revision request.
-#[derive(Debug)]
-pub(super) enum RevisionOutcome {
-    Listed(Vec<Revision>),
-    Written(Box<Revision>),
-    /// The content of the revision with this hash.
-    Fetched([u8; 32], Arc<Blueprint>),
-    /// The named revision was deleted.
-    Deleted(String),
-    AllDeleted,
-    /// The revisions cannot be deleted because of this permanent error.
-    Undeletable(String),
-}
-
-impl Revisions {
-    pub(super) fn apply(&mut self, outcome: RevisionOutcome) {
-        let known = self.known.get_or_insert_default();
-        match outcome {
-            RevisionOutcome::Listed(revisions) => *known = revisions,
-            RevisionOutcome::Written(revision) => {
-                known.retain(|other| other.name != revision.name);
-                known.push(*revision);
-            }
-            RevisionOutcome::Fetched(..) => {}
-            RevisionOutcome::Deleted(name) => known.retain(|other| other.name != name),
-            RevisionOutcome::AllDeleted | RevisionOutcome::Undeletable(_) => {
-                self.request = RequestState::CleanedUp;
-            }
-        }
-    }
-
-    /// Returns the number of revisions, if known.
-    pub(super) fn count(&self) -> Option<usize> {
-        self.known.as_ref().map(Vec::len)
-    }
-}
-
-/// Says why the set's limit of revisions is invalid, if it is.
-pub(super) fn limit_error(view: &SetView) -> Option<String> {
-    let limit = history_limit(annotation(view, names::REVISION_HISTORY_LIMIT_ANNOTATION));
-    limit.err().map(|error| error.to_string())
-}
-
-pub(super) fn annotation<'a>(view: &'a SetView, name: &str) -> Option<&'a str> {
+fn annotation<'a>(view: &'a SetView, name: &str) -> Option<&'a str> {
     let annotations = view.metadata.annotations.as_ref()?;
     annotations.get(name).map(String::as_str)
 }
@@ -153,9 +60,7 @@ pub(super) async fn fetch(
     client: Client,
     id: ObjectName,
     name: String,
-    hash: [u8; 32],
-    additions: Additions,
-) -> Result<RevisionOutcome, WriteError> {
+) -> Result<Arc<Blueprint>, WriteError> {
     let mut object = api(client.clone(), &id).get(&name).await?;
     if is_concealed(&object) {
         let secrets: Api<Secret> = Api::namespaced(client.clone(), &id.namespace);
@@ -163,27 +68,27 @@ pub(super) async fn fetch(
     }
     let template = serde_json::value::to_raw_value(&stored_template(&object))?;
     let variations = stored_variations(&object).unwrap_or_default();
-    let blueprint = Blueprint::new(template.into(), variations, additions).map_err(Box::new)?;
-    let blueprint = parts::load(client, id, Arc::new(blueprint)).await?;
-    Ok(RevisionOutcome::Fetched(hash, blueprint))
+    let blueprint = Blueprint::new(template.into(), variations, Additions::default());
+    parts::load(client, id, Arc::new(blueprint.map_err(Box::new)?)).await
 }
 
 /// Returns a new revision.
 fn new_revision(
     view: &SetView,
+    described_by: Option<&SetView>,
     blueprint: &Blueprint,
     id: &ObjectName,
     name: String,
     number: i64,
 ) -> Result<ControllerRevision, WriteError> {
-    let cause = annotation(view, names::CHANGE_CAUSE_ANNOTATION);
-    let cause = cause.map(|it| (names::CHANGE_CAUSE_ANNOTATION.to_owned(), it.to_owned()));
-    // Agents compare it with the times of works, so it needs their clock and their precision.
+    let notes = [names::CHANGE_CAUSE_ANNOTATION, TARGET_NAMESPACE_ANNOTATION].into_iter();
+    let notes =
+        notes.filter_map(|key| Some((key.to_owned(), annotation(described_by?, key)?.to_owned())));
     let now = (
         names::CREATED_ANNOTATION.to_owned(),
         Timestamp::now().to_string(),
     );
-    let annotations = cause.into_iter().chain([now]);
+    let annotations = notes.chain([now]);
     let owner = OwnerReference {
         api_version: ManifestWorkReplicaSet::api_version(&()).into_owned(),
         kind: ManifestWorkReplicaSet::kind(&()).into_owned(),
@@ -235,30 +140,21 @@ async fn create(
     }
 }
 
-/// What goes with a write.
-pub(super) struct Extras {
-    /// The releases of the current revision.
-    pub(super) releases: Option<Vec<Provenance>>,
-    /// The parts that the deletion of a revision makes unnecessary.
-    pub(super) unused_parts: Vec<String>,
-    /// If set, the hub's other Secrets for this set are deleted.
-    pub(super) used_secrets: Option<Vec<String>>,
-}
-
 /// Encodes and sends one write, after deleting what it leaves unused. Runs on a worker.
 pub(super) async fn send(
     client: Client,
     id: ObjectName,
-    uid: String,
-    write: RevisionWrite,
     view: Arc<SetView>,
-    blueprint: Arc<Blueprint>,
-    Extras {
+    RevisionRequest {
+        write,
+        described_by,
+        blueprint,
         releases,
         unused_parts,
         used_secrets,
-    }: Extras,
+    }: RevisionRequest,
 ) -> Result<RevisionOutcome, WriteError> {
+    let (uid, described_by) = (view.uid().unwrap_or_default(), described_by.as_deref());
     let client = with_go_escapes(client);
     let revisions = api(client.clone(), &id);
     if !unused_parts.is_empty() {
@@ -270,7 +166,10 @@ pub(super) async fn send(
     let releases = releases.map(|it| json!(it).to_string());
     match write {
         RevisionWrite::Create { name, number } => {
-            let mut object = new_revision(&view, &blueprint, &id, name, number)?;
+            let Some(blueprint) = blueprint else {
+                return list(client, id, uid).await;
+            };
+            let mut object = new_revision(&view, described_by, &blueprint, &id, name, number)?;
             (object.annotations_mut())
                 .extend(releases.map(|it| (PROVENANCE_ANNOTATION.to_owned(), it)));
             let object = Box::pin(create(client, &id, &view.metadata, object)).await?;
@@ -298,15 +197,17 @@ pub(super) async fn send(
             number,
             outcome,
             failure,
+            is_current,
         } => {
             let mut patch = json!({"metadata": {"resourceVersion": version}, "revision": number});
             let annotations = &mut patch["metadata"]["annotations"];
             annotations[names::OUTCOME_ANNOTATION] = json!(outcome);
             annotations[names::FAILED_ANNOTATION] = json!(failure.map(|it| it.to_string()));
-            if let Some(cause) = annotation(&view, names::CHANGE_CAUSE_ANNOTATION) {
+            let own = described_by.filter(|_| is_current);
+            if let Some(cause) = own.and_then(|it| annotation(it, names::CHANGE_CAUSE_ANNOTATION)) {
                 annotations[names::CHANGE_CAUSE_ANNOTATION] = cause.into();
             }
-            if let Some(releases) = releases {
+            if let Some(releases) = releases.filter(|_| is_current) {
                 annotations[PROVENANCE_ANNOTATION] = releases.into();
             }
             let params = PatchParams::default();
@@ -383,28 +284,23 @@ async fn delete(
     }
 }
 
-/// Deletes all revisions, parts and snapshots of a set. A missing permission must not block the set's deletion.
+/// Deletes all revisions, parts and snapshots of a set.
 pub(super) async fn delete_all(
     client: Client,
     id: ObjectName,
     uid: String,
     has_parts: bool,
     has_secrets: bool,
-) -> Result<RevisionOutcome, WriteError> {
+) -> Result<(), WriteError> {
     let revisions = api(client.clone(), &id);
-    let mut deleted = delete_each(revisions.clone(), set_selector(&id), &uid).await;
-    if has_parts && deleted.is_ok() {
-        deleted = parts::delete(&revisions, &id, |_| true).await;
+    delete_each(revisions.clone(), set_selector(&id), &uid).await?;
+    if has_parts {
+        parts::delete(&revisions, &id, |_| true).await?;
     }
-    if has_secrets && deleted.is_ok() {
-        deleted = secrets::delete_unused(client, &id, &[]).await;
+    if has_secrets {
+        secrets::delete_unused(client, &id, &[]).await?;
     }
-    match deleted {
-        Err(error) if error.retry() == Retry::Never => {
-            Ok(RevisionOutcome::Undeletable(error.text()))
-        }
-        other => other.map(|()| RevisionOutcome::AllDeleted),
-    }
+    Ok(())
 }
 
 async fn delete_each(

@@ -1,6 +1,7 @@
 //! Takes snapshots of the Secrets that a set refers to, and reads and deletes the Secrets that the hub
 //! keeps for revisions. See [`muster_fleet::replicaset::Pins`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use k8s_openapi::api::admissionregistration::v1::{
@@ -13,20 +14,12 @@ use muster_api::constants::{GUARD_ANNOTATION, SNAPSHOT_OF_LABEL};
 use muster_api::set_options::SecretRef;
 use muster_fleet::application::secret_name;
 use muster_fleet::blueprint::{Blueprint, Variations};
+use muster_fleet::controller::SetView;
 use muster_fleet::replicaset::{Pins, is_snapshot, owner_label, snapshot};
 use serde_json::{Value, json};
 
-use super::lookup::Lookup;
-use crate::views::{ObjectName, SetView};
+use crate::views::ObjectName;
 use crate::write_error::WriteError;
-
-/// The state of the requests that keep a set's snapshots up to date.
-#[derive(Debug, Default)]
-pub(super) struct Pinning {
-    pub(super) is_due: bool,
-    pub(super) error: Option<String>,
-    pub(super) lookup: Lookup,
-}
 
 /// The admission policy by which only those who may read a Secret can refer to it.
 const GUARD: &str = "muster-sets";
@@ -79,6 +72,7 @@ pub(super) async fn pin(
     client: Client,
     set: Arc<SetView>,
     blueprint: Arc<Blueprint>,
+    lagging: BTreeSet<String>,
 ) -> Result<(), WriteError> {
     let namespace = set.namespace().unwrap_or_default();
     let api: Api<Secret> = Api::namespaced(client.clone(), &namespace);
@@ -90,13 +84,28 @@ pub(super) async fn pin(
             .get_opt(&reference.name)
             .await
             .map_err(WriteError::secret(index))?;
-        let copy = source.map(|it| snapshot(&set.metadata, &it));
+        let mut copy = source.map(|it| snapshot(&set.metadata, &it));
+        // A Secret that is created again with the same values is no change.
+        if let Some((copy, pinned)) = copy.as_mut().zip(old.get(&reference.name))
+            && copy.name_any() != *pinned
+        {
+            let earlier = api
+                .get_opt(pinned)
+                .await
+                .map_err(WriteError::secret(index))?;
+            if earlier.is_some_and(|it| {
+                it.data.unwrap_or_default() == copy.data.clone().unwrap_or_default()
+            }) {
+                copy.metadata.name = Some(pinned.clone());
+            }
+        }
         present.push((&*reference.name, copy));
     }
     let new = old.next(
         present
             .iter()
             .map(|(name, it)| (*name, it.as_ref().map(ResourceExt::name_any))),
+        |name| lagging.contains(name),
     );
     for (index, (name, snapshot)) in present.iter().enumerate() {
         match (snapshot, new.get(name)) {

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use actix::Context;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
+use muster_fleet::controller::SetView;
 use tracing::warn;
 
 use super::lookup::{Prerequisite, Wake};
 use super::state::{Reconcile, ReplicaSetAggregator};
-use crate::views::SetView;
 use crate::write_error::WriteError;
 
 impl ReplicaSetAggregator {
@@ -22,7 +22,7 @@ impl ReplicaSetAggregator {
         if check.lookup.is_busy() {
             return Prerequisite::Pending;
         }
-        let Some(view) = self.inputs.view.clone().filter(|_| check.is_due) else {
+        let Some(view) = self.controller.object().cloned().filter(|_| check.is_due) else {
             return Prerequisite::Met;
         };
         check.is_due = false;

@@ -6,7 +6,7 @@ use actix::{Handler, MessageResult};
 use jiff::Timestamp;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_fleet::release::Failure;
-use muster_fleet::replicaset::{ClusterPhase, ClusterStatus, is_paused};
+use muster_fleet::replicaset::{ClusterPhase, ClusterStatus, View, is_paused};
 use muster_runtime::supervision::Snapshot;
 use serde::Serialize;
 
@@ -43,6 +43,8 @@ struct AggregatorSnapshot<'a> {
     frozen: &'a BTreeMap<String, Timestamp>,
     /// Whether a user has paused the whole set.
     paused: bool,
+    /// What runs where.
+    view: Option<View>,
 }
 
 /// One cluster of the set.
@@ -72,26 +74,30 @@ impl Handler<Snapshot> for ReplicaSetAggregator {
     type Result = MessageResult<Snapshot>;
 
     fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
-        let draft = self.draft();
-        let clusters = self.set.cluster_statuses();
+        let draft = self.controller.status();
+        let clusters = self.controller.set().cluster_statuses();
         let mut stands = BTreeMap::new();
         for cluster in &clusters {
             *stands.entry(cluster.phase).or_default() += 1;
         }
-        let failing = self.works.failing.errors().take(MAX_FAILURES);
+        let failing = self.controller.failed_writes().iter().take(MAX_FAILURES);
+        let mut view = self.controller.view();
+        view.iter_mut()
+            .for_each(|it| it.clusters.truncate(MAX_CLUSTERS));
         Snapshot::of(&AggregatorSnapshot {
+            view,
             status: status_builder::build_status(draft, &self.status.stored, Timestamp::now()),
-            revisions: self.revisions.count(),
-            in_flight: self.works.in_flight.len(),
+            revisions: self.controller.revisions().map(<[_]>::len),
+            in_flight: self.controller.in_flight().len(),
             failing: failing
-                .map(|(key, text)| (format!("{}/{}", key.cluster, key.name), text))
+                .map(|(key, text)| (format!("{}/{}", key.cluster, key.name), &**text))
                 .collect(),
             complete: self.can_reconcile(),
             stands,
             history: &self.status.history,
-            failure: self.set.failure(),
+            failure: self.controller.set().failure(),
             frozen: &self.lookups.freezing.on_set.0,
-            paused: (self.inputs.view.as_ref())
+            paused: (self.controller.object())
                 .is_some_and(|it| is_paused(it.metadata.annotations.as_ref())),
             clusters: clusters
                 .iter()

@@ -1,7 +1,6 @@
 //! The state of an aggregator, in parts.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::sync::Arc;
+use std::collections::HashSet;
 
 use actix::{Context, Recipient};
 use futures::FutureExt;
@@ -9,28 +8,24 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 use kube::Api;
 use kube::api::{ObjectMeta, Patch, PatchParams};
+use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
-use muster_api::{ClusterName, constants as names};
-use muster_apimachinery::interner::Interner;
 use muster_contract::freeze::Freeze;
-use muster_fleet::blueprint::{Blueprint, Keeping};
-use muster_fleet::replicaset::{HubState, Peaks, ReplicaSet, StatusDraft, WorkKey};
+use muster_fleet::blueprint::Keeping;
+use muster_fleet::controller::{Controller, SetView, Settings};
+use muster_fleet::replicaset::{Peaks, WorkKey};
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Running, Timer};
 use muster_workqueue::TokenBucket;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::failed_writes::FailedWrites;
 use super::history::History;
 use super::lookup::Lookup;
-use super::parts::LoadedParts;
 use super::phase_gauge::PhaseGauge;
-use super::revisions::{Revisions, limit_error};
-use super::secrets::Pinning;
+use super::retries::Retries;
 use crate::HubDeps;
-use crate::set_messages::{Compiled, FromSet, Shared};
-use crate::teams::TeamRules;
-use crate::views::{ObjectName, SetView};
+use crate::set_messages::{FromSet, Shared};
+use crate::views::ObjectName;
 use crate::write_error::WriteError;
 
 /// The status writes that a set may make without a pause. It earns one per coalescing interval.
@@ -44,12 +39,15 @@ pub struct ReplicaSetAggregator {
     /// Resends the set's state after a restart, and passes its presence on.
     pub(super) router: Recipient<FromSet>,
     /// Decides what to write.
-    pub(super) set: ReplicaSet,
-    pub(super) inputs: SetInputs,
+    pub(super) controller: Controller,
+    pub(super) shared: Shared,
     pub(super) lookups: Lookups,
-    pub(super) release: ReleaseWrites,
-    pub(super) revisions: Revisions,
-    pub(super) works: Works,
+    pub(super) retries: Retries,
+    pub(super) listing: Listing,
+    /// Works that changed during the current list. Their cached state is newer than the list.
+    pub(super) changed_during_list: HashSet<WorkKey>,
+    /// The set was deleted with `--cascade=orphan`. A garbage collector may remove that mark first.
+    pub(super) orphans_works: bool,
     pub(super) status: Status,
     pub(super) timers: Timers,
     pub(super) is_writing_finalizer: bool,
@@ -57,42 +55,10 @@ pub struct ReplicaSetAggregator {
     pub(super) stopping: bool,
 }
 
-/// What the router has sent, and what follows from it.
-#[derive(Debug)]
-pub(super) struct SetInputs {
-    /// Whether the router has sent the initial state.
-    pub(super) is_synced: bool,
-    pub(super) view: Option<Arc<SetView>>,
-    pub(super) compiled: Option<Arc<Compiled>>,
-    pub(super) shared: Shared,
-    pub(super) teams: Arc<TeamRules>,
-    /// Clusters that are paused for all sets.
-    pub(super) paused: BTreeSet<ClusterName>,
-    /// What renders the works: the set's blueprint with the executor of the namespace.
-    pub(super) renderer: Option<Arc<Blueprint>>,
-    /// When the hub started or came back amid a rollout in which no cluster had failed.
-    pub(super) resumed: Option<Timestamp>,
-    /// The set was deleted with `--cascade=orphan`. A garbage collector may remove that mark first.
-    pub(super) orphans_works: bool,
-}
-
-/// The write of the set's record of its releases.
-#[derive(Debug, Default)]
-pub(super) struct ReleaseWrites {
-    /// Whether the stored record is missing or out of date. No work is written until that ends.
-    pub(super) is_pending: bool,
-    /// Whether the status waits too, so that it says nothing that a restart could revoke.
-    pub(super) holds_status: bool,
-    /// The resource version that the last write has named.
-    pub(super) sent_for: Option<String>,
-    pub(super) error: Option<String>,
-}
-
-/// The requests that a reconcile starts besides those for works, revisions and the status.
+/// The requests that a reconcile starts besides those of the controller and the status.
 #[derive(Debug, Default)]
 pub(super) struct Lookups {
-    pub(super) parts: LoadedParts,
-    pub(super) pinning: Pinning,
+    pub(super) clean_up: CleanUp,
     pub(super) set_check: SetCheck,
     /// Finds out whether the set, its namespace or its CRD was deleted.
     pub(super) deletion_cause: Lookup,
@@ -101,6 +67,13 @@ pub(super) struct Lookups {
     pub(super) no_hooks: NoHooks,
     pub(super) peaks: StoredPeaks,
     pub(super) keeping: StoredKeeping,
+}
+
+/// Deletes the revisions of a set that is being deleted.
+#[derive(Debug, Default)]
+pub(super) struct CleanUp {
+    pub(super) is_done: bool,
+    pub(super) lookup: Lookup,
 }
 
 /// The check that the set still exists, after one of its works has vanished.
@@ -151,24 +124,6 @@ pub(super) struct StoredKeeping {
     pub(super) current: Keeping,
     pub(super) stored: Keeping,
     pub(super) lookup: Lookup,
-}
-
-/// The lists and writes of works that are under way. [`ReplicaSet`] has the works themselves.
-#[derive(Debug, Default)]
-pub(super) struct Works {
-    pub(super) listing: Listing,
-    /// Works that changed during the current list. Their cached state is newer than the list.
-    pub(super) changed_during_list: HashSet<WorkKey>,
-    pub(super) in_flight: HashSet<WorkKey>,
-    /// The works in `in_flight` that were deleted meanwhile. Their response may be older than that.
-    pub(super) gone_in_flight: HashSet<WorkKey>,
-    /// The works whose next version counts even if it is older than the known one.
-    pub(super) relisted: HashSet<WorkKey>,
-    /// Works whose deletion was accepted but not yet observed.
-    pub(super) deleted: HashSet<WorkKey>,
-    pub(super) failing: FailedWrites,
-    /// The labels in the responses to writes. The router shares those in watch events.
-    pub(super) written_labels: Interner<BTreeMap<String, String>>,
 }
 
 /// The list of works in progress, if any.
@@ -224,6 +179,8 @@ pub(super) struct Timers {
     pub(super) requeue: Timer,
     /// The time that `requeue` was last set for.
     pub(super) requeue_at: Option<Timestamp>,
+    /// Fires when a changed Secret has waited for the rest of its commit.
+    pub(super) secrets: Timer,
     /// Fires when the router is due a report of the clusters that the set is in.
     pub(super) presence: Timer,
 }
@@ -236,7 +193,7 @@ pub(super) trait Reconcile {
 }
 
 /// The result of a request on the workers. Dropping it cancels the request.
-pub(super) type Response<T> = BoxFuture<'static, Result<T, WriteError>>;
+pub(super) type Reply<T> = BoxFuture<'static, Result<T, WriteError>>;
 
 impl ReplicaSetAggregator {
     pub(super) fn new(
@@ -246,28 +203,21 @@ impl ReplicaSetAggregator {
         shared: Shared,
         listing: Listing,
     ) -> Self {
-        let mut set = ReplicaSet::new(id.namespace.clone(), id.name.clone());
-        set.set_successors(None);
+        let settings = Settings {
+            min_success_time: deps.settings.min_success_time,
+            removal: deps.settings.removal,
+            protects_data: deps.settings.protects_data,
+            signs_changes: deps.settings.signs_changes,
+            rules: Some(deps.health_rules.clone()),
+        };
         Self {
-            set,
-            inputs: SetInputs {
-                is_synced: false,
-                view: None,
-                compiled: None,
-                shared,
-                teams: Arc::default(),
-                paused: BTreeSet::new(),
-                renderer: None,
-                resumed: None,
-                orphans_works: false,
-            },
+            controller: Controller::new(&id.namespace, &id.name, settings),
+            shared,
             lookups: Lookups::default(),
-            release: ReleaseWrites::default(),
-            revisions: Revisions::default(),
-            works: Works {
-                listing,
-                ..Works::default()
-            },
+            retries: Retries::default(),
+            listing,
+            changed_during_list: HashSet::new(),
+            orphans_works: false,
             status: Status {
                 stored: ManifestWorkReplicaSetStatus::default(),
                 last_write: LastWrite::Stored,
@@ -293,12 +243,12 @@ impl ReplicaSetAggregator {
     pub(super) fn request<T: Send + 'static, E: Into<WriteError> + Send + 'static>(
         &self,
         request: impl Future<Output = Result<T, E>> + Send + 'static,
-    ) -> Response<T> {
+    ) -> Reply<T> {
         flatten(self.deps.io.run(request))
     }
 
     /// Starts a merge patch of the set's metadata, whose response is the new metadata.
-    pub(super) fn patch_metadata(&self, metadata: &Value) -> Response<ObjectMeta> {
+    pub(super) fn patch_metadata(&self, metadata: &Value) -> Reply<ObjectMeta> {
         let sets: Api<SetView> = Api::namespaced(self.deps.client.clone(), &self.id.namespace);
         let name = self.id.name.clone();
         let patch = Patch::Merge(json!({"metadata": metadata}));
@@ -311,55 +261,16 @@ impl ReplicaSetAggregator {
     }
 
     pub(super) const fn can_reconcile(&self) -> bool {
-        self.inputs.is_synced
-            && !matches!(self.works.listing, Listing::Initial)
-            && self.inputs.view.is_some()
-            && !self.stopping
-    }
-
-    pub(super) fn deleting(&self) -> bool {
-        self.inputs
-            .view
-            .as_ref()
-            .is_some_and(|view| view.metadata.deletion_timestamp.is_some())
+        self.controller.is_ready() && !matches!(self.listing, Listing::Initial) && !self.stopping
     }
 
     pub(super) fn has_finalizer(&self) -> bool {
-        self.inputs
-            .view
-            .iter()
+        (self.controller.object().iter())
             .flat_map(|view| view.metadata.finalizers.iter().flatten())
             .any(|finalizer| finalizer == names::MANIFEST_WORK_REPLICA_SET_FINALIZER)
     }
-
-    /// Returns the set's own template, with its parts once those are read.
-    pub(super) fn blueprint(&self) -> Option<&Arc<Blueprint>> {
-        let own = self.inputs.compiled.as_ref().map(|it| &it.config.blueprint);
-        self.lookups.parts.blueprint().or(own)
-    }
-
-    /// Returns the desired status, including the aggregator's own write errors.
-    pub(super) fn draft(&mut self) -> StatusDraft {
-        let first = self.works.failing.errors().next();
-        let mut revisions = Vec::from_iter(self.inputs.view.as_deref().and_then(limit_error));
-        // Without snapshots, this error is the reason that the set is invalid.
-        let has_snapshots = self
-            .blueprint()
-            .is_some_and(|it| it.variations().is_pinned());
-        revisions.extend(self.lookups.pinning.error.clone().filter(|_| has_snapshots));
-        let unrecorded = self.release.error.iter();
-        revisions.extend(unrecorded.map(|it| format!("the release cannot be recorded: {it}")));
-        self.set.set_hub_state(HubState {
-            deleting: self.deleting(),
-            refused: self.works.failing.errors().len(),
-            first_refused: first.map(|(key, text)| (key.cluster.to_string(), text.to_owned())),
-            revision_error: self.revisions.last_error.clone(),
-            revisions,
-        });
-        self.set.status()
-    }
 }
 
-fn flatten<T: 'static, E: Into<WriteError> + 'static>(task: Running<Result<T, E>>) -> Response<T> {
+fn flatten<T: 'static, E: Into<WriteError> + 'static>(task: Running<Result<T, E>>) -> Reply<T> {
     task.map(|result| result?.map_err(Into::into)).boxed()
 }

@@ -8,15 +8,15 @@ use kube::api::{Patch, PatchParams, Request};
 use kube::core::Resource;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_contract::event_draft::EventDraft;
+use muster_fleet::controller::SetView;
 use muster_inspect::events::{offline_event, reasons, set_events};
 use muster_runtime::events::reference;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::state::{LastWrite, ReplicaSetAggregator, Response, Status};
+use super::state::{LastWrite, ReplicaSetAggregator, Reply, Status};
 use super::status_builder::{Rollout, StatusPatch, build_status};
 use crate::metrics;
-use crate::views::SetView;
 use crate::write_error::WriteError;
 
 /// The time between two status writes while they compete with writes of works.
@@ -38,7 +38,7 @@ impl ReplicaSetAggregator {
         if self.status.last_write == LastWrite::InFlight
             || self.status.timer.is_set()
             || !self.status.dirty
-            || self.release.holds_status && !self.deleting()
+            || self.controller.holds_status()
             || self.status.yields_to_works && self.is_writing_works()
         {
             return;
@@ -52,7 +52,7 @@ impl ReplicaSetAggregator {
     }
 
     fn is_writing_works(&self) -> bool {
-        self.works.in_flight.len() > 1
+        self.controller.in_flight().len() > 1
     }
 
     fn schedule_status_after(&mut self, delay: Duration, ctx: &mut Context<Self>) {
@@ -68,9 +68,11 @@ impl ReplicaSetAggregator {
     /// Starts a status patch if the status changed.
     fn write_status(&mut self, ctx: &mut Context<Self>) {
         self.status.dirty = false;
-        let draft = self.draft();
+        let draft = self.controller.status();
         self.status.phase_gauge.observe(&draft);
-        self.status.phase_gauge.export(&self.id, &self.set);
+        self.status
+            .phase_gauge
+            .export(&self.id, self.controller.set());
         let next = build_status(draft, &self.status.stored, Timestamp::now());
         if self.is_written(&next) {
             return;
@@ -94,14 +96,13 @@ impl ReplicaSetAggregator {
     pub(super) fn patch_status(
         &self,
         next: ManifestWorkReplicaSetStatus,
-    ) -> Response<ManifestWorkReplicaSetStatus> {
+    ) -> Reply<ManifestWorkReplicaSetStatus> {
         let client = self.deps.client.clone();
         let url = SetView::url_path(&(), Some(&self.id.namespace));
         let name = self.id.name.clone();
         let uid = self
-            .inputs
-            .view
-            .as_ref()
+            .controller
+            .object()
             .and_then(|view| view.metadata.uid.clone());
         let only_feedback = self.has_stored(&Rollout::of(&next));
         self.request(async move {
@@ -117,9 +118,9 @@ impl ReplicaSetAggregator {
     /// Returns whether the last write and the watch agree that the set's status shows `rollout`.
     fn has_stored(&self, rollout: &Rollout<'_>) -> bool {
         let mut watched = self
-            .inputs
-            .view
-            .iter()
+            .controller
+            .object()
+            .into_iter()
             .map(|view| Rollout::of(&view.status));
         self.status.last_write == LastWrite::Stored
             && Rollout::of(&self.status.stored) == *rollout
@@ -128,7 +129,7 @@ impl ReplicaSetAggregator {
 
     /// Records a Kubernetes Event for the set.
     pub(super) fn record_event(&self, event: EventDraft) {
-        if let (Some(events), Some(view)) = (&self.deps.events, &self.inputs.view) {
+        if let (Some(events), Some(view)) = (&self.deps.events, self.controller.object()) {
             let (version, kind) = (SetView::api_version(&()), SetView::kind(&()));
             events.record(reference(&version, &kind, &view.metadata), event);
         }
@@ -183,16 +184,17 @@ impl ReplicaSetAggregator {
     /// Records the status that has just been written, and announces its milestones.
     fn record_history(&mut self) {
         let generation = self
-            .inputs
-            .view
-            .as_ref()
+            .controller
+            .object()
             .and_then(|view| view.metadata.generation);
         let is_current = generation == self.status.stored.observed_generation;
-        let Some(compiled) = self.inputs.compiled.as_ref().filter(|_| is_current) else {
+        let Some(template) = self.controller.set().template_hash().filter(|_| is_current) else {
             return;
         };
-        let template = compiled.config.blueprint.hash();
-        let (release, tally) = (self.set.release_number().unwrap_or(0), self.set.tally());
+        let (release, tally) = (
+            self.controller.set().release_number().unwrap_or(0),
+            self.controller.set().tally(),
+        );
         let Status {
             history, stored, ..
         } = &mut self.status;

@@ -8,6 +8,7 @@ use actix::{Context, Handler, MessageResult};
 use muster_api::ClusterName;
 use muster_contract::wanted::Wanted;
 use muster_fleet::blueprint::Blueprint;
+use muster_fleet::controller::Input;
 use muster_fleet::replicaset::{Successor, WorkKey};
 
 use super::lookup::{Lookup, Wake};
@@ -21,19 +22,27 @@ const INTERVAL: Duration = Duration::from_secs(1);
 impl ReplicaSetAggregator {
     /// Asks the router for as long as a removal is due.
     pub(super) fn find_successors(&mut self, ctx: &mut Context<Self>) {
-        if !self.set.needs_successors() {
+        if !self.controller.set().needs_successors() {
             self.lookups.successors = Lookup::default();
-            return self.set.set_successors(None);
+            if self.controller.set().knows_successors() {
+                self.take(Input::Successors(None));
+            }
+            return;
         }
-        let Some(blueprint) = self.blueprint().cloned() else {
+        let Some(blueprint) = self.controller.blueprint().cloned() else {
             return;
         };
         if self.lookups.successors.is_busy() {
             return;
         }
         let set = self.id.clone();
-        let clusters = self.set.work_keys().map(|it| it.cluster).collect();
-        let router = &self.inputs.shared.successors;
+        let clusters = self
+            .controller
+            .set()
+            .work_keys()
+            .map(|it| it.cluster)
+            .collect();
+        let router = &self.shared.successors;
         self.lookups.successors.start(
             ctx,
             |actor| &mut actor.lookups.successors,
@@ -44,8 +53,7 @@ impl ReplicaSetAggregator {
             }),
             Self::reconcile,
             |actor, found, ctx| {
-                actor.set.set_successors(found.ok());
-                actor.status.dirty = true;
+                actor.take(Input::Successors(found.ok()));
                 actor.reconcile(ctx);
                 Wake::After(INTERVAL)
             },
@@ -60,8 +68,11 @@ impl ReplicaSetAggregator {
         blueprint: Arc<Blueprint>,
     ) -> impl Future<Output = Result<Wanted, WriteError>> + use<> {
         let (set, cluster) = (self.id.clone(), work.cluster.clone());
-        let (held, router) = (self.set.objects_of(work), self.inputs.shared.wanted.clone());
-        let values = self.inputs.shared.values.borrow().get(&cluster).cloned();
+        let (held, router) = (
+            self.controller.set().objects_of(work),
+            self.shared.wanted.clone(),
+        );
+        let values = self.shared.values.borrow().get(&cluster).cloned();
         let keeping = self.lookups.keeping.current.clone();
         async move {
             let staying = blueprint.names().in_cluster(&cluster, values.as_deref());
@@ -90,14 +101,16 @@ impl Handler<IsSuccessor> for ReplicaSetAggregator {
     fn handle(&mut self, question: IsSuccessor, _: &mut Context<Self>) -> Self::Result {
         let IsSuccessor(other, within) = question;
         let is_known = self.can_reconcile();
-        let mut clusters = is_known.then(|| self.set.expected_clusters()).flatten();
-        let object = match self.blueprint().filter(|it| it.has_parts()) {
+        let mut clusters = is_known
+            .then(|| self.controller.set().expected_clusters())
+            .flatten();
+        let object = match self.controller.blueprint().filter(|it| it.has_parts()) {
             None => Some("objects that it has yet to read".to_owned()),
             Some(own) => {
                 let (own, its, within) = (own.names(), other.blueprint.names(), within.as_deref());
                 let mut object = own.as_written().shared(&its.as_written(), within);
                 if object.is_none() && (own.vary() || its.vary()) {
-                    let (values, mut found) = (self.inputs.shared.values.borrow(), BTreeSet::new());
+                    let (values, mut found) = (self.shared.values.borrow(), BTreeSet::new());
                     let is_expected =
                         |it: &&ClusterName| clusters.iter().all(|all| all.contains(*it));
                     for cluster in other.clusters.iter().filter(is_expected) {
@@ -125,18 +138,16 @@ impl Handler<Wants> for ReplicaSetAggregator {
     type Result = MessageResult<Wants>;
 
     fn handle(&mut self, Wants(asked, within): Wants, _: &mut Context<Self>) -> Self::Result {
-        let is_expected = !self.can_reconcile() || self.set.is_expected_in(&asked.cluster);
+        let is_expected =
+            !self.can_reconcile() || self.controller.set().is_expected_in(&asked.cluster);
         // Parts that it has yet to read may have any object.
-        let has_failed = self.lookups.parts.error().is_some();
-        let own = self.blueprint().filter(|it| it.has_parts() || has_failed);
+        let has_failed = self.controller.content_error().is_some();
+        let own = self
+            .controller
+            .blueprint()
+            .filter(|it| it.has_parts() || has_failed);
         let objects = asked.objects.iter().copied().filter(|_| is_expected);
-        let values = self
-            .inputs
-            .shared
-            .values
-            .borrow()
-            .get(&asked.cluster)
-            .cloned();
+        let values = self.shared.values.borrow().get(&asked.cluster).cloned();
         let own = own.map(|it| it.names().in_cluster(&asked.cluster, values.as_deref()));
         let wanted =
             objects.filter(|it| own.iter().all(|own| own.contains(*it, within.as_deref())));

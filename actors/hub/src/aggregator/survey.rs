@@ -6,6 +6,7 @@ use kube::{Api, Client, ResourceExt};
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_contract::annotations::PROTECT_DATA_LABEL;
 use muster_contract::conditions::notes::EXTENSIONS;
+use muster_contract::consent::key_of;
 use muster_fleet::replicaset::WorkKey;
 use muster_query::carrier::{self, Purpose};
 use muster_work::safeguard::Safeguard;
@@ -27,19 +28,24 @@ fn answer(status: &Value) -> Option<Vec<Existing>> {
     is_own.then(Vec::new).or_else(|| survey::existing(&status))
 }
 
-/// Fails if `spec` adds an object to a work which exists already, and belongs to no work.
+/// Fails if `spec` adds an object to a work which exists already, and belongs to no work or is a key. A
+/// rollback brings only what the work has had.
 pub(super) async fn check(
     client: &Client,
     key: &WorkKey,
     spec: &RawValue,
+    goes_back: bool,
 ) -> Result<(), WriteError> {
     let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &key.cluster);
     let work = works.get_opt(&key.name).await?;
     let work = work.filter(|it| Safeguard::read(it.annotations()) != Some(Safeguard::ReadOnly));
-    let old = work.and_then(|it| it.spec);
+    let (old, status) = work.map(|it| (it.spec, it.status)).unwrap_or_default();
+    let status = status.filter(|_| !goes_back);
+    let status = serde_json::from_str(status.as_deref().map_or("{}", RawValue::get))?;
+    let unapplied = survey::unapplied(&status);
     let old: Value = serde_json::from_str(old.as_deref().map_or("{}", RawValue::get))?;
     let new: Value = serde_json::from_str(spec.get())?;
-    for manifests in survey::unknown(&old, &new).chunks(survey::OBJECTS_PER_WORK) {
+    for manifests in survey::unknown(&old, &unapplied, &new).chunks(survey::OBJECTS_PER_WORK) {
         let id = format!("{:016x}", rand::random::<u64>());
         let mut work = carrier::work(Purpose::DryRun(0), &id, &survey::spec(manifests));
         (work.labels_mut()).insert(PROTECT_DATA_LABEL.to_owned(), "true".to_owned());
@@ -47,7 +53,11 @@ pub(super) async fn check(
         let Reply::Answered(found) = carriers::exchange(api, work, TIMEOUT, answer).await? else {
             return Err(WriteError::Unsurveyed);
         };
-        if let Some(refusal) = survey::refusal(&found) {
+        let added = manifests.iter().copied();
+        let added = added.filter(|it| !goes_back && !unapplied.contains(&key_of(it)));
+        if let Some(refusal) =
+            survey::refusal(&found).or_else(|| survey::key_refusal(&found, added))
+        {
             return Err(WriteError::Foreign(refusal));
         }
     }

@@ -15,6 +15,7 @@ use kube::api::ListParams;
 use kube::core::PartialObjectMeta;
 use muster_api::constants as names;
 use muster_api::work::ManifestWork;
+use muster_fleet::controller::Input;
 use muster_fleet::replicaset::{WorkFacts, WorkKey, owner_label};
 use muster_kubeclient::list_each;
 use tracing::{debug, warn};
@@ -59,14 +60,13 @@ impl ReplicaSetAggregator {
     ) {
         match result {
             Ok(list) => {
-                self.tick();
                 for OwnedWork { key, facts, .. } in list {
-                    if !self.works.changed_during_list.contains(&key) {
-                        self.set.set_work(key, facts);
+                    if !self.changed_during_list.contains(&key) {
+                        self.take(Input::Listed(key, facts.into()));
                     }
                 }
-                self.works.listing = Listing::Idle;
-                self.works.changed_during_list.clear();
+                self.listing = Listing::Idle;
+                self.changed_during_list.clear();
                 self.status.dirty = true;
                 self.reconcile(ctx);
             }
@@ -83,11 +83,11 @@ impl ReplicaSetAggregator {
 
     /// Lists the metadata of the set's works, and refetches those that differ from the cache.
     pub(super) fn sweep(&mut self) -> ResponseActFuture<Self, ()> {
-        if !self.can_reconcile() || self.works.listing != Listing::Idle {
+        if !self.can_reconcile() || self.listing != Listing::Idle {
             return Box::pin(fut::ready(()));
         }
-        self.works.listing = Listing::Sweep;
-        self.works.changed_during_list.clear();
+        self.listing = Listing::Sweep;
+        self.changed_during_list.clear();
         let works = Api::all(self.deps.client.clone());
         let listed = self.request(list_versions(works, self.work_selector()));
         Box::pin(listed.into_actor(self).then(|listed, actor, _| {
@@ -99,8 +99,8 @@ impl ReplicaSetAggregator {
                     Versions::new()
                 }
             };
-            actor.works.listing = Listing::Idle;
-            actor.works.changed_during_list.clear();
+            actor.listing = Listing::Idle;
+            actor.changed_during_list.clear();
             actor.refetch(stale)
         }))
     }
@@ -108,22 +108,29 @@ impl ReplicaSetAggregator {
     /// Returns the works that differ from `listed`, with their cached versions.
     fn stale_works(&self, listed: &Versions) -> Versions {
         let changed = listed.iter().filter_map(|(key, version)| {
-            let known = self.set.work(key).map(|known| known.version);
+            let known = self.controller.set().work(key).map(|known| known.version);
             (known != Some(*version)).then(|| key.clone())
         });
-        let gone = self.set.work_keys().filter(|key| !listed.contains_key(key));
+        let gone = self
+            .controller
+            .set()
+            .work_keys()
+            .filter(|key| !listed.contains_key(key));
         changed
             .chain(gone)
             // Updates received since the list began are newer than the list.
             .filter(|key| {
-                !self.works.changed_during_list.contains(key) && !self.works.in_flight.contains(key)
+                !self.changed_during_list.contains(key) && !self.controller.is_in_flight(key)
             })
             .map(|key| (key.clone(), self.cached_version(&key)))
             .collect()
     }
 
     fn cached_version(&self, key: &WorkKey) -> Option<u64> {
-        self.set.work(key).and_then(|known| known.version)
+        self.controller
+            .set()
+            .work(key)
+            .and_then(|known| known.version)
     }
 
     fn refetch(&self, stale: Versions) -> ResponseActFuture<Self, ()> {
@@ -152,12 +159,10 @@ impl ReplicaSetAggregator {
         );
         metrics::stale_work_found();
         // Skip the version check: a hub restored from a backup has lower versions.
-        self.tick();
-        match facts {
-            Some(facts) => self.set.set_work(key, facts),
-            None => self.work_changed(key, None),
-        }
-        self.status.dirty = true;
+        self.take(match facts {
+            Some(facts) => Input::Listed(key, facts.into()),
+            None => Input::Work(key, None),
+        });
     }
 }
 

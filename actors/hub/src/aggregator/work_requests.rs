@@ -1,236 +1,134 @@
 //! Requests that create, patch and delete works.
 //!
-//! The aggregator describes a write as a [`WorkRequest`]. A worker encodes and sends it, and hashes
+//! The controller describes a write as a [`WorkRequest`]. A worker encodes and sends it, and hashes
 //! the spec in the response.
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Request};
 use kube::core::Resource;
 use muster_api::constants as names;
 use muster_api::work::{ManifestWork, RawManifestWork};
 use muster_contract::annotations::{
-    CONSENT_ANNOTATION, HANDOVER_LABEL, MIN_SUCCESS_ANNOTATION, PART_LABEL, REMOVAL_ANNOTATION,
+    CONSENT_ANNOTATION, HOOK_EVENT_ANNOTATION, MIN_SUCCESS_ANNOTATION, REMOVAL_ANNOTATION,
     ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION, RULES_CHANGED_ANNOTATION, TEMPLATE_ANNOTATION,
     UNDO_ANNOTATION, WANTED_ANNOTATION,
 };
 use muster_contract::freeze::FROZEN_UNTIL_ANNOTATION;
-use muster_fleet::blueprint::differ_in_rules_only;
-use muster_fleet::replicaset::{ReplicaSet, WorkAction, WorkFacts, WorkKey};
+use muster_fleet::blueprint::Patcher;
+use muster_fleet::controller::{Rendered, WorkPatch, WorkRequest, WriteOutcome};
+use muster_fleet::replicaset::WorkKey;
 use muster_work::safeguard::SAFEGUARD_ANNOTATION;
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::survey;
-use super::work_template::{Rendered, WorkTemplate};
 use crate::views::{OwnedWork, WorkView};
 use crate::write_error::WriteError;
 
-/// The result of a successful write.
-#[derive(Debug)]
-pub(super) enum WriteOutcome {
-    /// The stored work. `None` if it lacks the owner label.
-    Work(Option<Box<WorkFacts>>),
-    /// The deletion was accepted. A work without finalizers is gone at once.
-    DeleteAccepted { is_gone: bool },
-    /// The work does not exist.
-    Absent,
+const PATCHER: Patcher = |object, patch| Ok(muster_apiserver::patch_object(object, patch)?);
+
+fn stored(work: WorkView) -> WriteOutcome {
+    let owned = OwnedWork::new(work).ok();
+    WriteOutcome::Work(owned.map(|owned| Box::new(owned.facts)))
 }
 
-impl WriteOutcome {
-    fn stored(work: WorkView) -> Self {
-        let owned = OwnedWork::new(work).ok();
-        Self::Work(owned.map(|owned| Box::new(owned.facts)))
+fn metadata_operations(changes: &WorkPatch, rendered: Option<&Rendered>) -> Vec<serde_json::Value> {
+    let mut operations = Vec::new();
+    for label in &changes.stale_labels {
+        let path = metadata_path("labels", label);
+        operations.push(json!({"op": "remove", "path": path}));
     }
-}
-
-/// A write of one work, not yet encoded.
-#[derive(Debug)]
-pub(super) enum WorkRequest {
-    Create {
-        labels: BTreeMap<String, String>,
-        template: WorkTemplate,
-    },
-    Patch(WorkPatch),
-    EndConsent,
-    Delete,
-}
-
-impl WorkRequest {
-    pub(super) fn new(action: &WorkAction, set: &ReplicaSet, template: WorkTemplate) -> Self {
-        let facts = set.work(action.key());
-        let (placement, with_template) = match action {
-            WorkAction::Delete { .. } => return Self::Delete,
-            WorkAction::EndConsent { .. } => return Self::EndConsent,
-            WorkAction::Create { placement, .. } | WorkAction::Part { placement, .. } => {
-                (placement, true)
-            }
-            WorkAction::Patch {
-                placement,
-                template,
-                ..
-            } => (placement, *template),
-        };
-        let mut labels = set.work_labels(placement);
-        let catch_up = names::CATCH_UP_LABEL.to_owned();
-        if !matches!(action, WorkAction::Part { part: 1.., .. })
-            && facts.is_none_or(|it| !it.labels.contains_key(PART_LABEL))
-        {
-            let value = set.catch_up_label(&action.key().cluster);
-            labels.extend(value.map(|it| (catch_up.clone(), it)));
-        }
-        let Some(facts) = facts else {
-            return Self::Create { labels, template };
-        };
-        let mut stale_labels: Vec<_> = set.stale_labels(&facts.labels).cloned().collect();
-        if with_template && facts.labels.contains_key(HANDOVER_LABEL) {
-            stale_labels.push(HANDOVER_LABEL.to_owned());
-        }
-        if facts.labels.contains_key(&catch_up)
-            && !labels.contains_key(&catch_up)
-            && !stale_labels.contains(&catch_up)
-        {
-            stale_labels.push(catch_up);
-        }
-        let blueprint = &template.blueprint;
-        let inputs = blueprint.inputs(template.values.as_deref());
-        let only_rules = facts.spec_hash == blueprint.hash()
-            && (differ_in_rules_only(facts.inputs, inputs)
-                || facts.inputs == inputs && facts.safeguard != facts.needed_safeguard);
-        Self::Patch(WorkPatch {
-            only_rules,
-            needs_survey: facts.has_other_agent && set.is_guarded(),
-            stale_labels,
-            labels,
-            template: with_template.then_some(template),
-            hands_over: matches!(action, WorkAction::Part { hands_over, .. } if *hands_over),
-            unannotated_version: facts.unannotated.as_deref().map(str::to_owned),
-        })
+    for (label, value) in changes
+        .labels
+        .iter()
+        .chain(rendered.iter().flat_map(|it| &it.labels))
+    {
+        let path = metadata_path("labels", label);
+        operations.push(json!({"op": "add", "path": path, "value": value}));
     }
-
-    /// Returns the new template of a first work, with which objects may leave its application.
-    pub(super) fn replacement(&mut self) -> Option<&mut WorkTemplate> {
-        match self {
-            Self::Patch(patch) => patch.template.as_mut().filter(|it| it.part == 0),
-            Self::Create { .. } | Self::EndConsent | Self::Delete => None,
-        }
-    }
-}
-
-/// The changes to an existing work.
-#[derive(Debug)]
-pub(super) struct WorkPatch {
-    stale_labels: Vec<String>,
-    labels: BTreeMap<String, String>,
-    /// The new spec. `None` if only labels change.
-    template: Option<WorkTemplate>,
-    /// Whether the work holds on to the objects that leave it.
-    hands_over: bool,
-    /// Whether the new spec differs in nothing but health rules or orphaning rules.
-    only_rules: bool,
-    /// Whether the agent would take over any object with the name of a manifest.
-    needs_survey: bool,
-    /// The work's resource version, if it has no annotations.
-    unannotated_version: Option<String>,
-}
-
-impl WorkPatch {
-    fn metadata_operations(&self, rendered: Option<&Rendered>) -> Vec<serde_json::Value> {
-        let mut operations = Vec::new();
-        for label in &self.stale_labels {
-            let path = metadata_path("labels", label);
-            operations.push(json!({"op": "remove", "path": path}));
-        }
-        for (label, value) in self
-            .labels
-            .iter()
-            .chain(rendered.iter().flat_map(|it| &it.labels))
-        {
-            let path = metadata_path("labels", label);
-            operations.push(json!({"op": "add", "path": path, "value": value}));
-        }
-        if let Some(Rendered { annotations, .. }) = rendered {
-            match &self.unannotated_version {
-                // An agent takes a new start for a new release, and would run its hooks.
-                None if self.only_rules => {
-                    for (from, to) in [
-                        (names::RENDERED_ANNOTATION, names::RENDERED_ANNOTATION),
-                        (ROLLOUT_STARTED_ANNOTATION, RULES_CHANGED_ANNOTATION),
-                        (SAFEGUARD_ANNOTATION, SAFEGUARD_ANNOTATION),
-                    ] {
-                        let (path, value) =
-                            (metadata_path("annotations", to), annotations.get(from));
-                        let text = value.map_or("", String::as_str);
-                        operations.push(json!({"op": "add", "path": path, "value": text}));
-                        if value.is_none() {
-                            operations.push(json!({"op": "remove", "path": path}));
-                        }
-                    }
-                }
-                None => {
-                    // These must not outlive the spec that they describe. Only what exists can be
-                    // removed.
-                    for key in [
-                        names::RENDERED_ANNOTATION,
-                        ROLLBACK_ANNOTATION,
-                        names::FAILED_ANNOTATION,
-                        UNDO_ANNOTATION,
-                        TEMPLATE_ANNOTATION,
-                        MIN_SUCCESS_ANNOTATION,
-                        CONSENT_ANNOTATION,
-                        REMOVAL_ANNOTATION,
-                        FROZEN_UNTIL_ANNOTATION,
-                        SAFEGUARD_ANNOTATION,
-                        WANTED_ANNOTATION,
-                    ] {
-                        if annotations.contains_key(key) {
-                            continue;
-                        }
-                        let path = metadata_path("annotations", key);
-                        operations.push(json!({"op": "add", "path": path, "value": ""}));
+    if let Some(Rendered { annotations, .. }) = rendered {
+        match &changes.unannotated_version {
+            // An agent takes a new start for a new release, and would run its hooks.
+            None if changes.only_rules => {
+                for (from, to) in [
+                    (names::RENDERED_ANNOTATION, names::RENDERED_ANNOTATION),
+                    (ROLLOUT_STARTED_ANNOTATION, RULES_CHANGED_ANNOTATION),
+                    (SAFEGUARD_ANNOTATION, SAFEGUARD_ANNOTATION),
+                ] {
+                    let (path, value) = (metadata_path("annotations", to), annotations.get(from));
+                    let text = value.map_or("", String::as_str);
+                    operations.push(json!({"op": "add", "path": path, "value": text}));
+                    if value.is_none() {
                         operations.push(json!({"op": "remove", "path": path}));
                     }
-                    operations.extend(annotations.iter().map(|(key, value)| {
+                }
+            }
+            None => {
+                // These must not outlive the spec that they describe. Only what exists can be
+                // removed.
+                for key in [
+                    names::RENDERED_ANNOTATION,
+                    ROLLBACK_ANNOTATION,
+                    names::FAILED_ANNOTATION,
+                    UNDO_ANNOTATION,
+                    HOOK_EVENT_ANNOTATION,
+                    TEMPLATE_ANNOTATION,
+                    MIN_SUCCESS_ANNOTATION,
+                    CONSENT_ANNOTATION,
+                    REMOVAL_ANNOTATION,
+                    FROZEN_UNTIL_ANNOTATION,
+                    SAFEGUARD_ANNOTATION,
+                    WANTED_ANNOTATION,
+                ] {
+                    if annotations.contains_key(key) {
+                        continue;
+                    }
+                    let path = metadata_path("annotations", key);
+                    operations.push(json!({"op": "add", "path": path, "value": ""}));
+                    operations.push(json!({"op": "remove", "path": path}));
+                }
+                operations.extend(annotations.iter().map(|(key, value)| {
                         json!({"op": "add", "path": metadata_path("annotations", key), "value": value})
                     }));
-                }
-                Some(version) => operations.extend([
-                    // Do not overwrite annotations added in the meantime.
-                    json!({"op": "test", "path": "/metadata/resourceVersion",
-                                "value": version}),
-                    json!({"op": "add", "path": "/metadata/annotations",
-                                "value": annotations}),
-                ]),
             }
+            Some(version) => operations.extend([
+                // Do not overwrite annotations added in the meantime.
+                json!({"op": "test", "path": "/metadata/resourceVersion",
+                                "value": version}),
+                json!({"op": "add", "path": "/metadata/annotations",
+                                "value": annotations}),
+            ]),
         }
-        operations
     }
+    operations
+}
 
-    /// Encodes the changes as a JSON patch.
-    fn encode(&self, rendered: Option<&Rendered>) -> Result<Vec<u8>, WriteError> {
-        #[derive(Serialize)]
-        struct Spec<'a> {
-            op: &'static str,
-            path: &'static str,
-            value: &'a RawValue,
-        }
-        let mut body = b"[".to_vec();
-        for operation in &self.metadata_operations(rendered) {
-            serde_json::to_writer(&mut body, operation)?;
-            body.push(b',');
-        }
-        if let Some(Rendered { spec: value, .. }) = rendered {
-            // Unlike "replace", "add" works whether or not the field exists.
-            let (op, path) = ("add", "/spec");
-            serde_json::to_writer(&mut body, &Spec { op, path, value })?;
-        } else {
-            body.pop(); // the trailing comma; there is always at least one operation
-        }
-        body.push(b']');
-        Ok(body)
+/// Encodes the changes as a JSON patch.
+fn encode(changes: &WorkPatch, rendered: Option<&Rendered>) -> Result<Vec<u8>, WriteError> {
+    #[derive(Serialize)]
+    struct Spec<'a> {
+        op: &'static str,
+        path: &'static str,
+        value: &'a RawValue,
     }
+    let mut body = b"[".to_vec();
+    for operation in &metadata_operations(changes, rendered) {
+        serde_json::to_writer(&mut body, operation)?;
+        body.push(b',');
+    }
+    if let Some(Rendered { spec: value, .. }) = rendered {
+        // Unlike "replace", "add" works whether or not the field exists.
+        let (op, path) = ("add", "/spec");
+        serde_json::to_writer(&mut body, &Spec { op, path, value })?;
+    } else {
+        body.pop(); // the trailing comma; there is always at least one operation
+    }
+    body.push(b']');
+    Ok(body)
 }
 
 /// Returns a JSON pointer (RFC 6901) to an entry of `labels` or `annotations`.
@@ -286,13 +184,14 @@ pub(super) async fn send(
     let url = ManifestWork::url_path(&(), Some(&key.cluster));
     match request {
         WorkRequest::Create { labels, template } => {
-            let Some(rendered) = template.render(&key.cluster, None)? else {
+            let Some(rendered) = template.render(&key.cluster, None, PATCHER, Timestamp::now())?
+            else {
                 return Ok(WriteOutcome::Absent);
             };
             let body = encode_work(&key, labels, rendered)?;
             let request = Request::new(url).create(&PostParams::default(), body)?;
             match client.request::<WorkView>(request).await {
-                Ok(work) => Ok(WriteOutcome::stored(work)),
+                Ok(work) => Ok(stored(work)),
                 Err(kube::Error::Api(status)) if status.is_already_exists() => {
                     adopt(client, &key, &owner).await
                 }
@@ -310,21 +209,23 @@ pub(super) async fn send(
                 status = Some(serde_json::from_str(json).unwrap_or_default());
             }
             let template = changes.template.as_ref();
-            let rendered = template.map(|it| it.render(&key.cluster, status.as_ref()));
+            let rendered = template
+                .map(|it| it.render(&key.cluster, status.as_ref(), PATCHER, Timestamp::now()));
             let rendered = match rendered.transpose()? {
                 Some(None) => return delete(client, &key, order).await,
                 rendered => rendered.flatten(),
             };
             if let Some(rendered) = rendered.as_ref().filter(|_| changes.needs_survey) {
-                Box::pin(survey::check(&client, &key, &rendered.spec)).await?;
+                let goes_back = template.is_some_and(|it| it.goes_back);
+                Box::pin(survey::check(&client, &key, &rendered.spec, goes_back)).await?;
             }
             let path = format!("{url}/{}", key.name);
             let request = http::Request::patch(path)
                 .header(http::header::CONTENT_TYPE, "application/json-patch+json")
                 .header(http::header::ACCEPT, "application/json")
-                .body(changes.encode(rendered.as_ref())?)?;
+                .body(encode(&changes, rendered.as_ref())?)?;
             match client.request::<WorkView>(request).await {
-                Ok(work) => Ok(WriteOutcome::stored(work)),
+                Ok(work) => Ok(stored(work)),
                 // Deleted in the meantime. The next reconcile recreates it.
                 Err(kube::Error::Api(status)) if status.is_not_found() => Ok(WriteOutcome::Absent),
                 Err(error) => Err(error.into()),
@@ -335,7 +236,7 @@ pub(super) async fn send(
             let patch = json!({"metadata": {"annotations": {CONSENT_ANNOTATION: null}}});
             let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
             match works.patch(&key.name, &params, &patch).await {
-                Ok(work) => Ok(WriteOutcome::stored(work)),
+                Ok(work) => Ok(stored(work)),
                 Err(kube::Error::Api(status)) if status.is_not_found() => Ok(WriteOutcome::Absent),
                 Err(error) => Err(error.into()),
             }
@@ -381,7 +282,7 @@ async fn adopt(
         .map(String::as_str)
         == Some(owner)
     {
-        Ok(WriteOutcome::stored(work))
+        Ok(stored(work))
     } else {
         Err(WriteError::WorkNotOwned(format!(
             "{}/{}",

@@ -29,6 +29,7 @@ use muster_api::placement::{Placement, PlacementDecision};
 use muster_fleet::placement::{
     ClusterFacts, balances, date_taints, has_other_scheduler, next_expiry,
 };
+use muster_fleet::teams::TeamRules;
 use muster_kubeclient::api_text;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, IoError, Registry, Snapshot, Stop};
 use muster_runtime::watching::{WatchEvent, watch};
@@ -40,7 +41,7 @@ use tracing::warn;
 use self::cluster_sets::ClusterSets;
 use self::decision_plan::{DecisionPlan, decide, is_current};
 use self::pause::{FleetChanges, Pause};
-use crate::teams::{TeamRules, watch_teams};
+use crate::teams::watch_teams;
 use crate::views::ObjectName;
 use crate::{HubDeps, Teams};
 

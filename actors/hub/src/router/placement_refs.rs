@@ -1,8 +1,9 @@
 //! Finds the replica sets that refer to a placement.
 
+use muster_fleet::controller::SetView;
 use std::collections::{HashMap, HashSet};
 
-use crate::views::{ObjectName, SetView};
+use crate::views::ObjectName;
 
 /// Replica sets by placement.
 #[derive(Debug, Default)]

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use actix::{Addr, SpawnHandle};
 use jiff::Timestamp;
 use muster_api::ClusterName;
+use muster_fleet::controller::{Compiled, SetView};
 use muster_fleet::replicaset::{WorkFacts, WorkKey};
+use muster_fleet::teams::TeamRules;
 use muster_metrics::TransientGauges;
 use muster_runtime::supervision::{Outbox, Timer};
 use tokio::sync::watch;
@@ -22,10 +24,9 @@ use crate::aggregator::ReplicaSetAggregator;
 use crate::known_keys::KnownKeys;
 use crate::managed_clusters::ClusterView;
 use crate::pending_deletions::DeletionTracker;
-use crate::set_messages::{Compiled, SetUpdate, UpdateKey};
-use crate::teams::TeamRules;
+use crate::set_messages::{SetUpdate, UpdateKey};
 use crate::uptime::Uptime;
-use crate::views::{ObjectName, SetView};
+use crate::views::ObjectName;
 
 #[derive(Debug)]
 pub(super) struct SetEntry {

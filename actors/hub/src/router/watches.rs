@@ -12,16 +12,17 @@ use kube::runtime::watcher;
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::work::RawManifestWork;
+use muster_fleet::controller::{Compiled, SetView};
 use muster_fleet::release::{PROVENANCE_ANNOTATION, RELEASE_ANNOTATION};
 use muster_fleet::replicaset::Defaults;
 use muster_fleet::replicaset::WorkKey;
+use muster_fleet::teams::TeamRules;
 use muster_runtime::watching::{WatchEvent, watch, watch_steps};
 use tokio::sync::watch;
 
 use crate::managed_clusters::{ClusterEvent, watch_clusters};
-use crate::set_messages::Compiled;
-use crate::teams::{TeamRules, watch_teams};
-use crate::views::{ObjectName, OwnedWork, SetView, WorkReducer, WorkView};
+use crate::teams::watch_teams;
+use crate::views::{ObjectName, OwnedWork, WorkReducer, WorkView};
 use crate::work_events::WorkEvents;
 use crate::{Agents, HubDeps};
 

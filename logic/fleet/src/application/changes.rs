@@ -9,9 +9,7 @@ use muster_api::rollout::{
 use muster_api::set_options::{Gate, OfflinePolicy, OnFailure, Override};
 
 use super::error::ApplicationError;
-
-/// The name of the decision group of `--canary`.
-pub const CANARY: &str = "canary";
+use crate::rollout::CANARY;
 
 /// A change of an optional field.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

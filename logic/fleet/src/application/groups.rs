@@ -4,8 +4,9 @@ use muster_api::LabelSelector;
 use muster_api::placement::Placement;
 use serde_json::{Value, json};
 
-use super::changes::{CANARY, Changes, Edit, Stage};
+use super::changes::{Changes, Edit, Stage};
 use super::error::ApplicationError;
+use crate::rollout::CANARY;
 
 /// The most stages of a set.
 const MAX_STAGES: usize = 16;

@@ -11,7 +11,6 @@ mod concealed_parts;
 mod duplicates;
 mod error;
 mod groups;
-mod history;
 mod key_values;
 mod list_maps;
 mod objects;
@@ -24,13 +23,12 @@ mod split;
 mod tests;
 
 pub use self::bundle::Bundle;
-pub use self::changes::{CANARY, Changes, Clusters, Edit, Stage};
+pub use self::changes::{Changes, Clusters, Edit, Stage};
 pub use self::concealed_parts::{
     WrongPartSecret, conceal_part, is_part_concealed, masked_part, part_in, reveal_part,
 };
 pub use self::error::{ApplicationError, MAX_APPLICATION_BYTES, MAX_PARTS};
 pub use self::groups::group_names;
-pub use self::history::{History, Settings};
 pub use self::key_values::{Circumstances, Exposure, guard_values, request_replacement};
 pub use self::objects::{Objects, PLACEMENT_OF_LABEL, STAGED_LABEL, runs_hooks, target_namespace};
 pub use self::promotion::Promotion;

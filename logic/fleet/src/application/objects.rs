@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use muster_api::constants::{
     FAILED_ANNOTATION, MANAGED_CLUSTER_TAINT_UNAVAILABLE, MANAGED_CLUSTER_TAINT_UNREACHABLE,
-    PART_OF_LABEL, UNDONE_ANNOTATION,
+    PART_OF_LABEL,
 };
 use muster_api::placement::Placement;
 use muster_api::replicaset::{CascadeDeletionPolicy, LocalPlacementReference};
@@ -100,7 +100,7 @@ impl Objects {
     ) -> Result<Self, ApplicationError> {
         let earlier_namespace = target_namespace(&set).map(str::to_owned);
         // These are about the change before this one.
-        for key in [CONSENT_ANNOTATION, UNDONE_ANNOTATION, UNDO_ANNOTATION] {
+        for key in [CONSENT_ANNOTATION, UNDO_ANNOTATION] {
             set.annotations_mut().remove(key);
         }
         let mut options = std::mem::take(&mut set.spec.options)

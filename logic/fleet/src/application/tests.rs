@@ -360,24 +360,6 @@ fn changed_values_are_named_unless_they_are_kept() {
 }
 
 #[test]
-fn an_apply_ends_an_undo() {
-    let mut before = first(&[config_map("a", 1)], &everywhere()).unwrap();
-    let template = crate::replicaset::revision_hash(&before.set).unwrap();
-    let is_undo = |it: &Objects| crate::release::undone_to(&it.set.metadata, &template).is_some();
-    let mark = crate::release::undo_mark(&template, 3, "");
-    before
-        .set
-        .annotations_mut()
-        .insert("muster.dev/undo".to_owned(), mark);
-    before.set.metadata.generation = Some(3);
-    assert!(is_undo(&before));
-    assert!(crate::release::undone_to(&before.set.metadata, &[0; 32]).is_none());
-    assert!(!is_undo(&again(&before, &Changes::default()).unwrap()));
-    before.set.metadata.generation = Some(4);
-    assert!(!is_undo(&before));
-}
-
-#[test]
 fn a_new_set_is_safe_and_a_later_apply_keeps_what_it_does_not_mention() {
     let changes = Changes {
         clusters: Some(Clusters::Selector(selector("prod"))),
@@ -484,35 +466,6 @@ fn another_selector_gets_another_placement_with_the_same_strategy_and_gates() {
         .replace(r#""web""#, &format!("{name:?}"));
     assert_eq!(json!(left.set.spec).to_string(), renamed);
     assert_eq!(again(&left, &Changes::default()).unwrap().set, left.set);
-}
-
-#[test]
-fn the_history_is_bounded_and_never_turns_the_protection_off() {
-    let unprotected = Changes {
-        protect_data: Some(false),
-        ..everywhere()
-    };
-    let mut last = first(&[config_map("a", 1)], &unprotected).unwrap();
-    let template = crate::replicaset::revision_hash(&last.set).unwrap();
-    for round in 0..20 {
-        let changes = Changes {
-            clusters: Some(Clusters::Placements(vec![format!("p{round}")])),
-            protect_data: Some(true),
-            ..Changes::default()
-        };
-        let mut next = again(&last, &changes).unwrap();
-        History::record(&last.set, &mut next.set).unwrap();
-        last = next;
-        let earlier = History::read(&last.set.metadata).before_last_change(&last.set, &template);
-        let protection = json!({"op": "add", "path": "/spec/protectData", "value": true});
-        assert!(earlier.unwrap().operations(&last.set).contains(&protection));
-    }
-    let history = History::read(&last.set.metadata);
-    let kept: Vec<_> = history.placements().collect();
-    assert_eq!((kept.len(), &**kept[9]), (10, "p18"));
-    let mut same = last.set.clone();
-    History::record(&last.set, &mut same).unwrap();
-    assert_eq!(same, last.set);
 }
 
 #[test]

@@ -7,11 +7,13 @@
 //! Each step runs once, so a label whose value looks like a variable stays as it is. Each part of
 //! a large set is the template with other manifests, and goes the same way.
 
+mod configs;
 mod error;
 mod essentials;
 mod keeping;
 mod names;
 mod patch;
+mod render;
 mod restart;
 mod secrets;
 mod stamp;
@@ -20,22 +22,23 @@ mod stored;
 mod tests;
 mod values;
 mod variables;
+mod variations;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use muster_api::set_options::{Override, SecretRef};
 use muster_api::work::{ServerSideApplyConfig, UpdateStrategy, UpdateStrategyType};
-use muster_contract::parts::Header;
 use muster_work::apply::{raw_spec_hash, value_hash};
 use muster_work::health::hub_rules;
 use muster_work::kind_rules::KindRules;
 use muster_work::safeguard::Safeguard;
-use muster_work::stand_ins;
-use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use self::configs::Configs;
+pub use self::configs::{
+    CONFIG_DIGEST_ANNOTATION, ConfigDigests, FirstConfigs, RESTART_ON_CHANGE_ANNOTATION,
+};
 pub use self::error::{
     BlueprintError, MAX_LOOKUPS, MAX_OVERRIDES, MAX_PARTS, MAX_SECRET_REFS, RenderError,
 };
@@ -51,60 +54,7 @@ pub use self::values::ClusterValues;
 use self::variables::Source;
 pub use self::variables::VariableError;
 pub(crate) use self::variables::only as only_variables;
-
-/// What belongs to a revision besides its template.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Variations {
-    /// Whether variables are replaced.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub substitute: bool,
-    /// Patches by cluster.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub overrides: Vec<Override>,
-    /// The strategy of the manifests that have none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub update_strategy: Option<UpdateStrategy>,
-    /// The names of the parts. Each stands for its content, which cannot change.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub parts: Vec<String>,
-    /// The Secrets whose data goes into manifests.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub secret_refs: Vec<SecretRef>,
-    /// For each of those Secrets, the name of the snapshot with its value, once there is one.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub secret_snapshots: BTreeMap<String, String>,
-    /// When the pods were last restarted.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub restarted_at: Option<String>,
-}
-
-impl Variations {
-    /// Returns whether each referenced Secret has a snapshot. Until then, this is no revision.
-    pub fn is_pinned(&self) -> bool {
-        let mut references = self.secret_refs.iter();
-        references.all(|it| self.secret_snapshots.contains_key(&it.name))
-    }
-
-    /// Returns the hash of a revision. Without variations, it is that of its template.
-    pub fn revision_hash(&self, template: [u8; 32]) -> [u8; 32] {
-        if *self == Self::default() {
-            template
-        } else {
-            value_hash(&(template, self))
-        }
-    }
-
-    /// Returns the hash of what a user has written: the revision without the hub's snapshots.
-    pub fn written_hash(&self, template: [u8; 32]) -> [u8; 32] {
-        let secret_snapshots = BTreeMap::new();
-        Self {
-            secret_snapshots,
-            ..self.clone()
-        }
-        .revision_hash(template)
-    }
-}
+pub use self::variations::{Freshness, Variations};
 
 /// What a set's works get that is no part of its revision.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -126,12 +76,28 @@ pub fn forced_apply() -> UpdateStrategy {
     }
 }
 
+/// What the hub knows of the agent that gets a work.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Agent {
+    /// What protects the work's data, if the set is protected.
+    pub safeguard: Option<Safeguard>,
+    /// Whether it has shown that it is not muster's.
+    pub is_other: bool,
+}
+
+impl Agent {
+    const OWN: Self = Self {
+        safeguard: Some(Safeguard::Label),
+        is_other: false,
+    };
+}
+
 /// The spec of one work, before it is rendered.
 #[derive(Debug)]
 struct Unrendered {
     spec: Arc<RawValue>,
-    /// For each [`Safeguard`] and for none, the result and its hash, if all clusters get the same.
-    shared: [OnceLock<(Arc<RawValue>, [u8; 32])>; 4],
+    /// For each kind of [`Agent`], the result and its hash, if all clusters get the same.
+    shared: [OnceLock<(Arc<RawValue>, [u8; 32])>; 5],
 }
 
 impl From<Arc<RawValue>> for Unrendered {
@@ -151,6 +117,14 @@ impl Unrendered {
             _ => Vec::new(),
         }
     }
+}
+
+#[derive(Debug, Default)]
+struct Summary {
+    essentials: OnceLock<Arc<Essentials>>,
+    names: OnceLock<Names>,
+    configs: OnceLock<Configs>,
+    manifests_hash: OnceLock<[u8; 32]>,
 }
 
 /// A template with everything that varies it.
@@ -176,8 +150,10 @@ pub struct Blueprint {
     health_rules: Vec<Vec<Value>>,
     /// Their share of the [inputs](Self::inputs).
     rules_hash: u32,
-    essentials: OnceLock<Arc<Essentials>>,
-    names: OnceLock<Names>,
+    /// Set if a change of its configuration restarts a workload.
+    first_configs: Option<FirstConfigs>,
+    /// What follows from the manifests. Copies with the same manifests share it.
+    summary: Arc<Summary>,
 }
 
 impl Blueprint {
@@ -198,8 +174,8 @@ impl Blueprint {
             executor: None,
             health_rules: Vec::new(),
             rules_hash: 0,
-            essentials: OnceLock::new(),
-            names: OnceLock::new(),
+            first_configs: None,
+            summary: Arc::default(),
         }
     }
 
@@ -216,8 +192,8 @@ impl Blueprint {
             secret_data: self.secret_data.clone(),
             executor: self.executor.clone(),
             health_rules: self.health_rules.clone(),
-            essentials: OnceLock::new(),
-            names: OnceLock::new(),
+            first_configs: self.first_configs.clone(),
+            summary: Arc::clone(&self.summary),
             ..*self
         }
     }
@@ -227,6 +203,42 @@ impl Blueprint {
     pub fn with_secrets(&self, secret_data: Vec<Value>) -> Self {
         Self {
             secret_data,
+            ..self.copy()
+        }
+    }
+
+    /// Returns the blueprint of the revision that has another restart, or other values of Secrets. It has
+    /// yet to get those values.
+    #[must_use]
+    pub fn with_freshness(&self, freshness: Freshness) -> Self {
+        let variations = Variations {
+            secret_snapshots: freshness.snapshots,
+            restarted_at: freshness.restarted_at,
+            ..self.variations.clone()
+        };
+        Self {
+            hash: variations.revision_hash(self.template_hash),
+            variations,
+            secret_data: Vec::new(),
+            summary: Arc::default(),
+            ..self.copy()
+        }
+    }
+
+    /// Returns the blueprint whose works get these additions.
+    #[must_use]
+    pub fn with_additions(&self, additions: Additions) -> Self {
+        Self {
+            additions,
+            ..self.copy()
+        }
+    }
+
+    /// Returns the blueprint that restarts a workload whose configuration is not its first one.
+    #[must_use]
+    pub fn with_first_configs(&self, first: FirstConfigs) -> Self {
+        Self {
+            first_configs: Some(first),
             ..self.copy()
         }
     }
@@ -301,6 +313,7 @@ impl Blueprint {
         }
         Self {
             parts,
+            summary: Arc::default(),
             ..self.copy()
         }
         .compiled()
@@ -357,7 +370,7 @@ impl Blueprint {
 
     /// Returns the objects of all its works.
     pub fn names(&self) -> &Names {
-        self.names.get_or_init(|| Names::of(self.manifests()))
+        (self.summary.names).get_or_init(|| Names::of(self.manifests()))
     }
 
     /// Returns the hash that identifies its revision.
@@ -367,11 +380,26 @@ impl Blueprint {
 
     /// Returns the hash of its revision without restarts and snapshots.
     pub fn manifests_hash(&self) -> [u8; 32] {
-        let variations = Variations {
-            restarted_at: None,
-            ..self.variations.clone()
-        };
-        variations.written_hash(self.template_hash)
+        let find = || self.variations.manifests_hash(self.template_hash);
+        *self.summary.manifests_hash.get_or_init(find)
+    }
+
+    fn configs(&self) -> &Configs {
+        self.summary.configs.get_or_init(|| {
+            let works = || [&self.template].into_iter().chain(&self.parts);
+            let has = |kind| works().any(|it| it.spec.get().contains(kind));
+            let has_workload = has("Deployment") || has("StatefulSet") || has("DaemonSet");
+            if !has_workload || !has("ConfigMap") && !has("Secret") {
+                return Configs::default();
+            }
+            let works: Vec<_> = works().map(Unrendered::manifests).collect();
+            Configs::of(&works, &self.variations, &self.patches)
+        })
+    }
+
+    /// Returns the digests of the configuration of its workloads, once it has its parts.
+    pub fn config_digests(&self) -> Option<&ConfigDigests> {
+        self.has_parts().then(|| &self.configs().digests)
     }
 
     /// Returns the template as it was written.
@@ -393,7 +421,7 @@ impl Blueprint {
     /// Returns its workloads and its data, once it has its parts.
     pub fn essentials(&self) -> Option<Arc<Essentials>> {
         let find = || Arc::new(Essentials::of(self.manifests()));
-        (self.has_parts()).then(|| Arc::clone(self.essentials.get_or_init(find)))
+        (self.has_parts()).then(|| Arc::clone(self.summary.essentials.get_or_init(find)))
     }
 
     /// Returns the rest of its revision.
@@ -417,7 +445,7 @@ impl Blueprint {
 
     /// Returns whether clusters may get different specs.
     pub const fn varies(&self) -> bool {
-        self.variations.substitute || !self.variations.overrides.is_empty()
+        self.variations.varies()
     }
 
     /// Hashes all that a cluster's spec depends on besides the revision. Only a plain template
@@ -426,6 +454,24 @@ impl Blueprint {
         if self.is_plain() {
             return 0;
         }
+        self.inputs_with(self.additions, cluster)
+    }
+
+    /// Returns whether a work with these inputs was rendered with the values that its cluster has now.
+    pub fn has_values(&self, inputs: u64, cluster: Option<&ClusterValues>) -> bool {
+        let is_with = |checks_health, forces_apply| {
+            let additions = Additions {
+                checks_health,
+                forces_apply,
+            };
+            let own = self.inputs_with(additions, cluster);
+            own == inputs || differ_in_rules_only(own, inputs)
+        };
+        let mut both = [true, false].into_iter();
+        !self.uses_values() || both.any(|it| is_with(it, true) || is_with(it, false))
+    }
+
+    fn inputs_with(&self, additions: Additions, cluster: Option<&ClusterValues>) -> u64 {
         let used = cluster.filter(|_| self.uses_values()).map(|cluster| {
             let selected: Vec<_> = self
                 .patches
@@ -435,208 +481,11 @@ impl Blueprint {
             let values: Vec<_> = self.sources.iter().map(|it| it.value(cluster)).collect();
             (selected, values)
         });
-        let mut hash = value_hash(&(self.additions.checks_health, used));
-        if self.additions.forces_apply && self.variations.update_strategy.is_none() {
+        let mut hash = value_hash(&(additions.checks_health, used));
+        if additions.forces_apply && self.variations.update_strategy.is_none() {
             hash = value_hash(&(hash, forced_apply()));
         }
         let with_executor = self.executor.as_ref().map(|it| value_hash(&(hash, it)));
         (stamp::short(&with_executor.unwrap_or(hash)) ^ u64::from(self.rules_hash)).max(1)
     }
-
-    /// Returns the spec for a cluster, and the stamp for its work unless that spec is the template.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a value is unknown or a patch does not fit.
-    pub fn render(
-        &self,
-        name: &str,
-        cluster: Option<&ClusterValues>,
-        patcher: Patcher,
-    ) -> Result<(Arc<RawValue>, Option<Stamp>), RenderError> {
-        self.render_work(0, name, cluster, patcher, Some(Safeguard::Label))
-    }
-
-    /// Like [`Self::render`], for the work at a position, and with the
-    /// [stand-ins](muster_work::stand_ins) that its safeguard calls for.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a value is unknown or a patch does not fit.
-    pub fn render_work(
-        &self,
-        part: usize,
-        name: &str,
-        cluster: Option<&ClusterValues>,
-        patcher: Patcher,
-        safeguard: Option<Safeguard>,
-    ) -> Result<(Arc<RawValue>, Option<Stamp>), RenderError> {
-        if part == 0 && self.is_plain() && safeguard.is_none_or(|it| it == Safeguard::Label) {
-            return Ok((Arc::clone(self.template()), None));
-        }
-        let (spec, stamp) = self.render_with(part, name, cluster, patcher, safeguard)?;
-        Ok((spec, Some(stamp)))
-    }
-
-    /// Like [`Self::render`], for the work at this position. The template has position 0, and a
-    /// position beyond the last part yields a spec without manifests.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a value is unknown or a patch does not fit.
-    pub fn render_part(
-        &self,
-        part: usize,
-        name: &str,
-        cluster: Option<&ClusterValues>,
-        patcher: Patcher,
-    ) -> Result<(Arc<RawValue>, Stamp), RenderError> {
-        self.render_with(part, name, cluster, patcher, Some(Safeguard::Label))
-    }
-
-    fn render_with(
-        &self,
-        part: usize,
-        name: &str,
-        cluster: Option<&ClusterValues>,
-        patcher: Patcher,
-        safeguard: Option<Safeguard>,
-    ) -> Result<(Arc<RawValue>, Stamp), RenderError> {
-        let Some(source) = [&self.template].into_iter().chain(&self.parts).nth(part) else {
-            let mut spec: serde_json::Map<_, _> = serde_json::from_str(self.template().get())?;
-            spec.retain(|field, _| field != "workload");
-            spec.extend(self.executor.clone().map(|it| ("executor".to_owned(), it)));
-            return self.stamped(&spec.into(), cluster);
-        };
-        let cache = &source.shared[safeguard.map_or(3, |it| it as usize)];
-        let (spec, hash) = if let Some(shared) = cache.get() {
-            shared.clone()
-        } else {
-            let none = ClusterValues::default();
-            let values = cluster.or((!self.uses_values()).then_some(&none));
-            let values = values.ok_or(RenderError::NoCluster)?;
-            let mut spec = self.evaluate(part, &source.spec, name, values, patcher)?;
-            if safeguard != Some(Safeguard::Label) {
-                let reading = (safeguard == Some(Safeguard::ReadOnly)).then_some(UpdateStrategy {
-                    type_: UpdateStrategyType::ReadOnly,
-                    server_side_apply: None,
-                });
-                stand_ins::add(
-                    &mut spec,
-                    reading.or_else(|| self.strategy()).as_ref(),
-                    safeguard.is_some(),
-                );
-            }
-            let encoded = encode(&spec)?;
-            if !self.varies() {
-                let _ = cache.set(encoded.clone());
-            }
-            encoded
-        };
-        Ok((spec, Stamp::new(self.hash, self.inputs(cluster), &hash)))
-    }
-
-    /// Encodes a spec, with a stamp that makes its work count as one of this revision.
-    ///
-    /// # Errors
-    ///
-    /// Fails if it is not a work spec.
-    pub fn stamped(
-        &self,
-        spec: &Value,
-        cluster: Option<&ClusterValues>,
-    ) -> Result<(Arc<RawValue>, Stamp), RenderError> {
-        let (spec, hash) = encode(spec)?;
-        Ok((spec, Stamp::new(self.hash, self.inputs(cluster), &hash)))
-    }
-
-    /// Returns the strategy of the manifests that have none.
-    fn strategy(&self) -> Option<UpdateStrategy> {
-        let forced = self.additions.forces_apply.then(forced_apply);
-        self.variations.update_strategy.clone().or(forced)
-    }
-
-    fn evaluate(
-        &self,
-        part: usize,
-        spec: &RawValue,
-        name: &str,
-        cluster: &ClusterValues,
-        patcher: Patcher,
-    ) -> Result<Value, RenderError> {
-        let mut spec = Value::Object(serde_json::from_str(spec.get())?);
-        for patch in self.patches.iter() {
-            if let Some((_, ordinal)) = patch.target.filter(|(within, _)| *within == part)
-                && patch.selector.matches(&cluster.labels)
-            {
-                patch.apply(&mut spec["workload"]["manifests"][ordinal], patcher)?;
-            }
-        }
-        if self.variations.substitute {
-            variables::substitute(&mut spec, name, cluster)?;
-        }
-        if let Some(time) = &self.variations.restarted_at {
-            restart::stamp(&mut spec, time);
-        }
-        // After the steps whose errors can quote what they work on.
-        let targets = self.variations.secret_refs.iter().zip(&self.secret_targets);
-        for ((reference, (within, ordinal)), data) in targets.zip(&self.secret_data) {
-            if *within == part {
-                let secret = &mut spec["workload"]["manifests"][ordinal];
-                secrets::fill(secret, reference, data);
-                if self.variations.substitute && !reference.variables.is_empty() {
-                    // An error names the Secret and the entry. The rest is rendered already.
-                    let mut texts = secret["stringData"]
-                        .as_object()
-                        .cloned()
-                        .unwrap_or_default();
-                    texts.retain(|key, _| reference.variables.contains_key(key));
-                    let mut entries = json!({"kind": "Secret", "metadata": reference.target, "stringData": texts});
-                    variables::substitute(&mut entries, name, cluster)?;
-                    for (key, text) in entries["stringData"].as_object().into_iter().flatten() {
-                        secret["stringData"][key] = text.clone();
-                    }
-                }
-            }
-        }
-        if let Some(executor) = &self.executor {
-            spec["executor"] = executor.clone();
-        }
-        let default = self.strategy().map(|strategy| {
-            let all = json!({"group": "*", "resource": "*", "namespace": "*", "name": "*"});
-            json!({"resourceIdentifier": all, "updateStrategy": strategy})
-        });
-        let request = self
-            .additions
-            .checks_health
-            .then(muster_contract::entries::health_request);
-        let header = Header {
-            position: part,
-            count: self.variations.parts.len(),
-            revision: format!(
-                "{:x}",
-                stamp::short(&value_hash(&(self.hash, self.inputs(Some(cluster)))))
-            ),
-        };
-        let header = (header.count > 0).then(|| header.entry());
-        let rules = self.health_rules.get(part).into_iter().flatten().cloned();
-        for entry in request
-            .into_iter()
-            .chain(rules)
-            .chain(default)
-            .chain(header)
-        {
-            match &mut spec["manifestConfigs"] {
-                Value::Array(configs) => configs.push(entry),
-                absent => *absent = json!([entry]),
-            }
-        }
-        Ok(spec)
-    }
-}
-
-fn encode(spec: &Value) -> serde_json::Result<(Arc<RawValue>, [u8; 32])> {
-    let spec: Arc<RawValue> = serde_json::value::to_raw_value(spec)?.into();
-    let hash = muster_work::apply::spec_hash(&serde_json::from_str(spec.get())?)?;
-    Ok((spec, hash))
 }

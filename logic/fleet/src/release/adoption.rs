@@ -1,94 +1,123 @@
 //! The first record of a set. The set may be new, another hub may have rolled it out, or a user may
 //! have replaced its annotations.
 
-use super::change::{Change, Expiry, Request};
-use super::clusters::{Clusters, History, Stored};
-use super::identity::{Pin, RevisionId};
-use super::record::{Complete, Release, Releases, State};
+use std::collections::BTreeSet;
+
+use super::change::{Change, Expiry, Request, Spec};
+use super::clusters::History;
+use super::former::{Former, convert};
+use super::judging::Clusters;
+use super::record::{Release, Releases, State};
 
 /// Returns the record that describes what the clusters have, so that it moves none of them. Returns
 /// `None` while that depends on revisions that the hub has not read.
 ///
 /// A release that has failed starts as rolling. Its mark fails it in the next change.
-pub(super) fn adopt(request: &Request<'_>, clusters: &impl Clusters) -> Option<Change> {
-    let positions = clusters.positions();
-    let failed = request.failure.and_then(|it| it.template.parse().ok());
-    let is_new = positions.is_empty() && failed.is_none();
-    let stored: Vec<&Stored> = match clusters.history() {
-        _ if is_new => Vec::new(),
-        History::Known(all) => all.values().collect(),
-        History::Unreadable if failed != Some(request.revision) => Vec::new(),
-        History::Unreadable | History::Pending => return None,
-    };
-    let id = |it: &Stored| RevisionId::of(&it.hash);
-    let newest = stored.iter().max_by_key(|it| it.number);
-    // If the record is lost, the mark of a failure went with it.
-    let seen = clusters.seen();
-    let lost = newest.filter(|it| seen.number > 0 && !it.has_succeeded);
-    let failure = request
-        .failure
-        .or(lost.and_then(|it| it.failure.as_deref()));
-    let failed = failure.and_then(|it| it.template.parse().ok());
-    let revision = failed.or(newest.map(|it| id(it)));
-    let revision = revision.unwrap_or(request.revision);
-    let is_complete = match newest {
-        _ if is_new || failed.is_some() => false,
-        Some(newest) => newest.has_succeeded,
-        // Without revisions, nothing shows that a rollout is under way but the works.
-        None => positions.iter().all(|it| it.revision == revision),
-    };
-    let others = stored.iter().filter(|it| id(it) != revision);
-    let usable = others.clone().filter(|it| !it.has_failed);
-    let last_good = usable.max_by_key(|it| (it.has_succeeded, it.number));
-    let is_next = is_new || seen.has_ended && !is_complete && failure.is_none();
-    let release = |revision, state| Release {
-        number: seen.number.saturating_add(is_next.into()),
-        revision,
-        state,
-        first: 0,
-        goes_back: state == State::Failed && seen.number > 0 && request.rolls_back,
-        earlier: last_good.map(|it| id(it)),
-    };
-    let manifests_of = |revision| {
-        if revision == request.revision {
-            request.manifests
-        } else {
-            revision
+pub(super) fn adopt(
+    record: Option<&Releases>,
+    request: &Request<'_>,
+    clusters: &impl Clusters,
+) -> Option<Change> {
+    let (history, seen) = (clusters.history(), clusters.seen());
+    let is_behind = record.is_some_and(|it| it.lacks(seen, request.failure.is_some()));
+    if let Some(record) = record.filter(|_| !is_behind) {
+        let has_listed = matches!(history, History::Known(_));
+        if !has_listed && (*history == History::Pending || record.current.goes_back) {
+            return None;
         }
-    };
-    let succeeded = last_good.filter(|it| it.has_succeeded).map(|it| id(it));
-    let complete = is_complete.then_some(revision).or(succeeded);
-    let is_used = |it: &RevisionId| positions.iter().any(|position| position.revision == *it);
-    let unfinished = others.filter(|it| it.has_failed && !it.has_succeeded);
-    let unfinished = unfinished.map(|it| id(it)).filter(is_used);
-    let state = if is_complete {
+        let mut releases = convert(record, Releases::listed(None, history));
+        if releases.current.state == State::Failed {
+            releases.note_failure(request.failure);
+        }
+        return Some(Change::new(releases, request.failure.cloned()));
+    }
+    let spec = request.spec?;
+    let positions = clusters.all().into_iter().filter_map(|it| it.position);
+    let running: BTreeSet<_> = positions.map(|it| it.revision).collect();
+    let failed = request.failure.and_then(|it| it.template.parse().ok());
+    if running.is_empty() && failed.is_none() {
+        return Some(first(&spec, request, seen.number));
+    }
+    if *history == History::Pending
+        || *history == History::Unreadable && failed == Some(spec.revision)
+    {
+        return None;
+    }
+    let mut log = Releases::listed(None, history);
+    // If the record is lost, the mark of a failure went with it.
+    let lost = (log.last()).filter(|it| seen.number > 0 && it.state != State::Complete);
+    let failure = (request.failure.cloned()).or(lost.and_then(|it| it.failure.clone()));
+    let failed = failure.as_ref().and_then(|it| it.template.parse().ok());
+    let revision = failed.or(log.last().map(|it| it.revision));
+    let revision = revision.unwrap_or(spec.revision);
+    let own = log.iter().position(|it| it.revision == revision);
+    let own = own.map(|at| log.remove(at));
+    let is_complete = failed.is_none()
+        && match &own {
+            Some(own) => own.state == State::Complete,
+            // Without revisions, nothing shows that a rollout is under way but the works.
+            None => running.iter().all(|it| *it == revision),
+        };
+    let mut current = own.unwrap_or_else(|| Release::new(0, revision, revision));
+    let is_next = seen.has_ended && !is_complete && failure.is_none();
+    let after = log.last().map_or(0, |it| it.number) + 1;
+    current.number = (current.number.max(after)).max(seen.number.saturating_add(is_next.into()));
+    (current.since, current.failure) = (1, None);
+    current.state = if is_complete {
         State::Complete
     } else {
         State::Rolling
     };
+    let is_wanted = revision == spec.revision;
+    if is_wanted {
+        (current.manifests, current.essentials) = (spec.manifests, spec.recorded());
+    }
+    for release in log.iter_mut().filter(|it| it.state == State::Failed) {
+        release.goes_back = seen.number > 0 && request.rolls_back;
+    }
+    // A revision that has failed right before the last one may have been undone.
+    let undone = (log.last()).filter(|it| it.state == State::Failed && failed.is_none());
+    let releases = Releases {
+        barred: undone.iter().map(|it| it.manifests).collect(),
+        current,
+        log: Some(log),
+        is_safe: request.is_safe && is_wanted,
+        is_inherited: true,
+        marked: None,
+        restored: None,
+        configs: None,
+        former: Former::default(),
+    };
     Some(Change {
-        releases: Releases {
-            current: release(revision, state),
-            manifests: manifests_of(revision),
-            is_safe: request.is_safe && revision == request.revision,
-            essentials: request.essentials_of(revision),
-            restored: None,
-            complete: complete.map(|revision| Complete {
-                pin: Pin {
-                    revision,
-                    release: 0,
-                },
-                manifests: manifests_of(revision),
-                essentials: request.essentials_of(revision),
-                waves: None,
-            }),
-            unfinished: unfinished.map(|it| release(it, State::Failed)).collect(),
+        // The approvals in an old copy of the set are as old as its record.
+        expiry: match (is_behind, is_wanted) {
+            (true, _) => Expiry::AllApprovals,
+            (_, true) => Expiry::OtherApprovals,
+            _ => Expiry::Nothing,
         },
-        failure: failure.cloned(),
-        expiry: if revision == request.revision {
-            Expiry::OtherApprovals
-        } else {
-            Expiry::Nothing
-        },
+        ..Change::new(releases, failure)
     })
+}
+
+/// Returns the record of a set that no cluster has.
+fn first(spec: &Spec<'_>, request: &Request<'_>, seen: u32) -> Change {
+    let releases = Releases {
+        current: Release {
+            essentials: spec.recorded(),
+            time: request.time,
+            ..Release::new(seen.saturating_add(1), spec.revision, spec.manifests)
+        },
+        log: Some(Vec::new()),
+        is_safe: request.is_safe,
+        is_inherited: false,
+        barred: BTreeSet::new(),
+        marked: None,
+        restored: None,
+        configs: spec.configs.cloned(),
+        former: Former::default(),
+    };
+    Change {
+        expiry: Expiry::OtherApprovals,
+        ..Change::new(releases, None)
+    }
 }

@@ -15,7 +15,6 @@ use muster_contract::annotations::UNDO_ANNOTATION;
 use serde::{Deserialize, Serialize};
 
 use super::identity::RevisionId;
-use crate::blueprint::template_id;
 
 type Annotations<'a> = Option<&'a BTreeMap<String, String>>;
 
@@ -33,6 +32,9 @@ pub struct Cause {
 pub struct Failure {
     /// Its [identifier](crate::blueprint::template_id).
     pub template: String,
+    /// The number of the release that a user has aborted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<u32>,
     /// Why, in one line.
     pub reason: String,
     /// The user who has aborted it.
@@ -56,12 +58,22 @@ impl Failure {
     pub fn new(revision: RevisionId, Cause { reason, cluster }: Cause, time: Timestamp) -> Self {
         Self {
             template: revision.to_string(),
+            release: None,
             reason,
             by: None,
             cluster,
             time,
             rollback: false,
             waves: Vec::new(),
+        }
+    }
+
+    /// Returns it without the waves, which only the current release needs.
+    #[must_use]
+    pub fn without_waves(self) -> Self {
+        Self {
+            waves: Vec::new(),
+            ..self
         }
     }
 
@@ -83,7 +95,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Opens the manual gates of one group, as `<template> by <user> at <time>`.
+/// Opens the gates of one group, as `<template> by <user> at <time>`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Approval<'a> {
     /// The [identifier](crate::blueprint::template_id) of the template.
@@ -155,35 +167,44 @@ pub fn is_shrinkage_approved(set: &ObjectMeta) -> bool {
 
 /// Returns what an approval of the maintenance windows names. With the generation, it does not cover
 /// a later change of the selection, or the deletion of the set.
-pub fn windows_approval(set: &ObjectMeta, template: &[u8; 32]) -> String {
-    format!(
-        "{}@{}",
-        template_id(template),
-        set.generation.unwrap_or_default()
-    )
+pub fn windows_approval(set: &ObjectMeta, revision: RevisionId) -> String {
+    format!("{revision}@{}", set.generation.unwrap_or_default())
 }
 
 /// Returns whether the current change of a set waits for no maintenance window.
-pub fn are_windows_approved(set: &ObjectMeta, template: &[u8; 32]) -> bool {
+pub fn are_windows_approved(set: &ObjectMeta, revision: RevisionId) -> bool {
     let text = set
         .annotations
         .as_ref()
         .and_then(|it| it.get(WINDOWS_APPROVAL_ANNOTATION));
-    text.is_some_and(|it| Approval::parse(it).template == windows_approval(set, template))
+    text.is_some_and(|it| Approval::parse(it).template == windows_approval(set, revision))
 }
 
-/// Returns the annotation of a set to which `muster rollout undo` gives a template that was first
-/// rolled out at `created`. The set then has `generation`, or the one before if only its annotations
-/// have changed.
-pub fn undo_mark(template: &[u8; 32], generation: i64, created: &str) -> String {
-    format!("{}@{generation}@{created}", template_id(template))
+/// What `muster rollout undo` asks for, as `<manifests>@<from>@<to>`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UndoOrder {
+    /// The manifests that it has written into the spec.
+    pub manifests: RevisionId,
+    /// The release that was current. The order ends with it.
+    pub from: u32,
+    /// The release to return to.
+    pub to: u32,
 }
 
-/// Returns when the template of a set was first rolled out, if an undo has brought it back and the
-/// spec has not changed since.
-pub fn undone_to(set: &ObjectMeta, template: &[u8; 32]) -> Option<String> {
-    let mark = set.annotations.as_ref()?.get(UNDO_ANNOTATION)?;
-    let generation = set.generation.unwrap_or_default();
-    let mut generations = generation..=generation.saturating_add(1);
-    generations.find_map(|it| Some(mark.strip_prefix(&undo_mark(template, it, ""))?.to_owned()))
+impl UndoOrder {
+    /// Reads the annotation of a set. An invalid one counts as absent.
+    pub fn read(annotations: Annotations<'_>) -> Option<Self> {
+        let mut parts = annotations?.get(UNDO_ANNOTATION)?.split('@');
+        Some(Self {
+            manifests: parts.next()?.parse().ok()?,
+            from: parts.next()?.parse().ok()?,
+            to: parts.next()?.parse().ok()?,
+        })
+    }
+}
+
+impl fmt::Display for UndoOrder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}@{}", self.manifests, self.from, self.to)
+    }
 }

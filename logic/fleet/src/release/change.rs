@@ -8,45 +8,53 @@ use muster_api::constants::{
 };
 use muster_contract::annotations::CONSENT_ANNOTATION;
 
-use super::annotations::{Approval, Failure};
+use super::annotations::{Approval, Failure, UndoOrder};
 use super::identity::RevisionId;
 use super::mark::RELEASE_ANNOTATION;
 use super::record::Releases;
-use crate::blueprint::Essentials;
+use crate::blueprint::{ConfigDigests, Essentials};
+
+/// A revision that can be released.
+#[derive(Debug, Clone, Copy)]
+pub struct Spec<'a> {
+    /// Its identifier.
+    pub revision: RevisionId,
+    /// The same without restarts and without the values of Secrets.
+    pub manifests: RevisionId,
+    /// Its workloads and its data, if those are known.
+    pub essentials: Option<&'a Essentials>,
+    /// The configuration of its workloads, if that is known.
+    pub configs: Option<&'a ConfigDigests>,
+}
+
+impl Spec<'_> {
+    /// Returns the essentials that a record names.
+    pub(super) fn recorded(&self) -> Option<Essentials> {
+        self.essentials.map(Essentials::recorded)
+    }
+}
 
 /// What the spec and the annotations of a set ask for.
 #[derive(Debug, Clone, Copy)]
-#[allow(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct Request<'a> {
-    /// The revision of its spec.
-    pub revision: RevisionId,
-    /// The same without restarts and without the values of referenced Secrets.
-    pub manifests: RevisionId,
-    /// Whether `muster rollout undo` has chosen that revision.
-    pub is_undo: bool,
+    /// The revision of the spec. `None` if the hub refuses that.
+    pub spec: Option<Spec<'a>>,
+    /// If the spec has failed, the stable manifests with its restart and its values of Secrets.
+    pub refreshed: Option<Spec<'a>>,
+    /// The last undo.
+    pub undo: Option<UndoOrder>,
+    /// Who has made the last change.
+    pub user: Option<&'a str>,
     /// Whether it has `onFailure: Rollback`.
     pub rolls_back: bool,
     /// Whether it has the safe defaults.
     pub is_safe: bool,
-    /// The workloads and the data of that revision, if those are known.
-    pub essentials: Option<&'a Essentials>,
     /// Its mark of a failure. An abort adds that, and a retry removes it.
     pub failure: Option<&'a Failure>,
+    /// The time of a release that starts now, unless the set is older than its works.
+    pub time: Option<Timestamp>,
     /// The current time.
     pub now: Timestamp,
-}
-
-impl<'a> Request<'a> {
-    /// Returns what the record of a revision names, if the set asks for that revision.
-    pub(super) fn essentials_of(&self, revision: RevisionId) -> Option<Essentials> {
-        let own = self.essentials.filter(|_| revision == self.revision);
-        own.map(Essentials::recorded)
-    }
-
-    /// Returns the mark of a failure, if it is for this revision.
-    pub(super) fn failure_of(&self, revision: RevisionId) -> Option<&'a Failure> {
-        self.failure.filter(|it| it.is_of(revision))
-    }
 }
 
 /// What users have given to a release, and ends with a change.
@@ -68,9 +76,20 @@ pub struct Change {
     /// The mark of a failure.
     pub failure: Option<Failure>,
     pub(super) expiry: Expiry,
+    /// Whether works must wait for it. They need not for the note that a stage is through.
+    pub holds_works: bool,
 }
 
 impl Change {
+    pub(super) const fn new(releases: Releases, failure: Option<Failure>) -> Self {
+        Self {
+            releases,
+            failure,
+            expiry: Expiry::Nothing,
+            holds_works: true,
+        }
+    }
+
     /// Returns the annotations to write to a set that has `annotations`. `None` removes one. The
     /// write must fail if the set has changed.
     pub fn patch(

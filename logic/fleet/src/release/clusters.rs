@@ -7,7 +7,8 @@ use muster_api::replicaset::Wave;
 
 use super::annotations::{Cause, Failure};
 use super::identity::{Pin, RevisionId};
-use super::mark::{Mark, Seen};
+use super::mark::Mark;
+use crate::blueprint::Freshness;
 
 /// How a cluster does with the revision in its work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +23,7 @@ pub enum Health {
 
 /// What a cluster has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Position {
     /// The revision in its work.
     pub revision: RevisionId,
@@ -35,6 +37,12 @@ pub struct Position {
     pub is_late: bool,
     /// Whether its agent is offline.
     pub is_offline: bool,
+    /// Whether it has gone back to that revision.
+    pub is_rollback: bool,
+    /// Whether its work was rendered with other values than it has now.
+    pub has_old_values: bool,
+    /// The revision from which it has gone back alone, until a user retries that.
+    pub given_up: Option<RevisionId>,
 }
 
 impl Position {
@@ -50,10 +58,16 @@ impl Position {
 /// A revision that the hub has stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stored {
-    /// Its number.
+    /// The number of its last release.
     pub number: i64,
     /// Its hash.
     pub hash: [u8; 32],
+    /// Its identifier without restarts and without the values of Secrets.
+    pub manifests: RevisionId,
+    /// Whether clusters may get different specs.
+    pub varies: bool,
+    /// Its restart and its values of Secrets.
+    pub freshness: Freshness,
     /// How many works follow its first one.
     pub parts: usize,
     /// Whether it is marked as succeeded.
@@ -85,6 +99,15 @@ impl History {
         }
     }
 
+    /// Returns the revisions that are known.
+    pub fn all(&self) -> impl Iterator<Item = &Stored> {
+        let known = match self {
+            Self::Known(all) => Some(all),
+            Self::Pending | Self::Unreadable => None,
+        };
+        known.into_iter().flat_map(BTreeMap::values)
+    }
+
     /// Returns whether a revision is known to be gone.
     pub fn lacks(&self, revision: RevisionId) -> bool {
         matches!(self, Self::Known(all) if !all.contains_key(&revision))
@@ -96,8 +119,8 @@ impl History {
 pub enum RolloutResult {
     /// Every cluster that it waits for has a result, and the set accepts those.
     Complete {
-        /// If it has gates, the number of waves that they have let through.
-        waves: Option<usize>,
+        /// The stages that have clusters.
+        stages: Vec<String>,
     },
     /// It cannot go on.
     Failed {
@@ -108,20 +131,16 @@ pub enum RolloutResult {
     },
 }
 
-/// The clusters of a set, as far as a change of its releases depends on them.
-pub trait Clusters {
-    /// Returns what each cluster with a work has. It is only called when a release starts or fails.
-    fn positions(&self) -> Vec<Position>;
-
-    /// Returns the newest release that a work has known of.
-    fn seen(&self) -> Seen;
-
-    /// Returns whether every selected cluster has this revision.
-    fn all_have(&self, revision: RevisionId) -> bool;
-
-    /// Returns the stored revisions.
-    fn history(&self) -> &History;
-
-    /// Returns how the rollout of the current release has ended, if it has.
-    fn result(&mut self) -> Option<RolloutResult>;
+/// What has become of a replaced release.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Review {
+    /// Too many of the clusters on their way to it have failed.
+    Failed(Cause),
+    /// It has got through further stages.
+    Passed {
+        /// Those.
+        stages: Vec<String>,
+        /// Whether no stage is left.
+        is_complete: bool,
+    },
 }

@@ -3,35 +3,34 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use muster_api::constants::CATCH_UP_LABEL;
-use muster_contract::annotations::ROLLBACK_ANNOTATION;
 use serde::{Deserialize, Serialize};
 
 use super::identity::Pin;
+use super::record::is_zero;
 
-/// Annotation on a set: the number and the state of its release, as JSON. On a work: the release
-/// that it has, and the revision to which its cluster would go back.
+/// Annotation on a set: its releases and their states, as JSON. On a work: the release that it has,
+/// and the one that its cluster ran before.
 pub const RELEASE_ANNOTATION: &str = "muster.dev/release";
 
-/// The release of a work, and the revisions to which its cluster would go back.
+/// The release of a work, and what its cluster ran before.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Mark {
-    /// The release that has brought its revision to the cluster. It is 0 for a work that a hub
-    /// before version 0.5 has written.
+    /// The release that has brought its revision to the cluster. It is 0 for a work of another hub.
     pub release: u32,
-    /// The newest revision that had succeeded there, and was not failing when the cluster left it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub good: Option<Pin>,
-    /// The next older such revision, for the case that a release of the newest one fails.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub older: Option<Pin>,
-    /// The revision that the cluster ran before.
+    /// The release that the cluster ran before.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before: Option<Pin>,
-    /// The release in whose place the cluster has got this revision.
+    /// The failed or replaced release in whose place the cluster has got this one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<u32>,
+    /// The newest release that the cluster has got, if that is not `release`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(super) newest: u32,
+    /// Bit `n` says that the cluster has never run the release `n` before its newest. Only the hooks
+    /// depend on that.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(super) missed: u32,
 }
 
 /// The newest release that works know of.
@@ -52,26 +51,46 @@ impl Mark {
         }
     }
 
-    /// Returns the revisions that its cluster may go back to, the best first.
-    pub fn earlier(&self) -> impl Iterator<Item = Pin> + use<> {
-        [self.good, self.older, self.before].into_iter().flatten()
+    fn bit(&self, number: u32) -> Option<u32> {
+        let age = self.newest.max(self.release).checked_sub(number)?;
+        Some(1_u32.checked_shl(age).unwrap_or(0))
     }
 
-    /// Reads the mark of a work. Without one, it takes what earlier hubs have left on the work.
-    pub fn read(annotations: &BTreeMap<String, String>, labels: &BTreeMap<String, String>) -> Self {
+    /// Returns whether its cluster has got a release. One that is too old to know counts.
+    pub(super) fn has_had(&self, number: u32) -> bool {
+        self.bit(number).is_some_and(|it| self.missed & it == 0)
+    }
+
+    /// Returns the mark of a work that has a release.
+    pub(super) fn with(self, release: u32) -> Self {
+        let known = self.newest.max(self.release);
+        let missed = match self.bit(release) {
+            Some(bit) => self.missed & !bit,
+            // The releases in between are missed, but not the two at the ends.
+            None => 1_u32
+                .checked_shl(release - known)
+                .map_or(!1, |gap| (self.missed << (release - known)) | (gap - 2)),
+        };
+        Self {
+            release,
+            newest: if known > release { known } else { 0 },
+            missed,
+            ..self
+        }
+    }
+
+    /// Notes that the agent has never begun a release.
+    pub(super) fn without(self, number: u32) -> Self {
+        Self {
+            missed: self.missed | self.bit(number).unwrap_or(0),
+            ..self
+        }
+    }
+
+    /// Reads the mark of a work. An invalid one counts as absent.
+    pub fn read(annotations: &BTreeMap<String, String>) -> Self {
         let text = annotations.get(RELEASE_ANNOTATION);
-        let stored = text.and_then(|it| serde_json::from_str(it).ok());
-        stored.unwrap_or_else(|| {
-            let before = labels.get(CATCH_UP_LABEL).and_then(|it| it.parse().ok());
-            Self {
-                before: before.map(|revision| Pin {
-                    revision,
-                    release: 0,
-                }),
-                replaces: annotations.contains_key(ROLLBACK_ANNOTATION).then_some(0),
-                ..Self::default()
-            }
-        })
+        (text.and_then(|it| serde_json::from_str(it).ok())).unwrap_or_default()
     }
 }
 

@@ -92,8 +92,20 @@ impl Provenance {
     ) -> Option<Self> {
         let (stored, number) = (Releases::read(annotations), next.current.number);
         let signature = Self::unused(annotations);
-        // A first record may describe a release of an earlier hub.
-        let starts = stored.map_or(signature.is_some(), |it| it.current.number != number);
+        if next.is_inherited {
+            // The release of an earlier hub may have got another number.
+            let own =
+                Self::read(annotations).filter(|it| it.release.is_some_and(|it| it != number));
+            let is_same = stored.is_some_and(|it| it.current.revision == next.current.revision);
+            if is_same || signature.is_none() {
+                return own.filter(|_| is_same).map(|it| Self {
+                    release: Some(number),
+                    ..it
+                });
+            }
+        }
+        let stored = Releases::read(annotations);
+        let starts = stored.is_none_or(|it| it.current.number != number);
         let Self { user, message, .. } = signature.unwrap_or_default();
         starts.then(|| Self {
             release: Some(number),
@@ -119,14 +131,17 @@ impl Provenance {
         Some(own)
     }
 
+    /// Returns whether the set is older than its works, so that no user has asked for its releases.
+    pub fn is_outdated(set: &ObjectMeta) -> bool {
+        let annotations = set.annotations.as_ref();
+        let outdated = annotations.and_then(|it| it.get(OUTDATED_ANNOTATION));
+        outdated.is_some_and(|it| it.parse().ok() == set.generation)
+    }
+
     /// Returns when a user has started the current release of a set, or else a time before that.
     pub fn start_of(set: &ObjectMeta) -> Option<Timestamp> {
         let started = Self::read(set.annotations.as_ref()).and_then(|it| it.time);
-        let outdated = set
-            .annotations
-            .as_ref()
-            .and_then(|it| it.get(OUTDATED_ANNOTATION));
-        let started = started.filter(|_| outdated.and_then(|it| it.parse().ok()) != set.generation);
+        let started = started.filter(|_| !Self::is_outdated(set));
         started.max(set.creation_timestamp.as_ref().map(|it| it.0))
     }
 

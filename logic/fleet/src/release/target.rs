@@ -1,24 +1,31 @@
-//! Chooses the revision that a cluster should have.
+//! Chooses the release that a cluster should have.
 
 use super::clusters::{Health, History, Position};
 use super::identity::Pin;
 use super::mark::Mark;
-use super::record::{Releases, State};
+use super::record::{Release, Releases, State};
 
 /// All that decides a cluster's target.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Cluster {
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct Cluster<'a> {
     /// What it has. `None` if it has no work.
     pub position: Option<Position>,
+    /// The name of its stage.
+    pub stage: &'a str,
+    /// Whether a manual gate stands before that stage.
+    pub is_gated: bool,
     /// Whether the gates and the strategy have let the current release through to it.
     pub has_turn: bool,
-    /// Whether it has failed while it caught up with a complete release, and so goes back alone.
-    pub has_failed_late: bool,
-    /// The position of its wave in the rollout.
-    pub wave: usize,
+    /// Whether it gets a stable release that it lacks, and new values.
+    pub follows: bool,
+    /// Whether failing clusters keep the rollout from giving it a turn.
+    pub is_stopped: bool,
+    /// Whether it has failed with its revision, in a set that rolls back.
+    pub has_failed: bool,
 }
 
-/// Why a cluster gets another revision than that of the current release.
+/// Why a cluster gets a release outside its turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Move {
     /// It is healthy on a release that has failed, and goes back in an orderly way.
@@ -26,20 +33,31 @@ pub enum Move {
     /// It has not succeeded with its release. It goes back at once, even if it is absent, because
     /// it would stay broken or start that release on its return. So does one that has a turn.
     BackAtOnce,
-    /// It has no work, and the current release has failed.
-    Join,
-    /// Its first work has that revision already. Any further works follow.
+    /// The same, although its release has not failed.
+    Alone,
+    /// It has no work, or an older release than the stable one.
+    CatchUp,
+    /// Its values have changed.
+    Values,
+    /// Its first work has that release already. Any further works follow.
     Follow,
 }
 
-/// The revision that a cluster should have.
+impl Move {
+    /// Returns whether the cluster goes back.
+    pub const fn is_return(self) -> bool {
+        matches!(self, Self::Back | Self::BackAtOnce | Self::Alone)
+    }
+}
+
+/// The release that a cluster should have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
-    /// That of the current release.
+    /// The current one, in its turn.
     Release(Mark),
-    /// An earlier one.
-    Earlier {
-        /// The revision.
+    /// One outside its turn.
+    Other {
+        /// The release.
         pin: Pin,
         /// The mark for its work.
         mark: Mark,
@@ -53,140 +71,175 @@ pub enum Target {
 }
 
 impl Releases {
-    /// Returns the revision that a cluster should have.
-    pub fn target(&self, cluster: &Cluster, history: &History) -> Target {
+    /// Returns the release that a cluster should have.
+    pub fn target(&self, cluster: &Cluster<'_>, history: &History) -> Target {
         let has_turn = cluster.has_turn && self.current.state != State::Failed;
-        let Some(position) = cluster.position else {
-            return if has_turn {
-                Target::Release(self.mark_after(None))
-            } else {
-                self.first_target(cluster.wave, history)
-            };
-        };
-        let (mark, release) = (self.mark_of(&position), self.release_of(position.pin()));
-        let has_ended =
-            release.is_some_and(|it| matches!(it.state, State::Failed | State::Replaced));
-        let has_missed = has_ended && !position.has_started && mark.replaces.is_none();
-        let is_undone =
-            has_missed && mark.before.map(|it| it.revision) == Some(self.current.revision);
-        let is_withdrawn =
-            release.is_some_and(|it| it.goes_back) || has_missed && position.is_offline;
-        let missed = mark.before.filter(|_| has_missed).into_iter();
-        let mut candidates = missed
-            .chain(mark.earlier())
-            .chain(self.complete.as_ref().map(|it| it.pin));
-        let best = candidates
-            .find(|it| self.state_of(*it) != State::Failed && !history.lacks(it.revision));
-        // A cluster whose turn has come gets the release instead, unless that is the same.
-        let back = best.filter(|it| {
-            let goes_back = is_withdrawn && (!has_turn || it.revision == self.current.revision);
-            it.revision != position.revision && (goes_back || is_undone || cluster.has_failed_late)
-        });
-        if let Some(pin) = back {
-            return Target::Earlier {
-                pin,
-                mark: Mark {
-                    release: pin.release,
-                    before: None,
-                    replaces: Some(release.unwrap_or(&self.current).number),
-                    ..mark
-                },
-                cause: if position.health == Health::Succeeded && !has_turn {
-                    Move::Back
-                } else {
-                    Move::BackAtOnce
-                },
-            };
+        let position = cluster.position.as_ref();
+        let own = position.and_then(|it| self.release_of(it.pin()));
+        if let Some((position, own)) = position.zip(own)
+            && let Some(target) = self.way_back(cluster, has_turn, position, own, history)
+        {
+            return target;
         }
         if has_turn {
-            Target::Release(self.mark_after(Some(&position)))
-        } else if is_withdrawn && best.is_none() {
-            Target::Stranded
-        } else if mark.replaces.is_some() && position.revision != self.current.revision {
-            Target::Earlier {
-                pin: position.pin(),
-                mark,
-                cause: Move::Follow,
-            }
+            return Target::Release(self.mark_after(position, own, &self.current));
+        }
+        if let Some(stable) = self.catch_up(cluster, own, history) {
+            return Target::Other {
+                pin: stable.pin(),
+                mark: self.mark_after(position, own, stable),
+                cause: Move::CatchUp,
+            };
+        }
+        let Some((position, own)) = position.zip(own) else {
+            return Target::Stay;
+        };
+        let is_other = position.revision != self.current.revision;
+        let is_done = self.current.state == State::Failed || self.current.is_return();
+        let follows = cluster.follows && !self.is_inherited;
+        let cause = if follows && position.has_old_values && (is_other || is_done) {
+            Move::Values
+        } else if is_other && (cluster.follows || position.is_rollback) {
+            Move::Follow
         } else {
-            Target::Stay
+            return Target::Stay;
+        };
+        Target::Other {
+            pin: own.pin(),
+            mark: position.mark,
+            cause,
         }
     }
 
-    /// Returns whether a cluster has succeeded with its revision, and is not failing.
-    ///
-    /// A work shows only the present. So a cluster that is busy, as while it scales, counts as
-    /// having succeeded if its release is complete.
-    pub fn is_good(&self, position: &Position) -> bool {
-        match position.health {
-            Health::Succeeded => true,
-            Health::Pending => {
-                !position.is_late && self.state_of(position.pin()) == State::Complete
-            }
-            Health::Failing => false,
-        }
+    /// Returns whether a cluster's release has yet to get through its stage.
+    pub fn is_unproven(&self, own: &Release, stage: &str, history: &History) -> bool {
+        let stable = self.stable(stage, history);
+        own.is_open()
+            && stable.is_none_or(|it| it.number < own.number && it.revision != own.revision)
     }
 
-    /// Returns the target of a cluster without a work whose turn has not come.
-    fn first_target(&self, wave: usize, history: &History) -> Target {
-        let complete = self.complete.as_ref().filter(|it| {
-            self.current.state == State::Failed
-                && it.waves.is_none_or(|waves| wave < waves)
-                && !history.lacks(it.pin.revision)
-        });
-        complete.map_or(Target::Stay, |it| Target::Earlier {
-            pin: it.pin,
+    /// Returns the target of a cluster that must leave its release.
+    fn way_back(
+        &self,
+        cluster: &Cluster<'_>,
+        has_turn: bool,
+        position: &Position,
+        own: &Release,
+        history: &History,
+    ) -> Option<Target> {
+        let has_missed = !position.has_started && !position.is_rollback;
+        if !own.goes_back && !cluster.has_failed && !(has_missed && own.state == State::Replaced) {
+            return None;
+        }
+        let before = position.mark.before.and_then(|it| self.release_of(it));
+        let before = before.filter(|it| !it.goes_back && !history.lacks(it.revision));
+        let stable = self.stable(cluster.stage, history);
+        let is_unproven = self.is_unproven(own, cluster.stage, history);
+        let (to, cause) = if own.goes_back {
+            let cause = if position.health == Health::Succeeded && !has_turn {
+                Move::Back
+            } else {
+                Move::BackAtOnce
+            };
+            // For an agent that has not begun the release, nothing changes.
+            (before.filter(|_| has_missed).or(stable), cause)
+        } else if cluster.has_failed && position.is_late && !is_unproven {
+            (Some(before?), Move::Alone)
+        } else if cluster.has_failed && is_unproven && !self.is_inherited {
+            // One that has missed the stable release returns to what it ran.
+            let stable = stable?;
+            let ran = before.filter(|it| has_missed || it.number < stable.number);
+            (ran.or(Some(stable)), Move::Alone)
+        } else {
+            // It would start a replaced release on its return, or one that a user has taken back.
+            let is_taken_back = |it: &&Release| it.revision == self.current.revision;
+            let ran = before.filter(|it| position.is_offline || is_taken_back(it));
+            let is_due = has_missed && is_unproven && own.state == State::Replaced;
+            (Some(ran.filter(|_| is_due)?), Move::BackAtOnce)
+        };
+        let Some(to) = to else {
+            return (!has_turn).then_some(Target::Stranded);
+        };
+        // A cluster whose turn has come gets the current release instead, unless that is the same.
+        let is_current = |it: &Release| it.revision == self.current.revision;
+        if to.revision == position.revision || has_turn && !is_current(to) && !is_current(own) {
+            return None;
+        }
+        let after = self.mark_after(Some(position), Some(own), to);
+        let is_new = before.is_some_and(|it| it.number < to.number && it.manifests != to.manifests);
+        Some(Target::Other {
+            pin: to.pin(),
             mark: Mark {
-                release: it.pin.release,
-                replaces: Some(self.current.number),
-                ..Mark::default()
+                before: before.filter(|_| is_new).map(Release::pin),
+                replaces: (cause != Move::Alone).then_some(own.number),
+                ..after
             },
-            cause: Move::Join,
+            cause,
         })
     }
 
-    /// Returns the mark of a work, completed if an earlier hub has written that.
-    fn mark_of(&self, position: &Position) -> Mark {
-        let mut mark = position.mark;
-        if mark.release == 0 && mark.good.or(mark.before).is_none() {
-            let earlier = self.release_of(position.pin()).and_then(|it| it.earlier);
-            mark.good = earlier.map(|revision| Pin {
-                revision,
-                release: 0,
-            });
+    /// Returns the stable release, if a cluster without a turn lacks that and should get it.
+    fn catch_up(
+        &self,
+        cluster: &Cluster<'_>,
+        own: Option<&Release>,
+        history: &History,
+    ) -> Option<&Release> {
+        let joins_rollback = cluster.position.is_none() && self.current.state == State::Failed;
+        if !cluster.follows || self.is_inherited && !joins_rollback {
+            return None;
         }
-        mark
+        // Nobody has approved a complete release for a stage that had no cluster.
+        let stable = self.available(history).find(|it| {
+            it.stages.contains(cluster.stage)
+                || it.is_proven() && (!cluster.is_gated || it.stages.is_empty())
+        })?;
+        let awaits_turn = stable.revision == self.current.revision
+            && self.current.state != State::Failed
+            && !self.current.is_return()
+            && !cluster.is_stopped;
+        let is_behind = cluster.position.is_none_or(|position| {
+            let given_up = position.given_up;
+            let mut since = self.all().take_while(|it| it.number >= stable.number);
+            position.revision != stable.revision
+                && own.map_or(position.mark.release, |it| it.number + 1) <= stable.number
+                && !since.any(|it| Some(it.revision) == given_up)
+        });
+        (is_behind && !awaits_turn).then_some(stable)
     }
 
-    /// Returns the mark of a cluster that gets the current release.
-    fn mark_after(&self, position: Option<&Position>) -> Mark {
-        let first = Mark {
-            release: self.current.number,
-            ..Mark::default()
-        };
+    /// Returns the mark of a cluster that gets a release.
+    fn mark_after(&self, position: Option<&Position>, own: Option<&Release>, to: &Release) -> Mark {
         let Some(position) = position else {
-            return first;
+            return Mark::default().with(to.number);
         };
-        let (mark, pin) = (self.mark_of(position), position.pin());
-        if position.revision == self.current.revision {
-            return mark; // only the values of the cluster have changed
+        if position.revision == to.revision {
+            return position.mark; // only the values of the cluster have changed
         }
-        let has_run = position.has_started || mark.replaces.is_some() || self.is_good(position);
-        let left = Some(pin).filter(|_| has_run);
-        let is_failing = position.health == Health::Failing && position.has_started;
-        let succeeded = left.filter(|_| self.is_good(position));
-        let mut good = [succeeded, mark.good, mark.older]
-            .into_iter()
-            .flatten()
-            .filter(|it| {
-                self.state_of(*it) != State::Failed && (!is_failing || it.revision != pin.revision)
-            });
-        let newest = good.next();
+        let number = own.map_or(position.mark.release, |it| it.number);
+        let mark = position.mark.with(number);
+        let has_run = position.has_started || position.is_rollback;
+        let mark = if has_run { mark } else { mark.without(number) };
+        // A cluster that leaves a release before it has succeeded still falls back on the one before.
+        let is_sound = |it: &&Release| has_run && !it.goes_back && !position.is_late;
         Mark {
-            good: newest,
-            older: good.find(|it| Some(it.revision) != newest.map(|it| it.revision)),
-            before: left.or(mark.before),
-            ..first
+            before: (own.filter(is_sound).map(Release::pin)).or(position.mark.before),
+            replaces: None,
+            ..mark.with(to.number)
         }
+    }
+
+    /// Returns whether a cluster has ever run the manifests of a release.
+    pub fn has_had(&self, position: &Position, release: &Release) -> bool {
+        let own = self.release_of(position.pin());
+        let mark = position.mark.with(own.map_or(0, |it| it.number));
+        let mut same = self.all().filter(|it| it.manifests == release.manifests);
+        same.any(|it| mark.has_had(it.number))
+    }
+
+    /// Returns the number of the first release with the manifests of this one.
+    pub fn origin(&self, release: &Release) -> u32 {
+        let first = self.all().rfind(|it| it.manifests == release.manifests);
+        first.map_or(release.number, |it| it.number)
     }
 }

@@ -11,6 +11,7 @@ use super::delivery::work_progress::record_progress;
 use super::inputs::{Inputs, PlacementFacts, Template, WorkFacts};
 use super::naming::work_labels;
 use super::parts::Parts;
+use super::policy::Policy;
 use super::state::{Course, Replan, ReplicaSet, Work};
 use super::status::counts::{Counts, PackedCounts};
 use super::status::sums::FeedbackSums;
@@ -18,8 +19,31 @@ use super::status::unknown::Unknown;
 use super::work_key::WorkKey;
 
 impl ReplicaSet {
+    /// Sets all that follows from the set and its record, with one rebuild at most. Without `inputs`,
+    /// those stay as they are.
+    pub(crate) fn configure(
+        &mut self,
+        template: Template,
+        parts: usize,
+        inputs: Option<Inputs>,
+        policy: Policy,
+    ) {
+        self.is_configuring = true;
+        self.set_template(template);
+        self.set_parts(parts);
+        inputs.into_iter().for_each(|it| self.set_inputs(it));
+        self.set_policy(policy);
+        self.is_configuring = false;
+        if std::mem::take(&mut self.is_rebuild_due) {
+            self.rebuild(false);
+        }
+    }
+
     /// Sets the template. If it changed, marks every cluster dirty.
-    pub fn set_template(&mut self, template: Template) {
+    pub(crate) fn set_template(&mut self, template: Template) {
+        if let Some(known) = &mut self.template {
+            known.generation = template.generation;
+        }
         if self.template.as_ref() == Some(&template) {
             return;
         }
@@ -48,7 +72,7 @@ impl ReplicaSet {
     }
 
     /// Sets the inputs of all clusters.
-    pub fn set_inputs(&mut self, inputs: Inputs) {
+    pub(crate) fn set_inputs(&mut self, inputs: Inputs) {
         if self.inputs != inputs {
             self.inputs = inputs;
             self.unrendered.clear();
@@ -58,7 +82,10 @@ impl ReplicaSet {
 
     /// Changes the inputs of one cluster, whose work then waits for its turn again. Returns whether
     /// they differ.
-    pub fn set_cluster_inputs(&mut self, cluster: &ClusterName, inputs: u64) -> bool {
+    pub(crate) fn set_cluster_inputs(&mut self, cluster: &ClusterName, inputs: u64) -> bool {
+        if self.inputs.are_unknown {
+            return false;
+        }
         let before = self
             .inputs
             .by_cluster
@@ -76,14 +103,14 @@ impl ReplicaSet {
     }
 
     /// Sets the number of works that follow the first one in each cluster.
-    pub fn set_parts(&mut self, count: usize) {
+    pub(crate) fn set_parts(&mut self, count: usize) {
         if std::mem::replace(&mut self.parts.count, count) != count {
             self.rebuild(false);
         }
     }
 
     /// Records that the template cannot be rendered for a cluster, which fails it at once.
-    pub fn set_unrendered(&mut self, cluster: &ClusterName, error: String) {
+    pub(crate) fn set_unrendered(&mut self, cluster: &ClusterName, error: String) {
         if self.unrendered.insert(cluster.clone(), error).is_none() {
             self.recount_cluster(cluster);
         }
@@ -91,7 +118,7 @@ impl ReplicaSet {
 
     /// Records a placement's selection, or `None` if the placement does not exist. Ignores
     /// unreferenced placements.
-    pub fn set_placement(&mut self, name: &str, facts: Option<Arc<PlacementFacts>>) {
+    pub(crate) fn set_placement(&mut self, name: &str, facts: Option<Arc<PlacementFacts>>) {
         let Some(placement) = self.placements.get_mut(name) else {
             return;
         };
@@ -123,7 +150,7 @@ impl ReplicaSet {
     }
 
     /// Adds or updates a work.
-    pub fn set_work(&mut self, key: WorkKey, mut facts: WorkFacts) {
+    pub(crate) fn set_work(&mut self, key: WorkKey, mut facts: WorkFacts) {
         self.seen = self.seen.max(facts.mark.seen());
         self.shapes.intern(&mut facts.report.shape);
         if facts.has_consent {
@@ -268,9 +295,11 @@ impl ReplicaSet {
     }
 
     /// Removes a deleted work.
-    pub fn remove_work(&mut self, key: &WorkKey) {
+    pub(crate) fn remove_work(&mut self, key: &WorkKey) {
         self.parts.firsts.remove(key);
         if self.unindex(key) {
+            self.returned.remove(&key.cluster);
+            self.old_values.remove(&key.cluster);
             self.recount_cluster(&key.cluster);
             self.dirty.insert(key.cluster.clone());
         } else if let Some(first) = self.parts.remove(key) {
@@ -359,7 +388,10 @@ impl ReplicaSet {
                 let has_template =
                     included && self.inputs.is_current(template, cluster, &work.facts);
                 let current = withdrawn.map_or(has_template, |it| {
-                    included && !it.current.covers(work.facts.pin())
+                    included
+                        && !it
+                            .release_of(work.facts.pin())
+                            .is_some_and(|it| it.goes_back)
                 });
                 if has_template {
                     progress = Some(key.clone());
@@ -432,6 +464,14 @@ impl ReplicaSet {
 
     /// Rebuilds all indexes and counters after a template change, and marks every cluster dirty.
     pub(super) fn rebuild(&mut self, spec_changed: bool) {
+        if spec_changed {
+            self.replan = Some(Replan::Template);
+        }
+        self.replan.get_or_insert(Replan::Clusters);
+        if self.is_configuring {
+            self.is_rebuild_due = true;
+            return;
+        }
         self.recombine();
         self.sums = FeedbackSums::default();
         self.truncated.clear();
@@ -461,10 +501,6 @@ impl ReplicaSet {
         for facts in self.placements.values().flat_map(|it| &it.facts) {
             clusters.extend(facts.clusters.iter().cloned());
         }
-        if spec_changed {
-            self.replan = Some(Replan::Template);
-        }
-        self.replan.get_or_insert(Replan::Clusters);
         for cluster in &clusters {
             self.recount_cluster(cluster);
         }
@@ -491,7 +527,7 @@ impl ReplicaSet {
 
     /// Records which agents are offline and when they went offline. Their clusters count as
     /// unknown.
-    pub fn set_offline(&mut self, offline: Arc<BTreeMap<ClusterName, Timestamp>>) {
+    pub(crate) fn set_offline(&mut self, offline: Arc<BTreeMap<ClusterName, Timestamp>>) {
         self.unknown = Unknown::default();
         for (cluster, since) in &*offline {
             let counts = self.cluster_counts(cluster);
@@ -499,6 +535,7 @@ impl ReplicaSet {
         }
         let before = std::mem::replace(&mut self.offline, offline);
         for cluster in differences(&before, &self.offline) {
+            self.note_return(&cluster);
             self.update_absence(&cluster);
         }
     }

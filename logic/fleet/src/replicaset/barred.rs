@@ -32,7 +32,7 @@ impl ReplicaSet {
 
     /// Records whether a cluster is closed to the set, and whether it is suspended. Returns whether
     /// [`Self::barred`] has changed.
-    pub fn set_barred(
+    pub(crate) fn set_barred(
         &mut self,
         cluster: &ClusterName,
         is_closed: bool,

@@ -89,22 +89,26 @@ impl SetConfig {
         }
     }
 
-    /// Returns the configuration of a set without options.
-    pub fn plain(template: Arc<RawValue>) -> Self {
-        Self {
-            blueprint: Arc::new(Blueprint::plain(template)),
-            checks_health: false,
-            choices: Choices::OCM,
-            gates: Gates::default(),
-            on_failure: None,
-            rollback_order: RollbackOrder::default(),
-            offline_policy: OfflinePolicy::default(),
-            labels: BTreeMap::new(),
-            protects_data: None,
-            depends_on: Vec::new(),
-            mass_removal: MassRemoval::default(),
-            removal_delay: None,
-        }
+    /// Returns the configuration of a set that has an invalid option. It has the valid ones that its
+    /// rollbacks need.
+    pub(crate) fn refused(
+        template: &Arc<RawValue>,
+        options: &SetOptions,
+        annotations: Option<&BTreeMap<String, String>>,
+        defaults: Defaults,
+    ) -> Self {
+        let mut needed = SetOptions::default();
+        needed.adoption_policy.clone_from(&options.adoption_policy);
+        needed.health_check.clone_from(&options.health_check);
+        needed.hooks.clone_from(&options.hooks);
+        needed.offline_policy.clone_from(&options.offline_policy);
+        needed.on_failure.clone_from(&options.on_failure);
+        needed.rollback_order.clone_from(&options.rollback_order);
+        needed.protect_data = options.protect_data;
+        let compile =
+            |options| Self::new(Arc::clone(template), options, annotations, &[], defaults);
+        let compiled = compile(needed).or_else(|_| compile(SetOptions::default()));
+        compiled.expect("a set without options is valid")
     }
 
     /// Compiles the options of a set, which already include its annotations. Parsing CEL takes
@@ -290,6 +294,16 @@ fn variations(options: &SetOptions, annotations: Option<&BTreeMap<String, String
 pub fn revision_hash(set: &ManifestWorkReplicaSet) -> serde_json::Result<[u8; 32]> {
     let template = spec_hash(&set.spec.manifest_work_template)?;
     Ok(variations_of(set).revision_hash(template))
+}
+
+/// Returns the hash of a set's revision without its restart and its values of Secrets.
+///
+/// # Errors
+///
+/// Fails if a manifest is not valid JSON.
+pub fn manifests_hash(set: &ManifestWorkReplicaSet) -> serde_json::Result<[u8; 32]> {
+    let template = spec_hash(&set.spec.manifest_work_template)?;
+    Ok(variations_of(set).manifests_hash(template))
 }
 
 /// Returns the [hash of what a user has written](Variations::written_hash) into a set.

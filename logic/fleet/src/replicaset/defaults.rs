@@ -12,7 +12,7 @@ use muster_api::set_options::{HealthCheck, Hooks, OfflinePolicy, OnFailure};
 use crate::release::{Releases, RevisionId};
 
 /// Annotation on a set: the namespace of its manifests that had none. Only `muster apply` writes it.
-pub(crate) const TARGET_NAMESPACE_ANNOTATION: &str = "muster.dev/target-namespace";
+pub const TARGET_NAMESPACE_ANNOTATION: &str = "muster.dev/target-namespace";
 /// The `onFailure` of a set that waits for failed clusters, whatever the defaults are.
 pub(super) const WAIT_ON_FAILURE: &str = "Wait";
 

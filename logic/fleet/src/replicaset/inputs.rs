@@ -4,11 +4,19 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::ClusterName;
+use muster_api::conditions::find;
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::replicaset::LocalPlacementReference;
 use muster_api::rollout::RolloutStrategy;
+use muster_contract::annotations::{
+    CONSENT_ANNOTATION, MIN_SUCCESS_ANNOTATION, ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION,
+    RULES_CHANGED_ANNOTATION,
+};
+use muster_contract::conditions::notes::DRIFT_REPAIRED;
+use muster_contract::consent::{Consent, Scope};
 use muster_contract::freeze::{self, Freeze};
 use muster_contract::wanted::ObjectHash;
 use muster_work::safeguard::Safeguard;
@@ -37,7 +45,7 @@ pub struct WorkFacts {
     pub labels: Arc<BTreeMap<String, String>>,
     /// When the work received its template, by the hub's clock.
     pub started: Option<Timestamp>,
-    /// Its release, and the revisions that its cluster would go back to.
+    /// Its release, and the one that its cluster ran before.
     pub mark: Mark,
     /// Whether its agent has reported on this generation.
     pub is_seen: bool,
@@ -72,6 +80,50 @@ pub struct WorkFacts {
 }
 
 impl WorkFacts {
+    /// Reads what the metadata and the conditions of a work say. `origin` is its revision with its inputs.
+    /// The fields that follow from its spec and its objects are empty.
+    pub fn read(metadata: ObjectMeta, origin: ([u8; 32], u64), conditions: &[Condition]) -> Self {
+        let (labels, annotations) = (metadata.labels, metadata.annotations);
+        let (labels, annotations) = (labels.unwrap_or_default(), annotations.unwrap_or_default());
+        let generation = metadata.generation.unwrap_or_default();
+        let deleting = metadata.deletion_timestamp.is_some();
+        let time = |key| annotations.get(key)?.parse::<Timestamp>().ok();
+        let placement = labels.get(names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY);
+        let consent = annotations.get(CONSENT_ANNOTATION);
+        let soak = annotations.get(MIN_SUCCESS_ANNOTATION);
+        let deletion = find(conditions, names::WORK_DELETING).filter(|_| deleting);
+        Self {
+            placement: placement.cloned().unwrap_or_default(),
+            generation,
+            version: (metadata.resource_version.as_ref()).and_then(|it| it.parse().ok()),
+            spec_hash: origin.0,
+            inputs: origin.1,
+            labels: Arc::new(labels),
+            started: time(ROLLOUT_STARTED_ANNOTATION).max(time(RULES_CHANGED_ANNOTATION)),
+            mark: Mark::read(&annotations),
+            is_seen: (conditions.iter()).any(|it| it.observed_generation == Some(generation)),
+            is_rollback: annotations.contains_key(ROLLBACK_ANNOTATION),
+            has_consent: (consent.and_then(|it| Consent::parse(it)))
+                .is_some_and(|it| it.scope == Scope::Pruning),
+            safeguard: Safeguard::read(&annotations),
+            needed_safeguard: Safeguard::read(&annotations),
+            has_other_agent: false,
+            objects: Arc::default(),
+            failure: Failure::read(Some(&annotations)).map(Arc::new),
+            unannotated: (annotations.is_empty())
+                .then(|| metadata.resource_version.unwrap_or_default().into()),
+            deleting,
+            waits_for: deletion.map(|it| it.message.as_str().into()),
+            last_repair: (DRIFT_REPAIRED.find(conditions)).map(|it| it.message.as_str().into()),
+            conditions: WorkConditions {
+                observed_seconds: soak.and_then(|it| it.parse().ok()).unwrap_or_default(),
+                ..WorkConditions::read(conditions)
+            },
+            problem: None,
+            report: Report::default(),
+        }
+    }
+
     /// Returns its revision with the release that has brought that.
     pub fn pin(&self) -> Pin {
         Pin {
@@ -265,12 +317,17 @@ impl PlacementFacts {
         }
     }
 
-    /// Returns the groups whose clusters are not known: the decisions have more than the placement has
-    /// said, or none for a mandatory group although it has not said so.
+    /// Returns the groups that can give no evidence: the decisions have more clusters than the placement
+    /// has said, none for a mandatory group although it has not said so, or none for the first group.
     ///
     /// Decisions may lag behind a change that has come with the release, and a scheduler cannot write
     /// the name of a decision's group together with its clusters.
     pub(super) fn unknown_groups(&self, strategy: &Strategy) -> Vec<String> {
+        let mut declared = self.declared.iter().map(|it| &it.name);
+        let first = match strategy.mandatory_names().next() {
+            Some(_) => declared.find(|name| strategy.mandatory_names().any(|it| it == *name)),
+            None => declared.next().filter(|_| strategy.needs_groups()),
+        };
         let is_unknown = |name: &&String| {
             let own = self
                 .groups
@@ -278,6 +335,7 @@ impl PlacementFacts {
                 .flatten()
                 .filter(|(it, _)| it.name == **name);
             match own.map(|(_, clusters)| clusters.len()).sum::<usize>() {
+                0 if first == Some(*name) => true,
                 0 => !(self.declared.iter()).any(|it| it.name == **name && it.may_be_empty),
                 size => (self.sizes.iter()).any(|all| size > all.get(*name).copied().unwrap_or(0)),
             }
@@ -287,8 +345,7 @@ impl PlacementFacts {
             .iter()
             .flatten()
             .filter(|(it, clusters)| !it.name.is_empty() && !clusters.is_empty());
-        let names: BTreeSet<_> = strategy
-            .mandatory_names()
+        let names: BTreeSet<_> = (strategy.mandatory_names().chain(first))
             .chain(decided.map(|(it, _)| &it.name))
             .collect();
         names.into_iter().filter(is_unknown).cloned().collect()
@@ -378,13 +435,16 @@ pub struct Inputs {
     pub default: u64,
     /// Empty unless the template uses values of clusters.
     pub by_cluster: HashMap<ClusterName, u64>,
+    /// Whether they cannot be known, so that only the revision of a work counts.
+    pub are_unknown: bool,
 }
 
 impl Inputs {
     /// Returns whether a cluster's work is what the template would give it now.
     pub(super) fn is_current(&self, template: &Template, cluster: &str, work: &WorkFacts) -> bool {
         work.spec_hash == template.spec_hash
-            && work.inputs == *self.by_cluster.get(cluster).unwrap_or(&self.default)
+            && (self.are_unknown
+                || work.inputs == *self.by_cluster.get(cluster).unwrap_or(&self.default))
     }
 }
 

@@ -1,12 +1,7 @@
 //! A ManifestWorkReplicaSet as a pure state machine that produces actions and a status.
 //!
-//! ```text
-//! set_template ─┐                         ┌─► take_actions(): create, patch, delete works
-//! set_placement ┼─► ReplicaSet (indexes,  ┼─► status(): summary, conditions, phase, feedback
-//! set_work ─────┤   counters, sums, one   └─► wake_at(): the next timer
-//! set_pause ────┤   Rollout per placement)
-//! tick ─────────┘
-//! ```
+//! The [controller](crate::controller) feeds it. It keeps indexes, counters, sums and one rollout for
+//! each placement.
 //!
 //! A cluster selected by several placements gets one work from each. These works hold the same
 //! objects, so they are updated together. The first placement that selects the cluster schedules it
@@ -33,20 +28,18 @@ mod state;
 mod status;
 mod work_key;
 
-pub use config::{ConfigError, SetConfig, revision_hash, written_hash};
-pub(crate) use defaults::TARGET_NAMESPACE_ANNOTATION;
-pub use defaults::{Choices, Defaults};
-pub use delivery::actions::WorkAction;
-pub use delivery::targets::Delivery;
+pub use config::{ConfigError, SetConfig, manifests_hash, revision_hash, written_hash};
+pub use defaults::{Choices, Defaults, TARGET_NAMESPACE_ANNOTATION};
+pub(crate) use delivery::actions::WorkAction;
+pub(crate) use delivery::targets::Delivery;
 pub use dependencies::{
     Dependencies, MAX_DEPENDENCIES, Neighbour, Presence, Successor, find_cycle,
 };
 pub use history::concealed::{WrongSecret, conceal, reveal};
 pub use history::revisions::{
     DEFAULT_HISTORY_LIMIT, DesiredHistory, HistoryLimitError, Outcome, Revision, RevisionWrite,
-    Undo, UndoError, created, history, history_limit, is_concealed, is_controlled_by, masked_spec,
-    note_created, plan_revisions, stored_template, stored_variations, undo, unused_parts,
-    used_secrets,
+    created, history, history_limit, is_concealed, is_controlled_by, masked_spec, note_created,
+    plan_revisions, stored_template, stored_variations, unused_parts, used_secrets,
 };
 pub use history::snapshots::{Pins, is_snapshot, snapshot};
 pub use hub_state::HubState;
@@ -77,7 +70,8 @@ pub use status::progress::{
 pub use status::set_health::{STALLED_AFTER, SetHealth};
 pub use status::sums::{FeedbackSums, ResourceSum, ValueSum};
 pub use status::verdict::Verdict;
+pub use status::view::{ClusterView, Offer, StageView, View, Wait};
 pub use work_key::WorkKey;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

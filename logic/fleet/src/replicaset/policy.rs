@@ -9,13 +9,13 @@ use kube::api::ObjectMeta;
 use muster_api::set_options::{OfflinePolicy, OnFailure, RollbackOrder};
 
 use super::config::SetConfig;
-use super::defaults::Choices;
+use super::defaults::{Choices, TARGET_NAMESPACE_ANNOTATION};
 use super::inputs::WorkFacts;
 use super::removal::consent::{SetConsent, UNCONFIRMED_ANNOTATION};
-use crate::blueprint::{Blueprint, Essentials, Shrinkage, template_id};
+use crate::blueprint::{Blueprint, Essentials, Shrinkage};
 use crate::release::{
-    Failure, Releases, RevisionId, State, approved_groups, are_windows_approved,
-    is_shrinkage_approved, retried, undone_to,
+    Failure, Releases, RevisionId, State, UndoOrder, approved_groups, are_windows_approved,
+    is_shrinkage_approved, retried,
 };
 use crate::rollout::Gates;
 
@@ -41,6 +41,8 @@ pub struct Policy {
     pub retried: Option<Timestamp>,
     /// When the hub has started or come back, if the rollout was under way before.
     pub resumed: Option<Timestamp>,
+    /// When the hub has started.
+    pub started: Option<Timestamp>,
     /// The gates.
     pub gates: Gates,
     /// The groups that are approved for the release.
@@ -61,10 +63,12 @@ pub struct Policy {
     pub releases: Option<Arc<Releases>>,
     /// The stored mark of a failure, whichever revision it is for.
     pub failure: Option<Arc<Failure>>,
-    /// The template without restarts and snapshots, if that differs from its revision.
-    pub manifests: Option<RevisionId>,
-    /// Whether `muster rollout undo` has chosen the template.
-    pub is_undo: bool,
+    /// Whether the spec has failed or was undone, and is marked so.
+    pub is_barred: bool,
+    /// Whether the spec has a change that no release has yet.
+    pub is_ahead: bool,
+    /// Whether `maxFailures` holds in the mandatory groups too, as for the stages of `muster apply`.
+    pub tolerates_in_stages: bool,
     /// The user's consent to delete data with this change.
     pub consent: Option<SetConsent>,
 }
@@ -72,21 +76,28 @@ pub struct Policy {
 impl Policy {
     /// Reads all that a set says. The caller adds what only the hub knows.
     pub fn of(config: &SetConfig, set: &ObjectMeta) -> Self {
-        let (annotations, revision) = (set.annotations.as_ref(), config.blueprint.hash());
+        let (annotations, spec) = (set.annotations.as_ref(), config.blueprint.hash());
+        let (releases, spec) = (Releases::read(annotations), RevisionId::of(&spec));
+        let revision = releases.as_ref().map_or(spec, |it| it.current.revision);
+        let failure = Failure::read(annotations);
+        let is_barred = releases.iter().any(|it| it.marked == Some(spec))
+            && failure.iter().any(|it| it.is_of(spec));
         Self {
             fails: config.on_failure.is_some(),
             rolls_back: config.on_failure == Some(OnFailure::Rollback),
             rollback_order: config.rollback_order.clone(),
             offline: config.offline_policy.clone(),
-            skips_windows: are_windows_approved(set, &revision),
+            skips_windows: are_windows_approved(set, revision),
             awaits_soak: config.on_failure.is_some() || config.checks_health,
             retried: retried(annotations),
             gates: config.gates.clone(),
-            approved: approved_groups(annotations, &template_id(&revision)),
-            releases: Releases::read(annotations).map(Arc::new),
-            failure: Failure::read(annotations).map(Arc::new),
-            manifests: Some(RevisionId::of(&config.blueprint.manifests_hash())),
-            is_undo: undone_to(set, &revision).is_some(),
+            approved: approved_groups(annotations, &revision.to_string()),
+            releases: releases.map(Arc::new),
+            failure: failure.map(Arc::new),
+            is_barred,
+            is_ahead: revision != spec && !is_barred,
+            tolerates_in_stages: config.on_failure.is_some()
+                && annotations.is_some_and(|it| it.contains_key(TARGET_NAMESPACE_ANNOTATION)),
             consent: SetConsent::read(set),
             is_safe: config.choices.is_built_in,
             has_own_brake: config.has_own_brake(),
@@ -108,7 +119,19 @@ impl Policy {
             let found = record
                 .shrinkage(after)
                 .or(unknown.then_some(Shrinkage::Unknown));
-            let is_meant = self.is_undo || is_shrinkage_approved(set);
+            let manifests = RevisionId::of(&loaded.manifests_hash());
+            let undo = UndoOrder::read(set.annotations.as_ref());
+            let undo = undo.filter(|it| it.from == record.current.number);
+            let is_other = |it: UndoOrder| {
+                record
+                    .get(it.to)
+                    .is_some_and(|it| it.manifests != manifests)
+            };
+            let revision = RevisionId::of(&loaded.hash());
+            let is_retried = record.marked == Some(revision) && self.failure.is_none();
+            let is_meant = undo.is_some_and(|it| it.manifests == manifests && !is_other(it))
+                || record.bars(revision, manifests) && !is_retried
+                || is_shrinkage_approved(set);
             found.filter(|_| has_brake && self.invalid.is_none() && !is_meant)
         });
         if let Some(shrinkage) = shrinkage {
@@ -123,16 +146,28 @@ impl Policy {
     }
 
     /// Returns whether the current release has this state.
-    pub(super) fn is(&self, state: State) -> bool {
+    pub(crate) fn is(&self, state: State) -> bool {
         let releases = self.releases.as_ref();
         releases.is_some_and(|it| it.current.state == state)
+    }
+
+    /// Returns whether the current release returns to a complete one.
+    pub(super) fn is_undo(&self) -> bool {
+        self.releases.iter().any(|it| it.current.is_return())
+    }
+
+    /// Returns whether such a release is under way.
+    pub(super) fn is_return(&self) -> bool {
+        self.is_undo() && self.is(State::Rolling)
     }
 
     /// Returns whether a work has had the template since before the rolling release, whose fate it
     /// therefore does not decide.
     pub(super) fn is_bystander(&self, work: &WorkFacts) -> bool {
-        let current = self.releases.as_ref().map(|it| &it.current);
-        self.is_guarded()
-            && current.is_some_and(|it| it.state == State::Rolling && !it.covers(work.pin()))
+        let is_earlier = |all: &Arc<Releases>| {
+            let own = all.release_of(work.pin());
+            own.is_none_or(|it| it.number != all.current.number)
+        };
+        self.is_guarded() && self.is(State::Rolling) && self.releases.iter().any(is_earlier)
     }
 }

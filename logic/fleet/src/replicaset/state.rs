@@ -9,6 +9,7 @@ use muster_api::{ClusterName, WorkName};
 use muster_apimachinery::interner::Interner;
 
 use super::delivery::gate_wait::Wait;
+use super::delivery::stages::Stages;
 use super::delivery::transit::Transit;
 use super::dependencies::{Dependencies, Successor};
 use super::hub_state::HubState;
@@ -42,7 +43,7 @@ pub(super) enum Replan {
 pub(super) enum Course {
     /// Clusters get the template.
     Forward,
-    /// An option is invalid, so nothing is written.
+    /// An option is invalid, so nothing is written but rollbacks.
     Invalid,
     /// The release has failed, and nobody has asked for a rollback.
     Stopped,
@@ -50,10 +51,10 @@ pub(super) enum Course {
     Unread,
     /// There is none.
     Stranded,
-    /// Its clusters go back.
+    /// Its clusters go back, or stay with another release than that of the spec.
     Back {
-        /// The number of the revision that most clusters run afterwards.
-        revision: i64,
+        /// The number of the release that most clusters run afterwards.
+        revision: u32,
     },
 }
 
@@ -79,6 +80,9 @@ pub(crate) struct Placement {
     /// The rollout to the clusters that no earlier placement selects.
     pub(super) rollout: Option<Result<Rollout, PlanError>>,
     pub(super) gates: PlacedGates,
+    pub(super) stages: Stages,
+    /// Whether failing clusters keep others from their turn.
+    pub(super) is_stopped: bool,
     /// The gate that holds the rollout back.
     pub(super) wait: Option<Wait>,
     /// By the group of a soak, when the hub last began to see a healthy cluster there.
@@ -137,7 +141,13 @@ pub struct ReplicaSet {
     pub(super) windows: Arc<BTreeMap<ClusterName, WindowState>>,
     /// Those of them whose annotation is invalid.
     pub(super) invalid_windows: BTreeSet<ClusterName>,
-    pub(super) transit: Transit,
+    pub(crate) transit: Transit,
+    /// Whether a replaced release may have a new result.
+    pub(super) is_review_due: bool,
+    /// The clusters that have an earlier revision, with values that they no longer have.
+    pub(super) old_values: BTreeSet<ClusterName>,
+    /// When clusters without a result have come back from an absence or a pause.
+    pub(super) returned: HashMap<ClusterName, Timestamp>,
     pub(super) pause: Pause,
     /// The clusters that the set's namespace may not use, or that are suspended.
     pub(super) barred: BTreeSet<ClusterName>,
@@ -145,6 +155,9 @@ pub struct ReplicaSet {
     pub(super) suspended: BTreeSet<ClusterName>,
     /// Set when the rollouts must be rebuilt.
     pub(super) replan: Option<Replan>,
+    /// Whether several changes are being made, so that the indexes are rebuilt after the last.
+    pub(super) is_configuring: bool,
+    pub(super) is_rebuild_due: bool,
     /// Time of the last tick.
     pub(super) now: Timestamp,
     /// The clusters to reconcile.
@@ -227,10 +240,15 @@ impl ReplicaSet {
             windows: Arc::default(),
             invalid_windows: BTreeSet::new(),
             transit: Transit::default(),
+            is_review_due: false,
+            old_values: BTreeSet::new(),
+            returned: HashMap::new(),
             pause: Pause::default(),
             barred: BTreeSet::new(),
             suspended: BTreeSet::new(),
             replan: None,
+            is_configuring: false,
+            is_rebuild_due: false,
             now: Timestamp::UNIX_EPOCH,
             dirty: BTreeSet::new(),
             awaits_status: BTreeSet::new(),
@@ -238,7 +256,7 @@ impl ReplicaSet {
     }
 
     /// Records the set's deletion state and write errors.
-    pub fn set_hub_state(&mut self, hub_state: HubState) {
+    pub(crate) fn set_hub_state(&mut self, hub_state: HubState) {
         self.hub_state = hub_state;
     }
 
@@ -301,23 +319,29 @@ impl ReplicaSet {
         &self.policy
     }
 
-    /// Returns why the release of the template has failed, if it has.
+    pub(crate) fn template_id(&self) -> Option<RevisionId> {
+        self.template
+            .as_ref()
+            .map(|it| RevisionId::of(&it.spec_hash))
+    }
+
+    /// Returns why the release of the template or that of the spec has failed, if it has.
     pub fn failure(&self) -> Option<&Failure> {
         let failure = self.policy.failure.as_deref()?;
-        let is_own = failure.is_of(RevisionId::of(&self.template_hash()?));
-        (is_own && !self.policy.is(State::Complete)).then_some(failure)
+        let is_own = failure.is_of(self.template_id()?) && !self.policy.is(State::Complete);
+        (is_own || self.policy.is_barred).then_some(failure)
     }
 
     pub(super) fn course(&self) -> Course {
         let Some(failure) = self.failure().filter(|_| self.policy.invalid.is_none()) else {
             return (self.policy.invalid.as_ref()).map_or(Course::Forward, |_| Course::Invalid);
         };
-        let Some(releases) = self
-            .policy
-            .releases
-            .as_ref()
-            .filter(|it| it.current.goes_back)
-        else {
+        let releases = self.policy.releases.as_ref();
+        if let Some(other) = releases.filter(|_| self.has_stand_in()) {
+            let revision = other.current.number;
+            return Course::Back { revision };
+        }
+        let Some(releases) = releases.filter(|it| it.current.goes_back) else {
             let is_wanted = failure.rollback || self.policy.rolls_back;
             return if is_wanted {
                 Course::Unread
@@ -325,13 +349,19 @@ impl ReplicaSet {
                 Course::Stopped
             };
         };
-        match releases.restored.filter(|it| !self.history.lacks(*it)) {
+        let restored = releases.restored.and_then(|it| releases.get(it));
+        match restored.filter(|it| !self.history.lacks(it.revision)) {
             None => Course::Stranded,
-            Some(restored) => self.history.get(restored).map_or(Course::Unread, |it| {
-                let revision = it.number;
-                Course::Back { revision }
-            }),
+            Some(it) if self.history.get(it.revision).is_none() => Course::Unread,
+            Some(it) => Course::Back {
+                revision: it.number,
+            },
         }
+    }
+
+    /// Returns whether the current release goes on in the place of a spec that has failed or was undone.
+    pub(super) fn has_stand_in(&self) -> bool {
+        self.policy.is_barred && !self.policy.is(State::Failed)
     }
 
     /// Returns whether the whole set is paused.
@@ -356,15 +386,22 @@ impl ReplicaSet {
     }
 
     /// Returns whether no further cluster may get the template.
-    pub(super) fn is_halted(&self) -> bool {
-        let revision = self.template_hash().map(|it| RevisionId::of(&it));
+    pub(crate) fn is_halted(&self) -> bool {
+        let revision = self.template_id();
         let mut stored = self.policy.releases.iter().map(|it| &it.current);
-        self.course() != Course::Forward
+        self.policy.invalid.is_some()
+            || self.failure().is_some() && !self.has_stand_in()
             || stored.any(|it| it.state == State::Failed || Some(it.revision) != revision)
     }
 
+    /// Returns the placements in the order of the spec.
+    pub(super) fn referenced(&self) -> impl Iterator<Item = (&String, &Placement)> {
+        let references = self.template.iter().flat_map(|it| &it.placements);
+        references.filter_map(|it| self.placements.get_key_value(&it.name))
+    }
+
     /// Returns the work that represents a cluster.
-    pub(super) fn first_work(&self, cluster: &ClusterName) -> Option<&WorkFacts> {
+    pub(crate) fn first_work(&self, cluster: &ClusterName) -> Option<&WorkFacts> {
         self.work(&self.live_works_in(cluster).next()?)
     }
 
@@ -381,7 +418,7 @@ impl ReplicaSet {
     }
 
     /// Returns the first closed gate.
-    pub(super) fn wait(&self) -> Option<&Wait> {
+    pub(crate) fn wait(&self) -> Option<&Wait> {
         self.placements.values().find_map(|it| it.wait.as_ref())
     }
 

@@ -100,8 +100,8 @@ impl Rollout {
         std::iter::successors(from(0), move |stage| from(stage + 1))
     }
 
-    /// Returns the clusters that have been deferred or paused since the last call, and the late ones that have
-    /// got a result.
+    /// Returns the clusters that have been deferred, paused or failing since the last call, and the late
+    /// ones that have got a result.
     pub fn take_late_changes(&mut self) -> BTreeSet<ClusterName> {
         std::mem::take(&mut self.late_changes)
     }

@@ -131,6 +131,13 @@ impl Rollout {
         self
     }
 
+    /// Lets a cluster succeed as soon as it is healthy.
+    #[must_use]
+    pub const fn without_soak(mut self) -> Self {
+        self.timing.soak = Some(Duration::ZERO);
+        self
+    }
+
     /// Makes `maxConcurrency` hold in the mandatory groups too, and count the clusters that change
     /// outside this rollout.
     #[must_use]
@@ -520,10 +527,12 @@ impl Rollout {
             &cluster,
             phase == RolloutPhase::Deferred,
         );
-        set_member(&mut self.lost, &cluster, member.is_lost());
+        let is_counted =
+            phase == RolloutPhase::RolledBack && self.stages[member.stage].counts_returns;
+        set_member(&mut self.lost, &cluster, member.is_lost() && !is_counted);
         let has_result = phase == RolloutPhase::Succeeded || phase.is_failing();
         let is_absent = matches!(phase, RolloutPhase::Deferred | RolloutPhase::Held);
-        if is_absent || has_result && member.is_late() {
+        if is_absent || phase.is_failing() || has_result && member.is_late() {
             self.late_changes.insert(cluster.clone());
         }
         if is_absent && member.report.is_none() {

@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use super::engine::Rollout;
 use super::phase::RolloutPhase;
 use super::stages::Group;
+use super::strategy::Strategy;
 
 /// Details of a rollout that stopped because it exceeded `maxFailures`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,6 +21,28 @@ pub struct Stopped<'a> {
 }
 
 impl Rollout {
+    /// Lets every mandatory group but a canary have as many failures as the rest.
+    #[must_use]
+    pub fn tolerating(mut self, strategy: &Strategy, canary: &str) -> Self {
+        let mandatory = self.stages[..self.mandatory].iter_mut();
+        for stage in mandatory.filter(|it| it.label() != canary) {
+            stage.max_failures = strategy.max_failures.failures(stage.clusters);
+        }
+        self
+    }
+
+    /// Says whether the clusters that have gone back alone count against `maxFailures`.
+    pub fn count_returns(&mut self, counts_returns: bool) {
+        for stage in &mut self.stages {
+            stage.counts_returns = counts_returns;
+        }
+    }
+
+    /// Returns how many clusters of a wave may fail.
+    pub fn max_failures(&self, wave: usize) -> u32 {
+        self.stages.get(wave).map_or(0, |it| it.max_failures)
+    }
+
     /// Returns the clusters that timed out, ordered by stage and name.
     pub fn timed_out(&self) -> impl Iterator<Item = &str> {
         let failing = self.stages.iter().flat_map(|stage| &stage.failing);
@@ -64,7 +87,7 @@ impl Rollout {
         Some(Stopped {
             group: stage.group.as_ref(),
             first: failed().next()?,
-            failures: retried.map_or(stage.failing.len(), |_| failed().count()),
+            failures: retried.map_or(stage.failing.len(), |_| failed().count()) + stage.returns(),
             allowed: stage.max_failures,
         })
     }

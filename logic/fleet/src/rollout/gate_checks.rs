@@ -2,7 +2,7 @@
 //!
 //! A gate is checked whenever a cluster behind it is about to start, so neither a restart nor a
 //! cluster that changes its group can skip it. What a gate learns from the clusters before it, it
-//! does not assume when those are missing, paused or silent. Only an approval replaces them.
+//! does not assume when those are missing, paused or silent. An approval opens any gate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -23,6 +23,10 @@ use super::stages::Stage;
 const BUDGET: u64 = 20_000;
 /// Follows the group in the approval that replaces evidence, if that group has a manual gate too.
 const WAIVER_SUFFIX: &str = ".unproven";
+/// Follows the group in the approval of a gate that is not manual, if another gate stands in its place.
+const SUFFIXES: [&str; 3] = [".soak", ".condition", ".window"];
+/// The hub misses a silent agent within this time. The end of a shorter soak needs the agent's word.
+const MAX_CONFIRMED: Duration = Duration::from_secs(300);
 
 /// What gates depend on besides their rollout.
 #[derive(Clone, Copy)]
@@ -52,7 +56,7 @@ impl std::fmt::Debug for GateInputs<'_> {
 /// A gate that holds a rollout back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Closed {
-    /// What opens it. That is an approval while it lacks evidence.
+    /// What opens it besides an approval. It is manual while it lacks evidence.
     pub type_: GateType,
     /// The group by which it is approved.
     pub group: String,
@@ -71,7 +75,10 @@ pub struct Closed {
 impl Closed {
     /// Returns the group of a gate, given the one by which it is approved.
     pub fn gate_group(group: &str) -> &str {
-        group.strip_suffix(WAIVER_SUFFIX).unwrap_or(group)
+        let mut suffixes = SUFFIXES.into_iter().chain([WAIVER_SUFFIX]);
+        suffixes
+            .find_map(|it| group.strip_suffix(it))
+            .unwrap_or(group)
     }
 
     fn without_evidence(stage: &Stage, group: String, deadline: Option<Duration>) -> Self {
@@ -141,6 +148,34 @@ impl PlacedGates {
         self.gates.is_empty() && self.canaries.is_empty()
     }
 
+    /// Returns the manual ones.
+    #[must_use]
+    pub fn only_manual(&self) -> Self {
+        let mut gates = self.gates.clone();
+        gates.retain(|it| matches!(it.gate.rule, Rule::Manual));
+        Self {
+            gates,
+            ..Self::default()
+        }
+    }
+
+    /// Returns whether a stage needs an approval.
+    pub fn has_manual(&self, stage: usize) -> bool {
+        let mut all = self.gates.iter();
+        all.any(|it| matches!(it.gate.rule, Rule::Manual) && it.behind.contains(&stage))
+    }
+
+    /// Returns for how long the agents of a stage must confirm their health, for a soak that follows it.
+    pub fn confirmed_soak(&self, stage: usize) -> Duration {
+        let soaks = self.gates.iter().filter_map(|it| match it.gate.rule {
+            Rule::Soak(duration) if it.behind.contains(&(stage + 1)) => {
+                (it.gate.group == EACH || *it.behind.start() == stage + 1).then_some(duration)
+            }
+            _ => None,
+        });
+        soaks.max().unwrap_or_default().min(MAX_CONFIRMED)
+    }
+
     /// Returns the first gate that keeps the clusters of a stage from starting.
     pub fn check(&self, rollout: &Rollout, stage: usize, inputs: GateInputs<'_>) -> Option<Closed> {
         let mut check = Check {
@@ -183,8 +218,8 @@ impl Check<'_> {
         if gate.group != EACH {
             return (*placed.behind.start() == stage).then(|| Names::only(gate.group.clone()));
         }
-        let own = &stages
-            [(placed.behind.contains(&stage)).then(|| stage - usize::from(gate.is_after))?];
+        let own = (placed.behind.contains(&stage)).then(|| stage - usize::from(gate.is_after));
+        let own = stages.get(own?)?;
         let (name, index) = (own.label(), own.index());
         // An approval by that name must open no gate at another place.
         let is_ambiguous = name.parse::<usize>().is_ok()
@@ -199,6 +234,32 @@ impl Check<'_> {
             shown,
             index,
         })
+    }
+
+    /// Returns the names that approve this gate, and no other in its place.
+    fn own_names(&self, placed: &Placed, stage: usize, names: &Names) -> Names {
+        let mut others = self
+            .all
+            .gates
+            .iter()
+            .filter(|it| !Arc::ptr_eq(&it.gate, &placed.gate));
+        let is_shared = others.any(|it| {
+            let mut places = [stage.saturating_sub(1), stage, stage + 1].into_iter();
+            places.any(|at| self.names(it, at).is_some_and(|it| it.shown == names.shown))
+        });
+        let suffix = match placed.gate.rule {
+            Rule::Soak(_) if is_shared => SUFFIXES[0],
+            Rule::Condition(..) if is_shared => SUFFIXES[1],
+            Rule::Window(_) if is_shared => SUFFIXES[2],
+            _ => "",
+        };
+        let [group, shown, index] =
+            [&names.group, &names.shown, &names.index].map(|it| format!("{it}{suffix}"));
+        Names {
+            group,
+            shown,
+            index,
+        }
     }
 
     /// Returns the manual gate right before a stage, and its names.
@@ -236,6 +297,10 @@ impl Check<'_> {
             let watched = inputs.watched_since.get(&names.group).copied();
             it.finished.max(watched)
         });
+        let own = self.own_names(placed, stage, &names);
+        if own.is_in(inputs.approved) {
+            return None;
+        }
         let needed_until = match gate.rule {
             Rule::Soak(duration) => {
                 Some(saturating_add(soak_start.unwrap_or(inputs.now), duration))
@@ -259,7 +324,6 @@ impl Check<'_> {
         let side = if gate.is_after { "after" } else { "before" };
         let place = format!("{side} group {}", names.shown);
         let (type_, awaited, opens_at) = match &gate.rule {
-            Rule::Manual if names.is_in(inputs.approved) => return None,
             Rule::Manual => (GateType::Manual, format!("approval {place}"), None),
             Rule::Condition(program, text) => {
                 let variables = self.variables.get_or_insert_with(|| {
@@ -281,8 +345,17 @@ impl Check<'_> {
                 let resumed = self.rollout.timing.resumed.unwrap_or(start);
                 let reported = saturating_add(resumed, RECONNECT_TIME.min(*duration));
                 let end = Some(saturating_add(start, *duration).max(reported))
-                    .filter(|end| *end > inputs.now)?;
-                (GateType::Soak, format!("the soak {place}"), Some(end))
+                    .filter(|end| *end > inputs.now);
+                let mut reports = before?
+                    .succeeded
+                    .iter()
+                    .map(|it| self.rollout.members[it].report);
+                let is_confirmed = inputs.is_complete
+                    || reports.any(|it| it.is_some_and(|it| it.observed_seconds.is_none()));
+                if end.is_none() && is_confirmed {
+                    return None;
+                }
+                (GateType::Soak, format!("the soak {place}"), end)
             }
             Rule::Window(window) => (
                 GateType::Window,
@@ -292,7 +365,7 @@ impl Check<'_> {
         };
         Some(Closed {
             type_,
-            group: names.group,
+            group: own.group,
             awaited,
             opens_at,
             deadline: gate.deadline,

@@ -120,7 +120,7 @@ impl Gates {
             .map(Self)
     }
 
-    /// Returns whether a manual gate could ask for the approval of `group`. A gate for each group
+    /// Returns whether a gate could ask for the approval of `group`. A gate for each group
     /// asks by index, or by the name of one of the `waves`. An index must fit those, if all are known.
     pub fn can_be_approved(&self, group: &str, waves: &[Wave]) -> bool {
         let are_known = (1..MAX_WAVES).contains(&waves.len());
@@ -132,8 +132,7 @@ impl Gates {
             _ if are_known => waves.iter().filter(|it| it.group == group).count() == 1,
             _ => group == "rest",
         };
-        let mut manual = self.0.iter().filter(|it| matches!(it.rule, Rule::Manual));
-        manual.any(|it| {
+        self.0.iter().any(|it| {
             if it.group == EACH {
                 is_wave
             } else {

@@ -51,14 +51,44 @@ impl Timing {
         self.deadline.unwrap_or(DEFAULT_DEADLINE)
     }
 
-    /// Judges a cluster by its report alone, whichever revision that is about.
-    pub fn judge(self, report: Report, now: Timestamp) -> Judgement {
+    /// Returns how long new pods must stay up.
+    pub fn soak(self) -> Duration {
+        self.soak.unwrap_or(self.default_soak)
+    }
+
+    /// Returns it for a hub that was not running before this time.
+    #[must_use]
+    pub fn since(self, started: Option<Timestamp>) -> Self {
+        Self {
+            resumed: self.resumed.max(started),
+            ..self
+        }
+    }
+
+    /// Returns whether a cluster has reported its state within the time that it had to succeed.
+    pub fn is_early(self, report: Report) -> bool {
+        let time = self.deadline().saturating_add(self.soak());
+        let end = report.started.map(|it| saturating_add(it, time));
+        report.is_late || report.since <= end
+    }
+
+    /// Judges a cluster outside the rollout, whichever revision its report is about. No deadline counts
+    /// while it `is_absent`, or from before it has `returned`.
+    pub fn judge(
+        self,
+        report: Report,
+        is_absent: bool,
+        returned: Option<Timestamp>,
+        now: Timestamp,
+    ) -> Judgement {
         let timing = Self {
             deadline: Some(self.deadline()),
             ..self
         };
         let member = Member {
             report: Some(report),
+            held: is_absent,
+            returned,
             ..Member::new(0)
         };
         let (phase, until) = member.judge(timing, report.since.max(report.started), now);

@@ -38,6 +38,6 @@ pub use maintenance::{Maintenance, MaintenanceError, WindowState};
 pub use member::{Absence, Judgement, Timing};
 pub(crate) use member::{deadline_end, saturating_add};
 pub use phase::{Report, RolloutPhase, Tally};
-pub use stages::{Group, Groups};
+pub use stages::{CANARY, Group, Groups};
 pub use strategy::{Count, CountError, DurationError, Strategy, StrategyError};
 pub use waves::MAX_WAVES;

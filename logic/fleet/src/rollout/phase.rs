@@ -60,7 +60,8 @@ impl RolloutPhase {
         matches!(self, Self::Started | Self::Progressing)
     }
 
-    pub(super) const fn is_failing(self) -> bool {
+    /// Returns whether the cluster has failed, or missed its deadline.
+    pub const fn is_failing(self) -> bool {
         matches!(self, Self::Failed | Self::TimedOut)
     }
 

@@ -8,6 +8,9 @@ use muster_api::ClusterName;
 use super::phase::RolloutPhase;
 use super::strategy::{Order, Strategy};
 
+/// The name of the decision group that `--canary` makes.
+pub const CANARY: &str = "canary";
+
 /// A decision group. Groups are ordered by index, then by name.
 ///
 /// Differs from upstream: every group is included. Upstream iterates up to the number of indexes,
@@ -28,6 +31,8 @@ pub type Groups = BTreeMap<Group, BTreeSet<ClusterName>>;
 pub(super) struct Stage {
     /// The decision group, if the stage is for a single group.
     pub(super) group: Option<Group>,
+    /// Whether the clusters that have gone back alone count as failures.
+    pub(super) counts_returns: bool,
     /// Maximum number of concurrent clusters. `None` means the whole group.
     pub(super) concurrency: Option<u32>,
     pub(super) max_failures: u32,
@@ -55,6 +60,7 @@ impl Stage {
     const fn new(group: Option<Group>, concurrency: Option<u32>, max_failures: u32) -> Self {
         Self {
             group,
+            counts_returns: false,
             concurrency,
             max_failures,
             waiting: BTreeSet::new(),
@@ -123,7 +129,22 @@ impl Stage {
 
     /// Returns whether the stage exceeds its failure limit.
     pub(super) fn exceeds_max_failures(&self) -> bool {
-        self.failing.len() > self.max_failures as usize
+        !self.failing.is_empty() && self.failing.len() + self.returns() > self.max_failures as usize
+    }
+
+    /// Returns the number of clusters that have gone back alone, if those count as failures.
+    pub(super) const fn returns(&self) -> usize {
+        if self.counts_returns {
+            self.rolled_back as usize
+        } else {
+            0
+        }
+    }
+
+    /// Returns whether a cluster has succeeded, and all others have a result that it accepts or are absent.
+    pub(super) fn is_through(&self) -> bool {
+        let is_idle = self.waiting.is_empty() && self.started + self.active == self.recoverable;
+        is_idle && !self.succeeded.is_empty() && !self.exceeds_max_failures()
     }
 }
 

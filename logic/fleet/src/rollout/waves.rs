@@ -1,5 +1,6 @@
 //! The stages of a rollout as users see them.
 
+use muster_api::ClusterName;
 use muster_api::replicaset::Wave;
 
 use super::engine::Rollout;
@@ -36,10 +37,21 @@ impl Rollout {
         self.members.get(cluster).map(|it| it.stage)
     }
 
-    /// Returns the number of stages up to the last one that has clusters.
-    pub fn wave_count(&self) -> usize {
-        let last = self.stages.iter().rposition(|it| it.clusters > 0);
-        last.map_or(0, |it| it + 1)
+    /// Returns the clusters that wait for their turn.
+    pub fn waiting(&self) -> impl Iterator<Item = &ClusterName> {
+        self.busy.iter().flat_map(|it| &self.stages[*it].waiting)
+    }
+
+    /// Returns the name of each wave's decision group, which may be empty, and the number of its clusters.
+    pub fn groups(&self) -> impl Iterator<Item = (&str, u32)> {
+        let all = self.stages.iter();
+        all.map(|it| (it.group.as_ref().map_or("", |it| &*it.name), it.clusters))
+    }
+
+    /// Returns the failing clusters of a wave, if the release has got through it.
+    pub fn through(&self, wave: usize) -> Option<impl Iterator<Item = &ClusterName>> {
+        let stage = self.stages.get(wave).filter(|it| it.is_through())?;
+        Some(stage.failing.iter())
     }
 
     /// Returns whether the clusters are spread over several stages.

@@ -11,19 +11,21 @@ use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::set::ManifestWorkReplicaSet;
-use muster_contract::annotations::ROLLBACK_ANNOTATION;
-use muster_fleet::release::{Failure, Mark};
-use muster_fleet::replicaset::{
-    self, Decision, DeclaredGroup, Dependencies, Neighbour, Pause, PlacementFacts, PlacementRef,
-    Policy, Presence, Progress, ReplicaSet, Report, SetConfig, Template, WorkFacts, WorkKey,
-    deferred_clusters, is_paused, pending_removal, placement_label, progress_text, revision_hash,
+use muster_fleet::controller::{
+    Compiled, Controller, Input, Response, RevisionOutcome, SetView, Settings, Surroundings,
+    ValuesByCluster,
 };
-use muster_fleet::rollout::{Maintenance, WorkConditions};
+use muster_fleet::replicaset::{
+    self, Decision, DeclaredGroup, Defaults, Dependencies, Neighbour, Pause, PlacementFacts,
+    PlacementRef, Presence, Progress, Revision, WorkFacts, WorkKey, deferred_clusters, is_paused,
+    pending_removal, placement_label, progress_text, revision_hash,
+};
+use muster_fleet::rollout::Maintenance;
 
 use super::cluster::{ClustersAhead, PlacementContext, agent_verdict, cluster_node};
 use super::node::{Node, NodeState, State};
 use super::reasons;
-use super::work::{FetchedWork, started};
+use super::work::FetchedWork;
 
 /// The result of fetching an object.
 #[derive(Debug, Clone, PartialEq)]
@@ -47,6 +49,8 @@ pub struct FetchedSet {
     pub placements: BTreeMap<String, Lookup<Placement>>,
     /// The decisions of these placements; `None` if they could not be read.
     pub decisions: Option<Vec<PlacementDecision>>,
+    /// Its revisions, if it has a change that no release has; `None` if they were not read.
+    pub revisions: Option<Vec<Revision>>,
     /// The works.
     pub works: Vec<FetchedWork>,
     /// The ManagedClusters that could be read, by name.
@@ -92,7 +96,7 @@ impl FetchedSet {
     /// Returns where the set is, and where it is healthy.
     pub fn presence(&self) -> Presence {
         let references = PlacementRef::read_all(&self.set.spec.placement_refs);
-        self.replica_set(&references).presence()
+        self.controller(&references).set().presence()
     }
 
     /// Returns the works' placement labels that the set no longer references.
@@ -151,106 +155,78 @@ impl FetchedSet {
         pause
     }
 
-    /// Tells a rollout which clusters are offline or have maintenance windows.
-    fn add_absences(&self, set: &mut ReplicaSet) {
-        let mut offline = BTreeMap::new();
-        let mut windows = BTreeMap::new();
+    /// Returns which clusters are paused or offline, or have maintenance windows.
+    fn absences(&self) -> Vec<Input> {
+        let (mut offline, mut windows) = (BTreeMap::new(), BTreeMap::new());
+        // The hub treats a cluster without a binding as paused, so no other waits for it.
+        let barred = BlockerReason::NotBound.find_in(&self.blockers);
+        let mut paused = Vec::from_iter(barred.map(|it| &it.name));
         for (name, cluster) in &self.clusters {
-            let agent = agent_verdict(cluster);
+            let (agent, annotations) = (
+                agent_verdict(cluster),
+                cluster.metadata.annotations.as_ref(),
+            );
             if !agent.is_ok() {
                 offline.insert(ClusterName::from(name), agent.since.unwrap_or(self.now));
             }
-            if let Some(text) = Maintenance::annotation(cluster.metadata.annotations.as_ref()) {
+            if let Some(text) = Maintenance::annotation(annotations) {
                 windows.insert(
                     ClusterName::from(name),
                     Maintenance::read(text).state(self.now),
                 );
             }
+            paused.extend(is_paused(annotations).then_some(name));
         }
-        set.set_offline(Arc::new(offline));
-        set.set_windows(Arc::new(windows));
+        let paused = paused.into_iter().map(|it| Input::Paused(it.into(), true));
+        let others = [
+            Input::OfflineClusters(offline.into()),
+            Input::Windows(windows.into()),
+        ];
+        paused.chain(others).collect()
     }
 
-    /// Reconstructs the hub's rollout state from the fetched objects.
-    fn replica_set(&self, references: &[PlacementRef]) -> ReplicaSet {
-        let meta = &self.set.metadata;
-        let mut set = ReplicaSet::new(
-            meta.namespace.clone().unwrap_or_default(),
-            meta.name.clone().unwrap_or_default(),
-        );
-        set.tick(self.now);
-        let mut pause = self.pause();
-        // The hub treats such a cluster as paused, so no other waits for it.
-        let barred = BlockerReason::NotBound.find_in(&self.blockers);
-        pause
-            .clusters
-            .extend(barred.map(|it| ClusterName::from(&it.name)));
-        set.set_pause(pause);
-        set.set_dependencies(Dependencies {
+    /// Runs the set's controller on the fetched objects.
+    fn controller(&self, references: &[PlacementRef]) -> Controller {
+        let (meta, view) = (&self.set.metadata, SetView::of(&self.set));
+        let compiled = Compiled::new(&view, Defaults::of_last_release(meta.annotations.as_ref()));
+        let dependencies = Dependencies {
             needs: self.needs.clone(),
             ..Dependencies::default()
-        });
-        let config = SetConfig::of(&self.set).ok();
-        set.set_policy(
-            config
-                .as_ref()
-                .map(|it| Policy::of(it, meta))
-                .unwrap_or_default(),
+        };
+        let mut inputs = vec![Input::Dependencies(dependencies.into())];
+        let known = self.revisions.clone().map(RevisionOutcome::Listed);
+        inputs.extend(known.map(|it| Input::Response(Response::Revisions(it))));
+        inputs.push(Input::Set(view.into(), compiled.into()));
+        inputs.extend(
+            references.iter().map(|it| {
+                Input::Placement(it.name.clone(), self.selection(&it.name).map(Arc::new))
+            }),
         );
-        self.add_absences(&mut set);
-        let placements = config
-            .as_ref()
-            .map(|it| it.placements(&self.set.spec.placement_refs));
-        set.set_parts(config.map_or(0, |it| it.blueprint.variations().parts.len()));
-        set.set_template(Template {
-            generation: meta.generation.unwrap_or_default(),
-            spec_hash: revision_hash(&self.set).unwrap_or_default(),
-            labels: BTreeMap::new(),
-            placements: placements.unwrap_or_else(|| references.to_vec()),
-        });
-        for reference in references {
-            let facts = self.selection(&reference.name).map(Arc::new);
-            set.set_placement(&reference.name, facts);
-        }
-        for work in &self.works {
+        inputs.extend(self.absences());
+        let works = self.works.iter().map(|work| {
             let key = WorkKey {
                 cluster: work.cluster().into(),
                 name: work.metadata.name.clone().unwrap_or_default().into(),
             };
-            let placement = names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY;
-            let labels = work.metadata.labels.clone().unwrap_or_default();
-            let annotations = work.metadata.annotations.clone().unwrap_or_default();
-            let mut conditions = work.status.conditions.iter();
-            let facts = WorkFacts {
-                placement: work.label(placement).to_owned(),
-                generation: work.metadata.generation.unwrap_or_default(),
-                version: None,
-                spec_hash: work.spec_hash,
-                inputs: 0,
-                mark: Mark::read(&annotations, &labels),
-                is_seen: conditions.any(|it| it.observed_generation == work.metadata.generation),
-                labels: Arc::new(labels),
-                started: started(&work.metadata),
-                is_rollback: annotations.contains_key(ROLLBACK_ANNOTATION),
-                failure: Failure::read(Some(&annotations)).map(Arc::new),
-                has_consent: false,
-                safeguard: None,
-                needed_safeguard: None,
-                has_other_agent: false,
-                objects: [].into(),
-                unannotated: None,
-                deleting: work.metadata.deletion_timestamp.is_some(),
-                waits_for: None,
-                last_repair: None,
-                conditions: WorkConditions::read(&work.status.conditions),
-                problem: None,
-                report: Report::default(),
-            };
-            set.set_work(key, facts);
+            let (metadata, origin) = (work.metadata.clone(), (work.spec_hash, 0));
+            Input::Work(
+                key,
+                Some(WorkFacts::read(metadata, origin, &work.status.conditions).into()),
+            )
+        });
+        let (namespace, name) = (meta.namespace.as_deref(), meta.name.as_deref());
+        let (namespace, name) = (namespace.unwrap_or_default(), name.unwrap_or_default());
+        let mut controller = Controller::new(namespace, name, Settings::default());
+        let around = Surroundings {
+            now: self.now,
+            returned: None,
+            values: &ValuesByCluster::new(),
+        };
+        for input in inputs.into_iter().chain(works) {
+            controller.handle(input, around);
         }
-        // Plan and advance the rollouts. The actions are not needed.
-        set.take_actions(usize::MAX);
-        set
+        controller.follow();
+        controller
     }
 
     /// Returns the verdict on a placement, ignoring its clusters.
@@ -419,7 +395,8 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
     let meta = &fetched.set.metadata;
     let namespace = meta.namespace.clone().unwrap_or_default();
     let references = PlacementRef::read_all(&fetched.set.spec.placement_refs);
-    let set = fetched.replica_set(&references);
+    let controller = fetched.controller(&references);
+    let set = controller.set();
     let pause = fetched.pause();
     let own_pause = Pause::with_freeze(meta.annotations.as_ref());
     let blockers = &fetched.blockers;
@@ -427,7 +404,7 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
     let parts = fetched.parts();
     let clusters_of = |works: &BTreeMap<&str, &FetchedWork>, selected: &BTreeSet<ClusterName>| {
         let context = PlacementContext {
-            set: &set,
+            set,
             template: set.template_hash(),
             deleting: meta.deletion_timestamp.is_some(),
             parts: &parts,
@@ -435,7 +412,7 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
             own_pause: &own_pause,
             blockers,
             selected,
-            ahead: ClustersAhead::new(&set, selected),
+            ahead: ClustersAhead::new(set, selected),
             held_back: held_back(&fetched.set, blockers),
             has_gone_back: (fetched
                 .set

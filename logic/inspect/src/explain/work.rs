@@ -66,7 +66,7 @@ impl FetchedWork {
 }
 
 /// Returns when a work received its template, if the hub recorded it.
-pub(super) fn started(metadata: &ObjectMeta) -> Option<Timestamp> {
+fn started(metadata: &ObjectMeta) -> Option<Timestamp> {
     let annotations = metadata.annotations.as_ref()?;
     let started = annotations.get(ROLLOUT_STARTED_ANNOTATION)?;
     started.parse().ok()

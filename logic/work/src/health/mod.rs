@@ -9,6 +9,7 @@
 //! A work asks for them with one entry of `manifestConfigs`, see [request](muster_contract::entries::health_request). Other agents find no
 //! object for that entry, so it is harmless there.
 
+pub mod by_feedback;
 mod cause;
 pub mod claims;
 mod containers;

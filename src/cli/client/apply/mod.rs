@@ -227,7 +227,12 @@ impl ApplyArgs {
         let count = |n: usize, what| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
         let (size, works) = (count(size, "object"), count(works, "work"));
         let printed = print_line(format_args!("{target} {verb}: {size} in {works}"));
-        let earlier = earlier_failure(&set);
+        let (seen, number) = rollout::started(&target, &set).await;
+        let printed = printed.and(number.map_or(Ok(()), |it| {
+            print_line(format_args!("{target}: release {it}"))
+        }));
+        // An undone release gets its mark only now.
+        let earlier = earlier_failure(if number.is_some() { &set } else { &seen });
         if !self.wait && !self.wait_for_all {
             earlier.into_iter().for_each(print::note);
             return printed;

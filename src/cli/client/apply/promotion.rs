@@ -6,13 +6,13 @@ use muster_api::set::ManifestWorkReplicaSet;
 use muster_ctl::access::Access;
 use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::names::{revision_number, set_name};
-use muster_ctl::revisions::{StoredRevision, revisions, whole_spec};
+use muster_ctl::revisions::{StoredRevision, releases, revisions, running, whole_spec};
 use muster_ctl::target::Target;
 use muster_ctl::value_parsers::ValueError;
 use muster_ctl::{fetch, print};
 use muster_fleet::application::{Promotion, target_namespace};
-use muster_fleet::release::Releases;
-use muster_fleet::replicaset::{Outcome, stored_variations};
+use muster_fleet::release::State;
+use muster_fleet::replicaset::{Verdict, progress_text, stored_variations};
 use muster_yaml::documents::Document;
 use serde_json::{Value, json};
 
@@ -25,7 +25,7 @@ pub(super) struct PromotionArgs {
     from: Option<Source>,
     /// Ship this revision of that set.
     #[arg(long, value_name = "N", value_parser = revision_number, requires = "from")]
-    from_revision: Option<i64>,
+    from_revision: Option<u32>,
     /// Also copy the values of its Secrets. Otherwise this set keeps its own.
     #[arg(long, requires = "from")]
     copy_secrets: bool,
@@ -68,11 +68,8 @@ impl PromotionArgs {
         let source = Target { access, name };
         let set = source.get().await?;
         let found = revisions(&source, &set).await?;
-        let (revision, object) = self.choose(&source, &set, &found)?;
-        let origin = format!("revision {} of {source}", revision.number);
-        if revision.has_failed() {
-            print::note(format_args!("{origin} has failed"));
-        }
+        let (number, (_, object)) = self.choose(&source, &set, &found)?;
+        let origin = format!("revision {number} of {source}");
         let mut spec = Box::pin(whole_spec(&source, object, self.copy_secrets)).await?;
         let variations = stored_variations(object).unwrap_or_default();
         let mut secret_data = self.copy_secrets.then(Vec::new);
@@ -137,26 +134,33 @@ impl PromotionArgs {
         source: &Target,
         set: &ManifestWorkReplicaSet,
         found: &'a [StoredRevision],
-    ) -> Result<&'a StoredRevision, CommandError> {
-        if let Some(number) = self.from_revision {
-            let named = found.iter().find(|it| it.0.number == number);
-            return named
-                .ok_or_else(|| CommandError::NotFound(format!("revision {number} of {source}")));
-        }
-        let complete = match Releases::read(set.metadata.annotations.as_ref()) {
-            Some(record) => (record.last_complete())
-                .and_then(|id| found.iter().find(|it| it.0.id() == Some(id))),
-            None => (found.iter()).rfind(|it| it.0.outcome == Some(Outcome::Succeeded)),
+    ) -> Result<(u32, &'a StoredRevision), CommandError> {
+        let all = releases(set, found);
+        let (release, stored) = match self.from_revision {
+            Some(number) => (all.iter().find(|it| it.0.number == number))
+                .ok_or_else(|| CommandError::NotFound(format!("revision {number} of {source}")))?,
+            None => (all.iter().rfind(|it| it.0.state == State::Complete)).ok_or_else(|| {
+                source.refused("no release of it is complete; name a revision with --from-revision")
+            })?,
         };
-        let complete = complete.ok_or_else(|| {
-            source.refused("no release of it is complete; name a revision with --from-revision")
-        })?;
-        if complete.0.template != Some(source.revision(set)?) {
-            let number = complete.0.number;
+        let number = release.number;
+        if release.state == State::Failed {
+            return Err(source.refused(format_args!("revision {number} has failed")));
+        }
+        // The counts are about the release that the clusters run.
+        let summary = set.status.as_ref().map(|it| it.summary).unwrap_or_default();
+        let is_running = running(set).is_some_and(|it| it.1 == release.revision);
+        let has_failed_alone = set.status.as_ref().and_then(Verdict::read);
+        let has_failed_alone = matches!(has_failed_alone, Some(Verdict::Failing { .. }));
+        if is_running && (summary.degraded > 0 || has_failed_alone) {
+            let text = progress_text(set);
+            return Err(source.refused(format_args!("revision {number} is failing there: {text}")));
+        }
+        if self.from_revision.is_none() && stored.0.template != Some(source.revision(set)?) {
             print::note(format_args!(
                 "the newest release of {source} is not complete, so this ships its revision {number}"
             ));
         }
-        Ok(complete)
+        Ok((number, stored))
     }
 }

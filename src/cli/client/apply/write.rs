@@ -9,7 +9,6 @@ use std::time::Duration;
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Resource, ResourceExt};
-use muster_api::constants::UNDONE_ANNOTATION;
 use muster_api::placement::{Placement, PlacementStatus};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_contract::annotations::{CONSENT_ANNOTATION, UNDO_ANNOTATION};
@@ -19,8 +18,9 @@ use muster_ctl::parts;
 use muster_ctl::steering::user::signature;
 use muster_ctl::target::Target;
 use muster_ctl::{fetch, print};
-use muster_fleet::application::{CANARY, History, Objects, STAGED_LABEL, group_names};
+use muster_fleet::application::{Objects, STAGED_LABEL, group_names};
 use muster_fleet::release::PROVENANCE_ANNOTATION;
+use muster_fleet::rollout::CANARY;
 use serde_json::{Value, json};
 
 use crate::cli::client::proposal::Proposal;
@@ -48,8 +48,8 @@ fn patch(dry_run: bool) -> PatchParams {
     }
 }
 
-/// Has the hub validate the set without storing it. Options that its CRD prunes become annotations,
-/// and the set notes what an undo would restore. Returns the generation that it would get.
+/// Has the hub validate the set without storing it. Options that its CRD prunes become annotations.
+/// Returns the generation that it would get.
 pub(in crate::cli::client) async fn check(
     target: &Target,
     proposal: &mut Proposal,
@@ -69,9 +69,6 @@ pub(in crate::cli::client) async fn check(
     let before = proposal.objects.set.spec.clone();
     let annotated = proposal.objects.annotate(&stored.spec.options);
     annotated.map_err(CommandError::usage)?;
-    if let Some(old) = &proposal.existing {
-        History::record(old, &mut proposal.objects.set).map_err(CommandError::usage)?;
-    }
     if proposal.objects.set.spec.manifest_work_template != before.manifest_work_template {
         stored = write_set(target, proposal, true).await?;
     }
@@ -134,9 +131,7 @@ pub(in crate::cli::client) async fn write(
 /// Returns the annotations of a set, except those that are about its last change.
 fn lasting(set: &ManifestWorkReplicaSet) -> impl Iterator<Item = (&String, &String)> {
     let all = set.annotations().iter();
-    all.filter(|(key, _)| {
-        ![CONSENT_ANNOTATION, UNDONE_ANNOTATION, UNDO_ANNOTATION].contains(&key.as_str())
-    })
+    all.filter(|(key, _)| ![CONSENT_ANNOTATION, UNDO_ANNOTATION].contains(&key.as_str()))
 }
 
 async fn write_parts(target: &Target, all: &[ControllerRevision]) -> Result<(), CommandError> {
@@ -247,7 +242,9 @@ async fn await_decisions(
                 "{problem}, so no gate would hold them back; correct it, or remove the gates with --gate="
             )));
         }
-        print::note(problem);
+        print::note(format_args!(
+            "{problem}, so the release waits for one, or for an approval"
+        ));
     }
     Ok(())
 }

@@ -20,7 +20,9 @@ use muster_ctl::fetch;
 use muster_ctl::parts;
 use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
+use muster_fleet::blueprint::FirstConfigs;
 use muster_fleet::blueprint::{ClusterValues, Patcher, Variations};
+use muster_fleet::release::{Releases, RevisionId};
 use muster_fleet::replicaset::{Progress, SetConfig, pending_removal};
 use muster_query::relay::View;
 use muster_work::protection::Policy;
@@ -92,6 +94,19 @@ impl Plan {
         let blueprint = blueprint.with_secrets(values);
         let blueprint = match executor(target).await {
             Some(executor) => blueprint.with_executor(executor),
+            None => blueprint,
+        };
+        let record = Releases::read(objects.set.metadata.annotations.as_ref());
+        let blueprint = match record.filter(|_| config.choices.is_built_in) {
+            Some(record) => {
+                let own = blueprint.config_digests().cloned().unwrap_or_default();
+                let is_same = record.current.revision == RevisionId::of(&blueprint.hash());
+                let next = (!is_same).then(|| own.continuing(record.configs.as_ref()));
+                blueprint.with_first_configs(FirstConfigs {
+                    digests: next.or(record.configs),
+                    salt: objects.set.metadata.uid.clone().unwrap_or_default(),
+                })
+            }
             None => blueprint,
         };
         let known = match known(target, view).await {

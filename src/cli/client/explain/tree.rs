@@ -324,6 +324,7 @@ mod tests {
         let tree = explain_set(&FetchedSet {
             blockers: Vec::new(),
             needs: Vec::new(),
+            revisions: None,
             set: serde_json::from_value(set).unwrap(),
             placements: BTreeMap::from([(
                 "all".to_owned(),

@@ -8,9 +8,11 @@ use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_ctl::error::{CommandError, failed_to};
+use muster_ctl::revisions::revisions;
 use muster_ctl::target::Target;
 use muster_fleet::application::{STAGED_LABEL, secret_prefix};
-use muster_fleet::replicaset::Pins;
+use muster_fleet::release::Releases;
+use muster_fleet::replicaset::{Pins, stored_variations};
 
 use super::Proposal;
 
@@ -29,26 +31,60 @@ fn own_secrets(set: &ManifestWorkReplicaSet) -> Vec<String> {
     names.filter(|name| name.starts_with(&prefix)).collect()
 }
 
+/// Returns the names that `muster apply` has given to the Secrets of a set and of its undone releases, each
+/// with the Secret that has those values. An unchanged pipeline must arrive at the same manifests.
+async fn known_secrets(target: &Target, set: &ManifestWorkReplicaSet) -> Vec<(String, String)> {
+    let pins = Pins::read(&set.metadata);
+    let holder = |name: &String| {
+        pins.get(name)
+            .filter(|_| pins.is_behind(name))
+            .unwrap_or(name)
+            .clone()
+    };
+    let own = own_secrets(set).into_iter();
+    let mut all: Vec<_> = own.map(|name| (name.clone(), holder(&name))).collect();
+    let record = Releases::read(set.metadata.annotations.as_ref());
+    let barred = record
+        .iter()
+        .flat_map(|all| all.all().filter(|it| all.bars(it.revision, it.manifests)));
+    let barred: Vec<_> = barred.map(|it| Some(it.revision)).collect();
+    if !barred.is_empty() {
+        // A user who may not read the revisions gets a new release.
+        let found = revisions(target, set).await.unwrap_or_default();
+        let undone = found.iter().filter(|it| barred.contains(&it.0.id()));
+        all.extend(
+            undone
+                .filter_map(|it| stored_variations(&it.1))
+                .flat_map(|it| it.secret_snapshots),
+        );
+    }
+    all
+}
+
 impl Proposal {
-    /// Keeps each Secret on the hub whose values are unchanged, and gives the others new names.
+    /// Keeps the name of each Secret on the hub whose values are unchanged, and gives the others new names.
     pub(super) async fn name_secrets(&mut self, target: &Target) -> Result<(), CommandError> {
-        Pins::catch_up(&mut self.objects.set.metadata, &secret_prefix(&target.name));
-        let mut earlier = Vec::new();
-        if let Some(set) = &self.existing {
-            let pins = Pins::read(&set.metadata);
-            earlier = own_secrets(set);
-            earlier.retain(|name| !pins.is_behind(name));
-        }
+        let set = self
+            .existing
+            .as_ref()
+            .filter(|_| !self.objects.secrets.is_empty());
+        let earlier = match set {
+            Some(set) => Box::pin(known_secrets(target, set)).await,
+            None => Vec::new(),
+        };
         for index in 0..self.objects.secrets.len() {
-            let (stem, mut same) = (self.objects.secrets[index].name_any(), None);
-            if let Some(name) = earlier.iter().find(|it| it.starts_with(&stem)) {
-                let stored = target.api::<Secret>().get_opt(name).await;
-                let stored = stored.map_err(failed_to(format!("read Secret {name}")))?;
-                same = stored.filter(|it| it.data == self.objects.secrets[index].data);
+            let own = &self.objects.secrets[index];
+            let (stem, mut same) = (own.name_any(), None);
+            for (name, holder) in earlier.iter().filter(|it| it.0.starts_with(&stem)) {
+                let stored = target.api::<Secret>().get_opt(holder).await;
+                let stored = stored.map_err(failed_to(format!("read Secret {holder}")))?;
+                if stored.is_some_and(|it| it.data == own.data) {
+                    same = Some(name.clone());
+                    break;
+                }
             }
             let new = || format!("{stem}-{:08x}", rand::random::<u32>());
-            self.objects
-                .rename_secret(index, &same.map_or_else(new, |it| it.name_any()));
+            self.objects.rename_secret(index, &same.unwrap_or_else(new));
         }
         Ok(())
     }

@@ -24,6 +24,9 @@ pub struct StatusArgs {
     /// Also wait for the clusters that are offline or outside their maintenance window.
     #[arg(long)]
     pub(super) wait_for_all: bool,
+    /// Also exit with code 0 once the release waits for an approval at a manual gate.
+    #[arg(long)]
+    pub(super) until_gate: bool,
     /// How long to wait before exiting with code 3; 0 waits forever.
     #[arg(long, default_value = "0s", value_parser = duration, value_name = "DURATION")]
     pub(super) timeout: Duration,
@@ -59,7 +62,7 @@ pub struct HistoryArgs {
     pub(super) set: SetArgs,
     /// Print the template of this revision as YAML, with the manifests of its parts.
     #[arg(long, value_name = "N", value_parser = revision_number)]
-    pub(super) revision: Option<i64>,
+    pub(super) revision: Option<u32>,
     /// Print the values of the template's Secrets instead of hiding them.
     #[arg(long, requires = "revision")]
     pub(super) show_secrets: bool,
@@ -70,9 +73,9 @@ pub struct HistoryArgs {
 pub struct UndoArgs {
     #[command(flatten)]
     pub(super) set: SetArgs,
-    /// Revision to roll back to. Defaults to the previous one.
+    /// The release to return to, by its number in the history. Defaults to the newest complete one before the current one.
     #[arg(long, value_name = "N", value_parser = revision_number)]
-    pub(super) to_revision: Option<i64>,
+    pub(super) to_revision: Option<u32>,
 }
 
 /// `muster rollout approve`.
@@ -83,6 +86,9 @@ pub struct ApproveArgs {
     /// The group that the gate names. Defaults to that of the gate at which the rollout waits.
     #[arg(long)]
     pub(super) group: Option<String>,
+    /// Refuse the approval unless this is the current release. `muster apply` prints the number.
+    #[arg(long, value_name = "N", value_parser = revision_number, conflicts_with_all = ["removal", "windows", "restore"])]
+    pub(super) release: Option<u32>,
     /// Let the announced removal from many clusters, or of most objects, go ahead, instead of opening a gate.
     #[arg(long, conflicts_with = "group")]
     pub(super) removal: bool,

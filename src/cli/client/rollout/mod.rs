@@ -16,7 +16,7 @@ use muster_ctl::steering::Action;
 use self::args::{
     AbortArgs, ApproveArgs, FreezeArgs, HistoryArgs, PauseArgs, RetryArgs, StatusArgs, UndoArgs,
 };
-pub(super) use self::own_release::{OwnRelease, earlier_failure};
+pub(super) use self::own_release::{OwnRelease, earlier_failure, started};
 use super::set::SetArgs;
 use muster_ctl::error::{CommandError, finish};
 use muster_ctl::output::print_line;
@@ -36,16 +36,16 @@ pub enum RolloutCommand {
     Freeze(FreezeArgs),
     /// End a freeze early.
     Unfreeze(PauseArgs),
-    /// List the revisions of the template, or show one.
+    /// List the releases, or show the manifests of one.
     History(HistoryArgs),
-    /// Roll back to an earlier revision.
+    /// Return to an earlier release, past gates and soaks.
     Undo(UndoArgs),
-    /// Open the manual gate of a group for the current template, approve a mass removal, skip
+    /// Open the gate of a group for the current release, approve a mass removal, skip
     /// the maintenance windows, or send clusters back after a restore.
     Approve(ApproveArgs),
-    /// Stop a rollout and return its clusters to the last good revision.
+    /// Stop a rollout and return its clusters to the stable release of their stages.
     Abort(AbortArgs),
-    /// Try a failed or aborted template again.
+    /// Release the manifests again that have failed, or were aborted or undone.
     Retry(RetryArgs),
     /// Restart the pods of the template's workloads, cluster by cluster.
     Restart(SetArgs),
@@ -82,7 +82,12 @@ impl RolloutCommand {
                 Self::Approve(args) if args.windows => (args.set, Action::ApproveWindows),
                 Self::Approve(args) if args.restore => (args.set, Action::SendBack(args.clusters)),
                 Self::Abort(args) if args.removal => (args.set, Action::AbortRemoval),
-                Self::Approve(args) => (args.set, Action::Approve(args.group)),
+                Self::Approve(ApproveArgs {
+                    set,
+                    group,
+                    release,
+                    ..
+                }) => (set, Action::Approve { group, release }),
                 Self::Abort(args) => (args.set, Action::Abort),
                 Self::Retry(RetryArgs { set, failed }) => (set, Action::Retry { failed }),
             };

@@ -1,9 +1,16 @@
 //! The release that a command has started, and that its `--wait` is about.
 
+use std::time::Duration;
+
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_ctl::steering::failure::failure;
-use muster_fleet::release::{Releases, RevisionId, State, undone_to};
-use muster_fleet::replicaset::{revision_hash, written_hash};
+use muster_ctl::target::Target;
+use muster_fleet::release::{Failure, Releases, RevisionId, State, UndoOrder};
+use muster_fleet::replicaset::{Progress, manifests_hash, revision_hash, written_hash};
+
+/// How long a command waits for the hub to number its release, and how soon it first looks again.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
+const FIRST_INTERVAL: Duration = Duration::from_millis(4);
 
 /// Recognizes a release in the later states of its set.
 #[derive(Debug)]
@@ -51,11 +58,46 @@ impl OwnRelease {
                 format!("release {}", it.number.saturating_add((!is_stored).into()))
             },
         );
-        Some(match undone_to(&set.metadata, &revision) {
+        let manifests = manifests_hash(set).ok().map(|it| RevisionId::of(&it));
+        let undo = UndoOrder::read(set.metadata.annotations.as_ref());
+        Some(match undo.filter(|it| Some(it.manifests) == manifests) {
             _ if is_same => format!("{name}, a retry"),
             Some(_) => format!("{name}, an undo"),
             None => name,
         })
+    }
+}
+
+/// Waits for the hub to take the spec that a command has `written`. Returns the set as it was last seen, and
+/// the number of the release with that spec. A spec that is refused, undone or replaced at once has none.
+pub(crate) async fn started(
+    target: &Target,
+    written: &ManifestWorkReplicaSet,
+) -> (ManifestWorkReplicaSet, Option<u32>) {
+    let (mut set, own) = (written.clone(), written_hash(written).ok());
+    let (end, mut interval) = (tokio::time::Instant::now() + START_TIMEOUT, FIRST_INTERVAL);
+    loop {
+        let record = Releases::read(set.metadata.annotations.as_ref());
+        let revision = revision_hash(&set).ok().map(|it| RevisionId::of(&it));
+        let current = record.as_ref().map(|it| &it.current);
+        let is_retried = record.iter().any(|it| it.marked.is_some())
+            && Failure::read(set.metadata.annotations.as_ref()).is_none();
+        let current = current.filter(|it| Some(it.revision) == revision && !is_retried);
+        if written_hash(&set).ok() != own {
+            return (written.clone(), None);
+        } else if current.is_some()
+            || record
+                .iter()
+                .any(|it| it.marked.is_some() && it.marked == revision && !is_retried)
+            || Progress::from_set(&set) == Progress::Failed
+            || tokio::time::Instant::now() > end
+        {
+            let number = current.map(|it| it.number);
+            return (set, number);
+        }
+        tokio::time::sleep(interval).await;
+        interval = interval.saturating_mul(2).min(START_TIMEOUT / 12);
+        set = target.get().await.unwrap_or(set);
     }
 }
 

@@ -9,6 +9,7 @@ use kube::ResourceExt;
 use kube::runtime::{WatchStreamExt, watcher};
 use muster_api::replicaset::{ManifestWorkReplicaSetSummary, PlacementSummary, RolloutStatus};
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_api::set_options::GateType;
 use muster_ctl::error::{CommandError, permanent_watch_error, watch_message};
 use muster_ctl::output::{self, Output, print_line};
 use muster_ctl::print;
@@ -24,7 +25,10 @@ use crate::cli::client::failure_log::FailureLog;
 
 pub(super) async fn run(args: &StatusArgs) -> Result<(), CommandError> {
     let target = args.set.open().await?;
-    let printer = Printer::new(args.output, args.wait_for_all, None);
+    let printer = Printer {
+        ends_at_gate: args.until_gate,
+        ..Printer::new(args.output, args.wait_for_all, None)
+    };
     show(&target, args.watch, args.timeout, printer).await
 }
 
@@ -147,6 +151,8 @@ fn outcome(progress: Progress, printer: &Printer) -> Option<Result<(), CommandEr
 pub(super) struct Printer {
     /// Whether a set with deferred clusters is still under way.
     waits_for_all: bool,
+    /// Whether a release that waits for an approval counts as done.
+    ends_at_gate: bool,
     /// The only release to follow.
     release: Option<OwnRelease>,
     output: Option<Output>,
@@ -179,6 +185,7 @@ impl Printer {
     ) -> Self {
         Self {
             waits_for_all,
+            ends_at_gate: false,
             release,
             output,
             line: None,
@@ -188,10 +195,20 @@ impl Printer {
     }
 
     fn progress(&self, set: &ManifestWorkReplicaSet) -> Progress {
-        if self.waits_for_all {
+        let progress = if self.waits_for_all {
             Progress::of_all_clusters(set)
         } else {
             Progress::from_set(set)
+        };
+        let gate = set
+            .status
+            .as_ref()
+            .and_then(|it| it.rollout.as_ref()?.gate.as_ref());
+        let is_at_gate = gate.is_some_and(|it| it.type_ == GateType::Manual);
+        if self.ends_at_gate && is_at_gate && progress == Progress::UnderWay {
+            Progress::Ready
+        } else {
+            progress
         }
     }
 

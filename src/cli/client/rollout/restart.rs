@@ -2,12 +2,10 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use muster_api::constants::UNDONE_ANNOTATION;
 use muster_api::set::ManifestWorkReplicaSet;
-use muster_contract::annotations::{CONSENT_ANNOTATION, UNDO_ANNOTATION};
+use muster_contract::annotations::CONSENT_ANNOTATION;
 use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::output::print_line;
-use muster_ctl::steering::failure::failure;
 use muster_ctl::steering::update::{Change, Write, update_set};
 use muster_ctl::steering::user::signature;
 use muster_ctl::target::Target;
@@ -26,17 +24,12 @@ pub(super) async fn run(args: &SetArgs) -> Result<(), CommandError> {
         if is_paused(set.metadata.annotations.as_ref()) {
             return Err(target.refused("cannot restart a paused set; resume it first"));
         }
-        if failure(set, &target.revision(set)?).is_some() {
-            return Err(target.refused(
-                "its release has failed, and a restart would ship it; run muster rollout undo or retry first",
-            ));
-        }
         if !Box::pin(has_workloads(&target, set)).await? {
             return Err(target.refused("the template has no Deployment, StatefulSet or DaemonSet"));
         }
-        // The others belong to the release that ends here.
+        // A consent belongs to the release that ends here.
         let annotations = json!({RESTARTED_ANNOTATION: Timestamp::now(), PROVENANCE_ANNOTATION: signature,
-            CONSENT_ANNOTATION: null, UNDO_ANNOTATION: null, UNDONE_ANNOTATION: null});
+            CONSENT_ANNOTATION: null});
         Ok(Change {
             patch: Some(Write::Merge(json!({"metadata": {"annotations": annotations}}))),
             message: format!("{target} restarted"),

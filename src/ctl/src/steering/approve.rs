@@ -1,26 +1,48 @@
-//! `muster rollout approve`: opens a manual gate or the maintenance windows, and records who did and when.
+//! `muster rollout approve`: opens a gate or the maintenance windows, and records who did and when.
 
 use jiff::Timestamp;
 use muster_api::constants::{APPROVAL_ANNOTATION_PREFIX, WINDOWS_APPROVAL_ANNOTATION};
 use muster_api::set::ManifestWorkReplicaSet;
-use muster_api::set_options::GateType;
-use muster_fleet::blueprint::template_id;
-use muster_fleet::release::{Approval, approved_groups, windows_approval};
+use muster_fleet::release::{
+    Approval, Releases, RevisionId, State, approved_groups, windows_approval,
+};
 use muster_fleet::replicaset::{Progress, SetConfig};
 
+use super::standing::Standing;
 use super::update::{Change, annotate, update_set};
 use super::user::user;
 use crate::error::CommandError;
 use crate::target::Target;
 
-pub(super) async fn run(target: &Target, group: Option<&str>) -> Result<String, CommandError> {
+/// Returns the revision that an approval of the set names.
+fn subject(
+    target: &Target,
+    set: &ManifestWorkReplicaSet,
+    release: Option<u32>,
+) -> Result<RevisionId, CommandError> {
+    let approved = Standing::of(target, set, None)?.steering().approve(release);
+    approved.map_err(|error| target.refused(error))
+}
+
+pub(super) async fn run(
+    target: &Target,
+    group: Option<&str>,
+    release: Option<u32>,
+) -> Result<String, CommandError> {
     let user = user(target).await;
     let seen = target.get().await?;
-    let group = group.map(str::to_owned).or_else(|| waiting_at(&seen));
-    let group = group.ok_or_else(|| target.refused("no manual gate is waiting; set --group"))?;
-    let revision = target.revision(&seen)?;
+    let revision = subject(target, &seen, release)?;
+    let Some(group) = group.map(str::to_owned).or_else(|| waiting_at(&seen)) else {
+        let record = Releases::read(seen.metadata.annotations.as_ref());
+        return match release
+            .filter(|_| record.is_some_and(|it| it.current.state == State::Complete))
+        {
+            Some(number) => Ok(format!("{target}: release {number} is complete")),
+            None => Err(target.refused("no gate is waiting; set --group")),
+        };
+    };
     update_set(target, async |set: &ManifestWorkReplicaSet| {
-        if target.revision(set)? != revision {
+        if subject(target, set, release)? != revision {
             return Err(target.refused("the template has just changed; nothing was approved"));
         }
         let config = SetConfig::of(set).map_err(|error| target.refused(error))?;
@@ -32,11 +54,9 @@ pub(super) async fn run(target: &Target, group: Option<&str>) -> Result<String, 
         if waiting.as_ref() != Some(&group) && !config.gates.can_be_approved(&group, waves) {
             let hint = waiting.map(|it| format!("; the rollout waits at group {it}"));
             let hint = hint.unwrap_or_default();
-            return Err(
-                target.refused(format_args!("no manual gate names the group {group}{hint}"))
-            );
+            return Err(target.refused(format_args!("no gate names the group {group}{hint}")));
         }
-        let template = &template_id(&revision);
+        let template = &revision.to_string();
         if approved_groups(set.metadata.annotations.as_ref(), template).contains(&group) {
             let message = format!("{target}: group {group} is already approved");
             return Ok(Change {
@@ -62,9 +82,7 @@ pub(super) async fn run(target: &Target, group: Option<&str>) -> Result<String, 
 pub(super) async fn windows(target: &Target) -> Result<String, CommandError> {
     let user = user(target).await;
     let change = |set: &ManifestWorkReplicaSet| {
-        target
-            .revision(set)
-            .map(|it| windows_approval(&set.metadata, &it))
+        subject(target, set, None).map(|it| windows_approval(&set.metadata, it))
     };
     let seen = change(&target.get().await?)?;
     update_set(target, async |set: &ManifestWorkReplicaSet| {
@@ -87,10 +105,9 @@ pub(super) async fn windows(target: &Target) -> Result<String, CommandError> {
     .await
 }
 
-/// Returns the group of the manual gate at which the current release waits.
+/// Returns the group of the gate at which the current release waits.
 fn waiting_at(set: &ManifestWorkReplicaSet) -> Option<String> {
     let status = set.status.as_ref();
     let status = status.filter(|_| Progress::from_set(set) != Progress::Unseen)?;
-    let gate = status.rollout.as_ref()?.gate.as_ref()?;
-    (gate.type_ == GateType::Manual).then(|| gate.group.clone())
+    Some(status.rollout.as_ref()?.gate.as_ref()?.group.clone())
 }

@@ -4,21 +4,25 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::ControllerRevision;
 use kube::ResourceExt;
 use kube::api::{Api, Patch, PatchParams};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_api::{conditions, constants as names};
 use muster_contract::annotations::ROLLOUT_STARTED_ANNOTATION;
-use muster_fleet::release::{Failure, PROVENANCE_ANNOTATION, Releases, RevisionId, State};
+use muster_fleet::release::{Failure, PROVENANCE_ANNOTATION, Refusal, Releases, RevisionId, State};
 use muster_fleet::replicaset::{Pause, Progress};
 use muster_inspect::explain::{FetchedWork, work_verdict};
 use serde_json::json;
 
+use super::standing::Standing;
+use super::undo;
 use super::update::{Change, Write, annotate, update_set};
 use super::user::{signature, user};
 use crate::error::CommandError;
 use crate::print;
+use crate::revisions::revisions;
 use crate::target::{CONCURRENT_WRITES, Target};
 
 /// How often and for how long `retry` checks that the hub has noticed it.
@@ -32,31 +36,31 @@ pub fn failure(set: &ManifestWorkReplicaSet, revision: &[u8; 32]) -> Option<Fail
 
 pub(super) async fn abort(target: &Target) -> Result<String, CommandError> {
     let user = user(target).await;
-    update_set(target, async |set: &ManifestWorkReplicaSet| {
-        let revision = target.revision(set)?;
-        let stored = Releases::read(set.metadata.annotations.as_ref()).map(|it| it.current);
-        let stored = stored.filter(|it| it.revision == RevisionId::of(&revision));
-        if stored.is_some_and(|it| it.state == State::Complete)
-            || Progress::from_set(set) == Progress::Ready
-        {
-            return Err(target.refused("the rollout has finished; use muster rollout undo"));
-        } else if Progress::is_braked(set) {
-            return Err(target.refused("this change has not started; use muster rollout undo"));
+    let message = update_set(target, async |set: &ManifestWorkReplicaSet| {
+        let standing = Standing::of(target, set, None)?;
+        let aborted = standing.steering().abort();
+        let (revision, release) = aborted.map_err(|error| target.refused(error))?;
+        if Progress::from_set(set) == Progress::Ready {
+            return Err(target.refused(Refusal::Finished));
         }
-        let failure = failure(set, &revision).unwrap_or_else(|| Failure {
-            template: RevisionId::of(&revision).to_string(),
-            reason: format!("aborted by {user}"),
-            by: Some(user.clone()),
-            cluster: None,
-            time: Timestamp::now(),
-            rollback: false,
-            waves: set
-                .status
-                .iter()
-                .flat_map(|it| &it.rollout)
-                .flat_map(|it| it.waves.clone())
-                .collect(),
-        });
+        let known = Failure::read(set.metadata.annotations.as_ref());
+        let failure = known
+            .filter(|it| it.is_of(revision))
+            .unwrap_or_else(|| Failure {
+                template: revision.to_string(),
+                release,
+                reason: format!("aborted by {user}"),
+                by: Some(user.clone()),
+                cluster: None,
+                time: Timestamp::now(),
+                rollback: false,
+                waves: set
+                    .status
+                    .iter()
+                    .flat_map(|it| &it.rollout)
+                    .flat_map(|it| it.waves.clone())
+                    .collect(),
+            });
         let failure = Failure {
             rollback: true,
             ..failure
@@ -72,7 +76,33 @@ pub(super) async fn abort(target: &Target) -> Result<String, CommandError> {
             message: format!("{target} aborted"),
         })
     })
-    .await
+    .await?;
+    // The user may lack the right, and the hub does the same as soon as it runs.
+    let _ = Box::pin(note_on_revision(target)).await;
+    Ok(message)
+}
+
+/// Copies an abort that the hub has yet to see to its revision. `kubectl replace` would remove it from the set.
+async fn note_on_revision(target: &Target) -> Result<(), CommandError> {
+    let set = target.get().await?;
+    let annotations = set.metadata.annotations.as_ref();
+    let is_unseen =
+        Releases::read(annotations).is_some_and(|it| it.current.state == State::Rolling);
+    let Some(failure) = Failure::read(annotations).filter(|_| is_unseen) else {
+        return Ok(());
+    };
+    let found = revisions(target, &set).await?;
+    let mut own = found.iter().map(|it| &it.0);
+    if let Some(revision) = own.find(|it| it.id().is_some_and(|it| failure.is_of(it))) {
+        let note = failure.without_waves().to_string();
+        let patch = json!({"metadata": {"annotations": {names::FAILED_ANNOTATION: note}}});
+        let (api, params) = (target.api::<ControllerRevision>(), PatchParams::default());
+        let written = api
+            .patch_metadata(&revision.name, &params, &Patch::Merge(patch))
+            .await;
+        written.map_err(|source| target.failed("mark a revision of", source))?;
+    }
+    Ok(())
 }
 
 pub(super) async fn retry(target: &Target, failed: bool) -> Result<String, CommandError> {
@@ -88,7 +118,7 @@ pub(super) async fn retry(target: &Target, failed: bool) -> Result<String, Comma
         restart_deadlines(target, &revision, now).await?;
         annotations[names::RETRIED_ANNOTATION] = json!(now);
     } else if failure(&set, &revision).is_none() {
-        return Err(target.refused("the template is not marked as failed"));
+        return Box::pin(undo::redo(target)).await;
     }
     let message = update_set(target, async |set: &ManifestWorkReplicaSet| {
         if target.revision(set)? != revision {

@@ -6,7 +6,7 @@ mod freeze;
 mod pause;
 mod removal;
 mod send_back;
-mod settings;
+pub mod standing;
 mod undo;
 pub mod update;
 pub mod user;
@@ -23,8 +23,11 @@ pub enum Action {
     Resume(Vec<String>),
     Freeze(Vec<String>, Duration),
     Unfreeze(Vec<String>),
-    /// Opens the gate of this group, or the one at which the rollout waits.
-    Approve(Option<String>),
+    /// Opens the gate of this group, or the one at which the rollout waits. It refuses any other `release`.
+    Approve {
+        group: Option<String>,
+        release: Option<u32>,
+    },
     ApproveRemoval,
     /// Lets the current change ignore maintenance windows.
     ApproveWindows,
@@ -36,8 +39,8 @@ pub enum Action {
     Retry {
         failed: bool,
     },
-    /// Goes to this revision, or the previous one.
-    Undo(Option<i64>),
+    /// Goes to this release, or the newest complete one before the current one.
+    Undo(Option<u32>),
 }
 
 impl Action {
@@ -48,7 +51,9 @@ impl Action {
             Self::Resume(clusters) => pause::run(target, clusters, pause::Action::Resume).await,
             Self::Freeze(clusters, length) => freeze::freeze(target, clusters, *length).await,
             Self::Unfreeze(clusters) => freeze::unfreeze(target, clusters).await,
-            Self::Approve(group) => approve::run(target, group.as_deref()).await,
+            Self::Approve { group, release } => {
+                approve::run(target, group.as_deref(), *release).await
+            }
             Self::ApproveRemoval => removal::approve(target).await,
             Self::ApproveWindows => approve::windows(target).await,
             Self::SendBack(clusters) => send_back::run(target, clusters).await,

@@ -1,117 +1,168 @@
-//! Gives a set the template of an earlier revision.
+//! Gives a set the manifests of an earlier release. Its gates, stages and clusters stay as they are.
 
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::apps::v1::ControllerRevision;
+use kube::ResourceExt;
 use muster_api::constants as names;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_contract::annotations::UNDO_ANNOTATION;
-use muster_fleet::release::{PROVENANCE_ANNOTATION, Releases, undo_mark};
+use muster_fleet::application::secret_prefix;
+use muster_fleet::release::{PROVENANCE_ANNOTATION, Release, State, UndoOrder, Way};
 use muster_fleet::replicaset::{
-    Pause, Revision, Undo, created, is_paused, stored_template, stored_variations, undo,
+    Pause, Pins, Progress, Revision, TARGET_NAMESPACE_ANNOTATION, is_paused, pending_removal,
+    stored_template, stored_variations,
 };
 use serde_json::{Value, json};
 
-use super::failure::failure;
-use super::settings;
+use super::standing::Standing;
 use super::update::{Change, Write, update_set};
 use super::user::signature;
 use crate::error::CommandError;
-use crate::revisions::{cause, revealed, revisions};
+use crate::revisions::{StoredRevision, cause, revealed, revisions};
 use crate::target::Target;
+
+/// Fails if no cluster could follow a change of the set.
+async fn check(target: &Target, set: &ManifestWorkReplicaSet) -> Result<(), CommandError> {
+    let (annotations, name) = (set.metadata.annotations.as_ref(), &target.name);
+    let refusal = if target.is_held(set).await {
+        format!(
+            "a restore holds some of its clusters, and the history is that of the backup; apply \
+             the manifests that they should run, or run muster rollout approve {name} --restore"
+        )
+    } else if is_paused(annotations) {
+        format!("cannot roll back a paused set; resume it first with muster rollout resume {name}")
+    } else if Pause::with_freeze(annotations).all {
+        "cannot roll back a frozen set; unfreeze it first".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(target.refused(refusal))
+}
 
 pub(super) async fn roll_back(
     target: &Target,
-    number: Option<i64>,
+    number: Option<u32>,
 ) -> Result<String, CommandError> {
     update_set(target, async |set: &ManifestWorkReplicaSet| {
-        let refused = |reason: String| CommandError::Refused(format!("{target}: {reason}"));
-        if target.is_held(set).await {
-            return Err(refused(format!(
-                "a restore holds some of its clusters, and the history is that of the backup; apply \
-                 the manifests that they should run, or run muster rollout approve {} --restore",
-                target.name
-            )));
-        }
-        if is_paused(set.metadata.annotations.as_ref()) {
-            return Err(refused(format!(
-                "cannot roll back a paused set; resume it first with muster rollout resume {}",
-                target.name
-            )));
-        }
-        if Pause::with_freeze(set.metadata.annotations.as_ref()).all {
-            return Err(target.refused("cannot roll back a frozen set; unfreeze it first"));
-        }
-        if number.is_none()
-            && let Some(operations) = settings::undo_last_change(target, set).await?
-        {
-            return Ok(Change {
-                patch: Some(Write::Json(operations)),
-                message: format!("{target} has its earlier clusters and options again"),
-            });
+        check(target, set).await?;
+        let is_leaving = set.status.as_ref().and_then(pending_removal).is_some();
+        if number.is_none() && is_leaving && !Progress::is_braked(set) {
+            return Err(target.refused(
+                "a removal from clusters is waiting, and an undo changes only the manifests; apply \
+                 the earlier clusters again, or name a release with --to-revision",
+            ));
         }
         let found = revisions(target, set).await?;
-        let known: Vec<Revision> = found.iter().map(|(known, _)| known.clone()).collect();
-        let template = target.revision(set)?;
-        let releases = Releases::read(set.metadata.annotations.as_ref());
-        let undone = undo(&known, &template, releases.as_ref(), number);
-        let to = match undone.map_err(|error| refused(error.to_string()))? {
-            Undo::To(revision) => revision,
-            // To name a revision that has failed is to ask for it again.
-            Undo::Already(revision) if number.is_some() && failure(set, &template).is_some() => {
-                return Ok(Change {
-                    patch: Some(Write::Merge(json!({"metadata": {"annotations": {
-                        names::FAILED_ANNOTATION: null,
-                        PROVENANCE_ANNOTATION: signature(target, Some("retry".to_owned())).await}}}))),
-                    message: format!("{target} tries revision {} again", revision.number),
-                });
-            }
-            Undo::Already(revision) => {
-                let number = revision.number;
-                return Ok(Change {
-                    patch: None,
-                    message: format!("{target} already has the template of revision {number}"),
-                });
-            }
-        };
-        let object = found.iter().find(|(known, _)| known.name == to.name);
-        let current = found.iter().find(|it| it.0.template == Some(template));
-        // A return to a newer revision has to bring its CRDs.
-        let goes_back = (object.zip(current))
-            .is_none_or(|(to, from)| created(&to.1.metadata) <= created(&from.1.metadata));
-        let object = match object {
-            Some((_, object)) => Some(revealed(target, object).await?),
-            None => None,
-        };
-        let object = object.as_ref();
-        let template = object.and_then(stored_template).unwrap_or(&Value::Null);
-        let mut operations = replace(set, to, template);
-        let variations = object.and_then(stored_variations).unwrap_or_default();
-        operations.extend(restore(set, &json!(variations)));
-        operations.extend(settings::restore(target, set, &known, to).await?);
-        let generation = set.metadata.generation.unwrap_or_default() + 1;
-        let first_seen = object.and_then(|it| created(&it.metadata));
-        let first_seen = first_seen.map(|it| it.to_string()).unwrap_or_default();
-        operations.extend(to.template.map(|template| {
-            let (path, mark) = (
-                annotation_path(UNDO_ANNOTATION),
-                undo_mark(&template, generation, &first_seen),
-            );
-            json!({"op": "add", "path": path, "value": mark})
-        }));
-        let path = annotation_path(PROVENANCE_ANNOTATION);
-        let reason = cause(to, &[]).map_or_else(String::new, |it| format!(": {it}"));
-        let message = format!("undo to revision {}{reason}", to.number);
-        let value = signature(target, Some(message)).await;
-        operations.push(json!({"op": "add", "path": path, "value": value}));
-        if goes_back {
-            let path = annotation_path(names::UNDONE_ANNOTATION);
-            operations.push(json!({"op": "add", "path": path, "value": generation.to_string()}));
-        }
-        Ok(Change {
-            patch: Some(Write::Json(operations)),
-            message: format!("{target} rolled back to revision {}", to.number),
+        let standing = Standing::of(target, set, Some(&found))?;
+        let way = standing.steering().undo(number);
+        let number = number.map(|it| it.to_string()).unwrap_or_default();
+        Ok(match way.map_err(|error| target.refused(error))? {
+            Way::Restore(to, order) => Change {
+                patch: Some(Box::pin(restore(target, set, &found, &to, order)).await?),
+                message: match (order, to.state) {
+                    (None, _) | (_, State::Complete) => {
+                        format!("{target} rolled back to revision {}", to.number)
+                    }
+                    _ => format!(
+                        "{target} tries revision {} again, through its gates",
+                        to.number
+                    ),
+                },
+            },
+            Way::Unmark => Change {
+                patch: Some(Write::Merge(json!({"metadata": {"annotations": {
+                    names::FAILED_ANNOTATION: null,
+                    PROVENANCE_ANNOTATION: signature(target, Some("retry".to_owned())).await}}}))),
+                message: format!("{target} tries revision {number} again"),
+            },
+            Way::Already => Change {
+                patch: None,
+                message: format!("{target} already has the template of revision {number}"),
+            },
         })
     })
     .await
+}
+
+/// Releases the manifests again that the last undo has taken back.
+pub(super) async fn redo(target: &Target) -> Result<String, CommandError> {
+    update_set(target, async |set: &ManifestWorkReplicaSet| {
+        let found = revisions(target, set).await?;
+        let way = Standing::of(target, set, Some(&found))?.steering().retry();
+        let Way::Restore(to, order) = way.map_err(|error| target.refused(error))? else {
+            return Err(target.refused("the set has just changed; nothing was retried"));
+        };
+        Ok(Change {
+            patch: Some(Box::pin(restore(target, set, &found, &to, order)).await?),
+            message: format!("{target} retried"),
+        })
+    })
+    .await
+}
+
+/// Returns the patch that gives a set what a release has shipped.
+async fn restore(
+    target: &Target,
+    set: &ManifestWorkReplicaSet,
+    found: &[StoredRevision],
+    to: &Release,
+    order: Option<UndoOrder>,
+) -> Result<Write, CommandError> {
+    let stored = found.iter().find(|it| it.0.id() == Some(to.revision));
+    let (revision, object) = stored.ok_or_else(|| {
+        target.refused(format_args!(
+            "the hub has yet to store revision {}",
+            to.number
+        ))
+    })?;
+    let object = revealed(target, object).await?;
+    let mut operations = replace(
+        set,
+        revision,
+        stored_template(&object).unwrap_or(&Value::Null),
+    );
+    operations.extend(restore_options(set, &variations(set, &object)));
+    let reason = cause(revision, to.number, &[]).map(|it| format!(": {it}"));
+    let message = format!(
+        "undo to revision {}{}",
+        to.number,
+        reason.unwrap_or_default()
+    );
+    let signature = signature(target, Some(message)).await;
+    // Without an order, the hub still lets the shipped Secrets keep their values.
+    let order = order.unwrap_or(UndoOrder {
+        manifests: to.manifests,
+        from: 0,
+        to: to.number,
+    });
+    let namespace = object.annotations().get(TARGET_NAMESPACE_ANNOTATION);
+    let notes = [
+        (UNDO_ANNOTATION, order.to_string()),
+        (PROVENANCE_ANNOTATION, signature),
+    ];
+    let notes = notes
+        .into_iter()
+        .chain(namespace.map(|it| (TARGET_NAMESPACE_ANNOTATION, it.clone())));
+    operations
+        .extend(notes.map(
+            |(key, value)| json!({"op": "add", "path": annotation_path(key), "value": value}),
+        ));
+    Ok(Write::Json(operations))
+}
+
+/// Returns the options of a revision. A Secret that it only refers to keeps its present value.
+fn variations(set: &ManifestWorkReplicaSet, object: &ControllerRevision) -> Value {
+    let mut variations = stored_variations(object).unwrap_or_default();
+    let (pins, shipped) = (Pins::read(&set.metadata), secret_prefix(&set.name_any()));
+    let present = |(secret, snapshot): (String, String)| {
+        let own = pins.get(&secret).filter(|_| !secret.starts_with(&shipped));
+        (secret, own.cloned().unwrap_or(snapshot))
+    };
+    let snapshots = std::mem::take(&mut variations.secret_snapshots).into_iter();
+    variations.secret_snapshots = snapshots.map(present).collect::<BTreeMap<_, _>>();
+    json!(variations)
 }
 
 /// Builds a patch that restores a revision's template and change cause. The current cause would not
@@ -134,8 +185,9 @@ fn replace(set: &ManifestWorkReplicaSet, to: &Revision, template: &Value) -> Vec
 }
 
 /// Returns the operations that restore the options that belong to a revision. Each goes where
-/// the set has it now. One that it lacks goes into an annotation, which no CRD prunes.
-fn restore(set: &ManifestWorkReplicaSet, variations: &Value) -> Vec<Value> {
+/// the set has it now. One that it lacks goes into an annotation, which no CRD prunes. A takeover is
+/// for the objects of one apply, so it only ends.
+fn restore_options(set: &ManifestWorkReplicaSet, variations: &Value) -> Vec<Value> {
     let (spec, annotations) = (json!(set.spec.options), set.metadata.annotations.as_ref());
     let mut operations = Vec::new();
     for field in [
@@ -146,6 +198,7 @@ fn restore(set: &ManifestWorkReplicaSet, variations: &Value) -> Vec<Value> {
         "secretRefs",
         "secretSnapshots",
         "restartedAt",
+        "takeOver",
     ] {
         let key = format!("{ANNOTATION_PREFIX}{field}");
         let (in_spec, in_annotation) = (format!("/spec/{field}"), annotation_path(&key));

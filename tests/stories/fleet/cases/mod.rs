@@ -2,6 +2,7 @@
 //! views apply to them as to the generated ones.
 
 mod gates;
+mod incidents;
 mod limits;
 mod rollbacks;
 mod verdicts;
@@ -13,10 +14,16 @@ pub(super) fn on_any_hub() -> Vec<Case> {
     let all = [
         gates::cases(),
         rollbacks::cases(),
+        incidents::cases(),
         limits::cases(),
         verdicts::cases(),
     ];
     all.into_iter().flatten().collect()
+}
+
+/// Returns the cases that the short form runs on both kinds of hub.
+pub(super) fn on_each_hub() -> Vec<Case> {
+    incidents::cases_on_each_hub()
 }
 
 /// Returns the cases that need a hub on Kubernetes.

@@ -7,7 +7,7 @@ use muster_api::ClusterName;
 use muster_api::constants as names;
 use muster_api::set_options::OfflinePolicy;
 
-use super::transit::Stage;
+use super::transit::Leg;
 use crate::replicaset::state::{Placement, ReplicaSet};
 use crate::replicaset::status::problems::one_line;
 use crate::replicaset::status::wording::{clusters, format_time};
@@ -82,7 +82,7 @@ impl ReplicaSet {
         let (tally, is_halted) = (self.tally(), self.is_halted());
         let with_paused = self.passes_paused_clusters();
         let number = if is_halted {
-            self.transit.at(Stage::Postponed).len()
+            self.transit.at(Leg::Postponed).len()
         } else {
             (tally.deferred + if with_paused { tally.held } else { 0 }) as usize
         };
@@ -113,7 +113,7 @@ impl ReplicaSet {
         };
         let others = (rollouts().flat_map(Rollout::deferred))
             .chain(rollouts().filter(|_| with_paused).flat_map(Rollout::held))
-            .chain(self.transit.at(Stage::Postponed).filter(|_| is_halted));
+            .chain(self.transit.at(Leg::Postponed).filter(|_| is_halted));
         let all = invalid.chain(others.filter(|it| !has_invalid_window(it)));
         let describe = |it: &ClusterName| format!("{it} ({})", self.describe_absence(it));
         let mut named: Vec<_> = all.take(MAX_NAMED).map(describe).collect();

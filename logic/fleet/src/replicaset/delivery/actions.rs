@@ -7,6 +7,7 @@ use muster_api::{ClusterName, WorkName};
 use muster_contract::annotations::PART_LABEL;
 
 use super::targets::Delivery;
+use crate::release::Move;
 use crate::replicaset::inputs::{Template, WorkFacts};
 use crate::replicaset::naming::{work_labels, work_name};
 use crate::replicaset::parts::{
@@ -18,7 +19,7 @@ use crate::replicaset::work_key::WorkKey;
 
 /// A write to one of the set's works.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum WorkAction {
+pub(crate) enum WorkAction {
     /// Create the work, or adopt it if it exists with this set's labels.
     Create {
         /// The work.
@@ -63,7 +64,7 @@ pub enum WorkAction {
 
 impl WorkAction {
     /// Returns the key of the target work.
-    pub const fn key(&self) -> &WorkKey {
+    pub(crate) const fn key(&self) -> &WorkKey {
         match self {
             Self::Create { key, .. }
             | Self::Patch { key, .. }
@@ -76,7 +77,7 @@ impl WorkAction {
 
 impl ReplicaSet {
     /// Marks a work's cluster dirty after a failed write.
-    pub fn retry(&mut self, key: &WorkKey) {
+    pub(crate) fn retry(&mut self, key: &WorkKey) {
         self.dirty.insert(key.cluster.clone());
         if self.work(key).is_some_and(|it| it.has_consent) {
             self.unchecked_consents.insert(key.clone());
@@ -88,7 +89,7 @@ impl ReplicaSet {
     ///
     /// Rebuilds the rollouts first if needed. That is deferred until now because a placement may
     /// change many times between writes.
-    pub fn take_actions(&mut self, limit: usize) -> Vec<WorkAction> {
+    pub(crate) fn take_actions(&mut self, limit: usize) -> Vec<WorkAction> {
         let mut actions = Vec::new();
         while actions.len() < limit
             && let Some(key) = self.unchecked_consents.pop_first()
@@ -100,7 +101,7 @@ impl ReplicaSet {
         self.review_removals();
         if self.removal.deletion.is_none() {
             self.plan();
-            if self.pause.all || self.policy.invalid.is_some() {
+            if self.pause.all {
                 return actions;
             }
             self.advance();
@@ -108,7 +109,12 @@ impl ReplicaSet {
         while actions.len() < limit
             && let Some(cluster) = self.dirty.pop_first()
         {
-            if self.reconcile_cluster(&cluster, &mut actions) {
+            let awaits_status = if self.policy.invalid.is_some() && !self.is_being_deleted() {
+                self.only_go_back(&cluster, &mut actions)
+            } else {
+                self.reconcile_cluster(&cluster, &mut actions)
+            };
+            if awaits_status {
                 self.awaits_status.insert(cluster);
             } else {
                 self.awaits_status.remove(&cluster);
@@ -118,12 +124,13 @@ impl ReplicaSet {
     }
 
     /// Returns whether [`ReplicaSet::take_actions`] may have more.
-    pub fn has_actions(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn has_actions(&self) -> bool {
         !self.dirty.is_empty()
     }
 
     /// Returns the labels required on a work of `placement`. Other labels are left alone.
-    pub fn work_labels(&self, placement: &str) -> BTreeMap<String, String> {
+    pub(crate) fn work_labels(&self, placement: &str) -> BTreeMap<String, String> {
         let none = BTreeMap::new();
         let of_template = self.template.as_ref().map_or(&none, |it| &it.labels);
         work_labels(&self.namespace, &self.name, placement, of_template)
@@ -144,9 +151,24 @@ impl ReplicaSet {
         let given = self.policy.consent.as_ref();
         let is_given = given.is_some_and(|it| it.lets_prune(&key.cluster));
         self.work(key).is_some_and(|work| {
-            let is_current = is_given && Some(work.spec_hash) == self.template_hash();
+            let is_current =
+                is_given && !self.policy.is_ahead && Some(work.spec_hash) == self.template_hash();
             work.has_consent && !work.deleting && !is_current
         })
+    }
+
+    /// A spec that the hub refuses stops every write but those of a rollback.
+    fn only_go_back(&self, cluster: &ClusterName, actions: &mut Vec<WorkAction>) -> bool {
+        let (delivery, mut all) = (self.delivery(cluster), Vec::new());
+        let goes_back = delivery.is_due && delivery.is_rollback;
+        let awaits_status = goes_back && self.reconcile_cluster(cluster, &mut all);
+        actions.extend(all.into_iter().filter(|it| match it {
+            WorkAction::Create { .. } => false,
+            WorkAction::Patch { template, .. } => *template,
+            WorkAction::Delete { cause, .. } => *cause == RemovalCause::PartRemoved,
+            WorkAction::Part { .. } | WorkAction::EndConsent { .. } => true,
+        }));
+        awaits_status
     }
 
     /// Adds the writes for a cluster. Returns whether a change of a status there may cause more.
@@ -215,7 +237,7 @@ impl ReplicaSet {
         let key = self.live_works_in(cluster).next()?;
         let work = self.work(&key).filter(|_| !self.barred.contains(cluster))?;
         let label = self
-            .catch_up_label(cluster)
+            .catch_up_label(cluster, &Delivery::default())
             .filter(|_| Some(work.spec_hash) == self.template_hash())?;
         let placement = self.placement_of(&work.placement)?;
         (work.labels.get(CATCH_UP_LABEL) != Some(&label)).then_some(WorkAction::Patch {
@@ -277,16 +299,17 @@ impl Writer<'_> {
     fn is_current(&self, cluster: &str, work: &WorkFacts) -> bool {
         self.delivery.earlier.as_ref().map_or_else(
             || self.set.inputs.is_current(self.template, cluster, work),
-            |it| it.hash == work.spec_hash,
+            |it| it.hash == work.spec_hash && self.delivery.cause != Some(Move::Values),
         )
     }
 
-    /// An earlier revision is not rendered again for new values, so its works may differ in those.
+    /// The options of the set may have changed since the first work of an earlier revision was written.
     fn follows(&self, work: &WorkFacts, first: &WorkFacts) -> bool {
         follows(work, first)
             || self.delivery.earlier.is_some()
                 && !work.deleting
                 && work.spec_hash == first.spec_hash
+                && work.started >= first.started
     }
 
     fn write(&self, key: &WorkKey, actions: &mut Vec<WorkAction>) {
@@ -378,7 +401,7 @@ impl Writer<'_> {
             && self.set.stale_labels(&work.labels).next().is_none()
             && (work.labels.contains_key(PART_LABEL)
                 || work.labels.get(CATCH_UP_LABEL)
-                    == self.set.catch_up_label(&key.cluster).as_ref());
+                    == (self.set.catch_up_label(&key.cluster, self.delivery)).as_ref());
         (!is_labelled).then(|| WorkAction::Patch {
             key,
             placement: self.name.to_owned(),

@@ -10,42 +10,43 @@ use crate::replicaset::status::rollout_summary::describe_stop;
 impl ReplicaSet {
     /// Returns why the rollout of a placement cannot go on, if that is so.
     pub(crate) fn cause_of_failure(&self) -> Option<Cause> {
-        self.placements.values().find_map(|placement| {
-            let wait = placement.wait.as_ref();
-            if let Some(wait) = wait.filter(|it| it.is_overdue(self.now, self.policy.resumed)) {
-                let awaited = &wait.gate.awaited;
-                return Some(Cause {
-                    reason: one_line(&format!("the deadline passed while waiting for {awaited}")),
-                    cluster: None,
-                });
-            }
-            let rollout = placement.rollout().filter(|_| self.policy.fails)?;
-            let retried = self.policy.retried;
-            let (first, count) = if let Some(stopped) = rollout.too_many_failures(retried) {
-                (stopped.first, describe_stop(&stopped, ""))
-            } else {
-                let stopped = rollout.failures_in(wait?.gate.canary?, retried)?;
-                (
-                    stopped.first,
-                    "no cluster of the first group succeeded".to_owned(),
-                )
-            };
-            Some(Cause {
-                reason: format!("{}; {count}", self.describe_failure(first)),
-                cluster: Some(first.to_owned()),
+        let placements = self.placements.values();
+        placements
+            .filter(|_| !self.policy.is_return())
+            .find_map(|placement| {
+                let wait = placement.wait.as_ref();
+                if let Some(wait) = wait.filter(|it| it.is_overdue(self.now, self.policy.resumed)) {
+                    let awaited = &wait.gate.awaited;
+                    return Some(Cause {
+                        reason: one_line(&format!(
+                            "the deadline passed while waiting for {awaited}"
+                        )),
+                        cluster: None,
+                    });
+                }
+                let rollout = placement.rollout().filter(|_| self.policy.fails)?;
+                let retried = self.policy.retried;
+                let (first, count) = if let Some(stopped) = rollout.too_many_failures(retried) {
+                    (stopped.first, describe_stop(&stopped, ""))
+                } else {
+                    let stopped = rollout.failures_in(wait?.gate.canary?, retried)?;
+                    (
+                        stopped.first,
+                        "no cluster of the first group succeeded".to_owned(),
+                    )
+                };
+                Some(Cause {
+                    reason: format!("{}; {count}", self.describe_failure(first)),
+                    cluster: Some(first.to_owned()),
+                })
             })
-        })
     }
 
     /// Says why a cluster has failed.
     pub(crate) fn describe_failure(&self, cluster: &str) -> String {
         let name = cluster.into();
-        let works = self
-            .live_works_in(&name)
-            .filter_map(|it| self.works.get(&it));
-        let problem = works
-            .filter(|it| it.is_current())
-            .find_map(|it| it.facts.problem.as_ref());
+        let mut works = (self.live_works_in(&name)).filter_map(|it| self.works.get(&it));
+        let problem = works.find_map(|it| it.facts.problem.as_ref());
         let overdue = "did not succeed within progressDeadline";
         match (self.unrendered.get(cluster), problem.map(Arc::as_ref)) {
             (Some(error), _) => format!("{}, on cluster {cluster}", one_line(error)),

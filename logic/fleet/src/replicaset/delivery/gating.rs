@@ -10,7 +10,7 @@ use super::gate_wait::Wait;
 use crate::blueprint::template_id;
 use crate::release::State;
 use crate::replicaset::state::{Placement, ReplicaSet};
-use crate::rollout::{Closed, GateInputs, Rollout};
+use crate::rollout::{Closed, GateInputs, PlacedGates, Rollout};
 
 /// How often a condition that is false is evaluated again while the set keeps changing.
 const CONDITION_INTERVAL: SignedDuration = SignedDuration::from_millis(250);
@@ -23,10 +23,12 @@ impl ReplicaSet {
             self.observe_transit(&cluster);
             self.dirty.insert(cluster);
         }
+        self.notice_stops();
         if !self.pause.all {
             self.admit_queued();
         }
-        if self.is_halted() {
+        // An undo has the order of a rollback, so the rollout only takes the clusters that are left.
+        if self.is_halted() || self.policy.is_return() && self.transit.is_busy() {
             return;
         }
         let (mut started, mut gated) = (Vec::new(), Vec::new());
@@ -46,6 +48,26 @@ impl ReplicaSet {
                 self.observe_transit(&cluster);
             }
             self.dirty.insert(cluster);
+        }
+    }
+
+    /// Lets the waiting clusters have a stable release while failing ones keep them from their turn.
+    fn notice_stops(&mut self) {
+        let mut waiting = Vec::new();
+        for placement in self.placements.values_mut() {
+            let is_stopped = (placement.rollout()).is_some_and(|it| it.stopped().is_some());
+            if std::mem::replace(&mut placement.is_stopped, is_stopped) != is_stopped {
+                waiting.extend(
+                    placement
+                        .rollout()
+                        .into_iter()
+                        .flat_map(Rollout::waiting)
+                        .cloned(),
+                );
+            }
+        }
+        for cluster in &waiting {
+            self.observe_transit(cluster);
         }
     }
 
@@ -74,6 +96,7 @@ impl ReplicaSet {
             tally.waiting + tally.started + tally.progressing + tally.soaking == 0
                 && it.too_many_failures(None).is_none()
                 && !self.policy.is(State::Complete)
+                && !self.policy.is_return()
         });
         let skipped: Vec<_> = idle.into_iter().flat_map(Rollout::skipped_stages).collect();
         if skipped.into_iter().all(|it| self.passes_gates(name, it))
@@ -84,7 +107,7 @@ impl ReplicaSet {
     }
 
     /// Takes the time at which a gate was reached from the status that an earlier hub has written.
-    pub fn resume(&mut self, status: Option<RolloutStatus>) {
+    pub(crate) fn resume(&mut self, status: Option<RolloutStatus>) {
         self.resumed = status;
     }
 
@@ -144,7 +167,18 @@ impl ReplicaSet {
         false
     }
 
+    /// Returns whether no manual gate before a wave is closed.
+    pub(crate) fn is_approved(&self, name: &str, wave: usize) -> bool {
+        let placement = self.placements.get(name);
+        let manual = placement.map(|it| it.gates.only_manual());
+        (manual.and_then(|it| self.check(&it, name, wave))).is_none()
+    }
+
     fn check_gates(&self, name: &str, stage: usize) -> Option<Closed> {
+        self.check(&self.placements.get(name)?.gates, name, stage)
+    }
+
+    fn check(&self, gates: &PlacedGates, name: &str, stage: usize) -> Option<Closed> {
         let placement = self.placements.get(name)?;
         let inputs = GateInputs {
             now: self.now,
@@ -154,7 +188,7 @@ impl ReplicaSet {
             watched_since: &placement.watched_since,
             variables: &|| self.gate_variables(),
         };
-        placement.gates.check(placement.rollout()?, stage, inputs)
+        gates.check(placement.rollout()?, stage, inputs)
     }
 
     /// Returns `summary`, `conditions` and `feedback`.

@@ -8,6 +8,7 @@ pub(super) mod gate_wait;
 pub(super) mod gating;
 pub(super) mod returns;
 pub(super) mod scheduling;
+pub(super) mod stages;
 mod standing;
 pub(super) mod targets;
 pub(super) mod transit;

@@ -1,4 +1,4 @@
-//! Paces the clusters that get an earlier revision, within the slots that they share with the rollout.
+//! Paces the clusters that get a release outside their turn, within the slots that they share with the rollout.
 //!
 //! Nothing here is stored. It follows from the works and the record, so it goes on after a restart
 //! and beside the next release.
@@ -7,24 +7,33 @@ use jiff::Timestamp;
 use muster_api::ClusterName;
 use muster_api::set_options::{OfflinePolicy, RollbackOrder};
 
-use super::transit::{Stage, Step};
+use super::transit::{Leg, Step};
 use crate::release::{Health, Move, Target};
 use crate::replicaset::inputs::WorkFacts;
 use crate::replicaset::parts::is_applied;
 use crate::replicaset::state::{Course, ReplicaSet};
-use crate::rollout::{RolloutPhase, saturating_add};
+use crate::rollout::{Judgement, RolloutPhase, saturating_add};
 
 /// A [`Step`] without its wave.
 #[derive(Clone, Copy)]
 struct Standing {
-    stage: Stage,
+    leg: Leg,
     until: Option<Timestamp>,
+    takes_slot: bool,
 }
 
-impl From<Stage> for Standing {
-    fn from(stage: Stage) -> Self {
-        Self { stage, until: None }
+impl From<Leg> for Standing {
+    fn from(leg: Leg) -> Self {
+        Self {
+            leg,
+            until: None,
+            takes_slot: false,
+        }
     }
+}
+
+const fn dead_end(is_return: bool) -> Leg {
+    if is_return { Leg::Stuck } else { Leg::Blocked }
 }
 
 impl ReplicaSet {
@@ -45,41 +54,62 @@ impl ReplicaSet {
         if has_returned || self.transit.returned.remove(cluster) {
             (self.rollouts_mut()).for_each(|it| it.set_rolled_back(cluster, has_returned));
         }
-        let (mut target, mut step) = (Target::Stay, None);
+        let (mut target, mut step, mut is_failing) = (Target::Stay, None, false);
         if is_selected {
             let work = self.first_work(cluster);
             target = self.target(cluster, work);
             step = self.step_of(cluster, work, target);
+            is_failing = work.is_some_and(|it| {
+                self.is_unjudged(cluster, it) && self.judge(cluster, it).phase.is_failing()
+            });
         }
+        self.is_review_due |= is_failing;
         self.set_step(cluster, step);
+        let Some(releases) = &self.policy.releases else {
+            return;
+        };
         let last = match target {
-            Target::Earlier { pin, .. } => Some(pin),
+            Target::Other { pin, .. } => Some(pin),
             Target::Stay => own,
             Target::Release(_) | Target::Stranded => None,
         };
-        let restored = self.policy.releases.as_ref().and_then(|it| it.restored);
-        match last.filter(|it| restored.is_some_and(|most| most != it.revision)) {
-            Some(pin) => self
-                .transit
-                .exceptions
-                .insert(cluster.clone(), pin.revision),
+        let most = releases.restored.and_then(|it| releases.get(it));
+        let last = last.filter(|it| most.is_some_and(|most| most.revision != it.revision));
+        match last.and_then(|it| releases.release_of(it)) {
+            Some(other) => (self.transit.exceptions).insert(cluster.clone(), other.number),
             None => self.transit.exceptions.remove(cluster),
         };
     }
 
+    /// Returns whether a work has a release that has yet to get through its stage, and no rollout judges.
+    fn is_unjudged(&self, cluster: &ClusterName, work: &WorkFacts) -> bool {
+        let releases = self.policy.releases.as_ref();
+        let releases = releases.filter(|_| self.policy.is_guarded() && !self.is_in_rollout(work));
+        releases.is_some_and(|all| {
+            let own = all.release_of(work.pin()).filter(|it| it.is_open());
+            own.is_some_and(|own| {
+                let stage = self.place_of(cluster).map_or("", |it| it.stage);
+                all.is_unproven(own, stage, &self.history)
+            })
+        })
+    }
+
     /// Updates every cluster. Costs O(clusters).
     pub(crate) fn observe_all_transit(&mut self) {
-        if self.policy.releases.is_none() {
+        let Some(releases) = &self.policy.releases else {
             return;
-        }
+        };
+        self.is_review_due = true;
         // In the order of the indexes, which then stay in the CPU's cache.
         let placed = self.placements.values().flat_map(|it| it.works.keys());
         let orphaned = self.orphans.iter().map(|it| &it.cluster);
         let mut all: Vec<_> = placed.chain(orphaned).cloned().collect();
         all.extend(self.transit.clusters().cloned());
-        if self.failure().is_some() {
-            let facts = self.placements.values().flat_map(|it| &it.facts);
-            all.extend(facts.flat_map(|it| &it.clusters).cloned());
+        if self.policy.is_guarded() && releases.newest_stable(&self.history).is_some() {
+            for placement in self.placements.values() {
+                let selected = placement.facts.iter().flat_map(|it| &it.clusters);
+                all.extend((selected.filter(|it| !placement.works.contains_key(*it))).cloned());
+            }
         }
         for cluster in &all {
             self.observe_transit(cluster);
@@ -88,17 +118,30 @@ impl ReplicaSet {
 
     /// Lets queued clusters move: the last wave first, and only into free slots.
     pub(crate) fn admit_queued(&mut self) {
-        let goes_on = !self.is_halted();
+        let is_return = self.policy.is_return();
+        // An undo that fails wherever it arrives must not take the healthy clusters along.
+        if is_return && self.undo_failures().is_some() {
+            return;
+        }
+        let goes_on = !self.is_halted() && !is_return;
         while let Some(cluster) = self.transit.next().cloned()
             && (self.rollout_of(&cluster)).is_none_or(|it| it.has_free_slot(goes_on))
         {
             let step = self.transit.get(&cluster).map(|it| Step {
-                stage: Stage::Moving,
+                leg: Leg::Moving,
                 until: Some(self.new_deadline(&cluster)),
+                takes_slot: true,
                 ..it
             });
             self.set_step(&cluster, step);
         }
+    }
+
+    /// Returns how many clusters have failed with an undo, if those are several, and more than have succeeded.
+    pub(crate) fn undo_failures(&self) -> Option<u32> {
+        let tally = self.tally();
+        let failures = tally.failed + tally.timed_out;
+        (self.policy.is_return() && failures > tally.succeeded.max(1)).then_some(failures)
     }
 
     fn set_step(&mut self, cluster: &ClusterName, step: Option<Step>) {
@@ -106,10 +149,13 @@ impl ReplicaSet {
         if before.or(step).is_none() {
             return;
         }
-        let takes_slot = step.is_some_and(|it| it.until.is_some());
+        let takes_slot = step.is_some_and(|it| it.takes_slot);
         (self.rollouts_mut()).for_each(|it| it.set_occupied(cluster, takes_slot));
         if before != step {
             self.dirty.insert(cluster.clone());
+        }
+        if let Some(before) = before.filter(|it| it.leg == Leg::Finishing) {
+            self.note_arrival(before.wave);
         }
     }
 
@@ -123,33 +169,47 @@ impl ReplicaSet {
         work: Option<&WorkFacts>,
         target: Target,
     ) -> Option<Step> {
-        let (standing, is_return) = match target {
-            Target::Release(_) if work.is_some_and(|it| self.has_failed_to_return(cluster, it)) => {
-                (Stage::Stuck.into(), true)
+        let going_back = work.filter(|it| self.is_going_back(cluster, it));
+        let (standing, is_return) = match (target, going_back) {
+            (Target::Other { cause, .. }, _) if cause != Move::Follow => {
+                (self.before_write(cluster, cause), cause.is_return())
             }
-            Target::Release(_) if !work.is_some_and(|it| self.is_undoing(it)) => return None,
-            Target::Stranded if matches!(self.course(), Course::Back { .. }) => {
-                (Stage::Stuck.into(), true)
+            (Target::Release(_), _)
+                if work.is_some_and(|it| self.has_failed_to_return(cluster, it)) =>
+            {
+                (Leg::Stuck.into(), true)
             }
-            Target::Earlier { cause, .. } if cause != Move::Follow => {
-                (self.before_write(cluster, cause), cause != Move::Join)
+            (Target::Release(_), Some(work))
+                if self.policy.is_return() && self.is_in_rollout(work) =>
+            {
+                (self.after_write(cluster, work)?, true)
             }
-            Target::Earlier { .. } if work.is_some_and(|it| self.is_going_back(it)) => {
-                (self.after_write(cluster, work?)?, true)
+            (Target::Release(_), _) if !work.is_some_and(|it| self.is_undoing(it)) => return None,
+            (Target::Stranded, _) if matches!(self.course(), Course::Back { .. }) => {
+                (Leg::Stuck.into(), true)
             }
-            _ => (self.finishing(cluster)?, false),
+            (Target::Other { .. }, Some(work)) => match self.after_write(cluster, work) {
+                Some(standing) => (standing, true),
+                None => (self.finishing(cluster, work)?, false),
+            },
+            _ => (self.finishing(cluster, work?)?, false),
         };
         Some(Step {
-            stage: standing.stage,
+            leg: standing.leg,
             until: standing.until,
+            takes_slot: standing.takes_slot,
             wave: (self.rollout_of(cluster).and_then(|it| it.wave_of(cluster))).unwrap_or(0),
             is_return,
         })
     }
 
     /// Returns whether the state of a work is that of a rollback, and not of the time after one.
-    fn is_going_back(&self, work: &WorkFacts) -> bool {
-        work.is_rollback && (self.has_returned(work) || !is_applied(work))
+    fn is_going_back(&self, cluster: &str, work: &WorkFacts) -> bool {
+        work.is_rollback
+            && (self.has_returned(work)
+                || !is_applied(work)
+                || self.policy.is_return()
+                || self.transit.is_returning(cluster))
     }
 
     /// Returns whether a rollback to the template has failed in a cluster before that was released again.
@@ -162,15 +222,13 @@ impl ReplicaSet {
     }
 
     /// Stops waiting for a cluster whose earlier revision cannot be rendered. The write is still retried.
-    pub fn give_up_return(&mut self, cluster: &ClusterName) {
-        if let Some(step) = self
-            .transit
-            .get(cluster)
-            .filter(|it| it.stage == Stage::Moving)
-        {
+    pub(crate) fn give_up_move(&mut self, cluster: &ClusterName) {
+        let step = self.transit.get(cluster);
+        if let Some(step) = step.filter(|it| it.leg == Leg::Moving) {
             let stuck = Step {
-                stage: Stage::Stuck,
+                leg: dead_end(step.is_return),
                 until: None,
+                takes_slot: false,
                 ..step
             };
             self.set_step(cluster, Some(stuck));
@@ -185,8 +243,8 @@ impl ReplicaSet {
     /// Returns how far a cluster is whose work does not have its earlier revision yet.
     fn before_write(&self, cluster: &ClusterName, cause: Move) -> Standing {
         let (is_away, is_at_once) = match cause {
-            Move::BackAtOnce => (false, true),
-            Move::Join => {
+            Move::BackAtOnce | Move::Alone => (false, true),
+            Move::CatchUp | Move::Values => {
                 let is_blocked = self.dependencies.first_unmet(cluster).is_some();
                 (is_blocked || self.absence(cluster).defers_start, false)
             }
@@ -195,18 +253,22 @@ impl ReplicaSet {
                 self.policy.rollback_order == RollbackOrder::AtOnce,
             ),
         };
-        let known = self.transit.get(cluster);
-        match known.map(|it| it.stage) {
-            _ if is_away || self.is_held(cluster) => Stage::Postponed.into(),
-            _ if self.pause.all => Stage::Queued.into(),
-            Some(Stage::Moving | Stage::Stuck) => {
-                (self.moving(known.and_then(|it| it.until))).unwrap_or_else(|| Stage::Stuck.into())
+        // A cluster that is on its way to one release needs another slot for the next.
+        let is_same = |it: &Step| it.is_return == cause.is_return();
+        let known = self.transit.get(cluster).filter(is_same);
+        match known.map(|it| it.leg) {
+            _ if is_away || self.is_held(cluster) => Leg::Postponed.into(),
+            _ if self.pause.all => Leg::Queued.into(),
+            Some(Leg::Moving | Leg::Stuck | Leg::Blocked) => {
+                let moving = self.moving(known.and_then(|it| it.until));
+                moving.unwrap_or_else(|| dead_end(cause.is_return()).into())
             }
             _ if is_at_once => Standing {
-                stage: Stage::Moving,
+                leg: Leg::Moving,
                 until: Some(self.new_deadline(cluster)),
+                takes_slot: true,
             },
-            _ => Stage::Queued.into(),
+            _ => Leg::Queued.into(),
         }
     }
 
@@ -215,41 +277,40 @@ impl ReplicaSet {
         let (judged, known) = (self.judge(cluster, work), self.transit.get(cluster));
         let is_away =
             self.offline.contains_key(cluster) && self.policy.offline != OfflinePolicy::Wait;
-        let until = match (judged.phase, known.map(|it| it.stage)) {
+        let until = match (judged.phase, known.map(|it| it.leg)) {
             (RolloutPhase::Succeeded | RolloutPhase::Soaking, _) => return None,
             (RolloutPhase::Failed, _) => None,
-            _ if is_away || self.is_held(cluster) => return Some(Stage::Postponed.into()),
-            (_, Some(Stage::Postponed)) => Some(self.new_deadline(cluster)),
+            _ if is_away || self.is_held(cluster) => return Some(Leg::Postponed.into()),
+            (_, Some(Leg::Postponed)) => Some(self.new_deadline(cluster)),
             _ => judged.until.max(known.and_then(|it| it.until)),
         };
-        (self.moving(until)).or_else(|| (!is_applied(work)).then(|| Stage::Stuck.into()))
+        (self.moving(until)).or_else(|| (!is_applied(work)).then(|| Leg::Stuck.into()))
     }
 
     fn moving(&self, until: Option<Timestamp>) -> Option<Standing> {
         (until > Some(self.now)).then_some(Standing {
-            stage: Stage::Moving,
+            leg: Leg::Moving,
             until,
+            takes_slot: true,
         })
     }
 
-    /// Returns until when a cluster takes a slot for an earlier release that has no result there.
-    fn finishing(&self, cluster: &ClusterName) -> Option<Standing> {
-        if !self.policy.is_guarded() || !self.rollout_of(cluster)?.is_limited() {
+    /// Returns until when a cluster is on its way to a release that no rollout judges.
+    fn finishing(&self, cluster: &ClusterName, work: &WorkFacts) -> Option<Standing> {
+        // A work shows only the present, and a cluster with a stable release may just be scaling.
+        let is_on_its_way = !work.is_seen
+            || work.is_late()
+            || work.is_rollback && self.rollout_of(cluster)?.is_limited()
+            || self.is_unjudged(cluster, work);
+        if !self.policy.is_guarded() || !is_on_its_way {
             return None;
         }
-        let (work, releases) = (self.first_work(cluster)?, self.policy.releases.as_ref()?);
-        let judged = self.judge(cluster, work);
-        let is_busy = matches!(
-            judged.phase,
-            RolloutPhase::Started | RolloutPhase::Progressing
-        ) && (!work.is_seen
-            || work.mark.replaces.is_some()
-            || !releases.is_good(&self.position(cluster, work)))
-            && !self.is_held(cluster)
-            && !self.absence(cluster).defers_result;
-        is_busy.then_some(Standing {
-            stage: Stage::Finishing,
-            until: judged.until,
+        let Judgement { phase, until } = self.judge(cluster, work);
+        let takes_slot = matches!(phase, RolloutPhase::Started | RolloutPhase::Progressing);
+        (takes_slot || phase == RolloutPhase::Soaking).then_some(Standing {
+            leg: Leg::Finishing,
+            until,
+            takes_slot,
         })
     }
 }

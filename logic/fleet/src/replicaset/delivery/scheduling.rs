@@ -7,19 +7,22 @@ use jiff::Timestamp;
 use muster_api::ClusterName;
 
 use super::absence::differences;
-use super::transit::Stage;
+use super::stages::Stages;
+use super::transit::Leg;
 use super::work_progress::record_progress;
+use crate::release::State;
 use crate::replicaset::dependencies::{Dependencies, Presence};
 use crate::replicaset::inputs::{Pause, PlacementFacts, PlacementRef, PlanError};
+use crate::replicaset::parts::has_succeeded;
 use crate::replicaset::state::{Course, Replan, ReplicaSet};
 use crate::replicaset::work_key::WorkKey;
 use crate::rollout::{
-    Group, Groups, PlacedGates, Rollout, RolloutPhase, Surroundings, WindowState,
+    CANARY, Group, Groups, PlacedGates, Rollout, RolloutPhase, Surroundings, WindowState,
 };
 
 impl ReplicaSet {
     /// Pauses or resumes the set and individual clusters.
-    pub fn set_pause(&mut self, pause: Pause) {
+    pub(crate) fn set_pause(&mut self, pause: Pause) {
         let before = std::mem::replace(&mut self.pause, pause);
         let changed: Vec<ClusterName> = before
             .clusters
@@ -36,11 +39,12 @@ impl ReplicaSet {
     }
 
     /// Pauses or resumes one cluster, without visiting the others.
-    pub fn set_cluster_pause(&mut self, cluster: ClusterName, held: bool) {
+    pub(crate) fn set_cluster_pause(&mut self, cluster: ClusterName, held: bool) {
         if held {
             self.pause.clusters.insert(cluster.clone());
         } else {
             self.pause.clusters.remove(&cluster);
+            self.note_return(&cluster);
         }
         let placements = self.placements.values_mut();
         for rollout in placements.filter_map(|it| it.rollout_mut()) {
@@ -51,7 +55,7 @@ impl ReplicaSet {
     }
 
     /// Records the state of each cluster that has maintenance windows.
-    pub fn set_windows(&mut self, windows: Arc<BTreeMap<ClusterName, WindowState>>) {
+    pub(crate) fn set_windows(&mut self, windows: Arc<BTreeMap<ClusterName, WindowState>>) {
         let before = std::mem::replace(&mut self.windows, windows);
         for cluster in differences(&before, &self.windows) {
             if matches!(self.windows.get(&cluster), Some(WindowState::Invalid(_))) {
@@ -66,6 +70,18 @@ impl ReplicaSet {
         }
     }
 
+    /// Notes that no deadline of a cluster counts from earlier, if it is on its way to a release.
+    pub(crate) fn note_return(&mut self, cluster: &ClusterName) {
+        if self
+            .first_work(cluster)
+            .is_some_and(|it| !has_succeeded(it))
+        {
+            self.returned.insert(cluster.clone(), self.now);
+        } else {
+            self.returned.remove(cluster);
+        }
+    }
+
     pub(crate) fn update_absence(&mut self, cluster: &ClusterName) {
         let (absence, now) = (self.absence(cluster), self.now);
         self.rollouts_mut()
@@ -74,16 +90,11 @@ impl ReplicaSet {
     }
 
     /// Sets the state of the sets on both sides of `dependsOn`. Costs O(clusters).
-    pub fn set_dependencies(&mut self, dependencies: Dependencies) {
+    pub(crate) fn set_dependencies(&mut self, dependencies: Dependencies) {
         let before = std::mem::replace(&mut self.dependencies, dependencies);
         if before.needs != self.dependencies.needs {
             self.block_clusters();
-            for cluster in self
-                .transit
-                .at(Stage::Postponed)
-                .cloned()
-                .collect::<Vec<_>>()
-            {
+            for cluster in self.transit.at(Leg::Postponed).cloned().collect::<Vec<_>>() {
                 self.observe_transit(&cluster);
             }
         }
@@ -103,7 +114,7 @@ impl ReplicaSet {
     }
 
     /// Advances the clock, expiring soak times and deadlines.
-    pub fn tick(&mut self, now: Timestamp) {
+    pub(crate) fn tick(&mut self, now: Timestamp) {
         self.now = now;
         for rollout in self.placements.values_mut().filter_map(|p| p.rollout_mut()) {
             rollout.tick(now);
@@ -127,7 +138,8 @@ impl ReplicaSet {
         let further = self.parts.all().map(|(key, _)| (key.cluster, false));
         let mut clusters: BTreeMap<_, _> = further.collect();
         // A template that has failed, or may still do so there, is nothing to build on.
-        let goes_on = self.course() == Course::Forward && !self.is_being_deleted();
+        let goes_on =
+            self.course() == Course::Forward && !self.policy.is_ahead && !self.is_being_deleted();
         let tally = self.tally();
         let soaks = tally.soaking + tally.timed_out + tally.deferred > 0;
         for (key, work) in &self.works {
@@ -173,6 +185,9 @@ impl ReplicaSet {
                     rollout
                 })
             });
+            let prefix = (current.placements.len() > 1).then_some(&*reference.name);
+            let stages = placement.rollout().map(|it| Stages::of(it, prefix));
+            placement.stages = stages.unwrap_or_default();
             // After a change of clusters, it remains to say since when its gate has been closed.
             if replan == Replan::Template {
                 placement.watched_since.clear();
@@ -252,10 +267,17 @@ impl ReplicaSet {
         } else {
             groups = facts.with_empty_groups(groups, &unknown);
         }
-        let rollout = Rollout::new(strategy, &groups)
+        let mut rollout = Rollout::new(strategy, &groups)
             .with_default_soak(policy.default_soak)
             .resumed_at(policy.resumed)
             .keeping_limit(policy.is_guarded());
+        rollout.count_returns(policy.is(State::Rolling));
+        if policy.tolerates_in_stages {
+            rollout = rollout.tolerating(strategy, CANARY);
+        }
+        if policy.is_undo() {
+            rollout = rollout.without_soak();
+        }
         let around = Surroundings {
             placement: &reference.name,
             is_only_placement: self.placements.len() == 1,

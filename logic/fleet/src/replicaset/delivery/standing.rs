@@ -32,19 +32,11 @@ impl ReplicaSet {
             .phase_of(cluster)
     }
 
-    /// Returns how long new pods must stay up in a cluster.
-    pub fn min_success_time(&self, cluster: &str) -> Duration {
-        let mut references = self.template.iter().flat_map(|it| &it.placements);
-        let selects = |name| {
-            self.placements
-                .get(name)
-                .is_some_and(|it| it.selects(cluster))
-        };
-        let strategy = references
-            .find(|it| selects(&it.name))
-            .and_then(|it| it.strategy.as_ref().ok());
-        strategy.map_or(Duration::ZERO, |it| {
-            it.min_success_time().unwrap_or(self.policy.default_soak)
+    /// Returns for how long the agent of a cluster must see it healthy.
+    pub(crate) fn min_success_time(&self, cluster: &str) -> Duration {
+        self.place_of(cluster).map_or(Duration::ZERO, |it| {
+            let gate = it.placement.gates.confirmed_soak(it.wave);
+            it.rollout.timing().soak().max(gate)
         })
     }
 

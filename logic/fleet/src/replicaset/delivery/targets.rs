@@ -3,13 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use muster_api::ClusterName;
 use muster_api::constants::CATCH_UP_LABEL;
 
-use super::transit::Stage;
+use super::stages::Place;
+use super::transit::Leg;
 use super::work_progress::report_of;
 use crate::release::{
-    Cause, Cluster, Failure, Health, Mark, Move, Position, RevisionId, State, Stored, Target,
+    Cause, Cluster, Failure, Health, Mark, Move, Pin, Position, Release, Releases, RevisionId,
+    State, Stored, Target,
 };
 use crate::replicaset::inputs::WorkFacts;
 use crate::replicaset::parts::has_succeeded;
@@ -21,55 +24,107 @@ const UNKNOWN_TEMPLATE: &str = "unknown";
 
 /// What the works of a cluster are made from.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Delivery {
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
+pub(crate) struct Delivery {
     /// The revision that it gets instead of the template.
-    pub earlier: Option<Stored>,
+    pub(crate) earlier: Option<Stored>,
     /// Whether a work that has another revision may be written.
-    pub is_due: bool,
+    pub(crate) is_due: bool,
+    /// Why, if that is not its turn.
+    pub(crate) cause: Option<Move>,
     /// The mark for its first work.
-    pub mark: Mark,
+    pub(crate) mark: Mark,
     /// Whether it goes back.
-    pub is_rollback: bool,
+    pub(crate) is_rollback: bool,
+    /// Whether a user has brought the revision back.
+    pub(crate) is_undo: bool,
+    /// The hooks that it runs, if it goes back to manifests that it has never had.
+    pub(crate) hook_event: Option<&'static str>,
+    /// When the release was asked for.
+    pub(crate) released: Option<Timestamp>,
     /// Why it goes back alone, if it does.
-    pub failure: Option<Arc<Failure>>,
+    pub(crate) failure: Option<Arc<Failure>>,
 }
 
 impl ReplicaSet {
     /// Returns what the works of a cluster are made from.
-    pub fn delivery(&self, cluster: &ClusterName) -> Delivery {
+    pub(crate) fn delivery(&self, cluster: &ClusterName) -> Delivery {
         let work = self.first_work(cluster);
         let unchanged = Delivery {
             mark: work.map(|it| it.mark).unwrap_or_default(),
+            is_rollback: work.is_some_and(|it| it.is_rollback),
+            failure: work.and_then(|it| it.failure.clone()),
             ..Delivery::default()
         };
-        let (pin, mark, cause) = match self.target(cluster, work) {
+        let (revision, mark, cause) = match self.target(cluster, work) {
             Target::Stay | Target::Stranded => return unchanged,
-            Target::Release(mark) => {
-                return Delivery {
-                    is_due: true,
-                    mark,
-                    ..unchanged
-                };
-            }
-            Target::Earlier { pin, mark, cause } => (pin, mark, cause),
+            Target::Release(mark) => (None, mark, None),
+            Target::Other { pin, mark, cause } => (Some(pin.revision), mark, Some(cause)),
         };
-        let step = self.transit.get(cluster);
-        let is_due = cause == Move::Follow
-            || step.is_some_and(|it| matches!(it.stage, Stage::Moving | Stage::Stuck));
-        let Some(earlier) = self.history.get(pin.revision).filter(|_| is_due) else {
+        let step = self.transit.get(cluster).map(|it| it.leg);
+        let is_due = matches!(cause, None | Some(Move::Follow))
+            || matches!(step, Some(Leg::Moving | Leg::Stuck | Leg::Blocked));
+        let revision = revision.filter(|it| Some(*it) != self.template_id());
+        let earlier = revision.and_then(|it| self.history.get(it));
+        if !is_due || revision.is_some() != earlier.is_some() {
             return unchanged;
-        };
-        let (is_rollback, failure) = match (cause, work) {
-            (Move::Follow, Some(work)) => (work.is_rollback, work.failure.clone()),
-            (_, Some(work)) => (true, self.late_failure(cluster, work).map(Arc::new)),
-            (_, None) => (false, None),
-        };
-        Delivery {
-            earlier: Some(earlier.clone()),
+        }
+        let mut delivery = Delivery {
+            earlier: earlier.cloned(),
             is_due,
+            cause,
             mark,
-            is_rollback,
-            failure,
+            ..Delivery::default()
+        };
+        let releases = self.policy.releases.as_deref();
+        let release = releases.and_then(|all| match revision {
+            Some(_) => all.get(mark.release),
+            None => Some(&all.current),
+        });
+        delivery.released = release.and_then(|it| it.time);
+        delivery.is_undo = release.is_some_and(|it| it.undo.is_some());
+        let hash = earlier.map(|it| it.hash).or_else(|| self.template_hash());
+        match (work, releases.zip(release)) {
+            (Some(work), _) if Some(work.spec_hash) == hash => {
+                (delivery.is_rollback, delivery.failure) = (work.is_rollback, unchanged.failure);
+            }
+            (Some(work), Some((all, to))) => self.direct(&mut delivery, cluster, work, all, to),
+            _ => {}
+        }
+        delivery
+    }
+
+    /// Says whether a cluster goes back when it leaves its revision, and which hooks it runs.
+    fn direct(
+        &self,
+        delivery: &mut Delivery,
+        cluster: &ClusterName,
+        work: &WorkFacts,
+        releases: &Releases,
+        to: &Release,
+    ) {
+        let is_older = |pin| {
+            let ran = releases.release_of(pin);
+            ran.is_none_or(|it| releases.origin(to) < releases.origin(it))
+        };
+        delivery.is_rollback = delivery.cause.is_some_and(Move::is_return)
+            || delivery.is_undo && delivery.cause.is_none() && is_older(work.pin());
+        if delivery.cause == Some(Move::Alone) {
+            // A retry is by the user's clock, and must not cover the failure that follows it.
+            let after_retry =
+                (self.policy.retried).map(|it| saturating_add(it, Duration::from_secs(1)));
+            let cause = Cause {
+                reason: self.describe_failure(cluster),
+                cluster: Some(cluster.to_string()),
+            };
+            let time = self.now.max(after_retry.unwrap_or(self.now));
+            delivery.failure = Some(Arc::new(Failure::new(work.pin().revision, cause, time)));
+        }
+        if !delivery.is_rollback {
+            delivery.hook_event = delivery.is_undo.then_some("upgrade");
+        } else if !releases.has_had(&self.position(cluster, work), to) {
+            let is_newer = delivery.mark.before.is_some_and(|it| !is_older(it));
+            delivery.hook_event = Some(if is_newer { "upgrade" } else { "none" });
         }
     }
 
@@ -78,41 +133,70 @@ impl ReplicaSet {
         let work = self.first_work(cluster);
         let is_behind = work.is_some_and(|it| Some(it.spec_hash) != self.template_hash());
         let step = self.transit.get(cluster);
-        is_behind && self.failure().is_none() && self.is_selected(cluster)
-            || step.is_some_and(|it| it.is_return && it.stage == Stage::Postponed)
+        (is_behind || self.policy.is_ahead) && self.failure().is_none() && self.is_selected(cluster)
+            || step.is_some_and(|it| it.leg == Leg::Postponed)
     }
 
     /// Returns the revisions that a cluster runs or would go back to. Costs O(works).
-    pub fn revisions_in_use(&self) -> impl Iterator<Item = RevisionId> {
+    pub(crate) fn revisions_in_use(&self) -> impl Iterator<Item = RevisionId> {
         let works = self.works.values().map(|it| &it.facts);
-        let pins = works.flat_map(|it| it.mark.earlier().chain([it.pin()]));
+        let pins = works.flat_map(|it| {
+            let before = it.mark.before.filter(|_| it.is_late() || !it.is_seen);
+            before.into_iter().chain([it.pin()])
+        });
         let recorded = self.policy.releases.iter().flat_map(|it| it.revisions());
         pins.map(|it| it.revision).chain(recorded)
     }
 
     /// `work` is the first work of the cluster.
     pub(crate) fn target(&self, cluster: &ClusterName, work: Option<&WorkFacts>) -> Target {
-        let rollout = self.rollout_of(cluster);
-        let phase = rollout.and_then(|it| it.phase_of(cluster));
-        let has_turn = !self.is_halted()
-            && phase.is_some_and(|it| it.has_started() && it != RolloutPhase::RolledBack);
-        let Some(releases) = &self.policy.releases else {
-            return if has_turn {
-                Target::Release(Mark::default())
-            } else {
-                Target::Stay
-            };
+        let facts = self.facts_of(cluster, work);
+        match &self.policy.releases {
+            Some(releases) => releases.target(&facts, &self.history),
+            None if facts.has_turn => Target::Release(Mark::default()),
+            None => Target::Stay,
+        }
+    }
+
+    pub(crate) fn facts_of(&self, cluster: &ClusterName, work: Option<&WorkFacts>) -> Cluster<'_> {
+        let (place, policy) = (self.place_of(cluster), &self.policy);
+        let phase = place.and_then(|it| it.rollout.phase_of(cluster));
+        let position = work.map(|it| self.position(cluster, it));
+        let has_failed = match place.filter(|_| policy.rolls_back) {
+            Some(place) if work.is_some_and(|it| self.is_in_rollout(it)) => {
+                place.rollout.has_failed(cluster, policy.retried)
+            }
+            Some(_) => position.is_some_and(|it| it.health == Health::Failing),
+            None => false,
         };
-        let facts = Cluster {
-            position: work.map(|it| self.position(cluster, it)),
-            has_turn,
-            has_failed_late: work.is_some_and(|it| self.has_failed_late(cluster, it)),
-            wave: rollout.and_then(|it| it.wave_of(cluster)).unwrap_or(0),
-        };
-        releases.target(&facts, &self.history)
+        // A spec of the hub would take the place of the one that a restore holds.
+        let is_held = work.is_some_and(|it| it.conditions.is_held);
+        Cluster {
+            position,
+            stage: place.map_or("", |it| it.stage),
+            is_gated: place.is_some_and(|it| it.placement.gates.has_manual(it.wave)),
+            has_turn: !self.is_halted()
+                && phase.is_some_and(|it| it.has_started() && it != RolloutPhase::RolledBack),
+            follows: policy.is_guarded() && policy.invalid.is_none() && place.is_some() && !is_held,
+            is_stopped: policy.rolls_back && place.is_some_and(|it| it.placement.is_stopped),
+            has_failed,
+        }
+    }
+
+    /// Returns whether the rollout judges a work.
+    pub(crate) fn is_in_rollout(&self, work: &WorkFacts) -> bool {
+        Some(work.spec_hash) == self.template_hash() && self.policy.invalid.is_none()
     }
 
     pub(crate) fn position(&self, cluster: &ClusterName, work: &WorkFacts) -> Position {
+        let has_old_values = match &self.template {
+            Some(it) if it.spec_hash == work.spec_hash => {
+                !self.inputs.is_current(it, cluster, work)
+            }
+            _ => self.old_values.contains(cluster),
+        };
+        let failure = work.failure.as_ref();
+        let failure = failure.filter(|it| Some(it.time) > self.policy.retried);
         Position {
             revision: work.pin().revision,
             mark: work.mark,
@@ -124,36 +208,21 @@ impl ReplicaSet {
             has_started: work.is_seen || !self.policy.is_guarded(),
             is_late: work.is_late(),
             is_offline: self.offline.contains_key(cluster),
+            is_rollback: work.is_rollback,
+            has_old_values,
+            given_up: failure.and_then(|it| it.template.parse().ok()),
         }
     }
 
     /// Judges a cluster by whichever revision it has.
-    pub(crate) fn judge(&self, cluster: &str, work: &WorkFacts) -> Judgement {
-        (self.timing(cluster)).judge(report_of(work, self.now), self.now)
-    }
-
-    fn has_failed_late(&self, cluster: &str, work: &WorkFacts) -> bool {
-        self.policy.rolls_back
-            && self.policy.is(State::Complete)
-            && work.is_late()
-            && Some(work.spec_hash) == self.template_hash()
-            && (self.rollout_of(cluster))
-                .is_some_and(|it| it.has_failed(cluster, self.policy.retried))
-    }
-
-    /// Returns the record for the work of a cluster that goes back alone.
-    fn late_failure(&self, cluster: &str, work: &WorkFacts) -> Option<Failure> {
-        // A retry is by the user's clock, and must not cover the failure that follows it.
-        let after_retry =
-            (self.policy.retried).map(|it| saturating_add(it, Duration::from_secs(1)));
-        self.has_failed_late(cluster, work).then(|| {
-            let cause = Cause {
-                reason: self.describe_failure(cluster),
-                cluster: Some(cluster.to_owned()),
-            };
-            let time = self.now.max(after_retry.unwrap_or(self.now));
-            Failure::new(work.pin().revision, cause, time)
-        })
+    pub(crate) fn judge(&self, cluster: &ClusterName, work: &WorkFacts) -> Judgement {
+        let (timing, report) = (self.timing(cluster), report_of(work, self.now));
+        if work.is_rollback && !work.is_late() {
+            return timing.judge(report, false, None, self.now);
+        }
+        let is_absent = self.is_held(cluster) || self.absence(cluster).defers_result;
+        let returned = self.returned.get(cluster).copied();
+        (timing.since(self.policy.started)).judge(report, is_absent, returned, self.now)
     }
 
     /// Returns why a cluster has gone back alone, if it has.
@@ -167,33 +236,46 @@ impl ReplicaSet {
         let Some(current) = self.policy.releases.as_ref().map(|it| &it.current) else {
             return false;
         };
-        let counts =
-            |it: &Failure| it.is_of(current.revision) && Some(it.time) > self.policy.retried;
+        let counts = |it: &Failure| {
+            it.is_of(current.revision) && Some(it.time) > self.policy.retried.max(current.time)
+        };
+        let is_withdrawn =
+            current.state == State::Failed && work.mark.replaces == Some(current.number);
         work.is_rollback
-            && work.mark.replaces == Some(current.number)
             && work.pin().revision != current.revision
-            && (current.state == State::Failed || work.failure.as_deref().is_some_and(counts))
+            && (is_withdrawn || work.failure.as_deref().is_some_and(counts))
     }
 
     /// Returns the value of the catch-up label for the first work of a cluster. By that label, a later
-    /// hub knows that the cluster has yet to succeed with a release that is complete.
-    pub fn catch_up_label(&self, cluster: &ClusterName) -> Option<String> {
+    /// hub knows that the cluster has yet to succeed with a release that is stable.
+    pub(crate) fn catch_up_label(&self, cluster: &ClusterName, with: &Delivery) -> Option<String> {
         let template = self.template.as_ref()?;
         if let Some(own) = template.labels.get(CATCH_UP_LABEL) {
             return Some(own.clone());
         }
+        let name = |pin: Option<Pin>| {
+            pin.map_or_else(|| UNKNOWN_TEMPLATE.to_owned(), |it| it.revision.to_string())
+        };
+        match with.cause {
+            Some(Move::CatchUp) => return Some(name(with.mark.before)),
+            Some(cause) if cause.is_return() => return with.mark.before.map(|it| name(Some(it))),
+            _ => {}
+        }
         let work = self.first_work(cluster);
-        let label = work.and_then(|it| it.labels.get(CATCH_UP_LABEL)).cloned();
         let is_behind = work.is_none_or(|it| it.spec_hash != template.spec_hash);
+        let has_caught_up = |it: &WorkFacts| {
+            is_behind && it.is_late() && self.judge(cluster, it).phase == RolloutPhase::Succeeded
+        };
+        let label = work.filter(|it| !has_caught_up(it));
+        let label = label.and_then(|it| it.labels.get(CATCH_UP_LABEL)).cloned();
         let earlier = || {
-            let pin = work.and_then(|it| {
+            name(work.and_then(|it| {
                 if is_behind {
                     Some(it.pin())
                 } else {
                     it.mark.before
                 }
-            });
-            pin.map_or_else(|| UNKNOWN_TEMPLATE.to_owned(), |it| it.revision.to_string())
+            }))
         };
         let is_complete = self.policy.is(State::Complete);
         let is_late = match self.phase_of(cluster).filter(|_| !self.is_halted()) {
@@ -206,7 +288,15 @@ impl ReplicaSet {
             // After the release, a cluster that has it has only lost its health.
             Some(RolloutPhase::Deferred) => is_behind || !is_complete,
             Some(RolloutPhase::Held) => self.policy.is_guarded() && !is_behind && !is_complete,
-            Some(RolloutPhase::Started) => self.policy.is_guarded() && is_behind && is_complete,
+            Some(RolloutPhase::Started) => {
+                let releases = self.policy.releases.as_ref().zip(self.place_of(cluster));
+                let has_passed = |(all, place): (&Arc<Releases>, Place<'_>)| {
+                    all.current.stages.contains(place.stage)
+                };
+                self.policy.is_guarded()
+                    && is_behind
+                    && (is_complete || releases.is_some_and(has_passed))
+            }
             _ => false,
         };
         label.or_else(|| is_late.then(earlier))

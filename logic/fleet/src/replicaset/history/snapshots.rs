@@ -19,7 +19,7 @@ use crate::replicaset::naming::{owner_label, revision_name};
 use crate::stable_text::optional;
 
 /// Annotation on a set: the copy to use of each referenced Secret. `muster rollout undo` sets it
-/// back.
+/// back for the Secrets that were shipped with the manifests.
 const PINNED_ANNOTATION: &str = "muster.dev/secretSnapshots";
 /// Annotation on a set: the copy of each referenced Secret's latest value, by which the hub notices
 /// a change.
@@ -58,33 +58,24 @@ impl Pins {
     }
 
     /// Returns the pins for these Secrets, each with the snapshot of its present value. A Secret that
-    /// is missing keeps the value that it had.
+    /// is missing keeps the value that it had. So does one that `may_lag`, until it changes.
     #[must_use]
-    pub fn next<'a>(&self, secrets: impl IntoIterator<Item = (&'a str, Option<String>)>) -> Self {
+    pub fn next<'a>(
+        &self,
+        secrets: impl IntoIterator<Item = (&'a str, Option<String>)>,
+        may_lag: impl Fn(&str) -> bool,
+    ) -> Self {
         let mut next = Self::default();
         for (secret, present) in secrets {
             let seen = self.seen.get(secret).cloned();
-            let changed = present
-                .clone()
-                .filter(|it| seen.as_ref().is_some_and(|seen| seen != it));
+            let is_due = |it: &String| !may_lag(secret) || seen.iter().any(|seen| seen != it);
+            let changed = present.clone().filter(is_due);
             let pinned = changed.or(self.get(secret).cloned()).or(present.clone());
             next.pinned.extend(pinned.map(|it| (secret.to_owned(), it)));
             next.seen
                 .extend(present.or(seen).map(|it| (secret.to_owned(), it)));
         }
         next
-    }
-
-    /// Lets a set that has gone back to earlier values take the present ones again, except for the
-    /// Secrets whose names have this prefix.
-    pub fn catch_up(set: &mut ObjectMeta, except: &str) {
-        let pins = Self::read(set);
-        let mut pinned = pins.pinned.clone();
-        pinned.retain(|secret, _| secret.starts_with(except) || !pins.is_behind(secret));
-        if pinned != pins.pinned {
-            let annotations = set.annotations.get_or_insert_default();
-            annotations.insert(PINNED_ANNOTATION.to_owned(), json!(pinned).to_string());
-        }
     }
 
     /// Returns the `annotations` of a merge patch.
@@ -172,12 +163,14 @@ mod tests {
             (pins("", ""), None, pins("", "")),
         ] {
             assert_eq!(
-                before.next([("db", present.map(str::to_owned))]),
+                before.next([("db", present.map(str::to_owned))], |_| true),
                 after,
                 "{before:?}"
             );
         }
-        assert_eq!(pins("1", "1").next([]), Pins::default());
+        assert_eq!(pins("1", "1").next([], |_| true), Pins::default());
+        let present = [("db", Some("2".to_owned()))];
+        assert_eq!(pins("1", "2").next(present, |_| false), pins("2", "2"));
     }
 
     #[test]

@@ -24,13 +24,17 @@ use crate::replicaset::work_key::WorkKey;
 impl ReplicaSet {
     /// Sets how long removals wait, and up to when mass removals are approved. Until this is
     /// called, nothing waits.
-    pub const fn set_removal_rules(&mut self, rules: RemovalRules, approved: Option<Timestamp>) {
+    pub(crate) const fn set_removal_rules(
+        &mut self,
+        rules: RemovalRules,
+        approved: Option<Timestamp>,
+    ) {
         self.removal.rules = rules;
         self.removal.approved = approved;
     }
 
     /// Continues the wait of a mass removal that an earlier hub has announced.
-    pub fn resume_removal(&mut self, announced: Timestamp, reason: &str) {
+    pub(crate) fn resume_removal(&mut self, announced: Timestamp, reason: &str) {
         self.removal.announced = Some(announced);
         self.removal.was_awaiting_approval = reason != names::REASON_WAITING_FOR_DELAY;
         if reason == names::REASON_WAITING_FOR_NEW_CLUSTER {
@@ -39,7 +43,7 @@ impl ReplicaSet {
     }
 
     /// Continues with the sizes that an earlier hub has stored.
-    pub fn resume_peaks(&mut self, peaks: Peaks) {
+    pub(crate) fn resume_peaks(&mut self, peaks: Peaks) {
         self.removal.peaks = peaks;
     }
 
@@ -86,7 +90,7 @@ impl ReplicaSet {
 
     /// Records why the set is being deleted. While it is, the only actions are deletions. `None` is
     /// for a new set of the same name.
-    pub fn set_deletion(&mut self, cause: Option<RemovalCause>) {
+    pub(crate) fn set_deletion(&mut self, cause: Option<RemovalCause>) {
         if self.removal.set_deletion(cause) {
             for cluster in self.live_clusters() {
                 self.observe_leaving(&cluster);
@@ -146,7 +150,7 @@ impl ReplicaSet {
     }
 
     /// Ends the consent if a cluster that it lets the set leave is selected again.
-    pub fn check_consent(&mut self) {
+    pub(crate) fn check_consent(&mut self) {
         let unchecked = std::mem::take(&mut self.consent_watch.unchecked);
         if unchecked.iter().any(|it| self.is_selected(it)) {
             self.consent_watch.ended = self.policy.consent.take();
@@ -155,7 +159,7 @@ impl ReplicaSet {
     }
 
     /// Returns whether the set still has the annotation of a consent that has ended.
-    pub const fn has_stale_consent(&self) -> bool {
+    pub(crate) const fn has_stale_consent(&self) -> bool {
         self.consent_watch.ended.is_some()
     }
 

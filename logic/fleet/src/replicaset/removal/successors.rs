@@ -16,7 +16,7 @@ use crate::replicaset::work_key::WorkKey;
 
 impl ReplicaSet {
     /// Sets the sets that want objects of this one. While they are unknown, it leaves no cluster.
-    pub fn set_successors(&mut self, successors: Option<Vec<Successor>>) {
+    pub(crate) fn set_successors(&mut self, successors: Option<Vec<Successor>>) {
         if self.successors != successors {
             self.successors = successors;
             self.dirty.extend(self.removal.released().iter().cloned());
@@ -69,8 +69,14 @@ impl ReplicaSet {
         // A failed release delivers nothing further to the cluster, so there is nothing to wait for.
         self.failure().is_some()
             || Some(first.spec_hash) == self.template_hash()
+                && !self.policy.is_ahead
                 && first.is_seen
                 && seen.count() >= self.parts.count
+    }
+
+    /// Returns whether it has an answer about its successors.
+    pub const fn knows_successors(&self) -> bool {
+        self.successors.is_some()
     }
 
     pub(crate) fn successor_in(&self, cluster: &str) -> Option<&Successor> {

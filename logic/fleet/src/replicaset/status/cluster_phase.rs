@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::replicaset::delivery::transit::Stage;
+use crate::replicaset::delivery::transit::Leg;
 use crate::replicaset::state::Course;
 use crate::replicaset::{ReplicaSet, Value, WorkFacts, WorkKey};
 use crate::rollout::{RolloutPhase, Truth, cluster_state};
@@ -129,10 +129,10 @@ impl ReplicaSet {
             (observed && applied.status == Truth::False).then_some(applied.transition)
         });
         let since = current.and_then(|work| cluster_state(work.generation, &work.conditions).1);
-        let stage = self.transit.get(cluster).map(|it| it.stage);
+        let stage = self.transit.get(cluster).map(|it| it.leg);
         let goes_back = matches!(self.course(), Course::Back { .. });
         let (phase, since) = match rollout_phase {
-            _ if stage == Some(Stage::Stuck) => (ClusterPhase::NotApplied, None),
+            _ if stage == Some(Leg::Stuck) => (ClusterPhase::NotApplied, None),
             Some(RolloutPhase::RolledBack) => {
                 (ClusterPhase::RolledBack, work.and_then(|it| it.started))
             }

@@ -17,9 +17,9 @@ use super::verdict::Verdict;
 use super::wording::clusters;
 use crate::release::State;
 use crate::replicaset::ReplicaSet;
-use crate::replicaset::delivery::transit::Stage;
-use crate::replicaset::state::{Course, Placement};
-use crate::rollout::Strategy;
+use crate::replicaset::delivery::transit::Leg;
+use crate::replicaset::state::Course;
+use crate::rollout::{Strategy, Tally};
 
 fn summary(count: Counts, desired: usize) -> SummaryDraft {
     SummaryDraft {
@@ -66,6 +66,7 @@ impl ReplicaSet {
         for (name, placement) in &self.placements {
             if let Some(copy) = fresh.placements.get_mut(name) {
                 copy.wait.clone_from(&placement.wait);
+                copy.stages.clone_from(&placement.stages);
                 copy.rollout = match &placement.rollout {
                     Some(Ok(rollout)) => Some(Ok(rollout.recounted())),
                     other => other.clone(),
@@ -142,7 +143,7 @@ impl ReplicaSet {
             Course::Unread => Verdict::Stopped { is_final: false },
             Course::Stopped | Course::Stranded => Verdict::Stopped { is_final: true },
             Course::Back { .. } if self.transit.pending_returns() > 0 => Verdict::RollingBack,
-            Course::Back { .. } if self.transit.at(Stage::Stuck).len() > 0 => {
+            Course::Back { .. } if self.transit.at(Leg::Stuck).len() > 0 => {
                 Verdict::RollbackIncomplete
             }
             Course::Back { .. } => Verdict::RolledBack,
@@ -153,22 +154,21 @@ impl ReplicaSet {
     fn is_settled(&self, builder: &StatusBuilder<'_>) -> bool {
         let may_end = self.policy.fails
             && self.policy.is(State::Rolling)
+            && !self.policy.is_return()
             && !self.pause.all
             && (self.rollout_wake_at().is_some()
                 || self.wait().is_some()
                 || self.cause_of_failure().is_some());
         let references = self.template.iter().flat_map(|it| &it.placements);
         let mut strategies = references.flat_map(|it| &it.strategy);
-        let is_stuck = self.policy.is(State::Complete) && self.transit.at(Stage::Stuck).len() > 0;
+        let is_stuck = self.policy.is(State::Complete) && self.transit.at(Leg::Stuck).len() > 0;
+        let has_no_result = |it: Tally| it.started + it.progressing > 0;
+        if self.policy.is_return() && !has_no_result(self.tally()) {
+            return self.transit.pending_returns() == 0 || self.undo_failures().is_some();
+        }
         !may_end
             && self.transit.pending_returns() == 0
             && (is_stuck || builder.is_settled(strategies.any(Strategy::has_deadline)))
-    }
-
-    /// Returns the placements in the order of the spec.
-    fn referenced(&self) -> impl Iterator<Item = (&String, &Placement)> {
-        let references = self.template.iter().flat_map(|it| &it.placements);
-        references.filter_map(|it| self.placements.get_key_value(&it.name))
     }
 
     fn builder(&self, blockers: &[Blocker]) -> StatusBuilder<'_> {
@@ -271,28 +271,36 @@ impl ReplicaSet {
     /// Names the clusters that are not where the rest of the status suggests.
     fn report_transit(&self, status: &mut StatusDraft) {
         let transit = &self.transit;
-        if let Some((first, revision)) = transit.exceptions.first_key_value() {
-            let number = self
-                .history
-                .get(*revision)
-                .map(|it| format!(" with revision {}", it.number));
-            let (count, number) = (
-                clusters(transit.exceptions.len()),
-                number.unwrap_or_default(),
-            );
+        if let Some((first, number)) = transit.exceptions.first_key_value() {
+            let count = clusters(transit.exceptions.len());
             let _ = write!(
                 status.message,
-                "; another revision in {count}, first {first}{number}"
+                "; another revision in {count}, first {first} with revision {number}"
             );
         }
-        let mut leaving = [Stage::Stuck, Stage::Moving, Stage::Queued]
+        let current = self.policy.releases.as_ref().map(|it| &it.current);
+        if let Some(current) = current.filter(|it| self.has_stand_in() && it.is_open()) {
+            let awaited = self.wait().map(|it| one_line(&it.gate.awaited));
+            let awaited = awaited.map(|it| format!(", and waits for {it}"));
+            let (number, awaited) = (current.number, awaited.unwrap_or_default());
+            let _ = write!(status.message, "; release {number} is under way{awaited}");
+        }
+        if let Some(failures) = self.undo_failures() {
+            let count = clusters(failures);
+            let _ = write!(
+                status.message,
+                "; the undo waits, because it fails in {count}"
+            );
+        }
+        let mut leaving = [Leg::Stuck, Leg::Moving, Leg::Queued]
             .into_iter()
             .flat_map(|it| transit.at(it));
+        let is_other = matches!(self.course(), Course::Forward | Course::Invalid);
         if let Some(first) = leaving
-            .next()
-            .filter(|_| !self.is_halted() && transit.returned.is_empty())
+            .find(|it| transit.get(it).is_some_and(|it| it.is_return))
+            .filter(|_| is_other && transit.returned.is_empty())
         {
-            let count = clusters(transit.pending_returns() + transit.at(Stage::Stuck).len());
+            let count = clusters(transit.pending_returns() + transit.at(Leg::Stuck).len());
             let state = match transit.pending_returns() {
                 0 => "the rollback of an earlier release is incomplete",
                 _ => "an earlier release is being rolled back",
@@ -359,9 +367,11 @@ impl ReplicaSet {
         let (reason, text) = match (status.verdict, self.course()) {
             (Verdict::Invalid, _) => {
                 let error = one_line(self.policy.invalid.as_deref().unwrap_or_default());
+                let failed = self.failure().zip(self.release_number());
+                let failed = failed.map(|it| format!("; release {} has failed: {cause}", it.1));
                 (
                     names::REASON_NOT_AS_EXPECTED,
-                    format!("nothing is written: {error}"),
+                    format!("nothing is written: {error}{}", failed.unwrap_or_default()),
                 )
             }
             (Verdict::Stopped { .. }, course) => {
@@ -387,7 +397,7 @@ impl ReplicaSet {
                 let mut kinds = [ProblemKind::Failed, ProblemKind::Degraded].into_iter();
                 let first = kinds.find_map(|kind| self.problems.first(kind));
                 let first = first.map(|(name, it)| format!(": {}, on cluster {name}", it.text));
-                let mut stuck = self.transit.at(Stage::Stuck);
+                let mut stuck = self.transit.at(Leg::Stuck);
                 let count = clusters(stuck.len());
                 let first = first.or_else(|| stuck.next().map(|it| format!(", first {it}")));
                 let text = format!(

@@ -71,6 +71,7 @@ impl Milestones {
             .as_ref()
             .is_some_and(|(last, _)| last.is_failure());
         let reached = match Verdict::read(status) {
+            Some(Verdict::RolledBack) if gate.is_some() => Milestone::Gate,
             Some(Verdict::RollingBack) => Milestone::RollingBack,
             Some(Verdict::RolledBack | Verdict::RollbackIncomplete) => Milestone::RolledBack,
             _ if stalled.is_some() => Milestone::Failed,

@@ -17,4 +17,5 @@ pub(super) mod settled;
 pub(super) mod sums;
 pub(super) mod unknown;
 pub(super) mod verdict;
+pub(super) mod view;
 pub(super) mod wording;

@@ -7,7 +7,7 @@ use muster_api::{conditions, constants as names};
 
 use super::phrases::availability;
 use super::verdict::Verdict;
-use crate::release::{Failure, Releases, RevisionId, State, is_shrinkage_approved};
+use crate::release::{Failure, Releases, RevisionId, State, UndoOrder, is_shrinkage_approved};
 use crate::replicaset::config::revision_hash;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::set::ManifestWorkReplicaSet;
@@ -83,12 +83,13 @@ impl Progress {
         })
     }
 
-    /// Like [`Self::from_set`], for a caller that does not wait: a release has failed even while its
-    /// clusters are still going back.
+    /// Like [`Self::from_set`], for a caller that does not wait: a set has failed whenever its phase says
+    /// so, even while clusters are still changing.
     pub fn right_now(set: &ManifestWorkReplicaSet) -> Self {
         let verdict = set.status.as_ref().and_then(Verdict::read);
+        let has_failed = verdict.and_then(Verdict::phase) == Some(ReplicaSetPhase::Failed);
         match Self::from_set(set) {
-            Self::UnderWay if verdict.is_some_and(Verdict::has_release_failed) => Self::Failed,
+            Self::UnderWay if has_failed => Self::Failed,
             progress => progress,
         }
     }
@@ -123,17 +124,20 @@ pub fn blockers_of(set: &ManifestWorkReplicaSet) -> Vec<Blocker> {
 /// change only annotations, so the generation does not show that.
 fn is_of_current_release(set: &ManifestWorkReplicaSet, verdict: Verdict) -> bool {
     let annotations = set.metadata.annotations.as_ref();
-    let stored = Releases::read(annotations).map(|it| it.current);
     let is_about_release = !matches!(verdict, Verdict::Invalid | Verdict::Deleting);
-    let Some(release) = stored.filter(|_| is_about_release) else {
+    let Some(stored) = Releases::read(annotations).filter(|_| is_about_release) else {
         return true;
     };
-    let is_marked = Failure::read(annotations).is_some_and(|it| it.is_of(release.revision));
-    let has_failed = release.state == State::Failed;
-    is_marked == has_failed
+    let (release, spec) = (&stored.current, revision_hash(set).ok());
+    let spec = spec.as_ref().map(RevisionId::of);
+    let marked = Failure::read(annotations).and_then(|it| it.template.parse().ok());
+    let is_barred = stored.marked.is_some() && stored.marked == spec;
+    let has_failed = release.state == State::Failed || is_barred;
+    UndoOrder::read(annotations).is_none_or(|it| it.from != release.number)
+        && marked == spec.filter(|_| has_failed)
         && verdict.has_release_failed() == has_failed
         && (verdict != Verdict::Ready || release.state == State::Complete)
-        && revision_hash(set).is_ok_and(|it| RevisionId::of(&it) == release.revision)
+        && (is_barred || spec == Some(release.revision))
 }
 
 /// Returns whether a status shows a rollout that goes on, and no cluster that has failed. A deadline

@@ -326,6 +326,7 @@ impl ReplicaSet {
             return RolloutSummary {
                 paused: self.pause.all,
                 paused_by: self.pause.annotation(),
+                gate: (self.wait().map(|it| &it.gate)).filter(|_| self.has_stand_in()),
                 ..RolloutSummary::default()
             };
         }
@@ -346,8 +347,8 @@ impl ReplicaSet {
             losses: rollouts().find_map(Rollout::too_many_losses),
             rolled_back: self.transit.returned.first().and_then(|first| {
                 let work = self.first_work(first)?;
-                let stored = self.history.get(work.pin().revision);
-                let to = stored.map(|it| format!(" to revision {}", it.number));
+                let own = self.policy.releases.as_ref()?.release_of(work.pin());
+                let to = own.map(|it| format!(" to revision {}", it.number));
                 Some(format!(
                     "{ROLLED_BACK_IN}{}, first {first}{}: {}",
                     self.transit.returned.len(),

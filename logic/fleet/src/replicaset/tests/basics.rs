@@ -176,6 +176,26 @@ fn each_live_work_is_returned_for_deletion_once_unless_it_is_requeued() {
     assert_eq!(deletions(&mut set), [key("c"), key("d")]);
 }
 
+#[test]
+fn a_set_reports_works_with_a_truncated_status() {
+    let mut set = set(&["c1"]);
+    let note = "; feedback may be incomplete, clusters with StatusTruncated: 1, first c1";
+    for is_truncated in [true, false, true] {
+        let report = Report::default().with_truncated(is_truncated);
+        set.set_work(
+            key("c1"),
+            WorkFacts {
+                report,
+                ..work(NEW, "A")
+            },
+        );
+        let message = set.status().message;
+        assert_eq!(message.ends_with(note), is_truncated, "{message}");
+    }
+    set.remove_work(&key("c1"));
+    assert!(!set.status().message.contains("StatusTruncated"));
+}
+
 /// With a scan of all works for each cluster, this takes minutes.
 #[test]
 fn the_works_of_a_dropped_placement_are_deleted_in_linear_time() {

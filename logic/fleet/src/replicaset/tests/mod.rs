@@ -1,11 +1,7 @@
 //! Tests of a whole set.
 
-pub(super) mod basics;
-mod catch_up;
+pub(crate) mod basics;
 mod consistency;
-mod guard;
-mod hub;
-mod model;
 mod ordering;
 mod removal;
 mod rollout;

@@ -124,6 +124,7 @@ impl Fleet {
         };
         FetchedSet {
             needs: Vec::new(),
+            revisions: None,
             blockers: muster_fleet::replicaset::blockers_of(&set),
             set,
             placements: BTreeMap::from([("all".to_owned(), placement)]),

@@ -1,12 +1,5 @@
 //! The revision history of a replica set. Each template that was rolled out is stored in a
-//! ControllerRevision, numbered like Deployment revisions.
-//!
-//! | Current template | Action |
-//! |---|---|
-//! | new | create a revision with the next number |
-//! | used before | give its existing revision the next number |
-//! | already the newest revision | update the change cause if it differs |
-//! | any, while the set is paused | none, because no work receives the template |
+//! ControllerRevision, which has the number of its last release.
 //!
 //! Older revisions are kept up to the set's history limit, newest first. So is every revision that a
 //! cluster runs or would go back to.
@@ -22,7 +15,7 @@ use muster_work::apply::canonical_spec_hash;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::blueprint::Variations;
+use crate::blueprint::{Freshness, Variations};
 use crate::release::{Failure, History, Provenance, Releases, RevisionId, State, Stored};
 
 /// Default number of old revisions to keep, as for Deployments.
@@ -37,10 +30,16 @@ pub struct Revision {
     pub uid: String,
     /// The resource version.
     pub version: String,
-    /// Revision number. Higher numbers were rolled out later.
+    /// The number of its last release.
     pub number: i64,
     /// Hash of the template, or `None` if the data is not a valid template.
     pub template: Option<[u8; 32]>,
+    /// The same without restarts and without the values of Secrets, if that can be known.
+    pub manifests: Option<[u8; 32]>,
+    /// Whether clusters may get different specs.
+    pub varies: bool,
+    /// Its restart and its values of Secrets.
+    pub freshness: Freshness,
     /// The change cause annotation, if any.
     pub cause: Option<String>,
     /// Its last releases, oldest first.
@@ -67,13 +66,15 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Returns the outcome for the revision of the current release.
-    pub fn of(releases: &Releases) -> Option<Self> {
-        match releases.current.state {
-            _ if releases.has_failed(releases.current.revision) => Some(Self::Failed),
-            State::Complete | State::Failed => Some(Self::Succeeded),
-            State::Rolling | State::Replaced => None,
+    /// Returns the outcome of a revision's releases, and the failure of the last one.
+    pub fn of(releases: &Releases, revision: RevisionId) -> (Option<Self>, Option<&Failure>) {
+        let mut own = releases.all().filter(|it| it.revision == revision);
+        let last = own.clone().next().filter(|it| it.state == State::Failed);
+        if own.any(|it| it.state == State::Complete) {
+            return (Some(Self::Succeeded), None);
         }
+        let failure = last.and_then(|it| it.failure.as_ref());
+        (last.map(|_| Self::Failed), failure)
     }
 }
 
@@ -91,7 +92,13 @@ impl Revision {
                 .try_into()
                 .ok()
         };
+        let hash = template.and_then(|it| canonical_spec_hash(it).ok());
+        let hash = hash.filter(|_| stored_variations(object).is_some());
         Self {
+            template: hash.map(|it| variations.revision_hash(it)).or_else(noted),
+            manifests: hash.map(|it| variations.manifests_hash(it)),
+            varies: variations.varies(),
+            freshness: variations.freshness(),
             secrets: variations
                 .secret_snapshots
                 .into_values()
@@ -103,14 +110,6 @@ impl Revision {
             version: meta.resource_version.clone().unwrap_or_default(),
             number: object.revision.unwrap_or_default(),
             parts: variations.parts,
-            template: template
-                .and_then(|template| {
-                    Some(
-                        stored_variations(object)?
-                            .revision_hash(canonical_spec_hash(template).ok()?),
-                    )
-                })
-                .or_else(noted),
             outcome: annotations
                 .and_then(|all| all.get(names::OUTCOME_ANNOTATION))
                 .and_then(|text| serde_json::from_value(text.as_str().into()).ok()),
@@ -173,6 +172,9 @@ pub fn history(known: &[Revision]) -> History {
         let stored = Stored {
             number: it.number,
             hash: it.template?,
+            manifests: RevisionId::of(&it.manifests.or(it.template)?),
+            varies: it.varies,
+            freshness: it.freshness.clone(),
             parts: it.parts.len(),
             has_succeeded: it.outcome == Some(Outcome::Succeeded),
             has_failed: it.has_failed(),
@@ -243,14 +245,10 @@ pub struct DesiredHistory<'a> {
     pub cause: Option<&'a str>,
     /// The people behind its release.
     pub provenance: Option<&'a Provenance>,
-    /// The set is paused, so the template is not being rolled out.
-    pub paused: bool,
     /// Number of old revisions to keep.
     pub limit: usize,
-    /// How the rollout of the current template has ended. `None` keeps a success.
-    pub outcome: Option<Outcome>,
-    /// Why the current template has failed.
-    pub failure: Option<&'a Failure>,
+    /// The releases of the set.
+    pub releases: &'a Releases,
     /// The revisions that clusters run or would go back to.
     pub in_use: &'a BTreeSet<RevisionId>,
 }
@@ -265,7 +263,7 @@ pub enum RevisionWrite {
         /// The number.
         number: i64,
     },
-    /// Update a revision's number, outcome and failure, and its change cause if one is set.
+    /// Update a revision's number, outcome and failure.
     Update {
         /// The name.
         name: String,
@@ -277,6 +275,8 @@ pub enum RevisionWrite {
         outcome: Option<Outcome>,
         /// The failure.
         failure: Option<Failure>,
+        /// Whether it is the current one, and so gets the set's change cause and provenance.
+        is_current: bool,
     },
     /// Replace a revision that shows values of Secrets.
     Conceal {
@@ -307,52 +307,39 @@ pub fn plan_revisions(known: &[Revision], desired: &DesiredHistory<'_>) -> Vec<R
         .filter(|revision| !is_current(revision))
         .partition(|revision| revision.matches(desired));
     old.sort_by_key(by_age);
-    let newest = duplicates
-        .iter()
-        .chain(&old)
-        .map(|revision| revision.number);
-    let newest = newest.max().unwrap_or(0);
-    let mut kept = desired.limit;
+    let releases = desired.releases;
+    let update = |revision: &Revision, id, is_current| {
+        let last = releases.all().find(|it| it.revision == id)?;
+        let (outcome, failure) = Outcome::of(releases, id);
+        let failure = failure.cloned().map(Failure::without_waves);
+        // The record keeps only the last reasons.
+        let kept = (revision.failure.clone()).filter(|_| outcome == Some(Outcome::Failed));
+        let (number, failure) = (last.number.into(), failure.or(kept));
+        let has_news = is_current
+            && (desired
+                .cause
+                .is_some_and(|it| revision.cause.as_deref() != Some(it))
+                || (desired.provenance)
+                    .is_some_and(|it| it.added_to(&revision.releases) != revision.releases));
+        let stored = (revision.number, revision.outcome, &revision.failure);
+        (has_news || (number, outcome, &failure) != stored).then(|| RevisionWrite::Update {
+            name: revision.name.clone(),
+            version: revision.version.clone(),
+            number,
+            outcome,
+            failure,
+            is_current,
+        })
+    };
     match current {
-        // Keep one more: the works still run the newest revision.
-        None if desired.paused => kept = kept.saturating_add(1),
         None => writes.push(RevisionWrite::Create {
             name: desired.name.to_owned(),
-            number: newest.saturating_add(1),
+            number: releases.current.number.into(),
         }),
-        Some(_) if desired.paused => {}
-        Some(current) => {
-            let number = if current.number > newest {
-                current.number
-            } else {
-                newest.saturating_add(1)
-            };
-            let cause_changed = desired
-                .cause
-                .is_some_and(|cause| current.cause.as_deref() != Some(cause));
-            let kept = current
-                .outcome
-                .filter(|it| *it == Outcome::Succeeded && number == current.number);
-            let outcome = desired.outcome.or(kept);
-            let failure = desired.failure.map(|it| Failure {
-                waves: Vec::new(),
-                ..it.clone()
-            });
-            let has_ended = (outcome, &failure) != (current.outcome, &current.failure);
-            let has_update = (desired.provenance)
-                .is_some_and(|it| it.added_to(&current.releases) != current.releases);
-            if number != current.number || cause_changed || has_ended || has_update {
-                writes.push(RevisionWrite::Update {
-                    name: current.name.clone(),
-                    version: current.version.clone(),
-                    number,
-                    outcome,
-                    failure,
-                });
-            }
-        }
+        Some(current) => writes.extend(update(current, releases.current.revision, true)),
     }
-    let excess = old.len().saturating_sub(kept);
+    let excess = old.len().saturating_sub(desired.limit);
+    writes.extend((old[excess..].iter()).filter_map(|it| update(it, it.id()?, false)));
     let is_used = |it: &Revision| it.id().is_some_and(|it| desired.in_use.contains(&it));
     let deleted = duplicates
         .iter()
@@ -400,91 +387,6 @@ pub fn unused_parts(known: &[Revision], write: &RevisionWrite, current: &[String
     let is_used = |part| current.contains(part) || kept.iter().any(|it| it.parts.contains(part));
     let parts = deleted.iter().flat_map(|it| &it.parts);
     parts.filter(|part| !is_used(part)).cloned().collect()
-}
-
-/// The outcome of planning a rollback.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Undo<'a> {
-    /// Restore the template of this revision.
-    To(&'a Revision),
-    /// The set already has the template of this revision.
-    Already(&'a Revision),
-}
-
-/// The reason a set cannot be rolled back.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum UndoError {
-    /// The set has no revisions.
-    #[error("there are no revisions")]
-    NoRevisions,
-    /// The only revision is the current one.
-    #[error("there is only one revision, {0}, and it is the current one")]
-    OnlyOne(i64),
-    /// Every other revision has failed. Holds the newest.
-    #[error(
-        "every other revision has failed; to return to the last one anyway, use --to-revision {0}"
-    )]
-    AllFailed(i64),
-    /// No revision has the requested number.
-    #[error("revision {desired} not found (available: {})", join(.existing))]
-    NotFound {
-        /// The requested number.
-        desired: i64,
-        /// The numbers of the existing revisions.
-        existing: Vec<i64>,
-    },
-}
-
-fn join(numbers: &[i64]) -> String {
-    let numbers: Vec<String> = numbers.iter().map(ToString::to_string).collect();
-    numbers.join(", ")
-}
-
-/// Picks the revision to roll back to. That is `to` if given, or else the one to which the hub has
-/// rolled the set back, or else the newest one that differs from `template` and has not failed.
-///
-/// # Errors
-///
-/// Fails if there is no such revision.
-pub fn undo<'a>(
-    known: &'a [Revision],
-    template: &[u8; 32],
-    releases: Option<&Releases>,
-    to: Option<i64>,
-) -> Result<Undo<'a>, UndoError> {
-    let readable = || known.iter().filter(|revision| revision.template.is_some());
-    let is_current = |revision: &Revision| revision.template.as_ref() == Some(template);
-    let own = releases.filter(|it| it.current.revision == RevisionId::of(template));
-    let restored = own.and_then(|it| readable().find(|revision| revision.id() == it.restored));
-    if let Some(desired) = to.or(restored.map(|it| it.number)) {
-        let mut existing: Vec<i64> = readable().map(|revision| revision.number).collect();
-        existing.sort_unstable();
-        let found = readable().find(|revision| revision.number == desired);
-        return match found {
-            Some(revision) if is_current(revision) => Ok(Undo::Already(revision)),
-            Some(revision) => Ok(Undo::To(revision)),
-            None if existing.is_empty() => Err(UndoError::NoRevisions),
-            None => Err(UndoError::NotFound { desired, existing }),
-        };
-    }
-    let before = readable().filter(|revision| !is_current(revision));
-    // The mark on a revision is written after the record.
-    let has_failed = |revision: &Revision| {
-        revision.has_failed()
-            || releases
-                .zip(revision.id())
-                .is_some_and(|(all, it)| all.has_failed(it))
-    };
-    match before.max_by_key(|revision| (!has_failed(revision), revision.number)) {
-        Some(revision) if has_failed(revision) => {
-            return Err(UndoError::AllFailed(revision.number));
-        }
-        Some(revision) => return Ok(Undo::To(revision)),
-        None => {}
-    }
-    Err(readable().next().map_or(UndoError::NoRevisions, |only| {
-        UndoError::OnlyOne(only.number)
-    }))
 }
 
 #[cfg(test)]

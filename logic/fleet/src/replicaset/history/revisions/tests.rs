@@ -1,4 +1,6 @@
-//! The history of a set: its writes, its limit, and undo.
+//! The history of a set: its writes and its limit.
+
+use std::sync::LazyLock;
 
 use super::*;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -17,6 +19,9 @@ fn revision(template: u8, number: i64) -> Revision {
         version: number.to_string(),
         number,
         template: Some([template; 32]),
+        manifests: None,
+        varies: false,
+        freshness: Freshness::default(),
         cause: None,
         outcome: None,
         failure: None,
@@ -29,6 +34,8 @@ fn revision(template: u8, number: i64) -> Revision {
 
 #[test]
 fn a_revision_in_use_outlives_newer_ones() {
+    static IN_USE: LazyLock<BTreeSet<RevisionId>> =
+        LazyLock::new(|| [RevisionId::of(&[1; 32])].into());
     let ended = |template, outcome| Revision {
         outcome,
         ..revision(template, template.into())
@@ -40,8 +47,11 @@ fn a_revision_in_use_outlives_newer_ones() {
         ended(3, failed),
         ended(4, None),
     ];
-    let in_use = BTreeSet::from([RevisionId::of(&[1; 32])]);
-    let writes = plan_with(&known, 4, |it| (it.limit, it.in_use) = (1, &in_use));
+    let writes = plan_with(&known, 4, |it| DesiredHistory {
+        limit: 1,
+        in_use: &IN_USE,
+        ..it
+    });
     assert!(
         matches!(&writes[..], [RevisionWrite::Delete { name, .. }] if name == "web-2"),
         "{writes:?}"
@@ -60,54 +70,34 @@ fn a_revision_in_use_outlives_newer_ones() {
     );
 }
 
-#[test]
-fn an_undo_passes_over_failed_revisions() {
-    let failed = Revision {
-        outcome: Some(Outcome::Failed),
-        ..revision(2, 2)
-    };
-    let known = [revision(1, 1), failed, revision(3, 3)];
-    assert_eq!(undo(&known, &[3; 32], None), Ok(Undo::To(&known[0])));
-    assert_eq!(
-        undo(&known[1..], &[3; 32], None),
-        Err(UndoError::AllFailed(2))
-    );
-    assert_eq!(undo(&known, &[3; 32], Some(2)), Ok(Undo::To(&known[1])));
-}
-
-fn undo<'a>(
-    known: &'a [Revision],
-    template: &[u8; 32],
-    to: Option<i64>,
-) -> Result<Undo<'a>, UndoError> {
-    super::undo(known, template, None, to)
-}
-
 /// Plans with the default history limit and no change cause.
 fn plan(known: &[Revision], template: u8) -> Vec<RevisionWrite> {
-    plan_with(known, template, |_| ())
+    plan_with(known, template, |it| it)
 }
 
-fn plan_with<'a>(
+/// The release of the template follows all others.
+fn plan_with(
     known: &[Revision],
     template: u8,
-    change: impl FnOnce(&mut DesiredHistory<'a>),
+    change: impl for<'a> FnOnce(DesiredHistory<'a>) -> DesiredHistory<'a>,
 ) -> Vec<RevisionWrite> {
-    static UNUSED: BTreeSet<RevisionId> = BTreeSet::new();
-    let mut desired = DesiredHistory {
+    let last = known.iter().max_by_key(|it| it.number);
+    let number = last.map_or(1, |it| {
+        it.number + i64::from(it.template != Some([template; 32]))
+    });
+    let id = RevisionId::of(&[template; 32]);
+    let record =
+        json!({"number": number, "revision": id, "manifests": id, "state": "Rolling", "log": []});
+    let desired = DesiredHistory {
         provenance: None,
-        failure: None,
-        name: "",
+        name: &name(template),
         template: [template; 32],
         cause: None,
-        paused: false,
         limit: DEFAULT_HISTORY_LIMIT,
-        outcome: None,
-        in_use: &UNUSED,
+        releases: &serde_json::from_value(record).unwrap(),
+        in_use: &BTreeSet::new(),
     };
-    change(&mut desired);
-    let name = &name(template);
-    plan_revisions(known, &DesiredHistory { name, ..desired })
+    plan_revisions(known, &change(desired))
 }
 
 fn create(template: u8, number: i64) -> RevisionWrite {
@@ -122,6 +112,7 @@ fn update(before: &Revision, number: i64) -> RevisionWrite {
         version: before.version.clone(),
         number,
         outcome: None,
+        is_current: true,
     }
 }
 
@@ -148,10 +139,8 @@ fn a_reused_template_renumbers_its_revision() {
 #[test]
 fn the_change_cause_is_copied_but_never_cleared() {
     let mut known = [revision(1, 1), revision(2, 2)];
-    let with = |known: &[Revision], cause| {
-        plan_with(known, 2, |desired: &mut DesiredHistory<'_>| {
-            desired.cause = cause;
-        })
+    let with = |known: &[Revision], cause: Option<&'static str>| {
+        plan_with(known, 2, |it| DesiredHistory { cause, ..it })
     };
     assert_eq!(with(&known, Some("why")), [update(&known[1], 2)]);
     known[1].cause = Some("why".to_owned());
@@ -162,11 +151,8 @@ fn the_change_cause_is_copied_but_never_cleared() {
 #[test]
 fn pruning_respects_the_limit_and_keeps_the_current_revision() {
     let known: Vec<Revision> = (1..=4).map(|n| revision(n, n.into())).collect();
-    let limited = |template, limit| {
-        plan_with(&known, template, |desired: &mut DesiredHistory<'_>| {
-            desired.limit = limit;
-        })
-    };
+    let limited =
+        |template, limit| plan_with(&known, template, |it| DesiredHistory { limit, ..it });
     assert_eq!(limited(4, 3), []);
     assert_eq!(limited(4, 1), [delete(1), delete(2)]);
     assert_eq!(limited(4, 0), [delete(1), delete(2), delete(3)]);
@@ -179,19 +165,6 @@ fn pruning_respects_the_limit_and_keeps_the_current_revision() {
         [create(5, 5), delete(1), delete(2)],
         "the new one comes first"
     );
-}
-
-#[test]
-fn a_paused_set_records_nothing_and_keeps_the_deployed_revision() {
-    let known: Vec<Revision> = (1..=3).map(|n| revision(n, n.into())).collect();
-    let paused = |template, limit| {
-        plan_with(&known, template, |desired: &mut DesiredHistory<'_>| {
-            (desired.paused, desired.limit, desired.cause) = (true, limit, Some("why"));
-        })
-    };
-    assert_eq!(paused(9, 10), []);
-    assert_eq!(paused(1, 10), []);
-    assert_eq!(paused(9, 0), [delete(1), delete(2)]);
 }
 
 #[test]
@@ -214,13 +187,6 @@ fn duplicates_are_deleted_and_invalid_revisions_count_as_old() {
 }
 
 #[test]
-fn revision_numbers_saturate() {
-    let known = [revision(1, i64::MAX), revision(2, i64::MAX)];
-    assert_eq!(plan(&known, 1), []);
-    assert_eq!(plan(&known, 3), [create(3, i64::MAX)]);
-}
-
-#[test]
 fn the_history_limit_must_be_a_non_negative_integer() {
     assert_eq!(history_limit(None), Ok(10));
     assert_eq!(history_limit(Some(" 3 ")), Ok(3));
@@ -234,33 +200,6 @@ fn the_history_limit_must_be_a_non_negative_integer() {
                  keeping 10 revisions"
             )
         );
-    }
-}
-
-#[test]
-fn undo_picks_the_newest_different_template() {
-    let known = [revision(1, 5), revision(2, 3), revision(3, 4)];
-    assert_eq!(undo(&known, &[1; 32], None), Ok(Undo::To(&known[2])));
-    // The hub has not seen the set's newest template yet.
-    assert_eq!(undo(&known, &[9; 32], None), Ok(Undo::To(&known[0])));
-    assert_eq!(undo(&known, &[1; 32], Some(3)), Ok(Undo::To(&known[1])));
-    assert_eq!(
-        undo(&known, &[1; 32], Some(5)),
-        Ok(Undo::Already(&known[0]))
-    );
-    let missing = undo(&known, &[1; 32], Some(7)).unwrap_err();
-    assert_eq!(
-        missing.to_string(),
-        "revision 7 not found (available: 3, 4, 5)"
-    );
-    let only = undo(&known[..1], &[1; 32], None).unwrap_err();
-    assert_eq!(
-        only.to_string(),
-        "there is only one revision, 5, and it is the current one"
-    );
-    for to in [None, Some(1)] {
-        let none = undo(&[], &[1; 32], to).unwrap_err();
-        assert_eq!(none.to_string(), "there are no revisions");
     }
 }
 
@@ -317,31 +256,22 @@ proptest! {
     /// highest number, the newest old ones remain in order, and no writes are pending.
     #[test]
     fn history_is_kept(
-        steps in prop::collection::vec((0_u8..8, 0_usize..5, prop::bool::weighted(0.2)), 1..40),
+        steps in prop::collection::vec((0_u8..8, 0_usize..5), 1..40),
     ) {
         let mut known: Vec<Revision> = Vec::new();
         // Templates in rollout order, oldest first.
         let mut rolled_out: Vec<u8> = Vec::new();
-        for (template, limit, paused) in steps {
+        for (template, limit) in steps {
             let plan = |known: &[Revision]| {
-                plan_with(known, template, |desired: &mut DesiredHistory<'_>| {
-                    (desired.limit, desired.paused) = (limit, paused);
-                })
+                plan_with(known, template, |it| DesiredHistory { limit, ..it })
             };
             for write in plan(&known) {
                 apply_write(&mut known, &write, template);
             }
             prop_assert_eq!(plan(&known), []);
-            if !paused {
-                rolled_out.retain(|other| *other != template);
-                rolled_out.push(template);
-            }
-            let is_current = |other: &u8| *other == template;
-            let (current, old): (Vec<u8>, Vec<u8>) =
-                rolled_out.iter().partition(|o| is_current(o));
-            // Until the template is recorded, the works still run the last revision.
-            let kept = limit + usize::from(current.is_empty());
-            let gone = &old[..old.len().saturating_sub(kept)];
+            rolled_out.retain(|other| *other != template);
+            let gone = rolled_out[..rolled_out.len().saturating_sub(limit)].to_vec();
+            rolled_out.push(template);
             rolled_out.retain(|other| !gone.contains(other));
             known.sort_by_key(|revision| revision.number);
             let left: Vec<u8> = known.iter().map(|r| r.template.unwrap()[0]).collect();

@@ -8,62 +8,74 @@ use jiff::Timestamp;
 use muster_api::constants as names;
 use muster_api::work::ManifestWorkStatus;
 use muster_contract::annotations::{
-    CONSENT_ANNOTATION, HANDOVER_LABEL, MIN_SUCCESS_ANNOTATION, PART_LABEL, RELEASED_ANNOTATION,
-    ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION, SET_GENERATION_ANNOTATION,
-    TEMPLATE_ANNOTATION, UNDO_ANNOTATION, WANTED_ANNOTATION,
+    CONSENT_ANNOTATION, HANDOVER_LABEL, HOOK_EVENT_ANNOTATION, MIN_SUCCESS_ANNOTATION, PART_LABEL,
+    RELEASED_ANNOTATION, ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION,
+    SET_GENERATION_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION, WANTED_ANNOTATION,
 };
 use muster_contract::consent::Consent;
 use muster_contract::wanted::Wanted;
-use muster_fleet::blueprint::{Blueprint, ClusterValues, Patcher, RenderError, template_id};
-use muster_fleet::release::{Failure, Mark, RELEASE_ANNOTATION};
-use muster_fleet::replicaset::Departing;
-use muster_work::safeguard::{SAFEGUARD_ANNOTATION, Safeguard};
+use muster_work::safeguard::SAFEGUARD_ANNOTATION;
 use serde_json::value::RawValue;
 
-const PATCHER: Patcher = |object, patch| Ok(muster_apiserver::patch_object(object, patch)?);
+use crate::blueprint::{Agent, Blueprint, ClusterValues, Patcher, RenderError, template_id};
+use crate::release::{Failure, Mark, RELEASE_ANNOTATION};
+use crate::replicaset::Departing;
 
 /// What the spec of one work is made from.
-#[derive(Debug)]
-pub(super) struct WorkTemplate {
-    pub(super) blueprint: Arc<Blueprint>,
-    pub(super) values: Option<Arc<ClusterValues>>,
-    pub(super) mark: Mark,
+#[derive(Debug, Clone)]
+pub struct WorkTemplate {
+    /// What renders it.
+    pub blueprint: Arc<Blueprint>,
+    /// The values of its cluster.
+    pub values: Option<Arc<ClusterValues>>,
+    /// Its release.
+    pub mark: Mark,
     /// Whether the blueprint is that of a rollback.
-    pub(super) goes_back: bool,
+    pub goes_back: bool,
     /// Why the cluster goes back alone, if it does.
-    pub(super) failure: Option<Arc<Failure>>,
-    /// When the blueprint was first rolled out, if `muster rollout undo` has brought it back.
-    pub(super) undone_to: Option<String>,
-    /// When the release of the blueprint has started, if that is the current one.
-    pub(super) released: Option<Timestamp>,
-    /// The generation of the set, for the same.
-    pub(super) set_generation: Option<i64>,
+    pub failure: Option<Arc<Failure>>,
+    /// Whether `muster rollout undo` has brought the blueprint back.
+    pub is_undo: bool,
+    /// See [`HOOK_EVENT_ANNOTATION`].
+    pub hook_event: Option<&'static str>,
+    /// When its release has started, unless the hub has sent the cluster back to that.
+    pub released: Option<Timestamp>,
+    /// The generation of the set, if the release is the current one.
+    pub set_generation: Option<i64>,
     /// How long its new pods must stay up, if it has a health check.
-    pub(super) min_success_time: Option<Duration>,
+    pub min_success_time: Option<Duration>,
     /// The data that may leave the work.
-    pub(super) consent: Option<Consent>,
+    pub consent: Option<Consent>,
     /// The objects that leave it, and that other sets want.
-    pub(super) wanted: Wanted,
-    /// What protects its data, if the set is protected.
-    pub(super) safeguard: Option<Safeguard>,
+    pub wanted: Wanted,
+    /// The agent that gets it.
+    pub agent: Agent,
     /// The position of the work in a large set.
-    pub(super) part: usize,
+    pub part: usize,
 }
 
+/// The spec of a work, and the metadata that goes with it.
 #[derive(Debug)]
-pub(super) struct Rendered {
-    pub(super) spec: Arc<RawValue>,
-    pub(super) labels: BTreeMap<String, String>,
-    pub(super) annotations: BTreeMap<&'static str, String>,
+#[allow(missing_docs, reason = "the fields of a work")]
+pub struct Rendered {
+    pub spec: Arc<RawValue>,
+    pub labels: BTreeMap<String, String>,
+    pub annotations: BTreeMap<&'static str, String>,
 }
 
 impl WorkTemplate {
     /// Renders the spec. With the work's `status`, the spec holds on to the objects that leave it.
     /// Returns `None` for a surplus part that has nothing to hold.
-    pub(super) fn render(
+    ///
+    /// # Errors
+    ///
+    /// Fails if a value is unknown or a patch does not fit.
+    pub fn render(
         &self,
         cluster: &str,
         status: Option<&ManifestWorkStatus>,
+        patcher: Patcher,
+        now: Timestamp,
     ) -> Result<Option<Rendered>, RenderError> {
         let (blueprint, values) = (&self.blueprint, self.values.as_deref());
         let parts = blueprint.variations().parts.len();
@@ -71,13 +83,13 @@ impl WorkTemplate {
         if self.part == 0 {
             // A cluster gets no part of a template unless it can get all.
             for part in (1..=parts).filter(|_| blueprint.varies()) {
-                blueprint.render_part(part, cluster, values, PATCHER)?;
+                blueprint.render_part(part, cluster, values, patcher)?;
             }
         } else {
             labels.insert(PART_LABEL.to_owned(), self.part.to_string());
         }
         let (mut spec, mut stamp) =
-            blueprint.render_work(self.part, cluster, values, PATCHER, self.safeguard)?;
+            blueprint.render_work(self.part, cluster, values, patcher, self.agent)?;
         if let Some(status) = status {
             let mut value = serde_json::from_str(spec.get())?;
             let mut departing = Departing::find(status, &value);
@@ -93,10 +105,10 @@ impl WorkTemplate {
                 return Ok(None);
             }
         }
-        let started = Timestamp::now().to_string();
+        let started = now.to_string();
         let mut annotations = BTreeMap::from([(ROLLOUT_STARTED_ANNOTATION, started)]);
         annotations.extend(stamp.map(|stamp| (names::RENDERED_ANNOTATION, stamp.to_string())));
-        let safeguard = self.safeguard.map(|it| it.as_str().to_owned());
+        let safeguard = self.agent.safeguard.map(|it| it.as_str().to_owned());
         annotations.extend(safeguard.map(|it| (SAFEGUARD_ANNOTATION, it)));
         annotations.extend(
             self.released
@@ -106,7 +118,8 @@ impl WorkTemplate {
             self.set_generation
                 .map(|it| (SET_GENERATION_ANNOTATION, it.to_string())),
         );
-        annotations.extend(self.undone_to.clone().map(|it| (UNDO_ANNOTATION, it)));
+        annotations.extend(self.is_undo.then(|| (UNDO_ANNOTATION, "true".to_owned())));
+        annotations.extend((self.hook_event).map(|it| (HOOK_EVENT_ANNOTATION, it.to_owned())));
         if let Some(time) = self.min_success_time {
             annotations.insert(TEMPLATE_ANNOTATION, template_id(&blueprint.hash()));
             let seconds = u32::try_from(time.as_secs()).unwrap_or(u32::MAX);

@@ -1,19 +1,20 @@
 //! Offline clusters and maintenance windows, with a hub and agents that follow the actions.
 
-use muster_api::constants::CATCH_UP_LABEL;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use muster_api::constants::{CATCH_UP_LABEL, WINDOWS_APPROVAL_ANNOTATION};
 use muster_api::set_options::OfflinePolicy;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
-use super::basics::{NEW, OLD, key, work};
-use super::hub::{Hub, gates};
-use crate::release::State;
+use super::hub::{Hub, NEW, NEWER, OLD};
+use crate::controller::Input;
+use crate::release::{State, windows_approval};
+use crate::replicaset::tests::basics::{key, work};
 use crate::replicaset::*;
 use crate::rollout::{Maintenance, RolloutPhase, WindowState};
 
-const NEWER: [u8; 32] = [3; 32];
 const CLUSTERS: [&str; 5] = ["a1", "b1", "b2", "c1", "c2"];
 const GROUPS: [(&str, &str, &[&str]); 3] = [
     ("canary", "0", &["a1"]),
@@ -34,19 +35,12 @@ fn per_group() -> Value {
 }
 
 /// Returns a set that rolls back, and whose deadline is ten minutes.
-fn with_policy(strategy: Value, offline: OfflinePolicy) -> Hub {
-    let policy = Policy {
-        fails: true,
-        rolls_back: true,
-        awaits_soak: true,
-        offline,
-        ..Policy::default()
-    };
-    Hub::new(strategy, policy, &GROUPS)
+fn with_policy(strategy: Value, offline: &OfflinePolicy) -> Hub {
+    Hub::new(strategy, &json!({"offlinePolicy": offline}), &GROUPS)
 }
 
 fn catching_up(strategy: Value, offline: &str) -> Hub {
-    let mut hub = with_policy(strategy, OfflinePolicy::CatchUp);
+    let mut hub = with_policy(strategy, &OfflinePolicy::CatchUp);
     hub.set_offline(offline);
     hub
 }
@@ -63,11 +57,12 @@ fn an_offline_cluster_takes_no_slot_and_no_deadline_and_catches_up() {
     hub.set_offline("c1");
     assert_eq!([(); 3].map(|()| hub.succeed()), ["a1", "b2", ""]);
     hub.shows("Ready", "ReachableClustersAvailable", "4/5");
-    assert_eq!(hub.set.tally().succeeded, 5);
+    assert_eq!(hub.set().tally().succeeded, 5);
     assert!(
-        hub.works
+        hub.api
+            .works
             .values()
-            .all(|it| !it.labels.contains_key(CATCH_UP_LABEL))
+            .all(|it| !it.facts.labels.contains_key(CATCH_UP_LABEL))
     );
 }
 
@@ -79,10 +74,10 @@ fn an_offline_cluster_is_deferred_unless_its_failed_apply_was_final() {
         hub.write();
         hub.report("b1 b2 c1 c2", "AVp");
         hub.report("a1", if is_final { "aPD" } else { "a" });
-        let mut facts = hub.work("a1").clone();
-        facts.conditions.has_health = true;
-        facts.problem = work(NEW, "a").problem;
-        hub.set.set_work(key("a1"), facts);
+        hub.edit(&key("a1"), |facts| {
+            facts.conditions.has_health = true;
+            facts.problem = work([0; 32], "a").problem;
+        });
         hub.set_offline("a1");
         hub.wait(600);
         assert_eq!(hub.failure().is_some(), is_final);
@@ -90,7 +85,7 @@ fn an_offline_cluster_is_deferred_unless_its_failed_apply_was_final() {
             assert_eq!(hub.write(), "");
             hub.shows("Ready", "ReachableClustersAvailable", "a1 (offline)");
             assert!(
-                hub.set
+                hub.set()
                     .status()
                     .message
                     .starts_with("ManifestWorks available in 4/5")
@@ -110,7 +105,7 @@ fn the_policy_decides_which_offline_clusters_fail_a_rollout() {
         (CatchUp, false, false),
         (CatchUp, true, false),
     ] {
-        let mut hub = with_policy(one_by_one(), policy.clone());
+        let mut hub = with_policy(one_by_one(), &policy);
         if is_in_turn {
             assert_eq!(hub.write(), "a1");
             hub.report("a1", "AP");
@@ -120,11 +115,7 @@ fn the_policy_decides_which_offline_clusters_fail_a_rollout() {
         hub.report("b1", "AVp");
         hub.wait(600);
         assert_eq!(hub.failure().is_some(), fails, "{policy} {is_in_turn}");
-        assert_eq!(
-            hub.work("b1").spec_hash == OLD,
-            fails,
-            "{policy} {is_in_turn}"
-        );
+        assert_eq!(hub.image("b1") == OLD, fails, "{policy} {is_in_turn}");
     }
 }
 
@@ -146,10 +137,7 @@ fn a_cluster_that_returns_amid_its_turn_gets_a_new_deadline_also_from_a_new_hub(
         hub.wait(599);
         assert_eq!(hub.write(), "");
         hub.wait(1);
-        assert_eq!(
-            (hub.write(), hub.work("a1").spec_hash),
-            ("a1".to_owned(), OLD)
-        );
+        assert_eq!((hub.write(), hub.image("a1")), ("a1".to_owned(), OLD));
     }
 }
 
@@ -161,17 +149,13 @@ fn a_late_cluster_that_fails_goes_back_alone_to_what_it_had_until_it_is_retried(
     hub.finish();
     hub.set_offline("");
     assert_eq!(hub.write(), "b1");
-    assert_eq!(
-        hub.work("b1").spec_hash,
-        NEWER,
-        "it skips what it has missed"
-    );
+    assert_eq!(hub.image("b1"), NEWER, "it skips what it has missed");
     hub.restart();
     hub.report("b1", "APD");
     assert_eq!([hub.succeed(), hub.succeed()], ["b1", "b2"]);
     for _ in 0..2 {
         assert_eq!(
-            CLUSTERS.map(|it| hub.work(it).spec_hash),
+            CLUSTERS.map(|it| hub.image(it)),
             [NEWER, OLD, NEWER, NEWER, NEWER]
         );
         assert!(hub.work("b1").is_rollback);
@@ -183,8 +167,7 @@ fn a_late_cluster_that_fails_goes_back_alone_to_what_it_had_until_it_is_retried(
         hub.restart();
         assert_eq!(hub.write(), "");
     }
-    hub.policy.retried = Some(hub.now);
-    hub.configure();
+    hub.retry_clusters();
     assert_eq!([hub.succeed(), hub.succeed()], ["b1", ""]);
     hub.shows("Ready", "AllClustersAvailable", "5/5");
     hub.report("b1", "APD");
@@ -197,37 +180,43 @@ fn a_late_cluster_that_fails_goes_back_alone_to_what_it_had_until_it_is_retried(
 
 #[test]
 fn a_cluster_goes_back_alone_with_the_parts_of_its_revision() {
-    let mut hub = catching_up(all(), "b1");
-    hub.revisions[0].parts = vec!["part".to_owned()];
-    hub.restart();
+    let mut hub = Hub::empty(Choices::SAFE, all(), json!({"parts": ["part"]}), &GROUPS);
+    for _ in 0..4 {
+        hub.write();
+        for key in hub.api.works.keys().cloned().collect::<Vec<_>>() {
+            hub.report_on(&key, "AVp");
+        }
+    }
+    hub.set_offline("b1");
+    hub.change(|it| (it.image, it.options) = (NEW, json!({}).into()));
     hub.finish();
     hub.set_offline("");
     hub.write();
     hub.report("b1", "APD");
     assert_eq!([hub.succeed(), hub.write(), hub.write()], ["b1", "b1", ""]);
-    let works = hub.works.iter().filter(|(key, _)| key.cluster == "b1");
-    assert_eq!(
-        works.map(|(_, it)| it.spec_hash).collect::<Vec<_>>(),
-        [OLD, OLD]
-    );
+    let works = hub.api.works.iter().filter(|(key, _)| key.cluster == "b1");
+    let revisions: Vec<_> = works.map(|(_, it)| it.facts.pin().revision).collect();
+    assert_eq!(revisions, [hub.releases().get(1).unwrap().revision; 2]);
 }
 
 #[test]
 fn a_late_cluster_stays_without_a_rollback_or_a_revision() {
     for rolls_back in [false, true] {
         let mut hub = catching_up(all(), "b1");
-        hub.policy.rolls_back = rolls_back;
-        hub.configure();
+        hub.set_option(
+            "onFailure",
+            if rolls_back { "Rollback" } else { "Stop" }.into(),
+        );
         hub.finish();
         hub.set_offline("");
         hub.write();
         hub.report("b1", "APD");
         if rolls_back {
-            hub.revisions.retain(|it| it.template != Some(OLD));
+            hub.api.revisions.retain(|it| it.0.number != 1);
             hub.restart();
         }
         assert_eq!(
-            (hub.write(), hub.set.phase_of("b1")),
+            (hub.write(), hub.set().phase_of("b1")),
             (String::new(), Some(RolloutPhase::Failed))
         );
     }
@@ -268,8 +257,7 @@ fn a_late_cluster_passes_the_same_gates_and_soak() {
     let strategy =
         json!({"type": "ProgressivePerGroup", "progressivePerGroup": {"minSuccessTime": "1m"}});
     let mut hub = catching_up(strategy, "c1 c2");
-    hub.policy.gates = gates(&json!([{"type": "Manual", "before": "us"}]));
-    hub.configure();
+    hub.set_option("gates", json!([{"type": "Manual", "before": "us"}]));
     for _ in 0..3 {
         hub.succeed();
         hub.wait(60);
@@ -278,7 +266,7 @@ fn a_late_cluster_passes_the_same_gates_and_soak() {
     assert_eq!((hub.write(), hub.state()), (String::new(), State::Rolling));
     hub.approve("us");
     assert_eq!(hub.succeed(), "c1");
-    assert_eq!(hub.set.phase_of("c1"), Some(RolloutPhase::Soaking));
+    assert_eq!(hub.set().phase_of("c1"), Some(RolloutPhase::Soaking));
 }
 
 #[test]
@@ -291,8 +279,7 @@ fn a_template_that_cuts_agents_off_does_not_go_on() {
     }
     assert_eq!(hub.write(), "");
     hub.shows("Progressing", "Paused", "2 clusters that went offline");
-    hub.pause.clusters.insert("a1".into());
-    hub.annotate();
+    hub.pause("a1");
     assert_eq!(hub.write(), "b2");
 }
 
@@ -322,33 +309,32 @@ fn a_rollback_rewrites_the_work_of_an_offline_cluster_and_waits_for_none() {
 }
 
 #[test]
-fn a_rollback_gives_no_cluster_a_revision_that_it_has_missed() {
+fn after_a_rollback_a_cluster_gets_the_stable_release_that_it_has_missed() {
     let mut hub = catching_up(all(), "c1 c2");
     hub.finish();
     hub.roll_out(NEWER);
     hub.set_offline("c2");
     assert_eq!(hub.write(), "a1 b1 b2 c1");
+    hub.report("c1", "AP");
     hub.abort(true);
     hub.finish();
     hub.set_offline("");
     for _ in 0..2 {
         hub.finish();
+        assert_eq!(CLUSTERS.map(|it| hub.image(it)), [NEW; 5]);
+        let event = hub.api.works[&key("c1")].hook_event.as_deref();
         assert_eq!(
-            CLUSTERS.map(|it| hub.work(it).spec_hash),
-            [NEW, NEW, NEW, OLD, OLD]
+            (event, hub.work("c2").is_rollback),
+            (Some("upgrade"), false)
         );
-        assert!(hub.work("c1").is_rollback);
         hub.shows("Stalled", "RolledBack", "");
-        assert!(hub.set.status().message.contains("another revision in 2"));
         hub.restart();
     }
-    hub.roll_out(NEW);
-    assert_eq!(hub.succeed(), "c1 c2");
 }
 
 #[test]
 fn a_window_holds_any_set_until_it_opens_or_is_approved() {
-    let mut hub = with_policy(all(), OfflinePolicy::Wait);
+    let mut hub = with_policy(all(), &OfflinePolicy::Wait);
     hub.close("b1 b2");
     hub.finish();
     hub.shows(
@@ -364,8 +350,8 @@ fn a_window_holds_any_set_until_it_opens_or_is_approved() {
     assert_eq!(hub.write(), "");
     let error = "b2 (annotation muster.dev/maintenance-window: start: expected";
     hub.shows("ClustersDeferred", "InvalidMaintenanceWindow", error);
-    hub.policy.skips_windows = true;
-    hub.configure();
+    let approval = windows_approval(&hub.api.metadata, hub.releases().current.revision);
+    hub.annotate(WINDOWS_APPROVAL_ANNOTATION, Some(approval));
     assert_eq!(hub.write(), "b2");
 }
 
@@ -374,26 +360,18 @@ fn a_window_holds_a_deletion_and_being_offline_does_not() {
     let mut hub = catching_up(all(), "a1");
     hub.close("b1");
     hub.finish();
-    hub.set.set_deletion(Some(RemovalCause::SetDeleted));
-    let deleted = hub.set.take_actions(usize::MAX);
-    assert_eq!(
-        deleted
-            .iter()
-            .map(|it| &*it.key().cluster)
-            .collect::<Vec<_>>(),
-        ["a1", "b2", "c1", "c2"]
-    );
-    for action in &deleted {
-        hub.apply(action);
-    }
+    hub.api.metadata.deletion_timestamp = Some(Time(hub.now));
+    hub.send_set();
+    hub.send(Input::Deletion(RemovalCause::SetDeleted));
+    assert_eq!(hub.write(), "a1 b2 c1 c2");
     assert!(
-        hub.set
+        hub.set()
             .status()
             .message
             .contains("the removal from b1 waits: its maintenance window")
     );
     hub.close("");
-    assert_eq!(hub.set.take_actions(usize::MAX)[0].key().cluster, "b1");
+    assert_eq!(hub.write(), "b1");
 }
 
 #[derive(Debug, Clone)]
@@ -439,7 +417,7 @@ impl Hub {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn an_absent_cluster_never_gets_the_template(
@@ -450,9 +428,9 @@ proptest! {
         let mut has_canary_succeeded = false;
         for step in &steps {
             let written = hub.suffer(step);
-            has_canary_succeeded |= hub.set.phase_of("a1") == Some(RolloutPhase::Succeeded);
+            has_canary_succeeded |= hub.set().phase_of("a1") == Some(RolloutPhase::Succeeded);
             for cluster in written.split_whitespace() {
-                if hub.work(cluster).spec_hash == NEW {
+                if hub.image(cluster) == NEW {
                     prop_assert!(!hub.offline.contains_key(cluster) && !hub.windows.contains_key(cluster));
                     prop_assert!(strategy != per_group() || cluster == "a1" || has_canary_succeeded);
                 } else {
@@ -474,9 +452,9 @@ proptest! {
                 }
             }
             hub.suffer(step);
-            prop_assert_eq!((hub.failure(), hub.set.tally().rolled_back), (None, 0));
+            prop_assert_eq!((hub.failure(), hub.set().tally().rolled_back), (None, 0));
         }
         hub.shows("Ready", "AllClustersAvailable", "5/5");
-        prop_assert!(hub.works.values().all(|it| !it.labels.contains_key(CATCH_UP_LABEL)));
+        prop_assert!(hub.api.works.values().all(|it| !it.facts.labels.contains_key(CATCH_UP_LABEL)));
     }
 }

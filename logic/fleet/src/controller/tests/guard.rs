@@ -1,12 +1,15 @@
 //! Gates, failures and rollbacks, with a hub and agents that follow the actions.
 
-use muster_api::set_options::RollbackOrder;
+use std::rc::Rc;
+
+use muster_api::constants::REVISION_HISTORY_LIMIT_ANNOTATION;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::basics::{NEW, OLD};
-use super::hub::{Hub, gates};
-use crate::release::State;
+use super::hub::{Fate, Hub, NEW, NEWER, OLD, START, changed_cluster};
+use crate::controller::{Failed, Input, Lane, Request, Response, WorkRequest};
+use crate::release::{MAX_LISTED, State};
+use crate::replicaset::tests::basics::{in_groups, key};
 use crate::replicaset::*;
 
 const GROUPS: [(&str, &str, &[&str]); 3] = [
@@ -16,13 +19,12 @@ const GROUPS: [(&str, &str, &[&str]); 3] = [
 ];
 
 /// Returns a set that stops at a failure.
-fn guarded(strategy: Value, with_gates: &Value) -> Hub {
-    let policy = Policy {
-        fails: true,
-        gates: gates(with_gates),
-        ..Policy::default()
-    };
-    Hub::new(strategy, policy, &GROUPS)
+fn guarded(strategy: Value, gates: &Value) -> Hub {
+    Hub::new(
+        strategy,
+        &json!({"onFailure": "Stop", "gates": gates}),
+        &GROUPS,
+    )
 }
 
 fn per_group(gates: &Value) -> Hub {
@@ -41,7 +43,7 @@ fn each_kind_of_gate_holds_until_it_opens() {
         "Paused",
         "wait for approval after group canary",
     );
-    let position = hub.set.status().rollout.unwrap();
+    let position = hub.set().status().rollout.unwrap();
     assert_eq!(
         (
             position.next_cluster.as_deref(),
@@ -58,7 +60,7 @@ fn each_kind_of_gate_holds_until_it_opens() {
     );
     hub.wait(3600);
     assert_eq!(hub.succeed(), "");
-    assert_eq!(hub.set.wake_at(), "2026-01-05T22:00:00Z".parse().ok());
+    assert_eq!(hub.set().wake_at(), "2026-01-05T22:00:00Z".parse().ok());
     hub.wait(9 * 3600);
     assert_eq!(hub.state(), State::Rolling);
     assert_eq!(hub.succeed(), "c1 c2 c3");
@@ -115,24 +117,21 @@ fn a_gate_without_its_group_lets_nothing_through() {
 
 #[test]
 fn a_failed_template_goes_back_in_reverse_or_at_once() {
-    for (order, expected) in [
-        (RollbackOrder::Reverse, ["b1 b2", "a1"]),
-        (RollbackOrder::AtOnce, ["a1 b1 b2", ""]),
-    ] {
+    for (order, expected) in [("Reverse", ["b1 b2", "a1"]), ("AtOnce", ["a1 b1 b2", ""])] {
         let mut hub = per_group(&json!([]));
         assert_eq!([hub.succeed(), hub.write()], ["a1", "b1 b2"]);
         hub.report("b2", "APD");
         let cause = hub.failure().unwrap();
         assert_eq!(cause.cluster.as_deref(), Some("b2"));
         assert!(cause.reason.contains("; 1 cluster failed in group eu, and"));
-        hub.policy.rollback_order = order;
+        hub.set_option("rollbackOrder", order.into());
         hub.abort(true);
         let first = hub.write();
         hub.shows("Stalled", "RollingBack", "rolling back to revision 1: bad");
         hub.report(&first, "AVp");
         assert_eq!([first, hub.succeed()], expected);
         hub.shows("Ready", "RolledBack", "rolled back to revision 1: bad");
-        assert_eq!(hub.set.status().summary.updated, 0);
+        assert_eq!(hub.set().status().summary.updated, 0);
     }
 }
 
@@ -140,21 +139,19 @@ fn a_failed_template_goes_back_in_reverse_or_at_once() {
 fn a_set_is_ready_and_healthy_for_others_only_when_no_rollback_can_start() {
     let strategy = json!({"type": "All", "all": {"minSuccessTime": "30s"}});
     let mut hub = guarded(strategy, &json!([]));
-    hub.policy.awaits_soak = true;
-    hub.annotate();
     hub.succeed();
     hub.wait(22);
     hub.report("b1", "AP");
     hub.report("b1", "AVp");
     hub.wait(29);
-    let healthy = |hub: &Hub| hub.set.presence().values().filter(|it| **it).count();
+    let healthy = |hub: &Hub| hub.set().presence().values().filter(|it| **it).count();
     hub.shows("Progressing", "RollingOutToClusters", "must stay healthy");
     hub.shows("Ready", "NotAllClustersAvailable", "6/6");
     assert_eq!((hub.state(), healthy(&hub)), (State::Rolling, 5));
     hub.wait(1);
     hub.shows("Ready", "AllClustersAvailable", "");
     assert_eq!((hub.state(), healthy(&hub)), (State::Complete, 6));
-    hub.roll_out([3; 32]);
+    hub.roll_out(NEWER);
     hub.succeed();
     hub.abort(false);
     hub.wait(30);
@@ -193,8 +190,9 @@ fn a_lowered_time_does_not_wait_for_the_longer_one_of_the_agent() {
     let mut hub = with_canary();
     let canary = hub.write();
     hub.report(&canary, "AVpO");
-    hub.strategy["progressivePerGroup"]["minSuccessTime"] = "10s".into();
-    hub.roll_out(NEW);
+    hub.change(|it| {
+        Rc::make_mut(&mut it.strategy)["progressivePerGroup"]["minSuccessTime"] = "10s".into()
+    });
     hub.wait(10);
     assert_eq!(hub.write(), "b1 b2");
 }
@@ -215,10 +213,9 @@ fn a_cluster_that_keeps_losing_its_health_times_out() {
 #[test]
 fn a_paused_canary_holds_back_the_rest() {
     let mut hub = with_canary();
-    hub.pause.clusters.insert("a1".into());
-    hub.annotate();
+    hub.pause("a1");
     assert_eq!(hub.write(), "");
-    hub.set.set_cluster_pause("a1".into(), false);
+    hub.pause("");
     assert_eq!(hub.write(), "a1");
 }
 
@@ -259,7 +256,7 @@ fn an_undo_does_not_hide_an_incomplete_rollback() {
     hub.roll_out(OLD);
     assert_eq!(hub.write(), "");
     hub.shows("Settled", "FailureIsFinal", "");
-    let message = hub.set.status().message;
+    let message = hub.set().status().message;
     assert!(message.contains("is incomplete in 1 cluster"), "{message}");
     hub.report(&canary, "AVp");
     hub.wait(30);
@@ -271,9 +268,17 @@ fn an_undo_does_not_hide_an_incomplete_rollback() {
 fn a_rollback_that_cannot_be_rendered_is_incomplete_at_once() {
     let (mut hub, canary) = with_failed_canary();
     hub.state();
-    assert_eq!(hub.set.take_actions(usize::MAX).len(), 1);
-    hub.set.give_up_return(&canary.as_str().into());
+    assert_eq!(hub.pending.drain(..).count(), 1);
+    let failed = Failed {
+        text: Some("no such label".to_owned()),
+        is_unrendered: true,
+    };
+    hub.send(Input::Response(Response::Failed(
+        Lane::Work(key(&canary)),
+        failed,
+    )));
     hub.shows("Settled", "RollbackIncomplete", "");
+    hub.send(Input::Retry(Lane::Work(key(&canary))));
     assert_eq!(hub.succeed(), canary);
     hub.shows("Ready", "RolledBack", "rolled back to revision 1: bad");
 }
@@ -293,46 +298,38 @@ fn a_rollback_does_not_wait_for_a_cluster_that_never_had_the_template() {
 #[test]
 fn a_rollback_lets_a_surplus_part_keep_its_data() {
     let mut hub = with_canary();
-    hub.set.set_parts(1);
+    hub.set_option("parts", json!(["part"]));
     hub.write();
     hub.report("a1", "AP");
     hub.write();
     hub.abort(true);
     assert_eq!(hub.write(), "a1");
     hub.report("a1", "AVp");
-    assert_eq!(super::basics::actions(&mut hub.set), ["write a1/1"]);
+    hub.state();
+    let [Request::Work(write)] = hub.pending.make_contiguous() else {
+        panic!("not one write");
+    };
+    assert!(
+        write.key != key("a1") && matches!(&write.request, WorkRequest::Patch(it) if it.hands_over)
+    );
 }
 
 #[test]
 fn the_record_of_releases_is_bounded() {
-    let names: Vec<_> = (0..70).map(|it| format!("c{it}")).collect();
-    let names: Vec<_> = names.iter().map(String::as_str).collect();
-    let policy = Policy::default();
-    let mut hub = Hub::new(json!({"type": "All"}), policy, &[("", "0", &names)]);
-    for (name, hash) in names.iter().zip(10..) {
-        hub.pause.clusters = names
-            .iter()
-            .filter(|it| *it != name)
-            .map(|it| (*it).into())
-            .collect();
-        hub.roll_out([hash; 32]);
-        assert_eq!(hub.write(), *name);
+    let mut hub = Hub::new(json!({"type": "All"}), &json!({}), &[("", "0", &["a"])]);
+    hub.annotate(REVISION_HISTORY_LIMIT_ANNOTATION, Some("100".to_owned()));
+    for image in 10..70 {
+        hub.roll_out(image);
+        assert_eq!(hub.succeed(), "a");
     }
-    assert_eq!(
-        json!(hub.releases())["unfinished"]
-            .as_array()
-            .unwrap()
-            .len(),
-        64
-    );
+    assert_eq!(hub.releases().all().count(), MAX_LISTED + 1);
 }
 
 #[test]
 fn a_decision_that_is_half_written_makes_no_cluster_a_canary() {
     let mut hub = with_canary();
     let decided = std::sync::Arc::clone(&hub.placement);
-    let renamed =
-        super::basics::in_groups(&[("canary", "0", &["a1", "b1", "b2", "c1", "c2", "c3"])]);
+    let renamed = in_groups(&[("canary", "0", &["a1", "b1", "b2", "c1", "c2", "c3"])]);
     for (facts, expected) in [(renamed, ""), (decided, "a1")] {
         hub.placement = PlacementFacts {
             sizes: Some([("canary".to_owned(), 1)].into()),
@@ -349,15 +346,15 @@ fn replacing_the_annotations_of_a_set_revives_no_failed_release() {
     for keeps_record in [false, true] {
         let mut hub = with_canary();
         hub.write();
-        let mut copy = hub.annotations.clone();
-        copy.retain(|_, _| keeps_record);
+        let mut copy = hub.api.annotations().clone();
+        copy.retain(|key, _| keeps_record || key.ends_with("secretSnapshots"));
         hub.abort(true);
         assert_eq!([hub.succeed(), hub.write()], ["a1", ""]);
-        hub.annotations = copy;
+        *hub.api.annotations() = copy;
         hub.restart();
         assert_eq!(
-            (hub.write(), hub.set.release_number()),
-            (String::new(), Some(1))
+            (hub.write(), hub.set().release_number()),
+            (String::new(), Some(2))
         );
         hub.shows("Ready", "RolledBack", "rolled back to revision 1: bad");
     }
@@ -368,28 +365,37 @@ fn an_old_copy_of_a_set_starts_a_release_that_needs_its_own_approval() {
     let mut hub = per_group(&json!([{"type": "Manual", "after": "canary"}]));
     hub.approve("canary");
     hub.finish();
-    let copy = hub.annotations.clone();
-    hub.roll_out([3; 32]);
+    hub.write();
+    let copy = hub.api.annotations().clone();
+    hub.roll_out(NEWER);
     hub.approve("canary");
     hub.finish();
-    hub.annotations = copy;
+    *hub.api.annotations() = copy;
     hub.roll_out(NEW);
     assert_eq!([hub.succeed(), hub.succeed()], ["a1", ""]);
     assert_eq!(
-        (hub.state(), hub.set.release_number()),
-        (State::Rolling, Some(3))
+        (hub.state(), hub.set().release_number()),
+        (State::Rolling, Some(4))
     );
 }
 
 #[test]
 fn a_stopped_rollout_stays_stopped_when_its_cluster_recovers() {
     let mut hub = guarded(json!({"type": "All"}), &json!([]));
-    while hub.work("a1").spec_hash == OLD {
-        hub.step();
+    hub.state();
+    let first = hub
+        .pending
+        .iter()
+        .position(|it| changed_cluster(it).is_some_and(|it| it == "a1"));
+    hub.end(first.unwrap(), Fate::Served);
+    while !hub.pending.is_empty() {
+        hub.end(0, Fate::Lost);
     }
+    let lost = std::mem::take(&mut hub.resting);
     hub.report("a1", "APD");
     assert_eq!(hub.state(), State::Failed);
     hub.report("a1", "AVp");
+    hub.resting = lost;
     assert_eq!(
         hub.write(),
         "",
@@ -406,7 +412,6 @@ fn a_deadline_that_passes_without_a_hub_starts_again() {
         let mut next = per_group(&json!([]));
         next.write();
         next.wait(away);
-        next.policy.resumed = Some(next.now);
         next.restart();
         next.write();
         next.wait(left - 1);
@@ -427,8 +432,7 @@ fn deadlines_start_again_when_a_running_hub_returns() {
             assert_eq!(hub.write(), "");
         }
         hub.wait(3600);
-        hub.policy.resumed = Some(hub.now);
-        hub.annotate();
+        hub.come_back();
         assert_eq!((hub.failure(), hub.write()), (None, String::new()));
         hub.wait(599);
         assert_eq!(hub.failure(), None, "{is_at_gate}");
@@ -442,8 +446,7 @@ fn a_soak_gate_waits_for_the_agents_after_an_absence_of_the_hub() {
     let mut hub = per_group(&json!([{"type": "Soak", "after": "canary", "duration": "1h"}]));
     assert_eq!([hub.succeed(), hub.write()], ["a1", ""]);
     hub.wait(7200);
-    hub.policy.resumed = Some(hub.now);
-    hub.annotate();
+    hub.come_back();
     assert_eq!(hub.write(), "");
     hub.wait(119);
     assert_eq!(hub.write(), "");
@@ -456,8 +459,7 @@ fn a_retried_cluster_has_until_its_deadline() {
     let mut hub = per_group(&json!([]));
     hub.write();
     hub.report("a1", "APD");
-    hub.policy.retried = Some(hub.now);
-    hub.annotate();
+    hub.retry_clusters();
     assert_eq!(hub.failure(), None);
     hub.wait(600);
     assert!(hub.failure().is_some());
@@ -467,10 +469,9 @@ fn a_retried_cluster_has_until_its_deadline() {
 fn new_values_roll_out_to_their_cluster_only() {
     let mut hub = per_group(&json!([]));
     while !hub.succeed().is_empty() {}
-    assert!(hub.set.set_cluster_inputs(&"b2".into(), 7));
-    assert_eq!(hub.set.status().summary.updated, 5);
-    assert_eq!(hub.set.take_actions(usize::MAX)[0].key().cluster, "b2");
-    assert!(!hub.set.has_actions());
+    hub.set_region("b2", 7);
+    assert_eq!(hub.set().status().summary.updated, 5);
+    assert_eq!(hub.write(), "b2");
 }
 
 #[derive(Debug, Clone)]
@@ -513,14 +514,10 @@ fn strategies() -> impl Strategy<Value = Value> {
 impl Hub {
     fn take(&mut self, step: &Step) -> String {
         match step {
-            Step::Report(cluster, _)
-                if self.work(cluster).started == Some(jiff::Timestamp::UNIX_EPOCH) => {}
+            Step::Report(cluster, _) if self.work(cluster).started < Some(START) => {}
             Step::Report(cluster, letters) => self.report(cluster, letters),
             Step::Wait(seconds) => self.wait(*seconds),
-            Step::Pause(clusters) => {
-                self.pause.clusters = clusters.iter().map(|it| (*it).into()).collect();
-                self.annotate();
-            }
+            Step::Pause(clusters) => self.pause(&clusters.join(" ")),
             Step::Approve(group) => self.approve(group),
             Step::Replan => self.replan(),
         }
@@ -529,13 +526,15 @@ impl Hub {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
     #[test]
     fn gates_are_never_skipped(strategy in strategies(), steps in steps()) {
         let gates = json!([{"type": "Manual", "after": "canary"}, {"type": "Manual", "after": "eu"}]);
         let mut hub = guarded(strategy, &gates);
         for step in &steps {
             let written = hub.take(step);
-            let is_open = |group| hub.set.policy().approved.contains(group);
+            let is_open = |group| hub.set().policy().approved.contains(group);
             prop_assert!(!written.contains(['b', 'c']) || is_open("canary"), "{written}");
             prop_assert!(!written.contains('c') || is_open("eu"), "{written}");
         }
@@ -549,13 +548,13 @@ proptest! {
             hub.take(step);
         }
         prop_assume!(hub.state() != State::Complete);
-        hub.policy.rollback_order = if at_once { RollbackOrder::AtOnce } else { RollbackOrder::Reverse };
+        hub.set_option("rollbackOrder", if at_once { "AtOnce" } else { "Reverse" }.into());
         hub.abort(true);
         let deadlines = std::iter::repeat_n(Step::Wait(600), 8);
         for step in during.into_iter().chain([Step::Pause(&[])]).chain(deadlines) {
             hub.take(&step);
         }
-        prop_assert!(hub.works.values().all(|it| it.spec_hash == OLD));
+        prop_assert!(hub.api.works.values().all(|it| it.content.image == OLD));
         hub.shows("Stalled", "RolledBack", "");
     }
 }

@@ -1,0 +1,215 @@
+//! Stores the changes of a set's [releases](crate::release).
+//!
+//! Each write names the resource version that it was decided on. Whether it succeeds or conflicts,
+//! the watch brings a newer set, and the next decision starts from that.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use kube::api::ObjectMeta;
+use muster_contract::annotations::CONSENT_ANNOTATION;
+
+use super::messages::Request;
+use super::state::{Controller, Surroundings};
+use crate::application::secret_prefix;
+use crate::blueprint::{Blueprint, Essentials};
+use crate::release::{
+    self, Change, Clusters, History, OUTDATED_ANNOTATION, PROVENANCE_ANNOTATION, Provenance,
+    Releases, RevisionId, Spec, State, UndoOrder, next_change,
+};
+use crate::replicaset::Pins;
+
+/// A blueprint with what a [`Spec`] borrows.
+struct Candidate {
+    blueprint: Arc<Blueprint>,
+    essentials: Option<Arc<Essentials>>,
+}
+
+impl Candidate {
+    fn of(blueprint: &Arc<Blueprint>) -> Self {
+        Self {
+            blueprint: Arc::clone(blueprint),
+            essentials: blueprint.essentials(),
+        }
+    }
+
+    fn spec(&self) -> Spec<'_> {
+        Spec {
+            revision: RevisionId::of(&self.blueprint.hash()),
+            manifests: RevisionId::of(&self.blueprint.manifests_hash()),
+            essentials: self.essentials.as_deref(),
+            configs: self.blueprint.config_digests(),
+        }
+    }
+}
+
+impl Controller {
+    /// Takes snapshots of the Secrets, if that is due.
+    pub(super) fn pin(&mut self, requests: &mut Vec<Request>) {
+        let Some((view, compiled)) = &self.object else {
+            return;
+        };
+        if self.pins.is_busy || !std::mem::take(&mut self.pins.is_due) {
+            return;
+        }
+        let blueprint = &compiled.config.blueprint;
+        let references = &blueprint.variations().secret_refs;
+        if compiled.error.is_some()
+            || references.is_empty() && Pins::read(&view.metadata) == Pins::default()
+        {
+            (self.pins.error, self.pins.are_checked) = (None, true);
+            return;
+        }
+        // An undo brings back the values that were shipped with its manifests. An earlier hub has done
+        // that for all, and the upgrade changes none.
+        let manifests = RevisionId::of(&blueprint.manifests_hash());
+        let is_undone =
+            UndoOrder::read(self.annotations()).is_some_and(|it| it.manifests == manifests);
+        let policy = self.set.policy();
+        let is_inherited = !self.set.has_record()
+            || !policy.is_ahead && policy.releases.iter().any(|it| it.is_inherited);
+        let (names, shipped) = (
+            references.iter().map(|it| &it.name),
+            secret_prefix(&self.name),
+        );
+        let lagging = names.filter(|it| is_inherited || is_undone && it.starts_with(&shipped));
+        requests.push(Request::Pin {
+            set: Arc::clone(view),
+            blueprint: Arc::clone(blueprint),
+            lagging: lagging.cloned().collect(),
+        });
+        self.pins.is_busy = true;
+    }
+
+    /// Returns whether a decision needs something that is being read.
+    fn awaits_reads(&self) -> bool {
+        let Some(blueprint) = self.blueprint() else {
+            return true;
+        };
+        let policy = self.set.policy();
+        // A commit that changes a Secret and the manifests is one release.
+        let is_unpinned = !self.pins.are_checked && (policy.is_ahead || policy.releases.is_none());
+        policy.invalid.is_none() && (is_unpinned || !blueprint.is_loaded())
+            || self.record.was_rolling && *self.set.history() == History::Pending
+    }
+
+    /// Returns the stable manifests with the restart and the values of a spec that has failed, if they
+    /// differ in those. The inner value is missing until their content has been read.
+    #[allow(clippy::option_option, reason = "not due, and not read yet")]
+    fn refreshed(&mut self) -> Option<Option<Candidate>> {
+        let (policy, history) = (self.set.policy(), self.set.history());
+        // What has waited with a failure under an earlier hub does not start with the upgrade.
+        let has_waited = |it: &Releases| it.is_inherited && it.marked == Some(it.current.revision);
+        let releases = policy.releases.as_deref();
+        let releases = releases.filter(|it| policy.is_barred && !has_waited(it))?;
+        let current = Some(&releases.current).filter(|it| it.state != State::Failed);
+        let base = current
+            .or_else(|| releases.newest_stable(history))?
+            .revision;
+        let (own, shipped) = (
+            self.blueprint()?.variations().freshness(),
+            secret_prefix(&self.name),
+        );
+        let freshness = history.get(base)?.freshness.renewed(&own, &shipped)?;
+        self.shelf.want(base, None);
+        let Some(base) = self.shelf.loaded(base) else {
+            return Some(None);
+        };
+        let renewed = Arc::new(base.with_freshness(freshness));
+        let id = self.shelf.add(&renewed);
+        Some(self.shelf.loaded(id).map(Candidate::of))
+    }
+
+    fn next_change(&mut self, set: &ObjectMeta, now: Timestamp) -> (Option<Change>, bool) {
+        let refreshed = self.refreshed();
+        let is_reading = refreshed.as_ref().is_some_and(Option::is_none);
+        let policy = self.set.policy();
+        let spec = self.blueprint().filter(|_| policy.invalid.is_none());
+        let (spec, refreshed) = (spec.map(Candidate::of), refreshed.flatten());
+        let (stored, failure) = (policy.releases.clone(), policy.failure.clone());
+        let annotations = set.annotations.as_ref();
+        let (undo, signature) = (UndoOrder::read(annotations), self.record.signature.clone());
+        let request = release::Request {
+            spec: spec.as_ref().map(Candidate::spec),
+            refreshed: refreshed.as_ref().map(Candidate::spec),
+            undo,
+            user: signature.as_ref().and_then(|it| it.user.as_deref()),
+            rolls_back: policy.rolls_back,
+            is_safe: policy.is_safe,
+            failure: failure.as_deref(),
+            time: Some(now).filter(|_| !Provenance::is_outdated(set)),
+            now,
+        };
+        (
+            next_change(stored.as_deref(), &request, &mut self.set),
+            is_reading,
+        )
+    }
+
+    /// Returns the annotations that store a change.
+    fn annotations_of(
+        &self,
+        change: &Change,
+        set: &ObjectMeta,
+        now: Timestamp,
+    ) -> BTreeMap<String, Option<String>> {
+        let (stored, next) = (set.annotations.as_ref(), &change.releases);
+        let mut all = change.patch(stored);
+        // A signature is for the spec, and the first record may describe what came before that.
+        let policy = self.set.policy();
+        let is_own = !next.is_inherited
+            || self.spec_id() == Some(next.current.revision)
+            || Provenance::unused(stored).is_none();
+        let started = Provenance::of_start(stored, next, now, self.settings.signs_changes);
+        let started = started.filter(|_| is_own).map(|it| Some(it.to_string()));
+        all.extend(started.map(|it| (PROVENANCE_ANNOTATION.to_owned(), it)));
+        let mut record = policy.releases.iter();
+        if record.any(|it| it.lacks(self.set.seen(), policy.failure.is_some())) {
+            let generation = set.generation.map(|it| it.to_string());
+            all.insert(OUTDATED_ANNOTATION.to_owned(), generation);
+        }
+        all
+    }
+
+    /// Writes the record if a change is due, and decides whether works and the status must wait.
+    pub(super) fn decide(&mut self, around: Surroundings<'_>, requests: &mut Vec<Request>) {
+        let Some(view) = self.object().cloned() else {
+            return;
+        };
+        if self.awaits_reads() {
+            (self.record.holds_works, self.record.holds_status) = (true, true);
+            return;
+        }
+        self.set.check_consent();
+        let set = &view.metadata;
+        let (change, is_reading) = self.next_change(set, around.now);
+        let is_valid = self.set.policy().invalid.is_none();
+        let lacks_record = is_valid && !self.set.has_record();
+        let must_wait = lacks_record || change.iter().any(|it| it.holds_works);
+        let removal = |key: &str| Some([(key.to_owned(), None)].into());
+        let annotations = match &change {
+            Some(change) => Some(self.annotations_of(change, set, around.now)),
+            None if self.set.has_stale_consent() => removal(CONSENT_ANNOTATION),
+            // A signature has started no release.
+            None if is_valid && !must_wait && !is_reading && self.record.signature.is_some() => {
+                removal(PROVENANCE_ANNOTATION)
+            }
+            None => None,
+        };
+        let is_unread = self.set.failure().is_some() && *self.set.history() == History::Pending;
+        let record = &mut self.record;
+        record.is_pending = must_wait || annotations.is_some();
+        record.holds_works = must_wait || change.is_none() && annotations.is_some();
+        record.holds_status =
+            (must_wait || is_unread) && record.error.is_none() && self.revisions.error.is_none();
+        match annotations {
+            None => (record.sent_for, record.error) = (None, None),
+            Some(_) if record.sent_for == set.resource_version => {}
+            Some(annotations) => {
+                record.sent_for.clone_from(&set.resource_version);
+                requests.push(Request::Record(set.resource_version.clone(), annotations));
+            }
+        }
+    }
+}

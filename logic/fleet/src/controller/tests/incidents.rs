@@ -1,0 +1,238 @@
+//! A second change during the first, and the ways back. Each test is one incident.
+
+use serde_json::json;
+
+use super::api::WRONG_FOLDER;
+use super::hub::{Groups, Hub, NEW, NEWER, OLD};
+use crate::controller::Input;
+use crate::release::{Refusal, State};
+use crate::replicaset::tests::basics::{in_groups, key};
+use crate::replicaset::{Choices, Offer, Wait};
+
+const GROUPS: &Groups<'_> = &[("canary", "0", &["a"]), ("prod", "1", &["b", "c"])];
+
+/// Returns a set with a manual gate before prod, which is about to roll out the new image.
+fn gated() -> Hub {
+    let gates = json!({"gates": [{"type": "Manual", "before": "prod"}]});
+    Hub::new(json!({"type": "ProgressivePerGroup"}), &gates, GROUPS)
+}
+
+/// Returns such a set whose new image has got to prod, and has no result there.
+fn hanging_in_prod() -> Hub {
+    let mut hub = gated();
+    hub.finish();
+    hub.approve("prod");
+    assert_eq!(hub.write(), "b c");
+    hub.report("b c", "AP");
+    hub
+}
+
+impl Hub {
+    fn images(&self) -> [u8; 3] {
+        ["a", "b", "c"].map(|it| self.image(it))
+    }
+
+    fn passwords(&self) -> [u8; 3] {
+        ["a", "b", "c"].map(|it| self.content(it).unwrap().password)
+    }
+
+    fn complete(&mut self) {
+        self.finish();
+        self.approve("prod");
+        self.finish();
+        assert_eq!(self.state(), State::Complete);
+    }
+}
+
+#[test]
+fn a_hotfix_that_fails_stops_no_rollback() {
+    let mut hub = hanging_in_prod();
+    hub.roll_out(NEWER);
+    assert_eq!(hub.write(), "a");
+    hub.report("a", "APD");
+    hub.finish();
+    hub.wait(601);
+    hub.finish();
+    assert_eq!(hub.images(), [OLD; 3]);
+}
+
+#[test]
+fn a_spec_that_the_brake_holds_stops_no_deadline() {
+    let mut hub = hanging_in_prod();
+    hub.roll_out(WRONG_FOLDER);
+    assert_eq!(hub.write(), "");
+    hub.wait(601);
+    hub.finish();
+    assert_eq!(hub.images(), [OLD; 3]);
+}
+
+#[test]
+fn a_rotated_secret_shares_the_fate_of_its_manifests_and_then_goes_on_with_the_stable_ones() {
+    let mut hub = hanging_in_prod();
+    hub.report("b", "AVp");
+    hub.rotate();
+    assert_eq!(hub.succeed(), "a");
+    hub.abort(true);
+    hub.complete();
+    assert_eq!((hub.images(), hub.passwords()), ([OLD; 3], [2; 3]));
+}
+
+#[test]
+fn an_undo_passes_over_a_release_that_was_never_complete() {
+    let mut hub = hanging_in_prod();
+    hub.roll_out(NEWER);
+    hub.complete();
+    hub.undo(None);
+    hub.finish();
+    assert_eq!(hub.images(), [OLD; 3]);
+}
+
+#[test]
+fn a_sick_canary_stays_on_its_stable_release() {
+    let mut hub = gated();
+    hub.complete();
+    for image in [NEWER, NEWER + 1] {
+        hub.roll_out(image);
+        for _ in 0..3 {
+            hub.write();
+            hub.report("a", "APD");
+            hub.wait(601);
+        }
+        assert_eq!((hub.write(), hub.images()), (String::new(), [NEW; 3]));
+    }
+}
+
+#[test]
+fn an_undo_passes_the_gate_in_the_order_of_a_rollback_and_is_not_undone_by_accident() {
+    let mut hub = gated();
+    hub.complete();
+    hub.undo(None);
+    assert_eq!(
+        [hub.succeed(), hub.succeed(), hub.succeed()],
+        ["b c", "a", ""]
+    );
+    assert_eq!(
+        (hub.state(), hub.releases().current.number),
+        (State::Complete, 3)
+    );
+    assert_eq!(hub.steer(|it| it.undo(None)), Err(Refusal::IsUndo(3)));
+    hub.roll_out(NEW);
+    assert_eq!((hub.write(), hub.images()), (String::new(), [OLD; 3]));
+    hub.retry();
+    assert_eq!([hub.succeed(), hub.succeed()], ["a", ""]);
+}
+
+#[test]
+fn an_undo_keeps_the_present_value_of_a_secret() {
+    let mut hub = gated();
+    hub.complete();
+    hub.rotate();
+    hub.complete();
+    hub.undo(Some(1));
+    hub.finish();
+    assert_eq!((hub.images(), hub.passwords()), ([OLD; 3], [2; 3]));
+}
+
+#[test]
+fn behind_a_closed_gate_a_cluster_has_the_stable_release_with_its_present_values() {
+    let mut hub = gated();
+    hub.finish();
+    hub.set_region("d", 1);
+    hub.place(in_groups(&[GROUPS[0], ("prod", "1", &["b", "c", "d"])]));
+    hub.api.works.remove(&key("b"));
+    hub.send(Input::Work(key("b"), None));
+    hub.set_region("c", 2);
+    assert_eq!(hub.succeed(), "b c d");
+    assert_eq!((hub.images(), hub.image("d")), ([NEW, OLD, OLD], OLD));
+    assert_eq!(hub.content("c").unwrap().region, 2);
+}
+
+#[test]
+fn a_cluster_that_has_missed_a_release_runs_none_of_its_hooks() {
+    let mut hub = gated();
+    hub.finish();
+    hub.approve("prod");
+    hub.write();
+    hub.set_offline("c");
+    hub.report("b", "AVp");
+    hub.write();
+    hub.undo(None);
+    hub.finish();
+    assert_eq!(hub.images(), [OLD; 3]);
+    let event = |it| hub.api.works[&key(it)].hook_event.clone();
+    assert_eq!([event("b"), event("c")], [None, Some("none".to_owned())]);
+}
+
+#[test]
+fn a_first_release_goes_on_once_its_cluster_has_recovered() {
+    let strategy = json!({"type": "ProgressivePerGroup"});
+    let mut hub = Hub::empty(Choices::SAFE, strategy, json!({}), GROUPS);
+    assert_eq!(hub.write(), "a");
+    hub.report("a", "APD");
+    assert_eq!((hub.write(), hub.state()), (String::new(), State::Failed));
+    hub.report("a", "AVp");
+    assert_eq!(hub.succeed(), "b c");
+    assert_eq!(hub.state(), State::Complete);
+}
+
+#[test]
+fn an_approval_names_its_release() {
+    let mut hub = gated();
+    hub.finish();
+    hub.roll_out(NEWER);
+    hub.finish();
+    let (wanted, current) = (2, 3);
+    assert_eq!(
+        hub.steer(|it| it.approve(Some(2))),
+        Err(Refusal::OtherRelease { wanted, current })
+    );
+    assert!(hub.steer(|it| it.approve(Some(3))).is_ok());
+}
+
+#[test]
+fn an_approval_opens_a_soak_once() {
+    let gates = json!({"gates": [{"type": "Soak", "before": "prod", "duration": "1h"}]});
+    let mut hub = Hub::new(json!({"type": "ProgressivePerGroup"}), &gates, GROUPS);
+    hub.complete();
+    hub.roll_out(NEWER);
+    assert_eq!([hub.succeed(), hub.succeed()], ["a", ""]);
+}
+
+#[test]
+fn an_abort_outlasts_a_replacement_of_the_set_while_the_hub_is_down() {
+    let mut hub = hanging_in_prod();
+    let copy = hub.api.annotations().clone();
+    hub.is_down = true;
+    hub.abort(true);
+    *hub.api.annotations() = copy;
+    hub.restart();
+    hub.finish();
+    assert_eq!(hub.images(), [OLD; 3]);
+}
+
+#[test]
+fn the_view_says_what_runs_where_why_it_waits_and_what_can_be_done() {
+    let mut hub = gated();
+    hub.finish();
+    let view = hub.controller.view().unwrap();
+    let stable: Vec<_> = view
+        .stages
+        .iter()
+        .map(|it| (&*it.name, it.stable))
+        .collect();
+    assert_eq!(stable, [("canary", Some(2)), ("prod", Some(1))]);
+    let prod = view.clusters.iter().find(|it| it.name == "b").unwrap();
+    let gate = Some(Wait::Gate("prod".to_owned()));
+    assert_eq!(
+        (prod.runs, prod.should_run, &prod.wait),
+        (Some(1), Some(1), &gate)
+    );
+    assert_eq!(
+        view.offers,
+        [
+            Offer::Approve("prod".to_owned()),
+            Offer::Abort,
+            Offer::Undo(1)
+        ]
+    );
+}

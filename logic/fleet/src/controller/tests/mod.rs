@@ -1,0 +1,9 @@
+//! Tests of a controller, with an API server, users and agents in memory.
+
+mod api;
+mod catch_up;
+mod guard;
+mod hub;
+mod incidents;
+mod model;
+mod users;

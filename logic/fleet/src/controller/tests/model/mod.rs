@@ -1,0 +1,77 @@
+//! A model checker for [releases](crate::release).
+//!
+//! It takes a real controller with three clusters, and a fourth that joins, through the
+//! [steps](step::Step) of users, agents and time. Its writes are delayed, lost and repeated. An
+//! [`oracle`] with its own account of the past checks the rules.
+//!
+//! The search tries every order within a [`Budget`]. Seeded walks go deeper, with finer steps.
+//! `MUSTER_MODEL=commands,disturbances,walks` sets other limits.
+
+mod oracle;
+mod search;
+mod step;
+mod world;
+
+use search::{explore, walk};
+use step::{Budget, Reach};
+use world::{Kind, World};
+
+fn search(kind: Kind, commands: u32, disturbances: u32, reach: Reach) {
+    let budget = Budget {
+        commands,
+        disturbances,
+        reach,
+    };
+    let states = explore(&World::new(kind, budget)).unwrap_or_else(|it| panic!("{it}"));
+    eprintln!("{kind:?}, {budget:?}: {states} states");
+}
+
+fn check(kind: Kind) {
+    let limits = std::env::var("MUSTER_MODEL").unwrap_or_else(|_| "1,1,100".to_owned());
+    let limits: Vec<u32> = limits.split(',').map(|it| it.parse().unwrap()).collect();
+    search(kind, limits[0], limits[1], Reach::Wide);
+    let budget = Budget {
+        commands: 8,
+        disturbances: 8,
+        reach: Reach::Fine,
+    };
+    let start = World::new(kind, budget);
+    for seed in 0..limits[2] {
+        walk(&start, seed.into()).unwrap_or_else(|it| panic!("{it}"));
+    }
+}
+
+#[test]
+fn three_commands_deep_with_a_disturbance() {
+    search(Kind::Manual, 3, 1, Reach::Core);
+}
+
+#[test]
+fn with_a_manual_gate() {
+    check(Kind::Manual);
+}
+
+#[test]
+fn with_a_soak_gate() {
+    check(Kind::Soak);
+}
+
+#[test]
+fn with_one_cluster_at_a_time() {
+    check(Kind::OneByOne);
+}
+
+#[test]
+fn with_tolerated_failures() {
+    check(Kind::Tolerant);
+}
+
+#[test]
+fn with_a_stop_instead_of_a_rollback() {
+    check(Kind::Stop);
+}
+
+#[test]
+fn with_the_meaning_of_ocm() {
+    check(Kind::Plain);
+}
