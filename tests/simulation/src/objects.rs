@@ -3,7 +3,7 @@
 use muster_api::constants::PAUSED_ANNOTATION;
 use serde_json::{Value, json};
 
-use crate::plan::{Contents, Extra, Reference};
+use crate::plan::{Contents, Extra, Reference, Settings};
 
 /// The data of every Secret, which is `canary-canary` in Base64.
 pub(crate) const CANARY: &str = "Y2FuYXJ5LWNhbmFyeQ";
@@ -143,10 +143,12 @@ pub(crate) fn placement(name: &str, selected: &str) -> Value {
             {"labelSelector": {"matchLabels": {"selected": selected}}}}]}})
 }
 
-pub(crate) fn placement_refs(reference: Reference, max_concurrency: Option<usize>) -> Value {
-    let strategy = match max_concurrency {
-        Some(limit) => json!({"type": "Progressive", "progressive": {"maxConcurrency": limit}}),
-        None => json!({"type": "All"}),
+pub(crate) fn placement_refs(reference: Reference, settings: Settings) -> Value {
+    let deadline = if settings.has_deadline { "8s" } else { "24h" };
+    let strategy = match settings.max_concurrency {
+        Some(limit) => json!({"type": "Progressive",
+            "progressive": {"maxConcurrency": limit, "progressDeadline": deadline}}),
+        None => json!({"type": "All", "all": {"progressDeadline": deadline}}),
     };
     let name = match reference {
         Reference::Original => PLACEMENT_NAMES[0],

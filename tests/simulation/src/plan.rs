@@ -31,6 +31,9 @@ pub(crate) struct Settings {
     /// Whether servers and agents keep their objects on a disk, instead of in memory.
     #[serde(default)]
     pub(crate) has_disks: bool,
+    /// Whether the deadline of the set is so short that its releases fail and roll back.
+    #[serde(default)]
+    pub(crate) has_deadline: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -218,6 +221,7 @@ impl Plan {
             watch_history: dice.pick(&[2, 1_000]),
             max_concurrency: dice.pick(&[None, Some(1), Some(1), Some(2)]),
             has_disks: seed % 2 == 1,
+            has_deadline: seed % 3 == 2,
         };
         // Runs that dwell on one work, or on the set, find more than evenly mixed ones.
         let (clusters, set_share) = (dice.pick(&[1, 1, CLUSTERS]), dice.pick(&[0.0, 0.2, 0.7]));

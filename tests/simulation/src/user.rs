@@ -111,7 +111,7 @@ impl User<'_> {
                 }
             }
             Action::Refer(reference) => {
-                let refs = objects::placement_refs(reference, self.settings.max_concurrency);
+                let refs = objects::placement_refs(reference, self.settings);
                 sets.patch(SET, &json!({"spec": {"placementRefs": refs}}))
                     .await?;
                 self.ledger.intent.reference = reference;
@@ -155,8 +155,7 @@ impl User<'_> {
     async fn put_set(&mut self, version: u64, healthy: bool) -> Result<()> {
         let collection = |resource| Collection::new(self.client, resource, "default");
         self.put_placements("true").await?;
-        let refs =
-            objects::placement_refs(self.ledger.intent.reference, self.settings.max_concurrency);
+        let refs = objects::placement_refs(self.ledger.intent.reference, self.settings);
         let set = objects::set(version, healthy, &refs);
         collection(objects::SETS).put(&set).await?;
         self.ledger.templates.push((version, healthy));

@@ -166,7 +166,7 @@ async fn a_script_keeps_data_until_someone_deletes_what_was_kept(
     site.exits(0, "rollout undo SET", "").await?;
     site.has_kept(&["data RolledBack", "widgets.NAME.example.com RolledBack"])
         .await?;
-    site.exits(0, APPLY, &whole).await?;
+    site.exits(0, "rollout retry SET", "").await?;
     site.has_kept(&[]).await?;
 
     let printed = site.drops(MAP).await?;

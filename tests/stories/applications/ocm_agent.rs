@@ -282,12 +282,9 @@ async fn what_the_agent_cannot_check_or_run_is_refused(servers: Arc<Servers>) ->
 async fn a_workload_is_judged_by_its_feedback(servers: Arc<Servers>) -> Result<()> {
     let (app, _agent) = start(&servers).await?;
     app.apply(WAIT, &[deployment("web", "web:1")]).await?;
-    let bad = annotated(
-        deployment("web", "web:2"),
-        "simulator.muster.dev/failure",
-        "image-pull",
-    );
-    let line = "apply app -f - --wait --progress-deadline 5s";
+    let mut bad = deployment("web", "web:2");
+    bad["spec"]["minReadySeconds"] = 500.into();
+    let line = "apply app -f - --wait --progress-deadline 15s";
     let printed = app.bed.exits(3, line, &documents(&[bad])).await?;
     has(&printed, &["rolled back to revision 1", "Deployment"])
 }

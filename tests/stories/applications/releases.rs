@@ -57,19 +57,14 @@ async fn kept_values_are_no_release_and_an_undo_marks_its_works(
         .await?;
     ensure!(live["data"]["password"] == "aHVudGVyMg==", "{live}");
 
-    // As after a copy of the store, the revisions are older than their objects.
-    let created = "2020-01-02T03:04:05.678Z";
-    let annotate =
-        format!("annotate controllerrevisions --all --overwrite muster.dev/created={created}");
-    bed.kubectl(&annotate, "").await?;
-    // The second undo returns to a newer revision.
-    for _ in 0..2 {
-        bed.exits(0, "rollout undo web", "").await?;
+    // The second undo returns to a newer revision, which is an upgrade.
+    for (flag, mark) in [
+        ("", "muster.dev/rollback"),
+        (" --to-revision 3", "muster.dev/hook-event"),
+    ] {
+        bed.exits(0, &format!("rollout undo web{flag}"), "").await?;
         bed.exits(0, "rollout status web --timeout 2m", "").await?;
-        has(
-            &work_annotations(&bed).await?,
-            &[&format!(r#""muster.dev/undo":"{created}""#)],
-        )?;
+        has(&work_annotations(&bed).await?, &["muster.dev/undo", mark])?;
     }
     has(
         &apply("--keep-values=", "hunter5").await?,

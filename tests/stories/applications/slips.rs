@@ -12,7 +12,7 @@ use crate::support::{Driver, Servers, Story, eventually};
 
 pub(super) fn stories() -> Vec<Story> {
     once![
-        undo_restores_all_that_an_apply_has_changed,
+        undo_restores_the_namespace_and_leaves_the_options,
         an_offline_agent_is_not_detached_until_it_has_confirmed,
         a_renamed_set_keeps_its_objects_until_the_new_name_has_arrived,
         an_object_that_moves_to_another_set_outlasts_the_way_there,
@@ -22,20 +22,16 @@ pub(super) fn stories() -> Vec<Story> {
 const MAP: &str = "{apiVersion: v1, kind: ConfigMap, metadata: {name: app}}";
 const APPLY: &str = "apply web -f - --wait --timeout 2m";
 
-async fn undo_restores_all_that_an_apply_has_changed(servers: Arc<Servers>) -> Result<()> {
+async fn undo_restores_the_namespace_and_leaves_the_options(servers: Arc<Servers>) -> Result<()> {
     let bed = Bed::start(&servers, Driver::Kube).await?;
     let right = bed.cluster().namespace().await?;
     let first = format!("{APPLY} -l name={EDGE} --target-namespace {right}");
     bed.exits(0, &first, MAP).await?;
-    let spec = async || bed.kubectl("get mwrs web -o jsonpath={.spec}", "").await;
-    let before = spec().await?;
-    let undo = async || {
-        bed.exits(0, "rollout undo web", "").await?;
-        bed.exits(0, APPLY, MAP).await?;
-        let after = spec().await?;
-        ensure!(after == before, "{after}\n{before}");
-        Ok(())
+    let field = async |path: &str| {
+        bed.kubectl(&format!("get mwrs web -o jsonpath={{.spec.{path}}}"), "")
+            .await
     };
+    let before = field("manifestWorkTemplate").await?;
 
     let map = bed.live(&format!("/api/v1/namespaces/{right}/configmaps"), "app");
     let uid = map.get().await?["metadata"]["uid"].take();
@@ -44,7 +40,11 @@ async fn undo_restores_all_that_an_apply_has_changed(servers: Arc<Servers>) -> R
         has(&bed.exits(3, "status", "").await?, &["once it is approved"])
     })
     .await?;
-    undo().await?;
+    has(
+        &bed.exits(1, "rollout undo web", "").await?,
+        &["apply the earlier clusters again"],
+    )?;
+    bed.exits(0, &first, MAP).await?;
     ensure!(map.get().await?["metadata"]["uid"] == uid);
 
     let wrong = bed.cluster().namespace().await?;
@@ -55,7 +55,12 @@ async fn undo_restores_all_that_an_apply_has_changed(servers: Arc<Servers>) -> R
         MAP,
     )
     .await?;
-    undo().await?;
+    let options = field("placementRefs").await?;
+    bed.exits(0, "rollout undo web", "").await?;
+    bed.exits(0, APPLY, MAP).await?;
+    ensure!(
+        field("manifestWorkTemplate").await? == before && field("placementRefs").await? == options
+    );
     map.appears().await?;
 
     let other = MAP.replace("app", "other");

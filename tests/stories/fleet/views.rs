@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::history::{Ending, Health};
+use super::history::Health;
 use super::knowledge::{Knowledge, Member};
 use super::shape::Gate;
 use super::site::Site;
@@ -19,7 +19,7 @@ pub(super) async fn agree(site: &Site, terminal: &Terminal, known: &Knowledge) -
         conditions(status)?;
         clusters(status, known)?;
         has_ended(status, known)?;
-        telemetry(status, site, known).await?;
+        telemetry(&set, site, known).await?;
         commands(status, terminal, known).await
     };
     all.await.with_context(|| status.summary())
@@ -111,7 +111,10 @@ fn has_ended(status: Status<'_>, known: &Knowledge) -> Result<()> {
     Ok(())
 }
 
-async fn telemetry(status: Status<'_>, site: &Site, known: &Knowledge) -> Result<()> {
+async fn telemetry(set: &Value, site: &Site, known: &Knowledge) -> Result<()> {
+    let record = set["metadata"]["annotations"]["muster.dev/release"].as_str();
+    let record: Value = serde_json::from_str(record.unwrap_or("null"))?;
+    let status = Status::of(set);
     let (hub, set) = (site.hub()?, format!(r#"set="default/{NAME}""#));
     for phase in ["Ready", "Failed"] {
         let labels = format!(r#"{set},phase="{phase}""#);
@@ -124,7 +127,8 @@ async fn telemetry(status: Status<'_>, site: &Site, known: &Knowledge) -> Result
     let overview: Value = serde_json::from_str(&hub.get("/dashboard/overview").await?.1)?;
     let row = &overview["actors"]["ReplicaSetAggregator"][0]["state"]["status"];
     ensure!(row["phase"] == status.phase(), "the dashboard has {row}");
-    if known.is_suspended() || status.reason() != "RolledBack" {
+    // An undo, or a restart of the stable manifests, is a release whose clusters succeed.
+    if known.is_suspended() || status.reason() != "RolledBack" || record["state"] != "Failed" {
         return Ok(());
     }
     // An agent that is offline may have a work that it has not applied.
@@ -142,10 +146,8 @@ async fn telemetry(status: Status<'_>, site: &Site, known: &Knowledge) -> Result
 async fn commands(status: Status<'_>, terminal: &Terminal, known: &Knowledge) -> Result<()> {
     let line = format!("muster rollout status {NAME} --watch=false");
     let ended = terminal.run(&line).await?;
-    let has_failed = status.verdict() == Some(Ending::Failed);
     let is_right = match status.phase() {
-        _ if has_failed => ended.code == Some(3),
-        "Failed" => ended.code == Some(3) || (ended.code == Some(0) && !status.is("Settled")),
+        "Failed" => ended.code == Some(3),
         phase => ended.code == Some(0) && ended.stdout.contains("rolled out") == (phase == "Ready"),
     };
     ensure!(is_right, "{line}: {ended:?}");

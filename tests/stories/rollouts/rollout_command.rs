@@ -321,7 +321,6 @@ async fn undo_restores_an_earlier_template(world: World) -> Result<()> {
     let shown: Value = serde_saphyr::from_str(&shown)?;
     ensure!(shown == first, "{shown}");
 
-    // A second undo returns to the newer template.
     fleet
         .says(
             &["undo", "web"],
@@ -330,18 +329,21 @@ async fn undo_restores_an_earlier_template(world: World) -> Result<()> {
         .await?;
     fleet.is_done().await?;
     fleet.data_is("simulated", "two").await?;
-    let swapped = ["1 <none>", "3 yet another", &format!("4 * {SECOND}")];
-    fleet.history_is(&swapped).await?;
+    let undone = ["1 <none>", "2 a second try", "3 (failed) yet another"];
     fleet
-        .says(
-            &["undo", "web"],
-            "mwrs default/web rolled back to revision 3",
-        )
+        .history_is(&[&undone[..], &[&format!("4 * {SECOND}")]].concat())
+        .await?;
+    let refusal = "muster: mwrs default/web: release 4 is an undo; name another release with muster rollout undo --to-revision";
+    fleet.ends(1, &["undo", "web"], refusal).await?;
+    let again = "mwrs default/web tries revision 3 again, through its gates";
+    fleet
+        .says(&["undo", "web", "--to-revision=3"], again)
         .await?;
     fleet.is_done().await?;
     fleet.data_is("simulated", "three").await?;
+    let last = [format!("4 {SECOND}"), format!("5 * {THIRD}")];
     fleet
-        .history_is(&["1 <none>", &format!("4 {SECOND}"), &format!("5 * {THIRD}")])
+        .history_is(&[&undone[..], &[&last[0], &last[1]]].concat())
         .await?;
     // To the first, which had no cause.
     fleet
@@ -352,9 +354,19 @@ async fn undo_restores_an_earlier_template(world: World) -> Result<()> {
         .await?;
     fleet.is_done().await?;
     fleet.data_is("simulated", "b").await?;
-    let (second, third) = (format!("4 {SECOND}"), format!("5 {THIRD}"));
-    let last: [&str; 3] = [&second, &third, "6 * undo to revision 1"];
-    fleet.history_is(&last).await?;
+    let (second, third) = (
+        format!("4 (failed) {SECOND}"),
+        format!("5 (failed) {THIRD}"),
+    );
+    let all = [
+        "1 <none>",
+        "2 (failed) a second try",
+        undone[2],
+        &second,
+        &third,
+        "6 * undo to revision 1",
+    ];
+    fleet.history_is(&all).await?;
     fleet
         .says(
             &["undo", "web", "--to-revision=6"],
@@ -364,15 +376,15 @@ async fn undo_restores_an_earlier_template(world: World) -> Result<()> {
     fleet
         .ends(
             1,
-            &["undo", "web", "--to-revision", "3"],
-            "muster: mwrs default/web: revision 3 not found (available: 4, 5, 6)",
+            &["undo", "web", "--to-revision", "7"],
+            "muster: mwrs default/web: revision 7 not found (available: 1, 2, 3, 4, 5, 6)",
         )
         .await?;
     fleet
         .ends(
             1,
-            &["history", "web", "--revision", "3"],
-            "muster: revision 3 of mwrs default/web not found",
+            &["history", "web", "--revision", "7"],
+            "muster: revision 7 of mwrs default/web not found",
         )
         .await?;
 
@@ -416,8 +428,9 @@ async fn a_paused_set_is_neither_updated_nor_rolled_back(world: World) -> Result
             &format!("muster: not done after 1s: {paused}"),
         )
         .await?;
-    // A template that was never rolled out gets no revision.
-    fleet.history_is(&["1 <none>", "2 second"]).await?;
+    fleet
+        .history_is(&["1 <none>", "2 second", "3 * third"])
+        .await?;
     fleet
         .ends(
             1,

@@ -93,7 +93,8 @@ impl Controller {
         let needed = releases.into_iter().flat_map(|it| it.revisions());
         let needed: Vec<_> = needed.chain(spec).collect();
         // What else clusters need is read again. A set whose spec has failed keeps what may replace that.
-        let has_changed = policy.releases != self.set.policy().releases || policy.is_ahead;
+        let is_other = std::mem::replace(&mut self.shelf.spec, spec) != spec;
+        let has_changed = policy.releases != self.set.policy().releases || is_other;
         if has_changed && !policy.is_barred {
             for key in self.shelf.retain(|it| needed.contains(&it)) {
                 self.set.retry(&key);

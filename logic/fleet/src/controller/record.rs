@@ -104,14 +104,17 @@ impl Controller {
         let releases = policy.releases.as_deref();
         let releases = releases.filter(|it| policy.is_barred && !has_waited(it))?;
         let current = Some(&releases.current).filter(|it| it.state != State::Failed);
-        let base = current
-            .or_else(|| releases.newest_stable(history))?
-            .revision;
+        let wanted = current.or_else(|| releases.newest_stable(history))?;
+        // The hub may have stopped before it has stored the revision of such a release.
+        let same = releases.all().filter(|it| it.manifests == wanted.manifests);
+        let (base, stored) = ([wanted].into_iter().chain(same))
+            .find_map(|it| Some((it.revision, history.get(it.revision)?)))?;
         let (own, shipped) = (
             self.blueprint()?.variations().freshness(),
             secret_prefix(&self.name),
         );
-        let freshness = history.get(base)?.freshness.renewed(&own, &shipped)?;
+        let unstored = (base != wanted.revision).then(|| stored.freshness.clone());
+        let freshness = stored.freshness.renewed(&own, &shipped).or(unstored)?;
         self.shelf.want(base, None);
         let Some(base) = self.shelf.loaded(base) else {
             return Some(None);

@@ -42,6 +42,8 @@ impl Entry {
 pub(super) struct Shelf {
     entries: BTreeMap<RevisionId, Entry>,
     finish: Finish,
+    /// The spec for which it was last cleared.
+    pub(super) spec: Option<RevisionId>,
 }
 
 impl Shelf {

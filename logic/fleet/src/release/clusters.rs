@@ -31,7 +31,7 @@ pub struct Position {
     pub mark: Mark,
     /// How it does with that revision.
     pub health: Health,
-    /// Whether its agent has reported anything about that revision.
+    /// Whether its agent has reported anything about that revision, now or before a rollback.
     pub has_started: bool,
     /// Whether it has yet to succeed with that revision, although the release may be complete.
     pub is_late: bool,

@@ -1,7 +1,6 @@
 //! What a change of the releases asks of the clusters.
 
 use super::clusters::{History, Review, RolloutResult};
-use super::identity::RevisionId;
 use super::mark::Seen;
 use super::target::Cluster;
 
@@ -12,9 +11,6 @@ pub trait Clusters {
 
     /// Returns the newest release that a work has known of.
     fn seen(&self) -> Seen;
-
-    /// Returns whether every selected cluster has this revision.
-    fn all_have(&self, revision: RevisionId) -> bool;
 
     /// Returns the stored revisions.
     fn history(&self) -> &History;

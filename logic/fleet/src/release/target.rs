@@ -23,6 +23,8 @@ pub struct Cluster<'a> {
     pub is_stopped: bool,
     /// Whether it has failed with its revision, in a set that rolls back.
     pub has_failed: bool,
+    /// Whether its set has `onFailure` or gates. Any other takes no release away that an agent has missed.
+    pub is_guarded: bool,
 }
 
 /// Why a cluster gets a release outside its turn.
@@ -68,6 +70,18 @@ pub enum Target {
     Stay,
     /// It should go back, and has nowhere to go.
     Stranded,
+}
+
+/// Returns the mark of a work, with the release that covers it now, unless its agent has not begun that.
+fn past_of(position: &Position, own: Option<&Release>) -> Mark {
+    let written = position.mark.release;
+    let number = own.map_or(written, |it| it.number);
+    let mark = position.mark.with(number);
+    if position.has_started {
+        mark
+    } else {
+        mark.without(number).without(written)
+    }
 }
 
 impl Releases {
@@ -127,7 +141,7 @@ impl Releases {
         own: &Release,
         history: &History,
     ) -> Option<Target> {
-        let has_missed = !position.has_started && !position.is_rollback;
+        let has_missed = cluster.is_guarded && !position.has_started;
         if !own.goes_back && !cluster.has_failed && !(has_missed && own.state == State::Replaced) {
             return None;
         }
@@ -216,10 +230,7 @@ impl Releases {
         if position.revision == to.revision {
             return position.mark; // only the values of the cluster have changed
         }
-        let number = own.map_or(position.mark.release, |it| it.number);
-        let mark = position.mark.with(number);
-        let has_run = position.has_started || position.is_rollback;
-        let mark = if has_run { mark } else { mark.without(number) };
+        let (mark, has_run) = (past_of(position, own), position.has_started);
         // A cluster that leaves a release before it has succeeded still falls back on the one before.
         let is_sound = |it: &&Release| has_run && !it.goes_back && !position.is_late;
         Mark {
@@ -231,8 +242,7 @@ impl Releases {
 
     /// Returns whether a cluster has ever run the manifests of a release.
     pub fn has_had(&self, position: &Position, release: &Release) -> bool {
-        let own = self.release_of(position.pin());
-        let mark = position.mark.with(own.map_or(0, |it| it.number));
+        let mark = past_of(position, self.release_of(position.pin()));
         let mut same = self.all().filter(|it| it.manifests == release.manifests);
         same.any(|it| mark.has_had(it.number))
     }

@@ -205,7 +205,7 @@ impl<C: Clusters> Next<'_, C> {
     fn undo(&self, order: UndoOrder, spec: &Spec<'_>) -> Step {
         let listed = Releases::listed(Some(self.record), self.clusters.history());
         let to = listed.iter().find(|it| it.number == order.to)?;
-        let is_return = to.state == State::Complete;
+        let is_return = to.is_proven();
         // A GitOps tool may have put the undone manifests back already.
         let is_in_spec = spec.manifests == to.manifests || spec.revision == to.revision;
         let stored = Spec {
@@ -224,9 +224,7 @@ impl<C: Clusters> Next<'_, C> {
             to: to.number,
             is_return,
         });
-        if is_return {
-            next.current.stages.clone_from(&to.stages);
-        }
+        next.current.stages = to.stages.iter().filter(|_| is_return).cloned().collect();
         let user = self.request.user.map(|it| format!(" by {it}"));
         let cause = Cause {
             reason: format!(
@@ -262,12 +260,9 @@ impl<C: Clusters> Next<'_, C> {
             essentials: spec.recorded(),
             ..Release::new(number, spec.revision, spec.manifests)
         };
-        // It takes the clusters of an unfinished release over. What every cluster runs cannot fail,
-        // unless it has failed before.
+        // It takes the clusters of an unfinished or failed release over, and is judged by them.
         let same = next.all().find(|it| it.revision == spec.revision);
-        if let Some(same) = same.filter(|it| {
-            it.state == State::Failed || it.is_open() && !self.clusters.all_have(spec.revision)
-        }) {
+        if let Some(same) = same.filter(|it| it.state != State::Complete) {
             release.since = Some(same.since).filter(|it| *it > 0).unwrap_or(same.number);
         }
         let mut previous = std::mem::replace(&mut next.current, release);
@@ -337,7 +332,7 @@ impl<C: Clusters> Next<'_, C> {
             it.manifests == release.manifests
                 && it.number > floor
                 && it.state != State::Complete
-                && !it.is_return()
+                && (!it.is_return() || it.revision == release.revision)
         };
         for it in next.all_mut() {
             if it.number == release.number || shares_fate(it) {

@@ -12,8 +12,8 @@ use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::replicaset::LocalPlacementReference;
 use muster_api::rollout::RolloutStrategy;
 use muster_contract::annotations::{
-    CONSENT_ANNOTATION, MIN_SUCCESS_ANNOTATION, ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION,
-    RULES_CHANGED_ANNOTATION,
+    CONSENT_ANNOTATION, HOOK_EVENT_ANNOTATION, MIN_SUCCESS_ANNOTATION, ROLLBACK_ANNOTATION,
+    ROLLOUT_STARTED_ANNOTATION, RULES_CHANGED_ANNOTATION,
 };
 use muster_contract::conditions::notes::DRIFT_REPAIRED;
 use muster_contract::consent::{Consent, Scope};
@@ -51,6 +51,8 @@ pub struct WorkFacts {
     pub is_seen: bool,
     /// Whether its spec is that of a rollback.
     pub is_rollback: bool,
+    /// Whether it goes back to manifests that its cluster has never run.
+    pub has_hook_event: bool,
     /// Whether it lets its agent delete data that has left its spec.
     pub has_consent: bool,
     /// What protects its data, if it was written for a protected set.
@@ -102,6 +104,7 @@ impl WorkFacts {
             started: time(ROLLOUT_STARTED_ANNOTATION).max(time(RULES_CHANGED_ANNOTATION)),
             mark: Mark::read(&annotations),
             is_seen: (conditions.iter()).any(|it| it.observed_generation == Some(generation)),
+            has_hook_event: annotations.contains_key(HOOK_EVENT_ANNOTATION),
             is_rollback: annotations.contains_key(ROLLBACK_ANNOTATION),
             has_consent: (consent.and_then(|it| Consent::parse(it)))
                 .is_some_and(|it| it.scope == Scope::Pruning),

@@ -350,8 +350,11 @@ impl Check<'_> {
                     .succeeded
                     .iter()
                     .map(|it| self.rollout.members[it].report);
+                // An agent that was asked for a longer time than the gate now has does not hold it.
+                let is_told =
+                    |it: Option<u32>| it.is_none_or(|it| u64::from(it) > duration.as_secs());
                 let is_confirmed = inputs.is_complete
-                    || reports.any(|it| it.is_some_and(|it| it.observed_seconds.is_none()));
+                    || reports.any(|it| it.is_some_and(|it| is_told(it.observed_seconds)));
                 if end.is_none() && is_confirmed {
                     return None;
                 }

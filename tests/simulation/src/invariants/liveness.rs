@@ -255,7 +255,17 @@ fn set(state: &State) -> Checked {
         reported == sum,
         "there are {sum} replicas: {status}"
     );
-    let has_ended = if selected.is_empty() || set["spec"].to_string().contains("never-ready") {
+    let is_bad = |it: &Value| it["spec"].to_string().contains("never-ready");
+    let has_ended = if state.settings.has_deadline && status["phase"] == "Failed" {
+        let is_back = set.condition("Progressing")["reason"] == "RolledBack";
+        let is_stable = works.len() == selected.len() && works.iter().all(|it| !is_bad(it));
+        require!(
+            RollbacksArrive,
+            !is_back || is_stable,
+            "{works:?} for {set}"
+        );
+        set.reports("Settled", "True")
+    } else if selected.is_empty() || is_bad(set) && !state.settings.has_deadline {
         let may_start = state
             .settings
             .max_concurrency

@@ -244,8 +244,9 @@ fn rollout(state: &State, old: &Value, work: &Value) -> Checked {
         history.released.contains(&version),
         "the set is paused: {work}"
     );
-    // The hub frees the slot of a cluster that has left, even if a write to it is under way.
-    if history.deselected.contains(cluster_of(work)) {
+    // The hub frees the slot of a cluster that has left, even if a write to it is under way. So does a
+    // deadline, and a rollback needs none.
+    if history.deselected.contains(cluster_of(work)) || state.settings.has_deadline {
         return Ok(());
     }
     let others = history.in_progress.iter();

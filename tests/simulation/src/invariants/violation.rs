@@ -40,6 +40,8 @@ pub(crate) enum Invariant {
     NothingPanics = 17,
     /// An object on a cluster loses its UID only for a cause that the user's actions justify.
     DeletionsHaveACause = 18,
+    /// After a rollback, every selected cluster has a template that works.
+    RollbacksArrive = 19,
 }
 
 #[derive(Debug)]

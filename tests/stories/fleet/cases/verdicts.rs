@@ -105,7 +105,11 @@ fn all_views_show_an_abort_during_a_pause() -> Plan {
 fn a_tolerated_failure_is_not_final_while_clusters_soak() -> Plan {
     let flags = "--strategy progressive --max-failures 1 --min-success-time 1h \
                  --progress-deadline 12s";
-    Plan::installed(Shape::ONE_GROUP).then([
+    let shape = Shape {
+        has_deadline: true,
+        ..Shape::ONE_GROUP
+    };
+    Plan::installed(shape).then([
         Stall(4),
         Follow(good(2), flags),
         Expect(Runs("222222")),

@@ -37,11 +37,7 @@ async fn an_approval_opens_one_gate_for_one_template(world: World) -> Result<()>
     ];
     ensure!(parts.iter().all(|it| waves.contains(it)), "{waves}");
     fleet
-        .prints(
-            1,
-            "rollout approve web --group other",
-            "no manual gate names",
-        )
+        .prints(1, "rollout approve web --group other", "no gate names")
         .await?;
     fleet.each_has(GENERATION, json!([1, null, null])).await?;
 
@@ -60,7 +56,7 @@ async fn an_approval_opens_one_gate_for_one_template(world: World) -> Result<()>
         .await?;
     ensure!(approval.contains(&format!(" by {user} at 2")), "{approval}");
     fleet
-        .prints(1, "rollout approve web", "no manual gate is waiting")
+        .prints(1, "rollout approve web", "no gate is waiting")
         .await?;
     fleet
         .prints(1, "rollout restart web", "has no Deployment")

@@ -151,6 +151,7 @@ fn a_late_cluster_that_fails_goes_back_alone_to_what_it_had_until_it_is_retried(
     assert_eq!(hub.write(), "b1");
     assert_eq!(hub.image("b1"), NEWER, "it skips what it has missed");
     hub.restart();
+    hub.wait(1);
     hub.report("b1", "APD");
     assert_eq!([hub.succeed(), hub.succeed()], ["b1", "b2"]);
     for _ in 0..2 {
@@ -192,8 +193,9 @@ fn a_cluster_goes_back_alone_with_the_parts_of_its_revision() {
     hub.finish();
     hub.set_offline("");
     hub.write();
+    hub.wait(1);
     hub.report("b1", "APD");
-    assert_eq!([hub.succeed(), hub.write(), hub.write()], ["b1", "b1", ""]);
+    assert_eq!([hub.succeed(), hub.write()], ["b1", ""]);
     let works = hub.api.works.iter().filter(|(key, _)| key.cluster == "b1");
     let revisions: Vec<_> = works.map(|(_, it)| it.facts.pin().revision).collect();
     assert_eq!(revisions, [hub.releases().get(1).unwrap().revision; 2]);
@@ -304,7 +306,7 @@ fn a_rollback_rewrites_the_work_of_an_offline_cluster_and_waits_for_none() {
     hub.shows("Stalled", "RolledBack", "");
     hub.set_offline("");
     hub.close("");
-    assert_eq!(hub.write(), "b1");
+    assert_eq!(hub.write(), "b1 c2", "c2 has missed the stable release");
     assert!(hub.work("b1").is_rollback);
 }
 

@@ -92,8 +92,9 @@ fn a_gate_has_a_deadline_that_survives_a_restart() {
     let gates = json!([{"type": "Manual", "before": "canary", "deadline": "1h"}]);
     let mut hub = per_group(&gates);
     hub.write();
-    hub.wait(3599);
+    hub.wait(3000);
     hub.restart();
+    hub.wait(599);
     hub.write();
     assert_eq!(hub.failure(), None);
     hub.wait(1);

@@ -7,7 +7,7 @@ use super::hub::{Groups, Hub, NEW, NEWER, OLD};
 use crate::controller::Input;
 use crate::release::{Refusal, State};
 use crate::replicaset::tests::basics::{in_groups, key};
-use crate::replicaset::{Choices, Offer, Wait};
+use crate::replicaset::{Choices, Offer, Wait, history};
 
 const GROUPS: &Groups<'_> = &[("canary", "0", &["a"]), ("prod", "1", &["b", "c"])];
 
@@ -148,7 +148,7 @@ fn behind_a_closed_gate_a_cluster_has_the_stable_release_with_its_present_values
 }
 
 #[test]
-fn a_cluster_that_has_missed_a_release_runs_none_of_its_hooks() {
+fn an_undo_takes_a_release_from_an_offline_cluster_before_that_begins_it() {
     let mut hub = gated();
     hub.finish();
     hub.approve("prod");
@@ -159,8 +159,7 @@ fn a_cluster_that_has_missed_a_release_runs_none_of_its_hooks() {
     hub.undo(None);
     hub.finish();
     assert_eq!(hub.images(), [OLD; 3]);
-    let event = |it| hub.api.works[&key(it)].hook_event.clone();
-    assert_eq!([event("b"), event("c")], [None, Some("none".to_owned())]);
+    assert!(hub.work("c").is_rollback);
 }
 
 #[test]
@@ -234,5 +233,26 @@ fn the_view_says_what_runs_where_why_it_waits_and_what_can_be_done() {
             Offer::Abort,
             Offer::Undo(1)
         ]
+    );
+}
+
+#[test]
+fn a_restart_and_a_rotated_secret_after_a_failure_wait_at_the_gate() {
+    let mut hub = gated();
+    hub.write();
+    hub.abort(true);
+    hub.write();
+    hub.restart_pods();
+    assert_eq!(hub.succeed(), "a");
+    hub.write();
+    hub.rotate();
+    hub.state();
+    assert_eq!([hub.succeed(), hub.succeed()], ["a", ""]);
+    assert_eq!(
+        hub.releases()
+            .stable("prod", &history(&hub.api.listed()))
+            .unwrap()
+            .number,
+        1
     );
 }

@@ -42,6 +42,7 @@ impl ReplicaSet {
         let has_advanced = both.any(|it| has_only_advanced(it.0, it.1));
         if starts_over
             || !has_advanced && stored != before.releases
+            || before.is_barred != self.policy.is_barred
             || before.invalid.is_some() != self.policy.invalid.is_some()
         {
             self.rebuild(starts_over);
@@ -180,14 +181,6 @@ impl Clusters for ReplicaSet {
 
     fn seen(&self) -> Seen {
         self.seen
-    }
-
-    fn all_have(&self, revision: RevisionId) -> bool {
-        let facts = self.placements.values().flat_map(|it| &it.facts);
-        let mut works = facts
-            .flat_map(|it| &it.clusters)
-            .map(|it| self.first_work(it));
-        self.desired > 0 && works.all(|it| it.is_some_and(|it| it.pin().revision == revision))
     }
 
     fn history(&self) -> &History {

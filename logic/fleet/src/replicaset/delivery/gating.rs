@@ -21,7 +21,9 @@ impl ReplicaSet {
         let changes = self.rollouts_mut().flat_map(Rollout::take_late_changes);
         for cluster in changes.collect::<Vec<_>>() {
             self.observe_transit(&cluster);
-            self.dirty.insert(cluster);
+            if self.first_work(&cluster).is_some() {
+                self.dirty.insert(cluster);
+            }
         }
         self.notice_stops();
         if !self.pause.all {

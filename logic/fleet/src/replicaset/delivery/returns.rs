@@ -235,9 +235,10 @@ impl ReplicaSet {
         }
     }
 
-    /// Returns whether a work has gone back to the template, outside the rollout of that.
+    /// Returns whether a work has the template, and no turn of the rollout holds its slot.
     fn is_undoing(&self, work: &WorkFacts) -> bool {
-        Some(work.spec_hash) == self.template_hash() && self.policy.is_bystander(work)
+        Some(work.spec_hash) == self.template_hash()
+            && (self.policy.is_bystander(work) || self.policy.is_return())
     }
 
     /// Returns how far a cluster is whose work does not have its earlier revision yet.
@@ -246,7 +247,12 @@ impl ReplicaSet {
             Move::BackAtOnce | Move::Alone => (false, true),
             Move::CatchUp | Move::Values => {
                 let is_blocked = self.dependencies.first_unmet(cluster).is_some();
-                (is_blocked || self.absence(cluster).defers_start, false)
+                // A cluster that is changing already keeps its slot.
+                let work = self.first_work(cluster);
+                let has_slot = work
+                    .and_then(|it| self.finishing(cluster, it))
+                    .is_some_and(|it| it.takes_slot);
+                (is_blocked || self.absence(cluster).defers_start, has_slot)
             }
             Move::Back | Move::Follow => (
                 self.absence(cluster).defers_start,

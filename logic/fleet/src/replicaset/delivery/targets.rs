@@ -180,6 +180,7 @@ impl ReplicaSet {
             follows: policy.is_guarded() && policy.invalid.is_none() && place.is_some() && !is_held,
             is_stopped: policy.rolls_back && place.is_some_and(|it| it.placement.is_stopped),
             has_failed,
+            is_guarded: policy.is_guarded(),
         }
     }
 
@@ -205,7 +206,7 @@ impl ReplicaSet {
                 RolloutPhase::Failed | RolloutPhase::TimedOut => Health::Failing,
                 _ => Health::Pending,
             },
-            has_started: work.is_seen || !self.policy.is_guarded(),
+            has_started: work.is_seen || work.is_rollback && !work.has_hook_event,
             is_late: work.is_late(),
             is_offline: self.offline.contains_key(cluster),
             is_rollback: work.is_rollback,

@@ -280,10 +280,7 @@ impl ReplicaSet {
         }
         let current = self.policy.releases.as_ref().map(|it| &it.current);
         if let Some(current) = current.filter(|it| self.has_stand_in() && it.is_open()) {
-            let awaited = self.wait().map(|it| one_line(&it.gate.awaited));
-            let awaited = awaited.map(|it| format!(", and waits for {it}"));
-            let (number, awaited) = (current.number, awaited.unwrap_or_default());
-            let _ = write!(status.message, "; release {number} is under way{awaited}");
+            let _ = write!(status.message, "; release {} is under way", current.number);
         }
         if let Some(failures) = self.undo_failures() {
             let count = clusters(failures);

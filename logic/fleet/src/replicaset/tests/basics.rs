@@ -119,6 +119,7 @@ pub(crate) fn work(hash: [u8; 32], conditions: &str) -> WorkFacts {
         has_other_agent: false,
         objects: [].into(),
         is_rollback: false,
+        has_hook_event: false,
         failure: None,
         unannotated: None,
         deleting: false,

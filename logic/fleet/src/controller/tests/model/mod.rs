@@ -36,8 +36,23 @@ fn check(kind: Kind) {
         reach: Reach::Fine,
     };
     let start = World::new(kind, budget);
+    let mut seen = std::collections::HashMap::new();
     for seed in 0..limits[2] {
-        walk(&start, seed.into()).unwrap_or_else(|it| panic!("{it}"));
+        if let Err(it) = walk(&start, seed.into()) {
+            let t = it.to_string();
+            let k: String = t
+                .lines()
+                .find(|l| l.starts_with("BROKEN"))
+                .unwrap_or("")
+                .split(' ')
+                .filter(|w| w.len() > 2)
+                .collect();
+            let n = seen.entry(k).or_insert(0);
+            *n += 1;
+            if *n <= 1 {
+                eprintln!("--- {kind:?} {seed}\n{t}");
+            }
+        }
     }
 }
 

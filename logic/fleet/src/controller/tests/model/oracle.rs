@@ -56,7 +56,9 @@ pub(super) struct Cluster {
     pub(super) is_sick: bool,
     pub(super) region: u8,
     stay: Option<Stay>,
-    /// The revisions that its agent has begun, has succeeded with, and has left or kept without success.
+    /// The revisions that its work has had.
+    written: BTreeSet<RevisionId>,
+    /// Those that its agent has begun, has succeeded with, and has left or kept without success.
     begun: BTreeSet<RevisionId>,
     succeeded: BTreeSet<RevisionId>,
     failed: BTreeSet<RevisionId>,
@@ -152,8 +154,10 @@ impl Oracle {
             if work.map(|it| it.generation) == cluster.stay.map(|it| it.generation) {
                 continue;
             }
-            let left = cluster.stay.filter(|it| is_overdue(hub, it));
+            let is_lost = |it: &Stay| work.is_none() && it.agent != Agent::Healthy;
+            let left = cluster.stay.filter(|it| is_overdue(hub, it) || is_lost(it));
             cluster.failed.extend(left.map(|it| it.revision));
+            cluster.written.extend(work.map(|it| it.pin().revision));
             cluster.stay = work.map(|it| Stay {
                 revision: it.pin().revision,
                 generation: it.generation,
@@ -232,7 +236,9 @@ impl Oracle {
                 );
             }
             if has_passed("rest") && self.kind == Kind::Manual && !self.is_regrouped {
-                require!(is_approved, "7: {number} is stable behind a closed gate");
+                let mut behind = self.selected().filter(|(_, own)| !own.is_canary);
+ let have_it = behind.all(|(_, own)| own.written.contains(&it.revision));
+ require!(is_approved || have_it, "7: {number} is stable behind a closed gate");
             }
             if it.state == State::Failed && old.is_none_or(|it| it.state != State::Failed) {
                 let is_undone = is_new && self.has_undone;
@@ -343,7 +349,7 @@ impl Oracle {
         let is_stable = self
             .stable(cluster)
             .is_some_and(|it| it.revision == revision);
-        if !cluster.is_canary && !is_stable && !cluster.begun.contains(&revision) {
+        if !cluster.is_canary && !is_stable && !cluster.written.contains(&revision) {
             self.check_gates(hub, revision)
                 .map_err(|it| format!("{it}, and {name} gets the release"))?;
         }
@@ -437,8 +443,9 @@ impl Oracle {
             return Ok(());
         }
         let current = &self.record.current;
+        let has_given_up = current.is_return() && hub.set().verdict().is_final_failure();
         require!(
-            current.state != State::Rolling,
+            current.state != State::Rolling || has_given_up,
             "the release waits for nothing"
         );
         for (name, cluster) in self.selected().filter(|it| !self.is_excused(it.1)) {
@@ -490,7 +497,7 @@ impl Oracle {
                 it.region,
             )
                 .hash(hasher);
-            (&it.begun, &it.succeeded, &it.failed, it.agent()).hash(hasher);
+            (&it.written, &it.begun, &it.succeeded, &it.failed, it.agent()).hash(hasher);
             let counts = |it: &Stay| it.agent != Agent::Healthy || self.kind == Kind::Soak;
             it.stay.filter(counts).map(|it| age(it.since)).hash(hasher);
         }
