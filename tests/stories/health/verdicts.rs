@@ -24,7 +24,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_field_that_the_schema_lacks_fails_a_release_before_its_deadline,
         a_soak_does_not_end_while_its_agent_is_dead,
         a_refused_object_fails_the_release_and_holds_its_dependents,
-        a_cluster_does_not_go_back_to_a_revision_that_was_failing_there,
+        a_sick_cluster_does_not_go_below_its_stable_release,
         a_contested_object_reaches_the_set_and_the_status_of_the_fleet,
     ]
 }
@@ -294,9 +294,7 @@ async fn a_refused_object_fails_the_release_and_holds_its_dependents(
     site.prints(0, "rollout undo base", "to revision 1").await
 }
 
-async fn a_cluster_does_not_go_back_to_a_revision_that_was_failing_there(
-    servers: Arc<Servers>,
-) -> Result<()> {
+async fn a_sick_cluster_does_not_go_below_its_stable_release(servers: Arc<Servers>) -> Result<()> {
     let (site, line) = (Site::new(&servers, "").await?, format!("web {WAIT}"));
     site.apply(0, &line, &[deployment("web", "web:1")]).await?;
     site.apply(0, &line, &[deployment("web", "web:2")]).await?;
@@ -315,7 +313,7 @@ async fn a_cluster_does_not_go_back_to_a_revision_that_was_failing_there(
 
     site.apply(3, &line, &[deployment("web", "crash:3")])
         .await?;
-    site.says("web", "rolled back to revision 1: ")
+    site.says("web", "rolled back to revision 2: ")
         .await
         .map(drop)
 }

@@ -137,8 +137,9 @@ async fn a_secret_is_shipped_rolled_back_and_deleted_unseen(
         .exits(0, "get works -o yaml --show-secrets", "")
         .await?;
     ensure!(shown.contains(CANARY[1]), "{shown}");
-    site.bed.exits(0, &apply, &secret("2").to_string()).await?;
-    has(&site, "2").await?;
+    // An unchanged pipeline does not bring the undone value back.
+    site.bed.exits(3, &apply, &secret("2").to_string()).await?;
+    has(&site, "1").await?;
 
     site.bed.exits(0, "delete db", "").await?;
     site.on_edge("secrets", "db").disappears().await?;
@@ -164,10 +165,13 @@ async fn a_reference_follows_its_secret(servers: Arc<Servers>, hub: HubKind) -> 
     };
     change("2").await?;
     has(&site, "2").await?;
-    site.bed.exits(0, "rollout undo db", "").await?;
-    has(&site, "1").await?;
+    let refusal = site.bed.exits(1, "rollout undo db", "").await?;
+    ensure!(
+        refusal.contains("only a referenced Secret has changed"),
+        "{refusal}"
+    );
 
-    // The next apply ends that, and the manifest's own entries stay out of the set too.
+    // The manifest's own entries stay out of the set too.
     let mixed = json!({"apiVersion": "v1", "kind": "Secret", "stringData": {"extra": CANARY[0], "password": "replaced"},
         "metadata": {"name": "db", "annotations": {"muster.dev/data-from": "db-login"}}});
     let password = BASE64_STANDARD.encode(format!("{}-2", CANARY[0]));
@@ -181,9 +185,9 @@ async fn a_reference_follows_its_secret(servers: Arc<Servers>, hub: HubKind) -> 
         is_unseen(&site, &[SETS, "controllerrevisions"]).await?;
     }
     site.bed
-        .exits(0, "rollout undo db --to-revision 3", "")
+        .exits(0, "rollout undo db --to-revision 1", "")
         .await?;
-    has(&site, "1").await?;
+    has(&site, "2").await?;
 
     // A new value waits like any other revision.
     site.bed.exits(0, "rollout pause db", "").await?;
@@ -194,7 +198,7 @@ async fn a_reference_follows_its_secret(servers: Arc<Servers>, hub: HubKind) -> 
     site.on_hub("default", SETS, "db")
         .is("take the value", has_seen)
         .await?;
-    has(&site, "1").await?;
+    has(&site, "2").await?;
     source.delete().await?;
     site.bed.exits(0, "rollout resume db", "").await?;
     has(&site, "3").await?;

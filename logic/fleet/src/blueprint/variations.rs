@@ -87,7 +87,8 @@ impl Variations {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Freshness {
     pub(super) snapshots: BTreeMap<String, String>,
-    pub(super) restarted_at: Option<String>,
+    /// When its pods were restarted.
+    pub restarted_at: Option<String>,
 }
 
 impl Freshness {

@@ -109,10 +109,15 @@ impl Controller {
         let same = releases.all().filter(|it| it.manifests == wanted.manifests);
         let (base, stored) = ([wanted].into_iter().chain(same))
             .find_map(|it| Some((it.revision, history.get(it.revision)?)))?;
-        let (own, shipped) = (
+        let (mut own, shipped) = (
             self.blueprint()?.variations().freshness(),
             secret_prefix(&self.name),
         );
+        // A restart that came before the failure has shared the fate of its manifests.
+        let failed = releases.all().filter(|it| it.state == State::Failed);
+        let mut failed = failed.filter_map(|it| history.get(it.revision));
+        (own.restarted_at)
+            .take_if(|time| failed.any(|it| it.freshness.restarted_at.as_ref() == Some(time)));
         let unstored = (base != wanted.revision).then(|| stored.freshness.clone());
         let freshness = stored.freshness.renewed(&own, &shipped).or(unstored)?;
         self.shelf.want(base, None);

@@ -135,7 +135,7 @@ impl Release {
     }
 
     /// Returns whether every stage can rely on it.
-    pub(super) fn is_proven(&self) -> bool {
+    pub fn is_proven(&self) -> bool {
         self.state == State::Complete || self.is_open() && self.is_return()
     }
 

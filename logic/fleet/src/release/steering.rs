@@ -87,7 +87,11 @@ impl Steering<'_> {
         let current = &releases.current;
         let order = self.undo.filter(|it| it.from == current.number);
         let mut same = (releases.all()).take_while(|it| it.manifests == current.manifests);
-        let started = same.find_map(|it| Some((it.number, it.undo?.from)));
+        // After a retry, an undo is the way back again.
+        let last = same
+            .find_map(|it| Some((it.number, it.undo?)))
+            .filter(|it| it.1.is_return);
+        let started = last.map(|(number, undo)| (number, undo.from));
         let started = started.filter(|_| !self.is_ahead() && current.state != State::Failed);
         order.map(|it| (it.from + 1, it.from)).or(started)
     }

@@ -148,6 +148,8 @@ impl Releases {
         let before = position.mark.before.and_then(|it| self.release_of(it));
         let before = before.filter(|it| !it.goes_back && !history.lacks(it.revision));
         let stable = self.stable(cluster.stage, history);
+        let known = stable.filter(|it| self.has_had(position, it));
+        let stable = known.or_else(|| self.approved(cluster, history)).or(stable);
         let is_unproven = self.is_unproven(own, cluster.stage, history);
         let (to, cause) = if own.goes_back {
             let cause = if position.health == Health::Succeeded && !has_turn {
@@ -192,6 +194,15 @@ impl Releases {
         })
     }
 
+    /// Returns the stable release of a cluster's stage. Behind a manual gate, that is none which was
+    /// complete while the stage had no cluster, because nobody has approved it.
+    fn approved(&self, cluster: &Cluster<'_>, history: &History) -> Option<&Release> {
+        self.available(history).find(|it| {
+            it.stages.contains(cluster.stage)
+                || it.is_proven() && (!cluster.is_gated || it.stages.is_empty())
+        })
+    }
+
     /// Returns the stable release, if a cluster without a turn lacks that and should get it.
     fn catch_up(
         &self,
@@ -203,11 +214,7 @@ impl Releases {
         if !cluster.follows || self.is_inherited && !joins_rollback {
             return None;
         }
-        // Nobody has approved a complete release for a stage that had no cluster.
-        let stable = self.available(history).find(|it| {
-            it.stages.contains(cluster.stage)
-                || it.is_proven() && (!cluster.is_gated || it.stages.is_empty())
-        })?;
+        let stable = self.approved(cluster, history)?;
         let awaits_turn = stable.revision == self.current.revision
             && self.current.state != State::Failed
             && !self.current.is_return()

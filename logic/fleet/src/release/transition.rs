@@ -205,7 +205,14 @@ impl<C: Clusters> Next<'_, C> {
     fn undo(&self, order: UndoOrder, spec: &Spec<'_>) -> Step {
         let listed = Releases::listed(Some(self.record), self.clusters.history());
         let to = listed.iter().find(|it| it.number == order.to)?;
-        let is_return = to.is_proven();
+        // If only a referenced Secret has changed since, its present value is still on trial.
+        let mut later = self.record.all().take_while(|it| it.number > to.number);
+        let is_on_trial = spec.revision != to.revision
+            && later
+                .clone()
+                .any(|it| it.revision == spec.revision && !it.is_proven())
+            && later.all(|it| it.manifests == to.manifests);
+        let is_return = to.is_proven() && !is_on_trial;
         // A GitOps tool may have put the undone manifests back already.
         let is_in_spec = spec.manifests == to.manifests || spec.revision == to.revision;
         let stored = Spec {

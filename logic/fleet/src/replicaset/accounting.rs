@@ -122,7 +122,11 @@ impl ReplicaSet {
         let Some(placement) = self.placements.get_mut(name) else {
             return;
         };
-        if placement.facts == facts {
+        // A cluster in the wrong stage would get the stable release of that stage.
+        let is_premature = self.policy.is_guarded()
+            && placement.facts.iter().any(|it| !it.is_half_written())
+            && facts.iter().any(|it| it.is_half_written());
+        if placement.facts == facts || is_premature {
             return;
         }
         let empty = BTreeSet::new();

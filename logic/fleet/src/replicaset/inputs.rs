@@ -302,6 +302,29 @@ impl PlacementFacts {
         }
     }
 
+    /// Returns whether a scheduler is moving clusters between named groups. It writes the name of a
+    /// decision's group, its clusters and the sizes one after the other.
+    pub(super) fn is_half_written(&self) -> bool {
+        let sizes = self
+            .sizes
+            .as_ref()
+            .filter(|all| all.values().any(|it| *it > 0));
+        let (Some(sizes), Ok(groups)) = (sizes, &self.groups) else {
+            return false;
+        };
+        let mut found = BTreeMap::<_, usize>::new();
+        for (group, clusters) in groups {
+            *found.entry(&group.name).or_default() += clusters.len();
+        }
+        let differs = |name| found.get(name).unwrap_or(&0) != sizes.get(name).unwrap_or(&0);
+        let mut named = sizes
+            .keys()
+            .chain(found.keys().copied())
+            .filter(|it| !it.is_empty());
+        let has_repeats = found.values().sum::<usize>() > self.clusters.len();
+        named.any(|it| has_repeats || differs(it))
+    }
+
     /// Returns the groups to use with `strategy`.
     ///
     /// Differs from upstream: a strategy that does not use groups needs no group labels. Upstream

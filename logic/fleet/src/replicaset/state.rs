@@ -338,7 +338,7 @@ impl ReplicaSet {
         };
         let releases = self.policy.releases.as_ref();
         if let Some(other) = releases.filter(|_| self.has_stand_in()) {
-            let revision = other.current.number;
+            let revision = other.last_complete().unwrap_or(&other.current).number;
             return Course::Back { revision };
         }
         let Some(releases) = releases.filter(|it| it.current.goes_back) else {

@@ -132,9 +132,10 @@ impl Gates {
             _ if are_known => waves.iter().filter(|it| it.group == group).count() == 1,
             _ => group == "rest",
         };
+        let is_last = are_known && waves.last().is_some_and(|it| it.group == group);
         self.0.iter().any(|it| {
             if it.group == EACH {
-                is_wave
+                is_wave && !(is_last && it.is_after)
             } else {
                 it.group == group
             }

@@ -9,7 +9,7 @@ use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_contract::annotations::UNDO_ANNOTATION;
 use muster_fleet::application::secret_prefix;
-use muster_fleet::release::{PROVENANCE_ANNOTATION, Release, State, UndoOrder, Way};
+use muster_fleet::release::{PROVENANCE_ANNOTATION, Release, Releases, UndoOrder, Way};
 use muster_fleet::replicaset::{
     Pause, Pins, Progress, Revision, TARGET_NAMESPACE_ANNOTATION, is_paused, pending_removal,
     stored_template, stored_variations,
@@ -59,16 +59,22 @@ pub(super) async fn roll_back(
         let way = standing.steering().undo(number);
         let number = number.map(|it| it.to_string()).unwrap_or_default();
         Ok(match way.map_err(|error| target.refused(error))? {
+            Way::Restore(to, _) if differs_only_in_references(set, &standing, &to) => {
+                return Err(target.refused(format_args!(
+                    "only a referenced Secret has changed since revision {}, and an undo keeps its \
+                     present value; change that Secret on the hub",
+                    to.number
+                )));
+            }
             Way::Restore(to, order) => Change {
-                patch: Some(Box::pin(restore(target, set, &found, &to, order)).await?),
-                message: match (order, to.state) {
-                    (None, _) | (_, State::Complete) => {
-                        format!("{target} rolled back to revision {}", to.number)
-                    }
-                    _ => format!(
+                patch: Some(Box::pin(restore(target, set, &found, &to, order, "undo to")).await?),
+                message: if order.is_none() || to.is_proven() {
+                    format!("{target} rolled back to revision {}", to.number)
+                } else {
+                    format!(
                         "{target} tries revision {} again, through its gates",
                         to.number
-                    ),
+                    )
                 },
             },
             Way::Unmark => Change {
@@ -86,6 +92,24 @@ pub(super) async fn roll_back(
     .await
 }
 
+/// Returns whether an undo would write what the spec and all later releases have shipped already.
+fn differs_only_in_references(
+    set: &ManifestWorkReplicaSet,
+    standing: &Standing,
+    to: &Release,
+) -> bool {
+    let (steering, shipped) = (standing.steering(), secret_prefix(&set.name_any()));
+    let freshness = |revision| standing.history.get(revision).map(|it| &it.freshness);
+    let mut later = (steering.releases.into_iter().flat_map(Releases::all))
+        .take_while(|it| it.number > to.number);
+    let both = freshness(to.revision).zip(freshness(steering.revision));
+    steering.manifests == to.manifests
+        && later.all(|it| it.manifests == to.manifests)
+        && both.is_some_and(|(old, new)| {
+            old.restarted_at == new.restarted_at && old.renewed(new, &shipped).as_ref() == Some(new)
+        })
+}
+
 /// Releases the manifests again that the last undo has taken back.
 pub(super) async fn redo(target: &Target) -> Result<String, CommandError> {
     update_set(target, async |set: &ManifestWorkReplicaSet| {
@@ -95,7 +119,7 @@ pub(super) async fn redo(target: &Target) -> Result<String, CommandError> {
             return Err(target.refused("the set has just changed; nothing was retried"));
         };
         Ok(Change {
-            patch: Some(Box::pin(restore(target, set, &found, &to, order)).await?),
+            patch: Some(Box::pin(restore(target, set, &found, &to, order, "retry of")).await?),
             message: format!("{target} retried"),
         })
     })
@@ -109,6 +133,7 @@ async fn restore(
     found: &[StoredRevision],
     to: &Release,
     order: Option<UndoOrder>,
+    verb: &str,
 ) -> Result<Write, CommandError> {
     let stored = found.iter().find(|it| it.0.id() == Some(to.revision));
     let (revision, object) = stored.ok_or_else(|| {
@@ -126,7 +151,7 @@ async fn restore(
     operations.extend(restore_options(set, &variations(set, &object)));
     let reason = cause(revision, to.number, &[]).map(|it| format!(": {it}"));
     let message = format!(
-        "undo to revision {}{}",
+        "{verb} revision {}{}",
         to.number,
         reason.unwrap_or_default()
     );

@@ -1,5 +1,7 @@
 //! A second change during the first, and the ways back. Each test is one incident.
 
+use std::sync::Arc;
+
 use serde_json::json;
 
 use super::api::WRONG_FOLDER;
@@ -7,7 +9,7 @@ use super::hub::{Groups, Hub, NEW, NEWER, OLD};
 use crate::controller::Input;
 use crate::release::{Refusal, State};
 use crate::replicaset::tests::basics::{in_groups, key};
-use crate::replicaset::{Choices, Offer, Wait, history};
+use crate::replicaset::{Choices, DeclaredGroup, Offer, PlacementFacts, Wait, history};
 
 const GROUPS: &Groups<'_> = &[("canary", "0", &["a"]), ("prod", "1", &["b", "c"])];
 
@@ -254,5 +256,109 @@ fn a_restart_and_a_rotated_secret_after_a_failure_wait_at_the_gate() {
             .unwrap()
             .number,
         1
+    );
+}
+
+/// The scheduler gives the decision of prod to a stage that comes before it.
+#[test]
+fn decisions_that_are_half_written_take_no_cluster_past_its_gate() {
+    let placed = |groups: &Groups<'_>, sizes: &[(&str, usize)]| {
+        let sizes = sizes.iter().map(|it| (it.0.to_owned(), it.1));
+        Arc::new(PlacementFacts {
+            sizes: Some(sizes.collect()),
+            ..Arc::unwrap_or_clone(in_groups(groups))
+        })
+    };
+    let (canary, before) = (GROUPS[0], [("canary", 1), ("prod", 2)]);
+    let mut hub = gated();
+    hub.set_region("s", 1);
+    hub.finish();
+    for facts in [
+        placed(GROUPS, &before),
+        placed(&[canary, ("prod", "1", &["a"])], &before),
+        placed(&[canary, ("staging", "1", &["b", "c"])], &before),
+        placed(
+            &[
+                canary,
+                ("staging", "1", &["b", "c"]),
+                ("prod", "2", &["b", "c"]),
+            ],
+            &before,
+        ),
+        placed(
+            &[canary, ("staging", "1", &["s"]), ("prod", "2", &["b", "c"])],
+            &before,
+        ),
+    ] {
+        hub.place(facts);
+        assert_eq!((hub.write(), hub.state()), (String::new(), State::Rolling));
+    }
+    let groups = [canary, ("staging", "1", &["s"]), ("prod", "2", &["b", "c"])];
+    hub.place(placed(
+        &groups,
+        &[("canary", 1), ("staging", 1), ("prod", 2)],
+    ));
+    assert_eq!([hub.succeed(), hub.succeed()], ["s", ""]);
+}
+
+#[test]
+fn an_undo_gives_a_gated_stage_no_release_that_was_complete_without_it() {
+    let mut hub = gated();
+    hub.finish();
+    hub.place(Arc::new(PlacementFacts {
+        declared: ["canary", "prod"]
+            .map(|name| DeclaredGroup {
+                name: name.to_owned(),
+                may_be_empty: true,
+            })
+            .into(),
+        selected: 1,
+        is_decided: false,
+        ..Arc::unwrap_or_clone(in_groups(&GROUPS[..1]))
+    }));
+    assert_eq!(hub.state(), State::Complete);
+    hub.place(in_groups(GROUPS));
+    hub.roll_out(NEWER);
+    hub.complete();
+    hub.undo(None);
+    hub.finish();
+    assert_eq!(hub.images(), [NEW, OLD, OLD]);
+}
+
+#[test]
+fn an_undo_takes_no_new_value_of_a_secret_past_the_gate() {
+    let mut hub = gated();
+    hub.complete();
+    hub.rotate();
+    hub.finish();
+    hub.undo(None);
+    hub.finish();
+    assert_eq!(hub.passwords(), [2, 1, 1]);
+}
+
+#[test]
+fn after_a_retry_an_undo_is_the_way_back_again() {
+    let mut hub = gated();
+    hub.complete();
+    hub.undo(None);
+    hub.finish();
+    hub.retry();
+    hub.complete();
+    hub.undo(None);
+    hub.finish();
+    assert_eq!(hub.images(), [OLD; 3]);
+}
+
+#[test]
+fn an_aborted_restart_goes_no_further() {
+    let mut hub = gated();
+    hub.write();
+    hub.restart_pods();
+    hub.write();
+    hub.abort(true);
+    hub.finish();
+    assert_eq!(
+        (hub.state(), hub.releases().current.number),
+        (State::Failed, 3)
     );
 }

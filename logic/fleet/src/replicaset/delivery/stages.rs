@@ -85,7 +85,8 @@ impl ReplicaSet {
     /// Returns the stages that the current release has got through, and that its record lacks.
     pub(crate) fn passed_stages(&self, current: &Release) -> Vec<String> {
         let mut passed = Vec::new();
-        for (name, placement) in self.referenced() {
+        let is_settled = |it: &Placement| it.facts.iter().all(|it| !it.is_half_written());
+        for (name, placement) in self.referenced().filter(|it| is_settled(it.1)) {
             let is_through = |wave: &usize| {
                 let failing = placement.rollout().and_then(|it| it.through(*wave));
                 // A cluster that goes back alone does so only while its stage has not passed.

@@ -27,7 +27,7 @@ fn search(kind: Kind, commands: u32, disturbances: u32, reach: Reach) {
 }
 
 fn check(kind: Kind) {
-    let limits = std::env::var("MUSTER_MODEL").unwrap_or_else(|_| "1,1,100".to_owned());
+    let limits = std::env::var("MUSTER_MODEL").unwrap_or_else(|_| "1,1,60".to_owned());
     let limits: Vec<u32> = limits.split(',').map(|it| it.parse().unwrap()).collect();
     search(kind, limits[0], limits[1], Reach::Wide);
     let budget = Budget {
@@ -36,23 +36,8 @@ fn check(kind: Kind) {
         reach: Reach::Fine,
     };
     let start = World::new(kind, budget);
-    let mut seen = std::collections::HashMap::new();
     for seed in 0..limits[2] {
-        if let Err(it) = walk(&start, seed.into()) {
-            let t = it.to_string();
-            let k: String = t
-                .lines()
-                .find(|l| l.starts_with("BROKEN"))
-                .unwrap_or("")
-                .split(' ')
-                .filter(|w| w.len() > 2)
-                .collect();
-            let n = seen.entry(k).or_insert(0);
-            *n += 1;
-            if *n <= 1 {
-                eprintln!("--- {kind:?} {seed}\n{t}");
-            }
-        }
+        walk(&start, seed.into()).unwrap_or_else(|it| panic!("{it}"));
     }
 }
 

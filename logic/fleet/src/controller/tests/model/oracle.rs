@@ -237,8 +237,11 @@ impl Oracle {
             }
             if has_passed("rest") && self.kind == Kind::Manual && !self.is_regrouped {
                 let mut behind = self.selected().filter(|(_, own)| !own.is_canary);
- let have_it = behind.all(|(_, own)| own.written.contains(&it.revision));
- require!(is_approved || have_it, "7: {number} is stable behind a closed gate");
+                let have_it = behind.all(|(_, own)| own.written.contains(&it.revision));
+                require!(
+                    is_approved || have_it,
+                    "7: {number} is stable behind a closed gate"
+                );
             }
             if it.state == State::Failed && old.is_none_or(|it| it.state != State::Failed) {
                 let is_undone = is_new && self.has_undone;
@@ -497,7 +500,14 @@ impl Oracle {
                 it.region,
             )
                 .hash(hasher);
-            (&it.written, &it.begun, &it.succeeded, &it.failed, it.agent()).hash(hasher);
+            (
+                &it.written,
+                &it.begun,
+                &it.succeeded,
+                &it.failed,
+                it.agent(),
+            )
+                .hash(hasher);
             let counts = |it: &Stay| it.agent != Agent::Healthy || self.kind == Kind::Soak;
             it.stay.filter(counts).map(|it| age(it.since)).hash(hasher);
         }
