@@ -25,6 +25,7 @@ use muster_contract::annotations::{
 };
 use muster_contract::conditions::notes::EXTENSIONS;
 use muster_contract::consent::Consent;
+use muster_contract::extensions;
 use muster_contract::freeze::FROZEN_UNTIL_ANNOTATION;
 use muster_contract::manifest::ParsedManifest;
 use muster_contract::parts::{Header, split_name};
@@ -32,7 +33,6 @@ use muster_contract::wanted::Wanted;
 use muster_query::{carrier, kept};
 use muster_work::apply::Digest;
 use muster_work::executor::Rights;
-use muster_work::extensions;
 use muster_work::lineage::{Author, Lineage, Offer, Restore};
 use muster_work::protection::Policy;
 use serde_json::value::RawValue;

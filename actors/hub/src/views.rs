@@ -15,16 +15,16 @@ use muster_api::work::{
     StatusFeedbackResult,
 };
 use muster_apimachinery::interner::Interner;
+use muster_contract::extensions;
+use muster_contract::safeguard::{self, Safeguard};
 use muster_contract::wanted::ObjectHash;
 use muster_fleet::blueprint::Stamp;
 use muster_fleet::departures::is_unanswered;
 use muster_fleet::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
 use muster_inspect::explain::{work_problem, work_unjudged, work_unsupported, work_wait};
 use muster_work::apply::raw_spec_hash;
-use muster_work::extensions;
 use muster_work::feedback::is_truncated;
 use muster_work::health::by_feedback;
-use muster_work::safeguard::{self, Safeguard};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tracing::warn;

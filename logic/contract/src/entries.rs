@@ -40,3 +40,8 @@ pub fn has_health_request(entries: &[ManifestConfigOption]) -> bool {
             })
     })
 }
+
+/// Returns whether a spec, which is compact JSON, has an entry of [`HEALTH_RULES`].
+pub fn has_health_rules(spec: &str) -> bool {
+    spec.contains(&format!("\"resource\":\"{HEALTH_RULES}\""))
+}

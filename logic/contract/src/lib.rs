@@ -3,8 +3,8 @@
 //!
 //! | Direction | Modules |
 //! |---|---|
-//! | To the agent | [`annotations`], [`consent`], [`dry_run`], [`entries`], [`freeze`], [`hook_events`], [`parts`], [`wanted`] |
-//! | To the hub | [`conditions::notes`], [`diff`], [`inventory`], [`kept`] |
+//! | To the agent | [`annotations`], [`consent`], [`dry_run`], [`entries`], [`freeze`], [`hook_events`], [`parts`], [`safeguard`], [`wanted`] |
+//! | To the hub | [`conditions::notes`], [`diff`], [`extensions`], [`inventory`], [`kept`] |
 //! | Names and values on which both agree | [`applied_work`], [`event_draft`], [`hash`], [`manifest`], [`secrets`] |
 
 pub mod annotations;
@@ -15,6 +15,7 @@ pub mod diff;
 pub mod dry_run;
 pub mod entries;
 pub mod event_draft;
+pub mod extensions;
 pub mod freeze;
 pub mod hash;
 pub mod hook_events;
@@ -22,5 +23,6 @@ pub mod inventory;
 pub mod kept;
 pub mod manifest;
 pub mod parts;
+pub mod safeguard;
 pub mod secrets;
 pub mod wanted;

@@ -424,7 +424,7 @@ impl Preview {
         }
     }
 
-    /// Keeps the objects that the hub has [orphaned](crate::safeguard::orphaned) for another agent.
+    /// Keeps the objects that the hub has [orphaned](muster_contract::safeguard::orphaned) for another agent.
     pub fn keep_orphaned(&mut self, orphaned: &BTreeSet<String>, new: &Manifests) {
         let staying = new.by_name();
         for (key, change) in &mut self.changes {

@@ -11,6 +11,9 @@ use muster_api::work::{DeleteOption, DeletePropagationPolicyType};
 use muster_contract::annotations::{
     KEEP_ANNOTATION, KEEP_VALUES_ANNOTATION, PROTECT_DATA_LABEL, TAKE_OVER_LABEL,
 };
+use muster_contract::extensions::{
+    ARGO_KEEPS, ARGO_OPTIONS, FLUX_PRUNE, HELM_POLICY_ANNOTATION, is_protected,
+};
 use serde_json::{Map, Value};
 
 use crate::ownership::{ObjectId, is_anchor, is_record, references_of};
@@ -33,16 +36,6 @@ pub const AGENT_ANNOTATIONS: [&str; 4] = [
 /// The field manager of those annotations. It differs from the manifests', so that no apply removes them.
 pub const ANNOTATION_MANAGER: &str = "muster-agent";
 
-pub(crate) const HELM_POLICY_ANNOTATION: &str = "helm.sh/resource-policy";
-pub(crate) const ARGO_OPTIONS: &str = "argocd.argoproj.io/sync-options";
-/// The options by which Argo CD leaves an object, or waits for a person.
-pub(crate) const ARGO_KEEPS: [&str; 4] = [
-    "Prune=false",
-    "Prune=confirm",
-    "Delete=false",
-    "Delete=confirm",
-];
-pub(crate) const FLUX_PRUNE: &str = "kustomize.toolkit.fluxcd.io/prune";
 /// The origin of an object that a user has told muster to let go. It counts as adopted.
 const RELEASED: &str = "released";
 
@@ -145,7 +138,7 @@ impl<'a> Policy<'a> {
     pub fn of(labels: &'a BTreeMap<String, String>) -> Self {
         Self {
             set: labels.get(SET_LABEL).map(String::as_str),
-            protects_data: labels.get(PROTECT_DATA_LABEL).map(|it| it != "false"),
+            protects_data: labels.get(PROTECT_DATA_LABEL).map(|_| is_protected(labels)),
             takes_over: labels.get(TAKE_OVER_LABEL).is_some_and(|it| it == "true"),
             deletes_claims: false,
         }

@@ -17,10 +17,10 @@ use muster_contract::annotations::{
     UNDO_ANNOTATION, WANTED_ANNOTATION,
 };
 use muster_contract::freeze::FROZEN_UNTIL_ANNOTATION;
+use muster_contract::safeguard::SAFEGUARD_ANNOTATION;
 use muster_fleet::blueprint::Patcher;
 use muster_fleet::controller::{Rendered, WorkPatch, WorkRequest, WriteOutcome};
 use muster_fleet::replicaset::WorkKey;
-use muster_work::safeguard::SAFEGUARD_ANNOTATION;
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;

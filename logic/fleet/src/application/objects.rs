@@ -15,6 +15,7 @@ use muster_api::set::SetOptions;
 use muster_api::set_options::{ANNOTATION_PREFIX, AdoptionPolicy, Hooks};
 use muster_api::work::{Manifest, ManifestConfigOption, ManifestWorkSpec};
 use muster_contract::annotations::{CONSENT_ANNOTATION, UNDO_ANNOTATION};
+use muster_contract::extensions::ARGO_OPTIONS;
 use serde_json::{Value, from_value, json};
 
 use super::bundle::Bundle;
@@ -34,7 +35,6 @@ pub const PLACEMENT_OF_LABEL: &str = "muster.dev/placement-of";
 pub const STAGED_LABEL: &str = "muster.dev/staged";
 /// The group of an entry in `manifestConfigs` that matches no object. See [`Objects::annotate`].
 const DIGEST_GROUP: &str = "parts.muster.dev";
-const ARGO_OPTIONS: &str = "argocd.argoproj.io/sync-options";
 
 /// Returns the target namespace of the last `muster apply`.
 pub fn target_namespace(set: &ManifestWorkReplicaSet) -> Option<&str> {

@@ -28,10 +28,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use muster_api::work::{ServerSideApplyConfig, UpdateStrategy, UpdateStrategyType};
+use muster_contract::safeguard::Safeguard;
 use muster_work::apply::{raw_spec_hash, value_hash};
 use muster_work::health::hub_rules;
 use muster_work::kind_rules::KindRules;
-use muster_work::safeguard::Safeguard;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 

@@ -314,8 +314,11 @@ fn a_health_rule_reaches_only_the_works_with_its_kind_and_is_no_revision() {
     );
     let [one, other] =
         ["true", "false"].map(|it| plain.with_health_rules(&rule("Widget", it)).unwrap());
-    let has_rule =
-        |part| hub_rules::are_in(one.render_part(part, "c1", None, PATCHER).unwrap().0.get());
+    let has_rule = |part| {
+        muster_contract::entries::has_health_rules(
+            one.render_part(part, "c1", None, PATCHER).unwrap().0.get(),
+        )
+    };
     assert_eq!([0, 1].map(has_rule), [false, true]);
     assert_eq!(one.hash(), plain.hash());
     let is_rule_change = |to: &Blueprint| differ_in_rules_only(one.inputs(None), to.inputs(None));

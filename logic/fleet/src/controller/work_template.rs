@@ -13,8 +13,8 @@ use muster_contract::annotations::{
     SET_GENERATION_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION, WANTED_ANNOTATION,
 };
 use muster_contract::consent::Consent;
+use muster_contract::safeguard::SAFEGUARD_ANNOTATION;
 use muster_contract::wanted::Wanted;
-use muster_work::safeguard::SAFEGUARD_ANNOTATION;
 use serde_json::value::RawValue;
 
 use crate::blueprint::{Agent, Blueprint, ClusterValues, Patcher, RenderError, template_id};

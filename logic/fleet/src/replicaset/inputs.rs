@@ -18,8 +18,8 @@ use muster_contract::annotations::{
 use muster_contract::conditions::notes::DRIFT_REPAIRED;
 use muster_contract::consent::{Consent, Scope};
 use muster_contract::freeze::{self, Freeze};
+use muster_contract::safeguard::Safeguard;
 use muster_contract::wanted::ObjectHash;
-use muster_work::safeguard::Safeguard;
 
 use super::status::feedback_report::Report;
 use super::status::problems::WorkProblem;

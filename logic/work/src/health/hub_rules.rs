@@ -145,11 +145,6 @@ pub fn entries_for(rules: &[HubRule], spec: &str) -> Vec<Value> {
     used.map(HubRule::entry).collect()
 }
 
-/// Returns whether a spec, which is compact JSON, has the entry of a rule.
-pub fn are_in(spec: &str) -> bool {
-    spec.contains(&format!("\"resource\":\"{HEALTH_RULES}\""))
-}
-
 /// Returns the condition rules that judge a kind. The hub's entry follows those of the template.
 pub fn find_for<'a>(entries: &'a [ManifestConfigOption], gvk: Gvk<'_>) -> &'a [ConditionRule] {
     let found = entries.iter().rfind(|entry| {
@@ -240,6 +235,8 @@ mod tests {
         let widget = object("Widget", "");
         assert!(entries(json!({"apiVersion": "v1", "kind": "Widget", "spec": widget})).is_empty());
         assert_eq!(entries(widget), [rule().entry()]);
-        assert!(are_in(&rule().entry().to_string()));
+        assert!(muster_contract::entries::has_health_rules(
+            &rule().entry().to_string()
+        ));
     }
 }

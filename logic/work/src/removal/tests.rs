@@ -5,7 +5,8 @@ use proptest::test_runner::RngSeed;
 use serde_json::json;
 
 use super::*;
-use crate::protection::{HELM_POLICY_ANNOTATION, ORIGIN_ANNOTATION, PROTECTED_ANNOTATION};
+use crate::protection::{ORIGIN_ANNOTATION, PROTECTED_ANNOTATION};
+use muster_contract::extensions::HELM_POLICY_ANNOTATION;
 
 const CREATED: &str = "created";
 const ADOPTED: &str = "adopted";

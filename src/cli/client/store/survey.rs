@@ -6,7 +6,7 @@ use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY a
 use muster_api::constants::WORK_APPLIED;
 use muster_api::{Condition, conditions};
 use muster_apiserver::{BackupEntry, RestoreError};
-use muster_work::safeguard;
+use muster_contract::safeguard;
 use serde::Deserialize;
 use serde_json::Value;
 

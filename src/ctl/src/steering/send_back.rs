@@ -8,9 +8,9 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use muster_api::work::ManifestWork;
 use muster_contract::annotations::{RULES_CHANGED_ANNOTATION, SEND_BACK_ANNOTATION};
+use muster_contract::safeguard::is_ignored;
 use muster_fleet::rollout::WorkConditions;
 use muster_inspect::explain::FetchedWork;
-use muster_work::safeguard::is_ignored;
 use serde_json::json;
 
 use crate::error::{CommandError, failed_to};

@@ -7,8 +7,8 @@ use muster_api::ClusterName;
 use muster_api::blockers::{Blocker, BlockerReason};
 use muster_api::constants as names;
 use muster_contract::annotations::{ADOPTION_POLICY_LABEL, GUARD_LABEL, TAKE_OVER_LABEL};
+use muster_contract::safeguard::Safeguard;
 use muster_work::protection::Policy;
-use muster_work::safeguard::Safeguard;
 
 use super::consent::SetConsent;
 use super::peaks::Peaks;

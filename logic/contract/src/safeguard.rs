@@ -1,21 +1,20 @@
 //! How the work of a protected set protects its data.
 //!
-//! OCM's agent ignores the label, so a work has [stand-ins](crate::stand_ins) unless its agent has
+//! OCM's agent ignores the label, so a work has stand-ins unless its agent has
 //! reported that it follows the label but cannot skip the stand-ins. In a new work, the stand-ins let that
-//! agent only read, until the hub has [surveyed](crate::survey) the cluster.
+//! agent only read, until the hub has surveyed the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::annotations::PROTECT_DATA_LABEL;
+use crate::consent::object_key;
+use crate::manifest::Gvk;
 use muster_api::Condition;
 use muster_api::conditions::find;
 use muster_api::constants::WORK_APPLIED;
 use muster_api::work::{DeleteOption, DeletePropagationPolicyType, ManifestWorkStatus};
-use muster_contract::annotations::PROTECT_DATA_LABEL;
-use muster_contract::consent::object_key;
-use muster_contract::manifest::Gvk;
 
 use crate::extensions::{self, STAND_INS};
-use crate::protection::Policy;
 
 /// Annotation on the work of a protected set: whether its label or its `deleteOption` protects data.
 pub const SAFEGUARD_ANNOTATION: &str = "muster.dev/safeguard";
@@ -82,7 +81,7 @@ pub fn is_ignored(
     generation: i64,
 ) -> bool {
     let applied = find(conditions, WORK_APPLIED);
-    Policy::of(labels).is_on()
+    extensions::is_protected(labels)
         && applied.is_some_and(|it| it.observed_generation == Some(generation))
         && !extensions::follows(PROTECT_DATA_LABEL, conditions, generation)
 }

@@ -5,26 +5,37 @@
 
 use std::collections::BTreeMap;
 
-use muster_api::Condition;
-use muster_api::conditions::is_true_for;
-use muster_api::constants::WORK_APPLIED;
-use muster_contract::annotations::{
+use crate::annotations::{
     DEFERRED_HOOK_ANNOTATION, HOOK_VARIANTS_ANNOTATION, HOOKS_LABEL, KEEP_ANNOTATION,
     KEEP_VALUES_ANNOTATION, PROTECT_DATA_LABEL, RECREATE_ANNOTATION,
 };
-use muster_contract::conditions::notes::EXTENSIONS;
-use muster_contract::entries::STAND_INS_MARKER;
-use muster_contract::parts::Header;
+use crate::conditions::notes::EXTENSIONS;
+use crate::entries::{STAND_INS_MARKER, has_health_rules};
+use crate::parts::Header;
+use muster_api::Condition;
+use muster_api::conditions::is_true_for;
+use muster_api::constants::WORK_APPLIED;
 
-use crate::health::hub_rules;
-use crate::protection::{ARGO_KEEPS, ARGO_OPTIONS, FLUX_PRUNE, HELM_POLICY_ANNOTATION, Policy};
+/// Helm's annotation, whose value `keep` keeps an object.
+pub const HELM_POLICY_ANNOTATION: &str = "helm.sh/resource-policy";
+/// Argo CD's annotation with a list of options.
+pub const ARGO_OPTIONS: &str = "argocd.argoproj.io/sync-options";
+/// The options by which Argo CD leaves an object, or waits for a person.
+pub const ARGO_KEEPS: [&str; 4] = [
+    "Prune=false",
+    "Prune=confirm",
+    "Delete=false",
+    "Delete=confirm",
+];
+/// Flux's label or annotation, whose value `disabled` keeps an object.
+pub const FLUX_PRUNE: &str = "kustomize.toolkit.fluxcd.io/prune";
 
 const SEPARATOR: &str = ", ";
 /// An agent that treats each work of a large set by itself runs the wrong hooks.
 const PARTS: &str = "the order of hooks across parts";
 /// An agent that does not know them judges by its own.
 const HEALTH_RULES: &str = "the hub's health rules";
-/// An agent that says so stops at the marker of the [stand-ins](crate::stand_ins).
+/// An agent that says so stops at the marker of the stand-ins.
 pub(crate) const STAND_INS: &str = "stand-ins";
 /// Those for which there are stand-ins.
 const KEEPING: [&str; 6] = [
@@ -36,7 +47,12 @@ const KEEPING: [&str; 6] = [
     ARGO_OPTIONS,
 ];
 
-/// Returns those that are keys in a spec, which is compact JSON, and the label that protects data.
+/// Returns whether a work with these labels asks its agent to protect data.
+pub fn is_protected(labels: &BTreeMap<String, String>) -> bool {
+    (labels.get(PROTECT_DATA_LABEL)).is_some_and(|it| it != "false")
+}
+
+/// Returns the extensions that are keys in a spec, which is compact JSON, and the label that protects data.
 fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
     let hook = labels.contains_key(HOOKS_LABEL).then_some("helm.sh/hook");
     let all = [
@@ -49,12 +65,12 @@ fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
         FLUX_PRUNE,
     ];
     let is_key = |key: &&str| spec.contains(&format!("\"{key}\":"));
-    let protection = Policy::of(labels).is_on().then_some(PROTECT_DATA_LABEL);
+    let protection = is_protected(labels).then_some(PROTECT_DATA_LABEL);
     let argo = (is_key(&ARGO_OPTIONS) && ARGO_KEEPS.iter().any(|it| spec.contains(it)))
         .then_some(ARGO_OPTIONS);
     let keys = all.into_iter().chain(hook).filter(is_key).chain(argo);
     let has_parts = hook.is_some_and(|it| is_key(&it)) && Header::find(spec).is_some();
-    let rules = hub_rules::are_in(spec).then_some(HEALTH_RULES);
+    let rules = has_health_rules(spec).then_some(HEALTH_RULES);
     (keys.chain(protection).chain(has_parts.then_some(PARTS)))
         .chain(rules)
         .collect()
@@ -66,7 +82,7 @@ pub fn followed(spec: &str, labels: &BTreeMap<String, String>) -> String {
     // One dialect carries no labels. The hub must still learn that this agent has done more than read.
     let has_text = |text: &str| spec.contains(&format!("\"{text}\""));
     let others_read = has_text(STAND_INS_MARKER.1) && has_text("ReadOnly");
-    all.extend((Policy::of(labels).is_on() || others_read).then_some(STAND_INS));
+    all.extend((is_protected(labels) || others_read).then_some(STAND_INS));
     all.join(SEPARATOR)
 }
 
