@@ -23,6 +23,7 @@ pub(crate) mod git;
 pub(crate) mod grpc;
 mod harness;
 pub(crate) mod helm;
+pub(crate) mod hub_store;
 pub(crate) mod journal;
 pub(crate) mod knobs;
 pub(crate) mod kubelet;

@@ -15,7 +15,8 @@ use muster_api::work::{AppliedManifestWork, ManifestWork};
 use tempfile::TempDir;
 
 use crate::support::grpc::{GrpcPki, allow_works};
-use crate::support::muster::{Muster, hub_kubeconfig, run_with};
+use crate::support::hub_store::HubStore;
+use crate::support::muster::{Muster, run_with};
 use crate::support::proxy::Proxy;
 use crate::support::{
     Backend, Mosquitto, MosquittoConf, OwnCluster, World, client_of, on_free_ports,
@@ -166,9 +167,8 @@ pub(super) struct Site {
     hub: Option<Muster>,
     agents: BTreeMap<&'static str, Muster>,
     hub_config: String,
-    hub_file: PathBuf,
+    store: HubStore,
     spoke: OwnCluster,
-    hub_api: Option<OwnCluster>,
     dir: TempDir,
     /// Added to the section of each process.
     mqtt: String,
@@ -182,33 +182,24 @@ impl Site {
         let dir = tempfile::tempdir()?;
         let broker = Broker::start(world, transport, dir.path(), mqtt).await?;
         let spoke = world.own_cluster().await?;
-        let data = dir.path().join("data");
-        let (api, hub_file, section) = if world.backend() == Backend::Embedded {
-            let section = format!("listen = \"HUB\"\ndata_dir = \"{}\"", data.display());
-            (None, hub_kubeconfig(&data), section)
-        } else {
-            let api = world.own_cluster().await?;
-            let file = api.cluster().kubeconfig().to_owned();
-            let section = format!(
-                "api = \"kubeconfig\"\nkubeconfig = \"{}\"\nresolve_placements = true",
-                file.display()
-            );
-            (Some(api), file, section)
-        };
+        let store = HubStore::on(world, dir.path()).await?;
         let mut site = Self {
             hub_config: String::new(),
             broker: Some(broker),
             hub: None,
             agents: BTreeMap::new(),
-            hub_file,
+            store,
             spoke,
-            hub_api: api,
             dir,
             mqtt: mqtt.to_owned(),
             env: Vec::new(),
         };
         // Remote clusters are registered by the operator.
-        site.hub_config = format!("[hub]\n{section}\n{}", site.transport("hub", USERS[0].1)?);
+        site.hub_config = format!(
+            "[hub]\n{}\n{}",
+            site.store.settings,
+            site.transport("hub", USERS[0].1)?
+        );
         site.start_hub().await?;
         site.register().await?;
         site.start_agent(EDGE).await?;
@@ -300,7 +291,7 @@ impl Site {
     /// Restarts the kube-apiserver of the hub or of the spoke. Returns `false` if there is none.
     pub(super) async fn kill_and_start_api(&mut self, of_hub: bool) -> Result<bool> {
         let api = if of_hub {
-            self.hub_api.as_mut()
+            self.store.server.as_mut()
         } else {
             Some(&mut self.spoke)
         };
@@ -335,7 +326,7 @@ impl Site {
 
     /// Access to the hub for kubectl.
     pub(super) fn hub_file(&self) -> &Path {
-        &self.hub_file
+        &self.store.kubeconfig
     }
 
     pub(super) async fn config_map_uid(&self, name: &str) -> Result<Option<String>> {
@@ -350,7 +341,7 @@ impl Site {
 
     /// A client of the hub's API.
     pub(super) async fn client(&self) -> Result<Client> {
-        client_of(&self.hub_file).await
+        client_of(&self.store.kubeconfig).await
     }
 
     /// Works of a cluster on the hub.

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
+use crate::support::hub_store::HubStore;
 use crate::support::muster::{Ended, Muster, hub_kubeconfig, run_to_end};
 use crate::support::{Backend, Cluster, OwnCluster, Servers, Story, World, eventually, kubectl_at};
 
@@ -48,47 +49,26 @@ impl Fleet {
         self.dir.path().join("muster.toml")
     }
 
-    /// `clusters` in TOML follow a simulated one named `simulated`.
-    async fn start(kubectl: PathBuf, hub_section: &str, clusters: &str) -> Result<Self> {
-        let dir = tempfile::tempdir()?;
-        let data = dir.path().join("data");
-        let config = format!(
-            "[hub]\n{}\n[simulator]\npace = \"50ms\"\n[feedback]\npoll_interval = \"200ms\"\n\
-             [[clusters]]\nname = \"simulated\"\nsimulated = true\n{clusters}\n",
-            hub_section.replace("DATA", &data.display().to_string()),
-        );
-        let muster = Muster::start(dir.path(), "run", &config).await?;
-        Ok(Self {
-            muster,
-            kubectl,
-            hub: hub_kubeconfig(&data),
-            _api_server: None,
-            dir,
-        })
-    }
-
     /// With the hub that the backend of the story has: muster's own, or a Kubernetes API server.
     pub(crate) async fn on(world: &World, clusters: &str) -> Result<Self> {
         Self::with(world, clusters, "").await
     }
 
-    /// With more settings of the hub.
+    /// With more settings of the hub. `clusters` in TOML follow a simulated one named `simulated`.
     pub(crate) async fn with(world: &World, clusters: &str, more: &str) -> Result<Self> {
-        let kubectl = world.kubectl()?;
-        if world.backend() == Backend::Embedded {
-            return Self::start(kubectl, &format!("{EMBEDDED}\n{more}"), clusters).await;
-        }
-        let api_server = world.own_cluster().await?;
-        let hub = api_server.cluster().kubeconfig().to_owned();
-        let section = format!(
-            "api = \"kubeconfig\"\nkubeconfig = \"{}\"\nresolve_placements = true\n{more}",
-            hub.display()
+        let (kubectl, dir) = (world.kubectl()?, tempfile::tempdir()?);
+        let store = HubStore::on(world, dir.path()).await?;
+        let config = format!(
+            "[hub]\n{}\n{more}\n[simulator]\npace = \"50ms\"\n[feedback]\npoll_interval = \"200ms\"\n\
+             [[clusters]]\nname = \"simulated\"\nsimulated = true\n{clusters}\n",
+            store.settings,
         );
-        let fleet = Self::start(kubectl, &section, clusters).await?;
         Ok(Self {
-            hub,
-            _api_server: Some(api_server),
-            ..fleet
+            muster: Muster::start(dir.path(), "run", &config).await?,
+            kubectl,
+            hub: store.kubeconfig,
+            _api_server: store.server,
+            dir,
         })
     }
 
@@ -153,8 +133,6 @@ impl Fleet {
         Ok(items.into_iter().next().unwrap_or_default())
     }
 }
-
-const EMBEDDED: &str = "listen = \"HUB\"\ndata_dir = \"DATA\"";
 
 pub(crate) fn placement() -> Value {
     json!({
@@ -508,7 +486,7 @@ async fn an_agent_alone_takes_its_works_from_a_hub_elsewhere(world: World) -> Re
 }
 
 async fn kubectl_drives_the_embedded_hub(servers: Arc<Servers>) -> Result<()> {
-    let fleet = Fleet::start(servers.kubectl()?, EMBEDDED, "").await?;
+    let fleet = Fleet::on(&World::new(Backend::Embedded, servers), "").await?;
     fleet.create(&placement()).await?;
     fleet.create(&set(&json!([deployment(2)]))).await?;
     fleet
@@ -566,7 +544,7 @@ async fn kubectl_drives_the_embedded_hub(servers: Arc<Servers>) -> Result<()> {
 }
 
 async fn probes_and_metrics_reflect_the_state(servers: Arc<Servers>) -> Result<()> {
-    let fleet = Fleet::start(servers.kubectl()?, EMBEDDED, "").await?;
+    let fleet = Fleet::on(&World::new(Backend::Embedded, servers), "").await?;
     fleet.create(&placement()).await?;
     fleet.create(&set(&json!([config_map("cm")]))).await?;
     fleet
@@ -612,7 +590,7 @@ async fn probes_and_metrics_reflect_the_state(servers: Arc<Servers>) -> Result<(
 }
 
 async fn the_embedded_hub_rejects_invalid_works(servers: Arc<Servers>) -> Result<()> {
-    let fleet = Fleet::start(servers.kubectl()?, EMBEDDED, "").await?;
+    let fleet = Fleet::on(&World::new(Backend::Embedded, servers), "").await?;
     let work = |manifests: Value| {
         json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
             "metadata": {"namespace": "simulated", "name": "w"},

@@ -8,9 +8,10 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::support::hub_store::HubStore;
 use crate::support::live::{LIMIT, Live};
 use crate::support::muster::Muster;
-use crate::support::{Cluster, OwnCluster, Story, World, eventually, unique_name};
+use crate::support::{Cluster, Story, World, eventually, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
     on_each_backend![a_set_shows_the_steps_of_its_clusters_and_not_only_the_last]
@@ -25,8 +26,7 @@ const PACE: Duration = Duration::from_millis(100);
 struct Fleet {
     name: String,
     hub: Cluster,
-    /// Its server.
-    _own: OwnCluster,
+    _store: HubStore,
     clusters: [Cluster; 2],
     muster: Muster,
 }
@@ -35,15 +35,15 @@ impl Fleet {
     async fn start(world: &World) -> Result<Self> {
         let (own, one, two) = tokio::try_join!(world.own_cluster(), world.spoke(), world.hub())?;
         let hub = own.cluster().clone();
+        let store = HubStore::external(own);
         let name = unique_name("fleet");
         let section = |at: usize, cluster: &Cluster| {
             let kubeconfig = cluster.kubeconfig().display();
             format!("[[clusters]]\nname = \"{name}-{at}\"\nkubeconfig = \"{kubeconfig}\"\n")
         };
         let config = format!(
-            "[hub]\napi = \"kubeconfig\"\nkubeconfig = \"{}\"\nresolve_placements = true\n\
-             [feedback]\npoll_interval = \"1h\"\n{}{}",
-            hub.kubeconfig().display(),
+            "[hub]\n{}\n[feedback]\npoll_interval = \"1h\"\n{}{}",
+            store.settings,
             section(1, &one),
             section(2, &two)
         );
@@ -60,7 +60,7 @@ impl Fleet {
         Ok(Self {
             name,
             hub,
-            _own: own,
+            _store: store,
             clusters: [one, two],
             muster,
         })
