@@ -252,18 +252,16 @@ async fn parts_and_snapshots_become_works(servers: &Servers, release: &str) -> R
     })
     .await?;
 
-    // Only a snapshot has the first value.
+    // Only a snapshot has the first value. An undo leaves a referenced Secret as it is.
+    let snapshots = hub.get("/api/v1/namespaces/default/secrets").await?.ok()?;
+    ensure!(snapshots.to_string().contains("Zmlyc3Q="), "no first value");
     let kubeconfig = kubeconfig.display().to_string();
     let ended = run_to_end(&["rollout", "undo", "login", "--kubeconfig", &kubeconfig]).await?;
-    ensure!(ended.code == Some(0), "{ended:?}");
-    eventually(LIMIT, "the first password", || async {
-        let works = manifests(&hub, "late").await?;
-        let login = works.iter().find(|(name, _)| name.starts_with("login"));
-        let data = &login.context("no work")?.1["manifests"][0]["data"];
-        ensure!(*data == json!({"password": "Zmlyc3Q="}), "{data}");
-        Ok(())
-    })
-    .await
+    let is_refused = ended
+        .stderr
+        .contains("only a referenced Secret has changed");
+    ensure!(ended.code == Some(1) && is_refused, "{ended:?}");
+    Ok(())
 }
 
 async fn an_agent_goes_on_with_its_store_its_sink_and_its_records(

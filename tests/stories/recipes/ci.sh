@@ -56,6 +56,8 @@ has ImagePullBackOff
 
 release 1.30
 exits 0 muster apply shop -n shop -f manifests --canary tier=canary --gate manual
+number=$(sed -n 's,^mwrs shop/shop: release ,,p' printed)
+eval "$(declare -f without_a_terminal | sed "s/--release 2/--release $number/")"
 KUBECONFIG=ci/kubeconfig ACTIONS_ID_TOKEN_REQUEST_URL="file://$PWD/tokens/main" \
   ACTIONS_ID_TOKEN_REQUEST_TOKEN=unused exits 0 without_a_terminal
-has 'condition met' 'approved' 'rolled out; 2 of 2'
+has 'approved' 'rolled out; 2 of 2'

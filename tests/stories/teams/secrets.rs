@@ -233,6 +233,7 @@ async fn values_in_a_template_stay_out_of_errors_and_revisions(
     let db = site.on_hub("default", SETS, "db");
     db.create(&set("db", &spec("db", "1", &json!({})))).await?;
     has(&site, "1").await?;
+    site.bed.exits(0, "rollout status db", "").await?;
     let first = is_concealed(&site, 1).await?;
     db.merge(json!({"spec": spec("db", "2", &json!({}))}))
         .await?;

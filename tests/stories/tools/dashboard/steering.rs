@@ -273,13 +273,11 @@ async fn a_failing_revision_is_read_and_undone(desk: &Desk) -> Result<()> {
     is(browser, ".set .actions", &["Abort"]).await?;
     desk.act("undo", "").await?;
     is(browser, ".revisions tbody tr", &["web:1"]).await?;
-    let second = ".revisions tbody tr:last-child";
+    let second = ".revisions tbody tr:nth-last-child(2)";
     is(browser, second, &["crash:2", CAUSE[0], CAUSE[1]]).await?;
     click(browser, &format!("{second} [data-view=kept]")).await?;
     is(browser, &format!("{second} .log"), &[LOG_LINE]).await?;
     eventually(LIMIT, "the set to be ready", || async {
-        // The gate holds an undo too, unless no cluster is behind it.
-        desk.bed.run("rollout approve web", "").await?;
         let set = desk.bed.kubectl("get mwrs web -o json", "").await?;
         ensure!(set.parse::<Value>()?["status"]["phase"] == "Ready", "{set}");
         Ok(())
