@@ -27,7 +27,7 @@ const WRITER: &str = "writer";
 pub const OBJECTS_PER_WORK: usize = 200;
 
 /// Returns whether a field manager is that of a work agent. OCM's updates have the name of its program.
-fn is_of_a_work(manager: &str) -> bool {
+pub(crate) fn is_of_any_agent(manager: &str) -> bool {
     manager.starts_with(DEFAULT_FIELD_MANAGER)
         || ["work", "registration-operator"].contains(&manager)
 }
@@ -171,7 +171,7 @@ pub fn existing(status: &ManifestWorkStatus) -> Option<Vec<Existing>> {
         let mut writers = values.flat_map(|it| &it.value.string);
         Existing {
             key: key_in_status(it),
-            is_foreign: !writers.any(|it| is_of_a_work(it)),
+            is_foreign: !writers.any(|it| is_of_any_agent(it)),
         }
     });
     Some(all.collect())

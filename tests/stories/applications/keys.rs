@@ -17,6 +17,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_new_password_needs_its_own_flag,
         a_takeover_replaces_no_password_even_if_the_cluster_was_not_asked,
         a_referenced_key_rotates,
+        a_password_that_was_changed_in_the_cluster_is_no_drift,
         a_printed_set_replaces_no_password,
         a_release_after_a_restore_is_compared_with_the_cluster,
         the_way_back_to_a_backup_replaces_no_password,
@@ -124,6 +125,32 @@ async fn a_takeover_replaces_no_password_even_if_the_cluster_was_not_asked(
     is_refused(&site, "--keep-values=", &chart("three")).await?;
     let replace = format!("{APPLY} --replace-secret db");
     site.exits(0, &replace, &chart("two")).await?;
+    has_password(&site, TWO).await
+}
+
+async fn a_password_that_was_changed_in_the_cluster_is_no_drift(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    site.exits(0, APPLY, &chart("one")).await?;
+    let key = site.live("secrets", "db");
+    key.merge(json!({"data": {"password": null}})).await?;
+    key.has_data(json!({"password": ONE})).await?;
+
+    key.merge(json!({"data": {"password": TWO}})).await?;
+    eventually(LIMIT, "the agent's refusal", || async {
+        let line = format!("explain mwrs {}", site.name);
+        has(&format!("{:?}", site.bed.run(&line, "").await?), &FLAGS)
+    })
+    .await?;
+    let update = chart("one").replace("web:1", "web:2");
+    site.bed
+        .run(&APPLY.replace("SET", &site.name), &update)
+        .await?;
+    has_password(&site, TWO).await?;
+
+    let keep = format!("{APPLY} --keep-values db");
+    site.exits(0, &keep, &update).await?;
     has_password(&site, TWO).await
 }
 

@@ -17,6 +17,8 @@ pub(super) fn stories() -> Vec<Story> {
     stories.extend(once![
         a_work_without_a_set_leaves_its_claims_and_what_it_has_not_created,
         a_hook_leaves_the_pod_of_someone_else_alone,
+        a_takeover_ends_when_an_edit_adds_an_object,
+        the_record_lets_no_other_agent_delete_data,
         a_set_on_its_way_keeps_an_object_whose_name_has_a_variable,
         a_yes_names_the_volume_that_goes_with_a_claim,
         what_is_called_kept_while_the_agent_is_away_is_kept,
@@ -114,6 +116,52 @@ async fn a_hook_leaves_the_pod_of_someone_else_alone(servers: Arc<Servers>) -> R
     site.exits(0, "apply SET -f - --take-over", &input).await?;
     let is_hook = |it: &Value| it["spec"]["containers"][0]["image"] == "task:1";
     live.is("be the hook", is_hook).await.map(drop)
+}
+
+async fn a_takeover_ends_when_an_edit_adds_an_object(servers: Arc<Servers>) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    let [first, later] = ["first", "later"].map(|it| site.live("configmaps", it));
+    for (live, name) in [(&first, "first"), (&later, "later")] {
+        live.create_as("helm", &config_map(name, "theirs")).await?;
+    }
+    let input = joined(&[MAP, &config_map("first", "ours").to_string()]);
+    site.exits(0, &format!("{APPLY} --take-over"), &input)
+        .await?;
+    let before = later.get().await?;
+
+    let mut added = config_map("later", "ours");
+    added["metadata"]["namespace"] = site.name.clone().into();
+    let path = "/spec/manifestWorkTemplate/workload/manifests/-";
+    let patch = json!([{"op": "add", "path": path, "value": added}]);
+    let line = format!("patch mwrs {} --type json -p {patch}", site.name);
+    site.bed.kubectl(&line, "").await?;
+    let printed = site.exits(3, "rollout status SET --timeout 2m", "").await?;
+    has(&printed, &["muster did not create this object"])?;
+    ensure!(later.get().await?["data"] == before["data"]);
+    Ok(())
+}
+
+/// OCM's agent deletes each object that a record lists with its UID, whatever the work says by then.
+async fn the_record_lets_no_other_agent_delete_data(servers: Arc<Servers>) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    let data = site.claim("data").await?;
+    let input = joined(&[MAP, &data, &secret("db", "one").to_string()]);
+    site.exits(0, APPLY, &input).await?;
+    let map = site.live("configmaps", "app").get().await?;
+    let record = &map["metadata"]["ownerReferences"][0]["name"];
+    let records = "/apis/work.open-cluster-management.io/v1/appliedmanifestworks";
+    let record = site.bed.live(records, record.as_str().unwrap_or_default());
+    let has_all = |it: &Value| it["status"]["appliedResources"][3].is_object();
+    let record = record.is("list the objects", has_all).await?;
+    let listed = record["status"]["appliedResources"].as_array();
+    let listed: Vec<_> = listed.into_iter().flatten().map(|it| &it["uid"]).collect();
+    ensure!(listed.contains(&&map["metadata"]["uid"]), "{record}");
+    for live in [site.live(CLAIMS, "data"), site.live("secrets", "db")] {
+        ensure!(!listed.contains(&&uid(&live).await?), "{record}");
+    }
+
+    site.exits(0, "delete SET --yes", "").await?;
+    site.live("secrets", "db").disappears().await
 }
 
 async fn a_mark_to_keep_reaches_a_cluster_that_has_missed_its_release(

@@ -2,12 +2,14 @@
 
 use muster_api::work::ManifestResourceMeta;
 use muster_informers::{Concern, ObjectRead, Stamp};
+use muster_work::ownership::shield;
 use serde_json::Value;
 
 use crate::client::calls::Lookup;
 use crate::client::spoke::Target;
 use crate::object_key::{gvk_of, path_of};
 use crate::observe::Reading;
+use crate::pass::goal::Subject;
 use crate::pass::record::Records;
 use crate::pass::state::{Pass, Tracked};
 use crate::pass::work_status::ReadOutcome;
@@ -64,17 +66,16 @@ impl Live {
     }
 
     /// An object stays in the record that owns it, until that of its `part` does.
-    pub(super) fn tracked(
-        &self,
-        meta: &ManifestResourceMeta,
-        part: usize,
-        records: &Records,
-    ) -> Tracked {
+    pub(super) fn tracked(&self, subject: &Subject<'_>, records: &Records) -> Tracked {
         match self {
             Self::Found(live) => {
                 let mut holders = records.owners_of(live);
-                holders.extend(holders.is_empty().then_some(part));
-                Tracked::Object(Target::from(meta).entry(live), holders)
+                holders.extend(holders.is_empty().then_some(subject.part_at));
+                let mut entry = subject.target().entry(live);
+                if subject.part.orphans_of_others.contains((&entry).into()) {
+                    shield(&mut entry, live);
+                }
+                Tracked::Object(entry, holders)
             }
             Self::NotFound => Tracked::Absent,
             Self::Failed(_) => Tracked::Unresolved,

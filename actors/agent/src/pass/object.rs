@@ -125,7 +125,7 @@ pub(super) async fn object<'a>(
     let tracked = if is_out_of_reach {
         Tracked::Absent
     } else {
-        after.live.tracked(meta, subject.part_at, &pass.records)
+        after.live.tracked(subject, &pass.records)
     };
     let mut report = Box::pin(report(
         pass,

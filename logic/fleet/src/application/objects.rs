@@ -25,7 +25,10 @@ use super::groups::{self, group_names};
 use super::secrets::{Extraction, digest};
 use super::split::split;
 use crate::blueprint::{Essentials, forced_apply};
-use crate::replicaset::{Choices, TARGET_NAMESPACE_ANNOTATION, owner_label, placement_label};
+use crate::replicaset::{
+    Choices, TAKE_OVER_OF_ANNOTATION, TARGET_NAMESPACE_ANNOTATION, owner_label, placement_label,
+    takeover_scope,
+};
 use crate::rollout::{Gates, Strategy};
 
 /// Label on the Placement that a set owns: the set, in the format of the owner label of works.
@@ -100,7 +103,7 @@ impl Objects {
     ) -> Result<Self, ApplicationError> {
         let earlier_namespace = target_namespace(&set).map(str::to_owned);
         // These are about the change before this one.
-        for key in [CONSENT_ANNOTATION, UNDO_ANNOTATION] {
+        for key in [CONSENT_ANNOTATION, UNDO_ANNOTATION, TAKE_OVER_OF_ANNOTATION] {
             set.annotations_mut().remove(key);
         }
         let mut options = std::mem::take(&mut set.spec.options)
@@ -188,6 +191,10 @@ impl Objects {
         let parts: Vec<_> = parts.collect::<Result<_, _>>()?;
         options.parts =
             (!parts.is_empty()).then(|| parts.iter().map(ResourceExt::name_any).collect());
+        if changes.take_over {
+            let scope = takeover_scope(&serde_json::to_value(template)?, &options);
+            (set.annotations_mut()).insert(TAKE_OVER_OF_ANNOTATION.to_owned(), scope);
+        }
         set.spec.options = options;
         set.annotations_mut().insert(
             TARGET_NAMESPACE_ANNOTATION.to_owned(),

@@ -23,6 +23,7 @@ use super::defaults::{Choices, Defaults, WAIT_ON_FAILURE};
 use super::dependencies::MAX_DEPENDENCIES;
 use super::inputs::PlacementRef;
 use super::removal::rules::RemovalRules;
+use super::takeover;
 use crate::blueprint::{
     Additions, Blueprint, BlueprintError, RESTARTED_ANNOTATION, Variations, is_name,
 };
@@ -125,6 +126,9 @@ impl SetConfig {
         defaults: Defaults,
     ) -> Result<Self, ConfigError> {
         check_values(&options)?;
+        if takeover::has_ended(&template, &options, annotations) {
+            options.take_over = None;
+        }
         let variations = variations(&options, annotations);
         let revision = || variations.revision_hash(raw_spec_hash(Some(&template)));
         let choices = defaults.choices_for(annotations, || RevisionId::of(&revision()));

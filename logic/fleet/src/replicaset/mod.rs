@@ -26,6 +26,7 @@ mod policy;
 mod removal;
 mod state;
 mod status;
+mod takeover;
 mod work_key;
 
 pub use config::{ConfigError, SetConfig, manifests_hash, revision_hash, written_hash};
@@ -71,6 +72,7 @@ pub use status::set_health::{STALLED_AFTER, SetHealth};
 pub use status::sums::{FeedbackSums, ResourceSum, ValueSum};
 pub use status::verdict::Verdict;
 pub use status::view::{ClusterView, Offer, StageView, View, Wait};
+pub use takeover::{TAKE_OVER_OF_ANNOTATION, takeover_scope};
 pub use work_key::WorkKey;
 
 #[cfg(test)]

@@ -9,13 +9,26 @@ use crate::adoption::Refusal;
 use crate::keys::{Replacement, may_always_change};
 use crate::plan::step::{Step, Write};
 use crate::protection::{Policy, has_kept_values, is_of_a_work, is_secret, writers};
+use crate::survey::is_of_any_agent;
+
+/// Returns the field managers of one value of a Secret.
+fn writers_of<'a>(live: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+    let field = format!("f:{name}");
+    writers(live).filter(move |it| it["fieldsV1"]["f:data"][&field].is_object())
+}
+
+/// Returns whether someone has written a value in the cluster, so that no manifest could restore it.
+fn is_of_the_cluster(live: &Value, name: &str) -> bool {
+    let managers = writers_of(live, name).filter_map(|it| it["manager"].as_str());
+    let mut managers = managers.peekable();
+    managers.peek().is_some() && !managers.any(is_of_any_agent)
+}
 
 /// Names the values of a Secret that a write would replace or remove.
 fn lost_values<'a>(write: &Write, live: &'a Value) -> Vec<&'a str> {
     // A server-side apply removes only the fields that no other manager has.
     let is_only_ours = |name: &str| {
-        let has = |it: &&Value| it["fieldsV1"]["f:data"][format!("f:{name}")].is_object();
-        let mut managers = writers(live).filter(has).peekable();
+        let mut managers = writers_of(live, name).peekable();
         managers.peek().is_some() && managers.all(is_of_a_work)
     };
     let is_lost = |name: &str, old: &Value| {
@@ -37,13 +50,11 @@ impl ObjectPlan {
         let (Step::Create(write) | Step::Update(write)) = step else {
             return Ok(None);
         };
-        if !is_secret(self.goal.id())
-            || !Policy::of(&self.goal.labels).is_on()
-            || self.may_replace(&write.object, live)
-        {
+        if !is_secret(self.goal.id()) || !Policy::of(&self.goal.labels).is_on() {
             return Ok(None);
         }
-        let lost = lost_values(write, live);
+        let mut lost = lost_values(write, live);
+        lost.retain(|name| !self.may_replace(&write.object, live, name));
         match &self.answers.locked {
             _ if lost.is_empty() => Ok(None),
             None => Ok(Some(Next::Locked)),
@@ -57,9 +68,9 @@ impl ObjectPlan {
         }
     }
 
-    fn may_replace(&self, new: &Value, live: &Value) -> bool {
+    fn may_replace(&self, new: &Value, live: &Value, name: &str) -> bool {
         let is_ours = self.goal.record().owns(live) || self.past.was_ours || self.goal.key.is_known;
-        // Repairing drift and undoing a replacement only restore values that the set had before.
+        // A repair and the undo of a replacement only restore values that the set had before.
         let is_return = self.past.is_repeat(&self.goal.want)
             || self.goal.disposal.to_restore && Replacement::of(live) == Replacement::Any;
         match Replacement::of(new) {
@@ -67,7 +78,7 @@ impl ObjectPlan {
             _ if self.goal.key.is_from_backup && !may_always_change(new) => false,
             Replacement::Any => true,
             // Kept values may never have been in a manifest, so nothing could restore them.
-            _ if !is_ours || has_kept_values(live) => false,
+            _ if !is_ours || has_kept_values(live) || is_of_the_cluster(live, name) => false,
             Replacement::Own => true,
             Replacement::Nothing => is_return,
         }
