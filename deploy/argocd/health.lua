@@ -16,7 +16,10 @@ end
 if ready.status == "True" then
   return { status = "Healthy", message = ready.message }
 end
-if progressing ~= nil and progressing.reason == "Paused" then
+-- OCM's CRD also prunes status.waitsFor and status.rollout, and keeps the annotation of a pause.
+local is_at_gate = status.rollout ~= nil and status.rollout.gate ~= nil
+local is_paused = (obj.metadata.annotations or {})["muster.dev/paused"] == "true"
+if is_at_gate or is_paused or status.waitsFor == "Pause" or status.waitsFor == "Freeze" then
   return { status = "Suspended", message = progressing.message }
 end
-return { status = "Progressing", message = ready.message }
+return { status = "Progressing", message = status.message or ready.message }

@@ -1104,6 +1104,32 @@ spec:
                       type: object
                   type: object
                 type: array
+              releases:
+                description: >-
+                  The releases that the works of the selected clusters have, newest first. Not in
+                  upstream.
+                items:
+                  description: A release, and the number of clusters that have it.
+                  properties:
+                    clusters:
+                      description: The clusters whose work has it.
+                      format: uint32
+                      minimum: 0.0
+                      type: integer
+                    healthy:
+                      description: Those that were healthy with it at their last report.
+                      format: uint32
+                      minimum: 0.0
+                      type: integer
+                    release:
+                      description: Its number in the history.
+                      format: uint32
+                      minimum: 0.0
+                      type: integer
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
               rollout:
                 description: >-
                   Where the rollout is. Absent if all clusters have started in one wave. Not in
@@ -1212,6 +1238,9 @@ spec:
                     format: int64
                     type: integer
                 type: object
+              waitsFor:
+                description: "What the rollout waits for: Approval, Pause, Freeze, Soak, Window, Condition, Dependency or Agents. Later releases may add others. Not in upstream."
+                type: string
             type: object
         type: object
     served: true

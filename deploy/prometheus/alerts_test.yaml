@@ -273,6 +273,29 @@ tests:
               summary: "the rollout of shop/web makes no progress"
               description: "shop/web is under way, and nothing has changed in it for half an hour."
               runbook_url: docs/troubleshooting.md#musterrolloutstalled
+  - name: MusterRolloutBlocked
+    interval: 1m
+    input_series:
+      - series: 'muster_mwrs_waiting{namespace="muster-hub", job="muster-hub", instance="hub-0:9090", set="shop/web", reason="Dependency"}'
+        values: '1x70'
+      - series: 'muster_mwrs_waiting{namespace="muster-hub", job="muster-hub", instance="hub-0:9090", set="shop/db", reason="Approval"}'
+        values: '1x70'
+    alert_rule_test:
+      - alertname: MusterRolloutBlocked
+        eval_time: 55m
+      - alertname: MusterRolloutBlocked
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: muster-hub
+              job: muster-hub
+              set: shop/web
+              reason: Dependency
+            exp_annotations:
+              summary: "the rollout of shop/web is blocked"
+              description: "shop/web has waited for an hour, with the reason Dependency."
+              runbook_url: docs/troubleshooting.md#musterrolloutblocked
   - name: MusterMassRemovalPending
     interval: 1m
     input_series:

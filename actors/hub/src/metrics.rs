@@ -73,6 +73,29 @@ pub(super) const SET_CLUSTERS: Metric = Metric::gauge(
         ],
     ),
 ]);
+pub(super) const SET_WAITING: Metric = Metric::gauge(
+    "muster_mwrs_waiting",
+    "Is 1 for what each set waits for. A set that waits for nothing has no series.",
+)
+.labels(&[
+    SET,
+    Label::one_of(
+        "reason",
+        &[
+            ("Approval", "a user has to approve a gate or a removal"),
+            ("Pause", "a user has to end a pause"),
+            ("Freeze", "a freeze, which ends by itself"),
+            ("Soak", "clusters have to stay healthy for a while"),
+            (
+                "Window",
+                "the window of a gate or of the clusters is closed",
+            ),
+            ("Condition", "the expression of a gate is false"),
+            ("Dependency", "another set has yet to succeed"),
+            ("Agents", "agents are offline"),
+        ],
+    ),
+]);
 pub(super) const SET_REMOVALS: Metric = Metric::gauge(
     "muster_mwrs_pending_removal_clusters",
     "The clusters from which the removal of each set is announced and waiting.",
@@ -229,6 +252,7 @@ pub const METRICS: &[Metric] = &[
     SETS,
     SET_PHASE,
     SET_CLUSTERS,
+    SET_WAITING,
     SET_REMOVALS,
     SET_KEPT,
     DRIFT_REPAIRS,

@@ -21,6 +21,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::Api;
 use kube::core::PartialObjectMeta;
 use kube::runtime::watcher;
+use muster_api::conditions;
+use muster_api::constants::WATCH_RULE_READY;
 use muster_informers::{AreaCoverageChanged, SetAreas};
 use muster_runtime::events::{AGENT_COMPONENT, Recorder, Reporter};
 use muster_runtime::supervision::{Snapshot, Stop, Timer};
@@ -60,6 +62,8 @@ pub struct RuleSupervisorState {
     pub types: usize,
     /// Rules with unresolved resources, each with its first reason.
     pub unresolved: BTreeMap<String, String>,
+    /// The rules that are not ready, each with the reason in its status.
+    pub not_ready: BTreeMap<String, String>,
     /// The error of the last discovery, if it failed.
     pub discovery: Option<String>,
     /// Number of plans that added or removed areas.
@@ -441,12 +445,18 @@ impl Handler<Snapshot> for RuleSupervisor {
             let reason = format!("{}: {}", first.resource, first.message);
             Some((name.to_string(), reason))
         });
+        let not_ready = self.rules.observed.iter().filter_map(|(name, rule)| {
+            let ready = conditions::find(&rule.status.conditions, WATCH_RULE_READY)?;
+            let reason = format!("{}: {}", ready.reason, ready.message);
+            (ready.status != conditions::TRUE).then(|| (name.to_string(), reason))
+        });
         let routers = self.subscriptions.routers();
         Snapshot::of(&RuleSupervisorState {
             revision: self.planned_revision(),
             areas: routers.keys().map(ToString::to_string).collect(),
             types: self.subscriptions.watched_types(),
             unresolved: unresolved.collect(),
+            not_ready: not_ready.collect(),
             discovery: self.planner.discovery_error().map(str::to_owned),
             updates: self.updates,
         })

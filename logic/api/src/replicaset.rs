@@ -93,6 +93,55 @@ pub struct ManifestWorkReplicaSetStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     pub blockers: Option<Vec<Blocker>>,
+
+    /// The releases that the works of the selected clusters have, newest first. Not in upstream.
+    #[serde(
+        default,
+        deserialize_with = "null_as_default",
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
+    pub releases: Vec<ReleaseCount>,
+
+    /// What the rollout waits for: Approval, Pause, Freeze, Soak, Window, Condition, Dependency or
+    /// Agents. Later releases may add others. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub waits_for: Option<WaitsFor>,
+}
+
+/// A release, and the number of clusters that have it.
+#[derive(JsonSchema, Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReleaseCount {
+    /// Its number in the history.
+    pub release: u32,
+    /// The clusters whose work has it.
+    pub clusters: u32,
+    /// Those that were healthy with it at their last report.
+    pub healthy: u32,
+}
+
+string_enum! {
+    /// What keeps a rollout from going on.
+    pub enum WaitsFor {
+        /// A user has to approve a gate or a removal.
+        Approval = "Approval",
+        /// A user has to end a pause.
+        Pause = "Pause",
+        /// A freeze, which ends by itself.
+        Freeze = "Freeze",
+        /// Clusters have to stay healthy for a while.
+        Soak = "Soak",
+        /// The window of a gate or of the clusters is closed.
+        Window = "Window",
+        /// The expression of a gate is false.
+        Condition = "Condition",
+        /// Another set has yet to succeed.
+        Dependency = "Dependency",
+        /// Agents are offline.
+        Agents = "Agents",
+    }
 }
 
 /// The position of a rollout. Absent fields are written as null, for the sake of merge patches.

@@ -17,7 +17,7 @@ use crate::protection::{PROTECTED_ANNOTATION, Policy};
 /// Annotation on a Secret: the claims that pods have mounted together with it. `*` stands for the
 /// ordinal of a StatefulSet's pod.
 pub const KEY_ANNOTATION: &str = "muster.dev/key-to";
-/// The value of [`REPLACE_ANNOTATION`] after `--replace-secret`.
+/// How the value of [`REPLACE_ANNOTATION`] starts after `--replace-secret`. The rest tells requests apart.
 pub const REQUESTED: &str = "requested";
 
 /// A Secret with more claims counts as the key to every claim of its namespace.
@@ -183,10 +183,8 @@ impl Keys {
                 let name = volume["persistentVolumeClaim"]["claimName"].as_str();
                 claims.insert(name.unwrap_or_default());
             }
-            let used = (!claims.is_empty())
-                .then(|| configs_of(pod))
-                .unwrap_or_default();
-            for (_, secret) in used.into_iter().filter(|it| it.0 == "Secret") {
+            let used = (!claims.is_empty()).then(|| configs_of(pod));
+            for (_, secret) in used.into_iter().flatten().filter(|it| it.0 == "Secret") {
                 let id = (text(object, "namespace").to_owned(), secret.to_owned());
                 let known = self.0.entry(id).or_default();
                 *known = std::mem::take(known).and(&claims);
@@ -231,6 +229,12 @@ pub fn may_always_change(secret: &Value) -> bool {
     secret["metadata"]["annotations"][REPLACE_ANNOTATION] == "true"
 }
 
+/// Returns the request of `--replace-secret` in a manifest, or the last one that an object has followed.
+pub fn request(secret: &Value) -> Option<&str> {
+    let text = secret["metadata"]["annotations"][REPLACE_ANNOTATION].as_str();
+    text.filter(|it| it.starts_with(REQUESTED))
+}
+
 /// Which values of a key its manifest may replace; see [`REPLACE_ANNOTATION`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Replacement {
@@ -248,7 +252,7 @@ impl Replacement {
     pub fn of(secret: &Value) -> Self {
         match secret["metadata"]["annotations"][REPLACE_ANNOTATION].as_str() {
             None => Self::Own,
-            Some("true" | REQUESTED) => Self::Any,
+            Some(text) if text == "true" || text.starts_with(REQUESTED) => Self::Any,
             Some(_) => Self::Nothing,
         }
     }

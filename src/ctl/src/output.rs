@@ -19,11 +19,20 @@ pub enum Output {
     Yaml,
 }
 
-/// The values of `-o` for objects that can be applied.
+/// The values of `-o` where there is no wide table.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum Format {
     Yaml,
     Json,
+}
+
+impl From<Format> for Output {
+    fn from(format: Format) -> Self {
+        match format {
+            Format::Yaml => Self::Yaml,
+            Format::Json => Self::Json,
+        }
+    }
 }
 
 /// Prints objects as a YAML stream, or as a JSON list.

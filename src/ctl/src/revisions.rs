@@ -8,12 +8,13 @@ use kube::{Client, ResourceExt};
 use muster_api::constants as names;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::application::masked_part;
-use muster_fleet::release::{Failure, Provenance, Release, Releases, RevisionId};
+use muster_fleet::release::{Failure, Provenance, Release, Releases, RevisionId, State};
 use muster_fleet::replicaset::{
     Revision, created, history, is_concealed, is_controlled_by, masked_spec, owner_label, reveal,
     stored_variations,
 };
-use serde_json::Value;
+use muster_inspect::images::images;
+use serde_json::{Value, json};
 
 use crate::error::{CommandError, failed_to};
 use crate::parts;
@@ -162,4 +163,38 @@ pub fn cause<'a>(
 pub fn shipped(release: &Release, (revision, object): &StoredRevision) -> Option<Timestamp> {
     let noted = provenance(revision, release.number).and_then(|it| it.time);
     noted.or(release.time).or_else(|| created(&object.metadata))
+}
+
+/// Describes each release, oldest first, for scripts and the dashboard.
+pub async fn describe(
+    target: &Target,
+    set: &ManifestWorkReplicaSet,
+    all: &[(Release, &StoredRevision)],
+) -> Vec<Value> {
+    let (counts, mut rows) = (set.status.iter().flat_map(|it| &it.releases), Vec::new());
+    for (at, (release, stored)) in all.iter().enumerate() {
+        let ((revision, object), number) = (stored, release.number);
+        // The hub may just have removed the parts of the oldest one.
+        let spec = Box::pin(whole_spec(target, object, false)).await;
+        let people = provenance(revision, number).cloned().unwrap_or_default();
+        let approvals = people.approvals.iter().map(|(group, user)| {
+            let user = Some(user).filter(|it| !it.is_empty());
+            json!({"group": group, "user": user, "time": people.approved_at.get(group)})
+        });
+        let count = counts.clone().find(|it| it.release == number);
+        rows.push(json!({
+            "number": number,
+            "state": if release.failure.is_some() { State::Failed } else { release.state },
+            "created": shipped(release, stored),
+            "cause": cause(revision, number, &all[..at]),
+            "images": images(&spec.unwrap_or_else(|_| masked_spec(object))),
+            "clusters": count.map_or(0, |it| it.clusters),
+            "user": people.user,
+            "verified": people.is_verified,
+            "approvals": approvals.collect::<Value>(),
+            "abortedBy": people.aborted_by,
+            "failure": release.failure,
+        }));
+    }
+    rows
 }

@@ -20,6 +20,7 @@ use muster_ctl::steering::Action;
 use muster_ctl::target::Target;
 use muster_ctl::{names, query, value_parsers};
 use muster_fleet::blueprint::template_id;
+use muster_fleet::release::Releases;
 use muster_fleet::replicaset::owner_label;
 use muster_query::{Form, Log, Question};
 use serde::Deserialize;
@@ -102,8 +103,10 @@ pub(super) async fn user(
 pub(super) struct Steering {
     set: String,
     action: String,
-    /// The template that the user has looked at.
+    /// The template, the release and the announcement of a removal that the user has looked at.
     template: String,
+    release: Option<u32>,
+    removal: String,
     cluster: Option<String>,
     group: Option<String>,
     revision: Option<u32>,
@@ -124,9 +127,9 @@ impl Steering {
             "unfreeze" => Action::Unfreeze(clusters),
             "approve" => Action::Approve {
                 group: self.group.clone(),
-                release: None,
+                release: self.release,
             },
-            "approve-removal" => Action::ApproveRemoval,
+            "approve-removal" => Action::ApproveRemoval(Some(self.removal.clone())),
             "abort" => Action::Abort,
             "retry" => Action::Retry { failed: false },
             "undo" => Action::Undo(self.revision),
@@ -151,11 +154,15 @@ pub(super) async fn steer(AsUser(client): AsUser, Json(asked): Json<Steering>) -
             action,
             Action::Approve { .. } | Action::Abort | Action::Retry { .. } | Action::Undo(_)
         );
-        if is_about_template
-            && template_id(&target.revision(&target.get().await?)?) != asked.template
-        {
-            let why = "the template has changed since you looked; nothing was done";
-            return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
+        if is_about_template {
+            let set = target.get().await?;
+            let record = Releases::read(set.metadata.annotations.as_ref());
+            if template_id(&target.revision(&set)?) != asked.template
+                || record.map(|it| it.current.number) != asked.release
+            {
+                let why = "the release has changed since you looked; nothing was done";
+                return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
+            }
         }
         Ok(json!({"message": action.run(&target).await?}))
     })

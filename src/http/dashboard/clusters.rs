@@ -1,27 +1,30 @@
-//! One page of clusters, worst first, with the revision and the images of each of their sets.
+//! One page of clusters, worst first, with the release and the images of each of their sets.
 //!
-//! It reads the works themselves, because overrides and variables change the images of a revision.
+//! The states come from the hub's view of each set. The images come from the works, because overrides
+//! and variables change those of a release.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use axum::extract::State;
-use axum::http::Uri;
-use k8s_openapi::api::apps::v1::ControllerRevision;
+use axum::http::{StatusCode, Uri};
+use jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
+use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as OWNER_LABEL;
 use muster_api::work::RawManifestWork;
 use muster_api::{conditions, constants as names};
 use muster_apimachinery::labels::Selector;
 use muster_ctl::error::failed_to;
 use muster_ctl::fetch::{Notes, optional};
-use muster_fleet::replicaset::{Revision, owner_label};
-use muster_inspect::explain::{self, FetchedWork, NodeState, agent_verdict, work_verdict};
+use muster_fleet::blueprint::template_id;
+use muster_fleet::replicaset::{ClusterState, is_paused, owner_label};
+use muster_inspect::explain::{FetchedWork, agent_verdict, work_verdict};
 use muster_inspect::images::images;
 use muster_kubeclient::list_each;
 use muster_query::carrier::OTHER_WORKS;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
@@ -30,32 +33,131 @@ use super::feed::Feed;
 use super::viewer::Viewer;
 
 const PAGE_SIZE: usize = 50;
-/// The phases of a cluster in a set that count as a failure.
-const FAILING: [&str; 4] = ["timed-out", "failed", "rolled-back", "not-applied"];
 static TURNS: Semaphore = Semaphore::const_new(2);
 
-#[derive(Debug, Default)]
-struct Cluster {
-    labels: BTreeMap<String, String>,
-    agent: Option<NodeState>,
-    is_failing: bool,
-}
-
 /// A set, or a work without one, on one cluster.
-#[derive(Debug, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 struct Cell {
-    state: explain::State,
+    state: ClusterState,
     message: String,
     /// When that state began.
-    since: Option<jiff::Timestamp>,
-    revision: Option<i64>,
-    /// Whether the set has a later revision.
+    since: Option<Timestamp>,
+    /// The release in its work.
+    runs: Option<u64>,
+    /// Why it lacks a release.
+    wait: Value,
+    /// Whether the set has a newer release.
     is_behind: bool,
-    /// Whether the agent has yet to apply this revision.
+    /// Whether the agent has yet to apply its work.
     is_pending: bool,
     has_drifted: bool,
-    images: std::collections::BTreeSet<String>,
+    images: BTreeSet<String>,
+}
+
+type Cells = BTreeMap<String, Cell>;
+
+#[derive(Debug, Default, Serialize)]
+struct Cluster {
+    name: String,
+    labels: BTreeMap<String, String>,
+    /// Its state apart from any set.
+    own: Cell,
+    sets: Cells,
+    works: Cells,
+}
+
+impl Cluster {
+    fn cells(&self) -> impl Iterator<Item = &Cell> {
+        self.sets
+            .values()
+            .chain(self.works.values())
+            .chain([&self.own])
+    }
+
+    fn state(&self) -> ClusterState {
+        self.cells().map(|it| it.state).max().unwrap_or_default()
+    }
+
+    /// A paused or an offline cluster can be behind too.
+    fn is(&self, state: &str) -> bool {
+        state.is_empty()
+            || state == self.state().to_string()
+            || state == ClusterState::Behind.to_string() && self.cells().any(|it| it.is_behind)
+    }
+}
+
+/// The sets that the viewer sees and asks for, by owner label: their names and their snapshots.
+type Sets<'a> = HashMap<String, (&'a str, &'a Value)>;
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn sets_of<'a>(overview: &'a Value, part: &str) -> Sets<'a> {
+    let all = items(&overview["actors"]["ReplicaSetAggregator"]).filter_map(|set| {
+        let id = set["name"].as_str().filter(|it| it.contains(part))?;
+        let (namespace, name) = id.split_once('/')?;
+        Some((owner_label(namespace, name), (id, &set["state"])))
+    });
+    all.collect()
+}
+
+/// Returns the clusters that the snapshots of the sets name. Each has only its worst ones.
+fn viewed(sets: &Sets<'_>, notes: &mut Notes) -> BTreeMap<String, Cluster> {
+    let mut all = BTreeMap::<_, Cluster>::new();
+    for (id, set) in sets.values() {
+        for cluster in items(&set["clusters"]) {
+            let mut cell = Cell::deserialize(cluster).unwrap_or_default();
+            let own = items(&set["view"]["running"]).find(|it| it["release"] == cluster["runs"]);
+            cell.is_behind = own.map_or(cell.runs.is_none(), |it| it["isBehind"] == true);
+            let name = cluster["name"].as_str().unwrap_or_default().to_owned();
+            all.entry(name)
+                .or_default()
+                .sets
+                .insert((*id).to_owned(), cell);
+        }
+        let shown = items(&set["clusters"]).count();
+        if set["status"]["summary"]["desiredTotal"].as_u64() > u64::try_from(shown).ok()
+            && items(&set["clusters"])
+                .last()
+                .is_some_and(|it| it["state"] != "ok")
+        {
+            notes.push(format!(
+                "the order and the filter know the state of only the worst {shown} clusters of {id}"
+            ));
+        }
+    }
+    all
+}
+
+fn images_of(work: &RawManifestWork) -> BTreeSet<String> {
+    let spec = work.spec.as_ref().and_then(|spec| spec.get().parse().ok());
+    images(&spec.unwrap_or_default()).into_iter().collect()
+}
+
+/// Returns the clusters in which one of the sets has an image whose name contains `part`.
+async fn with_image(
+    hub: &Client,
+    sets: &Sets<'_>,
+    part: &str,
+) -> Result<BTreeSet<String>, Refusal> {
+    let (mut found, owned) = (BTreeSet::new(), ListParams::default().labels(OWNER_LABEL));
+    let has = |text: &str| text.to_lowercase().contains(part);
+    let listed = list_each(&Api::all(hub.clone()), &owned, |work: RawManifestWork| {
+        if work
+            .labels()
+            .get(OWNER_LABEL)
+            .is_some_and(|it| sets.contains_key(it))
+            && work.spec.as_ref().is_some_and(|it| has(it.get()))
+            && images_of(&work).iter().any(|it| has(it))
+        {
+            found.extend(work.metadata.namespace);
+        }
+    })
+    .await;
+    listed.map_err(failed_to("list the works"))?;
+    Ok(found)
 }
 
 pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) -> Answer {
@@ -63,120 +165,132 @@ pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) 
     let selector = Selector::parse(asked.get("labels"));
     let selector = selector.map_err(|error| Refusal::invalid(format_args!("labels: {error}")))?;
     let (hub, sees_all) = (viewer.hub()?, viewer.sees_all().await?);
+    if !sees_all && !asked.get("labels").is_empty() {
+        let why = "labels: only a user who may list all sets and works sees those of clusters";
+        return Err(Refusal(StatusCode::FORBIDDEN, why.to_owned()));
+    }
     let overview = viewer.narrow(feed.current().await).await?;
     offload(&TURNS, async move || {
-        let overview: Value = overview.parse().unwrap_or_default();
-        let (mut all, mut owners) = (BTreeMap::<String, Cluster>::new(), HashMap::new());
-        for set in overview["actors"]["ReplicaSetAggregator"].as_array().into_iter().flatten() {
-            let name = set["name"].as_str().and_then(|it| it.split_once('/'));
-            owners.extend(name.map(|it| (owner_label(it.0, it.1), it)));
-            for cluster in set["state"]["clusters"].as_array().into_iter().flatten() {
-                let name = cluster["name"].as_str().unwrap_or_default().to_owned();
-                all.entry(name).or_default().is_failing |= FAILING.iter().any(|it| cluster["stand"] == *it);
-            }
-        }
-        let mut notes = Notes::new();
+        let [part, set, state, image] =
+            ["name", "set", "state", "image"].map(|it| asked.get(it).to_lowercase());
+        let (overview, mut notes) = (overview.parse().unwrap_or_default(), Notes::new());
+        let sets = sets_of(&overview, &set);
+        let mut all = viewed(&sets, &mut notes);
         if sees_all {
-            let listed = list_each(&Api::all(hub.clone()), &ListParams::default(), |it: ManagedCluster| {
-                let known = all.entry(it.name_any()).or_default();
-                known.agent = Some(agent_verdict(&it));
-                known.labels = it.metadata.labels.unwrap_or_default();
-            })
+            let listed = list_each(
+                &Api::all(hub.clone()),
+                &ListParams::default(),
+                |it: ManagedCluster| {
+                    let (known, agent) =
+                        (all.entry(it.name_any()).or_default(), agent_verdict(&it));
+                    (known.own.state, known.own.since, known.own.message) =
+                        (agent.state.into(), agent.since, agent.message);
+                    if is_paused(it.metadata.annotations.as_ref()) {
+                        known.own.state = known.own.state.max(ClusterState::Paused);
+                    }
+                    known.labels = it.metadata.labels.unwrap_or_default();
+                },
+            )
             .await;
             optional(listed, "ManagedClusters", &mut notes)?;
+        } else {
+            notes.push(
+                "you see the clusters of your sets, without their labels and their other works"
+                    .to_owned(),
+            );
         }
-        let mut all: Vec<_> = all.into_iter().collect();
-        all.retain(|(name, it)| {
-            name.contains(asked.get("name")) && ["", name].contains(&asked.get("cluster")) && selector.matches(&it.labels)
+        if !image.is_empty() {
+            let found = with_image(&hub, &sets, &image).await?;
+            all.retain(|name, _| found.contains(name));
+        }
+        let mut all: Vec<_> = all
+            .into_iter()
+            .map(|(name, it)| Cluster { name, ..it })
+            .collect();
+        all.retain(|it| {
+            it.name.contains(&part)
+                && ["", &it.name].contains(&asked.get("cluster"))
+                && selector.matches(&it.labels)
+                && it.is(&state)
         });
-        let is_away = |it: &Cluster| it.agent.as_ref().is_some_and(|it| !it.is_ok());
         // By length first, so that c2 comes before c10.
-        let stem = |name: &str| name.trim_end_matches(|it: char| it.is_ascii_digit()).to_owned();
-        all.sort_by_cached_key(|(name, it)| (Reverse((it.is_failing, is_away(it))), stem(name), name.len()));
-        let mut reader = Reader { hub: &hub, owners, sees_all, revisions: HashMap::new() };
-        let (offset, mut rows) = (asked.get("offset").parse().unwrap_or(0), Vec::new());
-        for (name, cluster) in all.iter().skip(offset).take(PAGE_SIZE) {
-            let agent = cluster.agent.as_ref().map(|it| json!({"state": it.state, "message": it.message, "since": it.since}));
-            let (sets, works) = reader.cells(name).await?;
-            rows.push(json!({"name": name, "labels": cluster.labels, "agent": agent, "sets": sets, "works": works}));
+        let stem = |name: &str| {
+            name.trim_end_matches(|it: char| it.is_ascii_digit())
+                .to_owned()
+        };
+        all.sort_by_cached_key(|it| (Reverse(it.state()), stem(&it.name), it.name.len()));
+        let (offset, total, mut rows) = (
+            asked.get("offset").parse().unwrap_or(0),
+            all.len(),
+            Vec::new(),
+        );
+        for mut cluster in all.into_iter().skip(offset).take(PAGE_SIZE) {
+            read_works(&hub, &sets, sees_all && set.is_empty(), &mut cluster).await?;
+            let mut row = json!(cluster);
+            row["state"] = json!(cluster.state());
+            rows.push(row);
         }
-        Ok(json!({"total": all.len(), "pageSize": PAGE_SIZE, "clusters": rows, "notes": notes}))
+        Ok(json!({"total": total, "pageSize": PAGE_SIZE, "clusters": rows, "notes": notes}))
     })
     .await
 }
 
-type Cells = BTreeMap<String, Cell>;
-
-struct Reader<'a> {
-    hub: &'a Client,
-    /// The namespace and name of each set that the viewer sees, by owner label.
-    owners: HashMap<String, (&'a str, &'a str)>,
-    sees_all: bool,
-    /// By owner label.
-    revisions: HashMap<String, Vec<Revision>>,
-}
-
-impl Reader<'_> {
-    /// Returns the cells of a cluster's sets, and of its other works.
-    async fn cells(&mut self, cluster: &str) -> Result<(Cells, Cells), Refusal> {
-        let (api, mut read) = (Api::namespaced(self.hub.clone(), cluster), Vec::new());
-        let listed = list_each(
-            &api,
-            &ListParams::default().labels(OTHER_WORKS),
-            |it: RawManifestWork| {
-                let spec = it.spec.as_ref().and_then(|spec| spec.get().parse().ok());
-                read.push((images(&spec.unwrap_or_default()), FetchedWork::read(it)));
-            },
-        )
-        .await;
-        listed.map_err(failed_to(format!("list the works of {cluster}")))?;
-        let (mut sets, mut works) = (Cells::new(), Cells::new());
-        for (images, work) in read {
-            let owner = work.label(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY);
-            let cell = match self.owners.get(owner).copied() {
-                Some((namespace, name)) => {
-                    let cell = sets.entry(format!("{namespace}/{name}")).or_default();
-                    let known = self.revisions(namespace, owner).await;
-                    let own = known.iter().find(|it| it.template == Some(work.spec_hash));
-                    cell.revision = cell.revision.or(own.map(|it| it.number));
-                    cell.is_behind |=
-                        own.map(|it| it.number) < known.iter().map(|it| it.number).max();
-                    cell
+/// Adds what only the works of a cluster know.
+async fn read_works(
+    hub: &Client,
+    sets: &Sets<'_>,
+    with_others: bool,
+    cluster: &mut Cluster,
+) -> Result<(), Refusal> {
+    let (api, mut read) = (Api::namespaced(hub.clone(), &cluster.name), Vec::new());
+    let params = ListParams::default().labels(OTHER_WORKS);
+    let listed = list_each(&api, &params, |it| {
+        read.push((images_of(&it), FetchedWork::read(it)));
+    })
+    .await;
+    listed.map_err(failed_to(format!("list the works of {}", cluster.name)))?;
+    for (images, work) in read {
+        let cell = match sets.get(work.label(OWNER_LABEL)) {
+            Some((id, set)) => cluster.sets.entry((*id).to_owned()).or_insert_with(|| {
+                let revision = template_id(&work.spec_hash);
+                let own = items(&set["view"]["running"]).find(|it| it["revision"] == revision);
+                let is_behind = own.is_some_and(|it| it["isBehind"] == true);
+                Cell {
+                    state: if is_behind {
+                        ClusterState::Behind
+                    } else {
+                        ClusterState::Ok
+                    },
+                    runs: own.and_then(|it| it["release"].as_u64()),
+                    is_behind,
+                    ..Cell::default()
                 }
-                None if self.sees_all => works
-                    .entry(work.metadata.name.clone().unwrap_or_default())
-                    .or_default(),
-                None => continue,
-            };
-            let (all, generation) = (
-                &work.status.conditions,
-                work.metadata.generation.unwrap_or_default(),
-            );
-            let verdict = work_verdict(&work.metadata, all);
-            if verdict.state > cell.state || cell.since.is_none() {
-                let changed = all.iter().map(|it| it.last_transition_time.0).max();
-                cell.since = verdict.since.or(changed);
-            }
-            if verdict.state > cell.state {
-                (cell.state, cell.message) = (verdict.state, verdict.message);
-            }
-            cell.is_pending |= !conditions::is_true_for(all, names::WORK_APPLIED, generation);
-            cell.has_drifted |= conditions::is_true(all, names::MANIFEST_DRIFTED);
-            cell.images.extend(images);
+            }),
+            None if with_others => cluster
+                .works
+                .entry(work.metadata.name.clone().unwrap_or_default())
+                .or_default(),
+            None => continue,
+        };
+        let (all, generation) = (
+            &work.status.conditions,
+            work.metadata.generation.unwrap_or_default(),
+        );
+        let verdict = work_verdict(&work.metadata, all);
+        let (state, changed) = (
+            ClusterState::from(verdict.state),
+            all.iter().map(|it| it.last_transition_time.0).max(),
+        );
+        if state > cell.state || cell.since.is_none() {
+            cell.since = verdict.since.or(changed);
         }
-        Ok((sets, works))
-    }
-
-    /// A hub that may not list revisions keeps none.
-    async fn revisions(&mut self, namespace: &str, owner: &str) -> &[Revision] {
-        if !self.revisions.contains_key(owner) {
-            let api: Api<ControllerRevision> = Api::namespaced(self.hub.clone(), namespace);
-            let own = ListParams::default()
-                .labels(&format!("{}={owner}", names::REPLICA_SET_REVISION_LABEL));
-            let mut all = Vec::new();
-            let _ = list_each(&api, &own, |it| all.push(Revision::read(&it))).await;
-            self.revisions.insert(owner.to_owned(), all);
+        if state > cell.state || cell.message.is_empty() {
+            cell.message = verdict.message;
         }
-        &self.revisions[owner]
+        cell.state = cell.state.max(state);
+        cell.is_pending |= !conditions::is_true_for(all, names::WORK_APPLIED, generation);
+        cell.has_drifted |= conditions::is_true(all, names::MANIFEST_DRIFTED);
+        cell.images.extend(images);
     }
+    Ok(())
 }

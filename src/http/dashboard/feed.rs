@@ -29,7 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_RATIO: u32 = 20;
 
 /// The keep-alive interval, which lets both sides detect a dead connection.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
+const KEEP_ALIVE: Duration = Duration::from_secs(4);
 
 /// State shared by all viewers.
 #[derive(Clone)]

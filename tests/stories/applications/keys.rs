@@ -151,7 +151,20 @@ async fn a_password_that_was_changed_in_the_cluster_is_no_drift(
 
     let keep = format!("{APPLY} --keep-values db");
     site.exits(0, &keep, &update).await?;
-    has_password(&site, TWO).await
+    has_password(&site, TWO).await?;
+
+    // Each request replaces it once.
+    let replace = format!("{APPLY} --keep-values= --replace-secret db");
+    for _ in 0..2 {
+        site.exits(0, &replace, &update).await?;
+        has_password(&site, ONE).await?;
+        has(&site.exits(0, &replace, &update).await?, &["unchanged"])?;
+        key.merge(json!({"data": {"password": TWO}})).await?;
+        let status = || site.exits(3, "rollout status SET --watch=false", "");
+        has(&eventually(LIMIT, "the refusal", status).await?, &FLAGS)?;
+        has_password(&site, TWO).await?;
+    }
+    Ok(())
 }
 
 async fn a_referenced_key_rotates(servers: Arc<Servers>) -> Result<()> {

@@ -131,14 +131,17 @@ async fn a_takeover_ends_when_an_edit_adds_an_object(servers: Arc<Servers>) -> R
 
     let mut added = config_map("later", "ours");
     added["metadata"]["namespace"] = site.name.clone().into();
-    let path = "/spec/manifestWorkTemplate/workload/manifests/-";
-    let patch = json!([{"op": "add", "path": path, "value": added}]);
+    let end = "/spec/manifestWorkTemplate/workload/manifests/-";
+    let patch = json!([{"op": "add", "path": end, "value": added}]);
     let line = format!("patch mwrs {} --type json -p {patch}", site.name);
     site.bed.kubectl(&line, "").await?;
     let printed = site.exits(3, "rollout status SET --timeout 2m", "").await?;
     has(&printed, &["muster did not create this object"])?;
     ensure!(later.get().await?["data"] == before["data"]);
-    Ok(())
+
+    let open = config_map("${cluster.labels['name']}", "ours").to_string();
+    let line = "apply SET -f - --take-over --substitute";
+    has(&site.exits(2, line, &open).await?, &["needs fixed names"])
 }
 
 /// OCM's agent deletes each object that a record lists with its UID, whatever the work says by then.

@@ -19,6 +19,7 @@ pub(super) async fn agree(site: &Site, terminal: &Terminal, known: &Knowledge) -
         conditions(status)?;
         clusters(status, known)?;
         has_ended(status, known)?;
+        releases(status, site).await?;
         telemetry(&set, site, known).await?;
         commands(status, terminal, known).await
     };
@@ -107,6 +108,38 @@ fn has_ended(status: Status<'_>, known: &Knowledge) -> Result<()> {
     ensure!(
         status.phase() != "Progressing" || is_at_gate || !members().any(can_start),
         "the release does not end, although every cluster is healthy"
+    );
+    Ok(())
+}
+
+/// The status, its message, the metrics and the dashboard name the same releases and the same wait.
+async fn releases(status: Status<'_>, site: &Site) -> Result<()> {
+    let overview: Value = serde_json::from_str(&site.hub()?.get("/dashboard/overview").await?.1)?;
+    let clusters = &overview["actors"]["ReplicaSetAggregator"][0]["state"]["clusters"];
+    let counts = status.0["releases"]
+        .as_array()
+        .map_or(&[][..], Vec::as_slice);
+    for count in counts {
+        let all = clusters.as_array().into_iter().flatten();
+        let listed = all.filter(|it| it["runs"] == count["release"]).count();
+        ensure!(
+            count["clusters"] == listed,
+            "the dashboard has {clusters}, and the status {count}"
+        );
+        let phrase = format!("release {} in {listed}", count["release"]);
+        ensure!(
+            counts.len() == 1 || status.message().contains(&phrase),
+            "the message lacks {phrase}"
+        );
+    }
+    let reason = status.0["waitsFor"].as_str();
+    let waits = site
+        .hub()?
+        .metric("muster_mwrs_waiting", reason.unwrap_or_default())
+        .await?;
+    ensure!(
+        (waits > 0.0) == reason.is_some(),
+        "muster_mwrs_waiting is {waits} for {reason:?}"
     );
     Ok(())
 }

@@ -292,6 +292,10 @@ async fn prepare_hub(hub: &Cluster) -> Result<()> {
     deselected["metadata"]["labels"] =
         json!({format!("{WORK}/manifestworkreplicaset"): "default.leaving"});
     create(hub, &deselected).await?;
+    let mut blocked = hopeless.clone();
+    blocked["metadata"]["name"] = json!("blocked");
+    blocked["spec"]["dependsOn"] = json!(["hopeless"]);
+    create(hub, &blocked).await?;
     let mut leaving = hopeless;
     leaving["metadata"]["name"] = json!("leaving");
     leaving["spec"]["massRemoval"] = json!({"minClusters": 1, "percent": 0});

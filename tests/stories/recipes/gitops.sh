@@ -76,7 +76,7 @@ echo '# A release that takes long, and is paused'
 release 3 never-ready
 commit --canary tier=canary
 exits 0 reconcile -timeout 0
-becomes '^Progressing: ManifestWorks'
+becomes '^Progressing: release 3 in 1 cluster, release 1 in 1'
 exits 1 reconcile -timeout 1s
 has 'timeout waiting for'
 muster rollout pause shop -n shop

@@ -345,6 +345,18 @@ async fn undo_restores_an_earlier_template(world: World) -> Result<()> {
     fleet
         .history_is(&[&undone[..], &[&last[0], &last[1]]].concat())
         .await?;
+    undo_names_a_release(&fleet).await?;
+
+    // Revisions are deleted with the set, even without a garbage collector.
+    fleet
+        .kubectl(&["delete", "mwrs", "web", "--timeout=60s"])
+        .await?;
+    let left = fleet.get(&["controllerrevisions", "-A"]).await?;
+    ensure!(left["items"] == json!([]), "{left}");
+    fleet.muster.kill().await
+}
+
+async fn undo_names_a_release(fleet: &Fleet) -> Result<()> {
     // To the first, which had no cause.
     fleet
         .says(
@@ -361,7 +373,7 @@ async fn undo_restores_an_earlier_template(world: World) -> Result<()> {
     let all = [
         "1 <none>",
         "2 (failed) a second try",
-        undone[2],
+        "3 (failed) yet another",
         &second,
         &third,
         "6 * undo to revision 1",
@@ -386,15 +398,8 @@ async fn undo_restores_an_earlier_template(world: World) -> Result<()> {
             &["history", "web", "--revision", "7"],
             "muster: revision 7 of mwrs default/web not found",
         )
-        .await?;
-
-    // Revisions are deleted with the set, even without a garbage collector.
-    fleet
-        .kubectl(&["delete", "mwrs", "web", "--timeout=60s"])
-        .await?;
-    let left = fleet.get(&["controllerrevisions", "-A"]).await?;
-    ensure!(left["items"] == json!([]), "{left}");
-    fleet.muster.kill().await
+        .await
+        .map(drop)
 }
 
 async fn a_paused_set_is_neither_updated_nor_rolled_back(world: World) -> Result<()> {

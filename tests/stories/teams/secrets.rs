@@ -191,10 +191,13 @@ async fn a_reference_follows_its_secret(servers: Arc<Servers>, hub: HubKind) -> 
 
     // A new value waits like any other revision.
     site.bed.exits(0, "rollout pause db", "").await?;
+    let seen = |it: &Value| it["metadata"]["annotations"]["muster.dev/secrets-seen"].clone();
+    let before = seen(&site.on_hub("default", SETS, "db").get().await?);
     change("3").await?;
-    let count = |it: &Value| it["metadata"]["annotations"]["muster.dev/secrets-seen"].clone();
-    let has_seen =
-        |it: &Value| count(it) == it["metadata"]["annotations"]["muster.dev/secretSnapshots"];
+    let has_seen = |it: &Value| {
+        seen(it) != before
+            && seen(it) == it["metadata"]["annotations"]["muster.dev/secretSnapshots"]
+    };
     site.on_hub("default", SETS, "db")
         .is("take the value", has_seen)
         .await?;

@@ -2,17 +2,19 @@
 //! series that name it.
 
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING;
+use muster_api::replicaset::WaitsFor;
 use muster_fleet::replicaset::{ReplicaSet, SetHealth, StatusDraft, SummaryDraft};
 use muster_fleet::rollout::Tally;
 use muster_metrics::TransientGauges;
 use tokio::time::Instant;
 
-use crate::metrics::{self, SET_CLUSTERS, SET_KEPT, SET_PHASE, SET_REMOVALS};
+use crate::metrics::{self, SET_CLUSTERS, SET_KEPT, SET_PHASE, SET_REMOVALS, SET_WAITING};
 use crate::views::ObjectName;
 
 /// What the series of a set show.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct Exported {
+    waits_for: Option<WaitsFor>,
     phase: SetHealth,
     tally: Tally,
     removals: usize,
@@ -23,6 +25,7 @@ struct Exported {
 #[derive(Debug)]
 pub(super) struct PhaseGauge {
     phase: Option<SetHealth>,
+    waits_for: Option<WaitsFor>,
     is_removal_pending: bool,
     summary: SummaryDraft,
     /// The time the summary last changed.
@@ -35,6 +38,7 @@ impl Default for PhaseGauge {
     fn default() -> Self {
         Self {
             phase: None,
+            waits_for: None,
             is_removal_pending: false,
             summary: SummaryDraft::default(),
             since: Instant::now(),
@@ -69,6 +73,7 @@ impl PhaseGauge {
         self.set_removal_pending(
             kinds.any(|it| it == MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING),
         );
+        self.waits_for.clone_from(&status.waits_for);
         if self.summary != status.summary {
             self.summary = status.summary;
             self.since = Instant::now();
@@ -81,18 +86,19 @@ impl PhaseGauge {
     pub(super) fn export(&mut self, id: &ObjectName, set: &ReplicaSet) {
         let Some(phase) = self.phase else { return };
         let now = Exported {
+            waits_for: self.waits_for.clone(),
             phase,
             tally: set.tally(),
             removals: set.pending_removals(),
             kept: set.clusters_with_kept_objects(),
         };
-        if self.exported.replace(now) == Some(now) {
+        if self.exported.replace(now.clone()).as_ref() == Some(&now) {
             return;
         }
         let (id, tally) = (id.to_string(), now.tally);
         let id = id.as_str();
         let clusters = |state: &str, number: u32| SET_CLUSTERS.sample(&[id, state], number);
-        self.series.set(vec![
+        let mut series = vec![
             SET_PHASE.sample(&[id, phase.as_str()], 1),
             clusters("succeeded", tally.succeeded),
             clusters(
@@ -105,7 +111,9 @@ impl PhaseGauge {
             clusters("rolled_back", tally.rolled_back),
             SET_REMOVALS.sample(&[id], now.removals),
             SET_KEPT.sample(&[id], now.kept),
-        ]);
+        ];
+        series.extend((now.waits_for).map(|it| SET_WAITING.sample(&[id, it.as_str()], 1)));
+        self.series.set(series);
     }
 }
 

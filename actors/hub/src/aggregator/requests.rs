@@ -201,18 +201,19 @@ impl ReplicaSetAggregator {
         let Lane::Work(key) = lane else {
             let delay = self.retries.insert(lane.clone());
             // The watch brings the change of the other writer, or the deletion of the set.
-            let is_news = !error.is_conflict() && !(*lane == Lane::Record && error.is_not_found());
+            let is_reported =
+                !(error.is_conflict() || *lane == Lane::Record && error.is_not_found());
             let what = match lane {
                 Lane::Pins => "read the Secrets",
                 Lane::Content(_) => "read the parts",
                 Lane::Record => "record the release",
                 _ => "update revision history",
             };
-            if is_news {
+            if is_reported {
                 warn!(replica_set = %self.id, error = text, ?delay, "failed to {what}, retrying");
             }
             return Failed {
-                text: is_news.then_some(text),
+                text: is_reported.then_some(text),
                 is_unrendered: false,
             };
         };

@@ -1,12 +1,12 @@
 //! The snapshot that an aggregator publishes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use actix::{Handler, MessageResult};
 use jiff::Timestamp;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_fleet::release::Failure;
-use muster_fleet::replicaset::{ClusterPhase, ClusterStatus, View, is_paused};
+use muster_fleet::replicaset::{ClusterPhase, ClusterStatus, ClusterView, View};
 use muster_runtime::supervision::Snapshot;
 use serde::Serialize;
 
@@ -35,39 +35,29 @@ struct AggregatorSnapshot<'a> {
     complete: bool,
     /// Number of clusters in each phase.
     stands: BTreeMap<ClusterPhase, usize>,
-    clusters: Vec<ClusterSnapshot<'a>>,
+    clusters: Vec<ClusterSnapshot>,
     history: &'a History,
     /// Why the template has failed, and where.
     failure: Option<&'a Failure>,
     /// When the freeze of each cluster ends.
     frozen: &'a BTreeMap<String, Timestamp>,
-    /// Whether a user has paused the whole set.
-    paused: bool,
-    /// What runs where.
+    /// What runs where. Its clusters are in `clusters`.
     view: Option<View>,
 }
 
 /// One cluster of the set.
 #[derive(Debug, Serialize)]
-struct ClusterSnapshot<'a> {
-    name: &'a str,
-    stand: ClusterPhase,
-    since: Option<Timestamp>,
+struct ClusterSnapshot {
+    #[serde(flatten)]
+    view: ClusterView,
     values: BTreeMap<String, String>,
 }
 
-impl<'a> From<&ClusterStatus<'a>> for ClusterSnapshot<'a> {
-    fn from(cluster: &ClusterStatus<'a>) -> Self {
-        let values = cluster.values().take(MAX_VALUES);
-        Self {
-            name: cluster.cluster,
-            stand: cluster.phase,
-            since: cluster.since,
-            values: values
-                .map(|(object, name, value)| (format!("{object} {name}"), value.to_string()))
-                .collect(),
-        }
-    }
+fn values(cluster: &ClusterStatus<'_>) -> BTreeMap<String, String> {
+    let values = cluster.values().take(MAX_VALUES);
+    values
+        .map(|(object, name, value)| (format!("{object} {name}"), value.to_string()))
+        .collect()
 }
 
 impl Handler<Snapshot> for ReplicaSetAggregator {
@@ -82,8 +72,19 @@ impl Handler<Snapshot> for ReplicaSetAggregator {
         }
         let failing = self.controller.failed_writes().iter().take(MAX_FAILURES);
         let mut view = self.controller.view();
-        view.iter_mut()
-            .for_each(|it| it.clusters.truncate(MAX_CLUSTERS));
+        let mut worst = Vec::new();
+        if let Some(view) = &mut view {
+            view.leaving.truncate(MAX_CLUSTERS);
+            worst = std::mem::take(&mut view.clusters);
+        }
+        let statuses: HashMap<_, _> = clusters.iter().map(|it| (it.cluster, it)).collect();
+        let worst = worst
+            .into_iter()
+            .take(MAX_CLUSTERS)
+            .map(|view| ClusterSnapshot {
+                values: (statuses.get(&*view.name).map(|it| values(it))).unwrap_or_default(),
+                view,
+            });
         Snapshot::of(&AggregatorSnapshot {
             view,
             status: status_builder::build_status(draft, &self.status.stored, Timestamp::now()),
@@ -97,13 +98,7 @@ impl Handler<Snapshot> for ReplicaSetAggregator {
             history: &self.status.history,
             failure: self.controller.set().failure(),
             frozen: &self.lookups.freezing.on_set.0,
-            paused: (self.controller.object())
-                .is_some_and(|it| is_paused(it.metadata.annotations.as_ref())),
-            clusters: clusters
-                .iter()
-                .take(MAX_CLUSTERS)
-                .map(ClusterSnapshot::from)
-                .collect(),
+            clusters: worst.collect(),
         })
     }
 }

@@ -7,8 +7,8 @@ use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::replicaset::{
-    AggregatedValue, ManifestWorkReplicaSetSummary, PlacementSummary, ReplicaSetPhase,
-    ResourceFeedback, RolloutStatus, ValueCount,
+    AggregatedValue, ManifestWorkReplicaSetSummary, PlacementSummary, ReleaseCount,
+    ReplicaSetPhase, ResourceFeedback, RolloutStatus, ValueCount, WaitsFor,
 };
 use muster_fleet::replicaset::{ResourceSum, StatusDraft, SummaryDraft, ValueSum};
 use muster_work::conditions::truncate_message;
@@ -97,6 +97,8 @@ pub(super) fn build_status(
         observed_generation: Some(draft.generation),
         rollout: draft.rollout,
         blockers: Some(draft.blockers),
+        releases: draft.releases,
+        waits_for: draft.waits_for,
     }
 }
 
@@ -136,6 +138,8 @@ pub(super) struct Rollout<'a> {
     #[serde(rename = "rollout")]
     position: Option<&'a RolloutStatus>,
     blockers: Option<&'a [Blocker]>,
+    releases: Option<&'a [ReleaseCount]>,
+    waits_for: Option<&'a WaitsFor>,
 }
 
 impl<'a> Rollout<'a> {
@@ -150,6 +154,8 @@ impl<'a> Rollout<'a> {
             observed_generation,
             rollout,
             blockers,
+            releases,
+            waits_for,
         } = status;
         Self {
             conditions,
@@ -159,6 +165,8 @@ impl<'a> Rollout<'a> {
             observed_generation: *observed_generation,
             position: rollout.as_ref(),
             blockers: blockers.as_deref(),
+            releases: (!releases.is_empty()).then_some(releases),
+            waits_for: waits_for.as_ref(),
             message: (!message.is_empty()).then_some(message),
         }
     }
@@ -202,6 +210,8 @@ mod tests {
             feedback: Vec::new(),
             rollout: None,
             blockers: Vec::new(),
+            releases: Vec::new(),
+            waits_for: None,
         }
     }
 

@@ -17,10 +17,6 @@ async fn only_staged_objects_that_nothing_uses_are_collected() {
     let options =
         json!({"parts": ["used"], "secretRefs": [{"name": "used", "target": {"name": "db"}}]});
     hub.create_set("web", &["used"], options).await;
-    let history = json!([{"templates": [], "placementRefs": [{"name": "earlier"}], "options": {}}]);
-    let annotations = json!({"muster.dev/history": history.to_string()});
-    hub.patch_set("web", json!({"metadata": {"annotations": annotations}}))
-        .await;
     let parts: Api<ControllerRevision> = Api::namespaced(hub.client.clone(), "default");
     let secrets: Api<Secret> = Api::namespaced(hub.client.clone(), "default");
     let (placements, params) = (hub.placements(), PostParams::default());
@@ -59,7 +55,7 @@ async fn only_staged_objects_that_nothing_uses_are_collected() {
     .await;
     assert_eq!(exists("used").await, [true; 3]);
     assert_eq!(exists("foreign").await, [true; 3]);
-    // A revision has snapshots of its Secrets.
-    assert_eq!(exists("earlier").await, [true, false, true]);
+    // A revision has snapshots of its Secrets, and no placement.
+    assert_eq!(exists("earlier").await, [true, false, false]);
     hub.stop().await;
 }

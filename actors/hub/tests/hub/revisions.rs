@@ -210,27 +210,17 @@ async fn old_revisions_are_pruned_to_the_history_limit() {
 }
 
 #[actix::test]
-async fn templates_replaced_during_a_pause_get_no_revision() {
+async fn a_template_that_comes_during_a_pause_is_a_release_that_no_work_gets() {
     let hub = Hub::with_set(1).await;
     hub.wait_for_history(&[(1, "one")]).await;
+    let before = hub.wait_for_works(&["c1"]).await;
     hub.annotate(names::PAUSED_ANNOTATION, json!("true")).await;
     hub.set_template("two").await;
-    hub.set_template("three").await;
-    let generation = hub.sets().get("web").await.unwrap().metadata.generation;
-    eventually("the hub has seen the template", || async {
-        let status = hub.status("web").await;
-        let seen = status.conditions.iter().map(|c| c.observed_generation);
-        let seen: Vec<_> = seen.collect();
-        if seen.iter().all(|seen| *seen == generation) {
-            Ok(())
-        } else {
-            Err(seen)
-        }
-    })
-    .await;
-    hub.wait_for_history(&[(1, "one")]).await;
-    hub.annotate(names::PAUSED_ANNOTATION, Value::Null).await;
-    hub.wait_for_history(&[(1, "one"), (2, "three")]).await;
+    hub.wait_for_history(&[(1, "one"), (2, "two")]).await;
+    hub.wait_for_message(|it| it.starts_with("release 1 in 1 cluster; "))
+        .await;
+    let after = hub.wait_for_works(&["c1"]).await;
+    assert_eq!(after[0].metadata.generation, before[0].metadata.generation);
     hub.stop().await;
 }
 

@@ -268,7 +268,7 @@ async fn a_pause_stops_work_writes_but_not_status_updates() {
     .await;
     assert_eq!(
         status.message,
-        "ManifestWorks available in 0/2 clusters; paused by annotation muster.dev/paused"
+        "release 1 in 1 cluster, none in 1; 0 healthy; paused by annotation muster.dev/paused"
     );
     hub.catch_up("other").await;
     let works = hub.wait_for_works(&["c2"]).await;

@@ -144,6 +144,16 @@ groups:
           summary: "the rollout of {{ $labels.set }} makes no progress"
           description: "{{ $labels.set }} is under way, and nothing has changed in it for half an hour."
           runbook_url: docs/troubleshooting.md#musterrolloutstalled
+      # Approvals, pauses, soaks and windows are waits that someone has asked for.
+      - alert: MusterRolloutBlocked
+        expr: max by (namespace, job, set, reason) (muster_mwrs_waiting{reason=~"Condition|Dependency|Agents"}) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "the rollout of {{ $labels.set }} is blocked"
+          description: "{{ $labels.set }} has waited for an hour, with the reason {{ $labels.reason }}."
+          runbook_url: docs/troubleshooting.md#musterrolloutblocked
       - alert: MusterMassRemovalPending
         expr: max by (namespace, job, set) (muster_mwrs_pending_removal_clusters) > 0
         labels:

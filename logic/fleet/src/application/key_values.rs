@@ -5,7 +5,7 @@
 
 use muster_api::set_options::Override;
 use muster_contract::annotations::{KEEP_VALUES_ANNOTATION, REPLACE_ANNOTATION};
-use muster_work::keys::{REQUESTED, Replacement};
+use muster_work::keys::{REQUESTED, Replacement, request};
 use muster_work::protection::has_kept_values;
 use serde_json::Value;
 
@@ -38,7 +38,7 @@ pub fn request_replacement(
 ) -> Result<(), ApplicationError> {
     for secret in secrets(bundle).map(|it| &mut it.object) {
         // The request of another set, from which these manifests are promoted, does not count.
-        if secret["metadata"]["annotations"][REPLACE_ANNOTATION] == REQUESTED {
+        if request(secret).is_some() {
             annotate(secret, REPLACE_ANNOTATION, None);
         }
     }
@@ -80,11 +80,24 @@ pub struct Circumstances<'a> {
     pub is_update: bool,
     /// Whether it takes the objects of others over, for whose values no earlier request was meant.
     pub takes_over: bool,
+    /// Its generation, which tells a request from the earlier ones.
+    pub generation: Option<i64>,
+    /// Whether it has failed, so that a request for the same values is a new one.
+    pub has_failed: bool,
     /// The old and the new overrides of the set.
     pub overrides: [&'a [Override]; 2],
 }
 
 impl Circumstances<'_> {
+    /// Returns the annotation for a Secret that `--replace-secret` names. An agent follows each one once.
+    fn request_for(&self, secret: &Value, earlier: &EarlierValues) -> Option<String> {
+        let old = earlier.of(&full_name(secret));
+        let old = old.filter(|old| values_of(secret).is_none_or(|it| it == old.values));
+        let old = old.and_then(|it| it.replacement.clone());
+        old.filter(|it| it.starts_with(REQUESTED) && !self.has_failed && !self.takes_over)
+            .or_else(|| Some(format!("{REQUESTED}-{}", self.generation?)))
+    }
+
     fn changes_patches_of(&self, secret: &Value) -> bool {
         let is_for_it = |it: &&Override| {
             it.target.kind == "Secret" && secret["metadata"]["name"] == *it.target.name
@@ -103,6 +116,10 @@ pub fn guard_values(
 ) -> Vec<(String, Exposure)> {
     let (mut exposed, keys) = (Vec::new(), bundle.keys());
     for secret in secrets(bundle).map(|it| &mut it.object) {
+        if let Some(own) = request(secret).and_then(|_| circumstances.request_for(secret, earlier))
+        {
+            annotate(secret, REPLACE_ANNOTATION, Some(&own));
+        }
         if has_kept_values(secret) || Replacement::of(secret) == Replacement::Any {
             continue;
         }
@@ -134,8 +151,12 @@ pub fn guard_values(
                 (Exposure::Changed, Some(REFUSED))
             }
             Some(old) => match old.replacement.as_deref() {
-                Some(REQUESTED) if !circumstances.takes_over && !earlier.are_doubtful => {
-                    annotate(secret, REPLACE_ANNOTATION, Some(REQUESTED));
+                Some(old)
+                    if old.starts_with(REQUESTED)
+                        && !circumstances.takes_over
+                        && !earlier.are_doubtful =>
+                {
+                    annotate(secret, REPLACE_ANNOTATION, Some(old));
                     continue;
                 }
                 Some(REFUSED) if !is_referenced => (Exposure::Unchanged, Some(REFUSED)),

@@ -15,6 +15,7 @@ use muster_api::set::SetOptions;
 use muster_api::set_options::{ANNOTATION_PREFIX, AdoptionPolicy, Hooks};
 use muster_api::work::{Manifest, ManifestConfigOption, ManifestWorkSpec};
 use muster_contract::annotations::{CONSENT_ANNOTATION, UNDO_ANNOTATION};
+use muster_contract::consent::key_of;
 use muster_contract::extensions::ARGO_OPTIONS;
 use serde_json::{Value, from_value, json};
 
@@ -38,6 +39,21 @@ pub const PLACEMENT_OF_LABEL: &str = "muster.dev/placement-of";
 pub const STAGED_LABEL: &str = "muster.dev/staged";
 /// The group of an entry in `manifestConfigs` that matches no object. See [`Objects::annotate`].
 const DIGEST_GROUP: &str = "parts.muster.dev";
+
+/// Returns the value of [`TAKE_OVER_OF_ANNOTATION`]. A name that follows a label could reach any object.
+fn scope_of_takeover(
+    bundle: &Bundle,
+    template: &ManifestWorkSpec,
+    options: &SetOptions,
+) -> Result<String, ApplicationError> {
+    let has_open_name = |it: &Value| key_of(it).replace("${cluster.name}", "").contains("${");
+    if options.substitute.is_some() && bundle.all().any(has_open_name) {
+        return Err(ApplicationError::Flags(
+            "--take-over needs fixed names, and that of an object follows a cluster's labels or claims",
+        ));
+    }
+    Ok(takeover_scope(&serde_json::to_value(template)?, options))
+}
 
 /// Returns the target namespace of the last `muster apply`.
 pub fn target_namespace(set: &ManifestWorkReplicaSet) -> Option<&str> {
@@ -192,7 +208,7 @@ impl Objects {
         options.parts =
             (!parts.is_empty()).then(|| parts.iter().map(ResourceExt::name_any).collect());
         if changes.take_over {
-            let scope = takeover_scope(&serde_json::to_value(template)?, &options);
+            let scope = scope_of_takeover(bundle, template, &options)?;
             (set.annotations_mut()).insert(TAKE_OVER_OF_ANNOTATION.to_owned(), scope);
         }
         set.spec.options = options;

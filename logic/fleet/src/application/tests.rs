@@ -303,6 +303,8 @@ fn a_request_to_replace_a_key_lasts_until_its_values_change_again() {
         request_replacement(&mut bundle, &names, &[]).unwrap();
         let changed = earlier.restore_in(&mut bundle);
         let circumstances = Circumstances {
+            generation: None,
+            has_failed: false,
             is_update: earlier.has("db"),
             takes_over,
             overrides: [&[], &[]],

@@ -102,8 +102,8 @@ impl Configs {
         let (by_name, mut found): (BTreeMap<_, _>, _) = (by_name.collect(), Self::default());
         for (place, workload) in all.filter(|it| is_restartable(it.1)) {
             let namespace = text(workload, "namespace");
-            let used = configs_of(&workload["spec"]["template"]["spec"]).into_iter();
-            let used = used.filter_map(|(kind, name)| by_name.get(&(namespace, kind, name)));
+            let named = configs_of(&workload["spec"]["template"]["spec"]).into_iter();
+            let configs = named.filter_map(|(kind, name)| by_name.get(&(namespace, kind, name)));
             let name = (&workload["kind"], namespace, text(workload, "name"));
             let mut user = User {
                 place,
@@ -112,7 +112,7 @@ impl Configs {
                 sources: BTreeSet::new(),
             };
             let mut content = Vec::new();
-            for (at, config) in used {
+            for (at, config) in configs {
                 let values = ["data", "stringData", "binaryData"].map(|it| &config[it]);
                 let mut texts: Vec<Value> = values.into_iter().cloned().collect();
                 let references = variations.secret_refs.iter();
@@ -162,8 +162,8 @@ impl Configs {
             let all = (
                 &first.salt,
                 own,
-                Vec::from_iter(selected),
-                Vec::from_iter(values),
+                selected.collect::<Vec<_>>(),
+                values.collect::<Vec<_>>(),
             );
             let workload = &mut spec["workload"]["manifests"][user.place.1];
             if is_restartable(workload) {

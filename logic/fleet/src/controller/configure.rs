@@ -7,7 +7,7 @@ use super::messages::Notice;
 use super::shelf::Finish;
 use super::state::{Controller, Surroundings};
 use crate::blueprint::{Blueprint, FirstConfigs};
-use crate::release::{Clusters, RevisionId, State, approved_removal};
+use crate::release::{Clusters, Release, Releases, RevisionId, State, approved_removal};
 use crate::replicaset::{Inputs, Pause, Policy, Template};
 
 impl Controller {
@@ -90,7 +90,7 @@ impl Controller {
                 salt: view.metadata.uid.clone().unwrap_or_default(),
             }),
         });
-        let needed = releases.into_iter().flat_map(|it| it.revisions());
+        let needed = releases.into_iter().flat_map(Releases::revisions);
         let needed: Vec<_> = needed.chain(spec).collect();
         // What else clusters need is read again. A set whose spec has failed keeps what may replace that.
         let is_other = std::mem::replace(&mut self.shelf.spec, spec) != spec;
@@ -152,7 +152,7 @@ impl Controller {
         let was_open = |number| {
             before
                 .and_then(|it| it.get(number))
-                .is_some_and(|it| it.is_open())
+                .is_some_and(Release::is_open)
         };
         let mut failed = now.into_iter().flat_map(|it| it.all());
         let failure = failed.find_map(|it| it.failure.as_ref().filter(|_| was_open(it.number)));
@@ -161,7 +161,7 @@ impl Controller {
 
     /// Finds out whether a cluster with an earlier revision has other values than its work.
     pub(super) fn check_values(&mut self, cluster: &ClusterName, around: Surroundings<'_>) {
-        let (set, shelf) = (&self.set, &mut self.shelf);
+        let (set, stored) = (&self.set, &mut self.shelf);
         let work = set
             .first_work(cluster)
             .filter(|_| set.policy().is_guarded());
@@ -170,12 +170,12 @@ impl Controller {
             .zip(self.settings.rules.as_ref())
             .and_then(|(work, rules)| {
                 let id = work.pin().revision;
-                let varies = shelf.get(id).map(|it| it.varies());
+                let varies = stored.get(id).map(|it| it.varies());
                 let varies = varies.or_else(|| Some(set.history().get(id)?.varies))?;
                 if varies {
-                    shelf.want(id, None);
+                    stored.want(id, None);
                 }
-                let renderer = varies.then(|| shelf.renderer(id, rules))??;
+                let renderer = varies.then(|| stored.renderer(id, rules))??;
                 let values = around.values.get(cluster)?;
                 Some(!renderer.has_values(work.inputs, Some(values)))
             });

@@ -136,22 +136,23 @@ impl Shelf {
         }
     }
 
-    /// Takes the result of a read. Returns the works that have waited for it.
+    /// Takes a revision that was read. Returns the works that have waited for it.
     pub(super) fn finish_read(
         &mut self,
         id: RevisionId,
-        result: Result<Arc<Blueprint>, String>,
+        blueprint: Arc<Blueprint>,
     ) -> BTreeSet<WorkKey> {
-        match (self.entries.get_mut(&id), result) {
-            (Some(entry), Ok(blueprint)) => {
-                (entry.blueprint, entry.error, entry.is_busy) = (Some(blueprint), None, false);
-                std::mem::take(&mut entry.awaited)
-            }
-            (Some(entry), Err(error)) if entry.loaded().is_none() => {
-                entry.error = Some(error);
-                BTreeSet::new()
-            }
-            _ => BTreeSet::new(),
+        let Some(entry) = self.entries.get_mut(&id) else {
+            return BTreeSet::new();
+        };
+        (entry.blueprint, entry.error, entry.is_busy) = (Some(blueprint), None, false);
+        std::mem::take(&mut entry.awaited)
+    }
+
+    /// Takes the message of a read that has failed.
+    pub(super) fn fail_read(&mut self, id: RevisionId, message: String) {
+        if let Some(entry) = self.entries.get_mut(&id).filter(|it| it.loaded().is_none()) {
+            entry.error = Some(message);
         }
     }
 

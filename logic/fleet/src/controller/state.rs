@@ -13,6 +13,7 @@ use muster_work::kind_rules::KindRules;
 use super::messages::Notice;
 use super::objects::{Compiled, SetView};
 use super::shelf::Shelf;
+use crate::application::secret_prefix;
 use crate::blueprint::{Blueprint, ClusterValues};
 use crate::release::{Clusters, Provenance, RevisionId, Steering, UndoOrder};
 use crate::replicaset::{
@@ -63,6 +64,7 @@ pub(super) struct Pins {
 
 /// The write of the record.
 #[derive(Debug, Clone, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Record {
     /// Whether a write is due or under way.
     pub(super) is_pending: bool,
@@ -278,6 +280,7 @@ impl Controller {
 
     /// Returns what runs where. Costs O(clusters log clusters).
     pub fn view(&self) -> Option<View> {
-        Some(self.set.view(&self.steering()?))
+        let set = self.set.undo_facts(secret_prefix, self.annotations());
+        Some(self.set.view(&self.steering()?, &set))
     }
 }

@@ -18,7 +18,7 @@ impl Controller {
     pub fn handle(&mut self, input: Input, around: Surroundings<'_>) -> bool {
         self.tick(around);
         match input {
-            Input::Set(view, compiled) => return self.set_changed(view, compiled, around),
+            Input::Set(view, compiled) => return self.set_changed(&view, &compiled, around),
             Input::Values(cluster) => self.values_changed(&cluster, around),
             Input::Placement(name, facts) => {
                 self.set.set_placement(&name, facts);
@@ -134,17 +134,17 @@ impl Controller {
 
     fn set_changed(
         &mut self,
-        view: Arc<SetView>,
-        compiled: Arc<Compiled>,
+        view: &Arc<SetView>,
+        compiled: &Arc<Compiled>,
         around: Surroundings<'_>,
     ) -> bool {
         if self.object.is_none() {
-            self.resume(&view, around.now);
+            self.resume(view, around.now);
         }
         let before = self
             .object
-            .replace((Arc::clone(&view), Arc::clone(&compiled)));
-        let before = before.filter(|it| Arc::ptr_eq(&it.1, &compiled));
+            .replace((Arc::clone(view), Arc::clone(compiled)));
+        let before = before.filter(|it| Arc::ptr_eq(&it.1, compiled));
         let (old, new) = (before.as_ref().map(|it| &it.0.metadata), &view.metadata);
         let is_same = |old: &ObjectMeta| {
             (
@@ -208,7 +208,7 @@ impl Controller {
         let before = errors(self);
         let mut has_changed = false;
         match response {
-            Response::Work(key, outcome) => return self.written(key, outcome, around),
+            Response::Work(key, outcome) => return self.written(&key, outcome, around),
             Response::Failed(Lane::Work(key), failed) => return self.write_failed(key, failed),
             Response::Pinned => {
                 (self.pins.is_busy, self.pins.error) = (false, None);
@@ -219,14 +219,14 @@ impl Controller {
                 (self.pins.is_due, self.pins.error) = (true, text);
             }
             Response::Loaded(id, blueprint) => {
-                for key in self.shelf.finish_read(id, Ok(blueprint)) {
+                for key in self.shelf.finish_read(id, blueprint) {
                     self.set.retry(&key);
                 }
                 self.check_all_values(around);
                 has_changed = true;
             }
             Response::Failed(Lane::Content(id), Failed { text, .. }) => {
-                self.shelf.finish_read(id, Err(text.unwrap_or_default()));
+                self.shelf.fail_read(id, text.unwrap_or_default());
                 // A snapshot may be missing.
                 (self.pins.is_due, has_changed) = (true, true);
             }

@@ -190,13 +190,13 @@ impl Controller {
 
     pub(super) fn written(
         &mut self,
-        key: WorkKey,
+        key: &WorkKey,
         outcome: WriteOutcome,
         around: Surroundings<'_>,
     ) {
-        self.works.in_flight.remove(&key);
-        self.works.failed.remove(&key);
-        let is_gone = self.works.gone_in_flight.remove(&key);
+        self.works.in_flight.remove(key);
+        self.works.failed.remove(key);
+        let is_gone = self.works.gone_in_flight.remove(key);
         match outcome {
             WriteOutcome::Work(facts) => {
                 if let Some(mut facts) = facts.filter(|_| !is_gone) {
@@ -207,7 +207,7 @@ impl Controller {
             // A live set waits for the watch, which may yet deliver earlier states of the work.
             WriteOutcome::DeleteAccepted { is_gone } if !is_gone || !self.is_deleting() => {
                 // The watch may have been faster, and then nothing would remove the key again.
-                if self.set.work(&key).is_some() {
+                if self.set.work(key).is_some() {
                     self.works.deleted.insert(key.clone());
                 }
             }
@@ -216,7 +216,7 @@ impl Controller {
             }
         }
         // The work was skipped while the write was in flight.
-        self.set.retry(&key);
+        self.set.retry(key);
     }
 
     pub(super) fn write_failed(&mut self, key: WorkKey, failed: Failed) {

@@ -86,6 +86,7 @@ pub(super) fn adopt(
         marked: None,
         restored: None,
         configs: None,
+        skipped: [].into(),
         former: Former::default(),
     };
     Some(Change {
@@ -102,6 +103,7 @@ pub(super) fn adopt(
 /// Returns the record of a set that no cluster has.
 fn first(spec: &Spec<'_>, request: &Request<'_>, seen: u32) -> Change {
     let releases = Releases {
+        skipped: [].into(),
         current: Release {
             essentials: spec.recorded(),
             time: request.time,

@@ -76,7 +76,7 @@ pub struct Change {
     /// The mark of a failure.
     pub failure: Option<Failure>,
     pub(super) expiry: Expiry,
-    /// Whether works must wait for it. They need not for the note that a stage is through.
+    /// Whether works must wait for it. They need not for the note that a stage has finished.
     pub holds_works: bool,
 }
 

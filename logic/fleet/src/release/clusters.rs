@@ -121,6 +121,8 @@ pub enum RolloutResult {
     Complete {
         /// The stages that have clusters.
         stages: Vec<String>,
+        /// The named stages that have none.
+        skipped: Vec<String>,
     },
     /// It cannot go on.
     Failed {

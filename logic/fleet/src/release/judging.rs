@@ -21,7 +21,7 @@ pub trait Clusters {
     /// Returns the stages that the current release has got through, and that its record lacks.
     fn newly_passed(&mut self) -> Vec<String>;
 
-    /// Returns whether nothing would fail the current release any more, least of all this cluster.
+    /// Returns whether nothing would fail the current release anymore, least of all this cluster.
     fn has_recovered(&mut self, cluster: &str) -> bool;
 
     /// Returns the number of a replaced release that has a new result, and that result.

@@ -48,6 +48,9 @@ pub struct Provenance {
     /// The user who has approved each group.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub approvals: BTreeMap<String, String>,
+    /// When each group was approved.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub approved_at: BTreeMap<String, Timestamp>,
     /// The user who has aborted it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub aborted_by: Option<String>,
@@ -124,8 +127,12 @@ impl Provenance {
         let shrinkage = shrinkage_approval(set.generation.unwrap_or_default());
         let approvals = Approval::all(annotations)
             .filter(|(_, it)| it.template.starts_with(&revision) || it.template == shrinkage);
-        let user = |it: Approval<'_>| it.signature.map_or("", |it| it.0).to_owned();
-        own.approvals = (approvals.map(|(group, it)| (group.to_owned(), user(it)))).collect();
+        (own.approvals, own.approved_at) = Default::default();
+        for (group, approval) in approvals {
+            let (user, time) = approval.signature.unwrap_or_default();
+            own.approvals.insert(group.to_owned(), user.to_owned());
+            (own.approved_at).extend(time.parse().ok().map(|it| (group.to_owned(), it)));
+        }
         let failure = Failure::read(annotations).filter(|it| it.is_of(current.revision));
         own.aborted_by = failure.and_then(|it| it.by);
         Some(own)
@@ -150,6 +157,11 @@ impl Provenance {
         let (mut all, mut own) = (earlier.to_vec(), self.clone());
         if let Some(known) = all.pop_if(|it| it.release == self.release) {
             own.approvals = known.approvals.into_iter().chain(own.approvals).collect();
+            own.approved_at = known
+                .approved_at
+                .into_iter()
+                .chain(own.approved_at)
+                .collect();
             own.aborted_by = own.aborted_by.or(known.aborted_by);
         }
         all.push(own);

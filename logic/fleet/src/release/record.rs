@@ -177,6 +177,9 @@ pub struct Releases {
     /// The configuration with which each workload has come, if that is known. Any other restarts it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub configs: Option<ConfigDigests>,
+    /// The stages that had no cluster when the last release was complete. They keep their stable releases.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) skipped: BTreeSet<String>,
     #[serde(flatten, skip_serializing)]
     pub(super) former: Former,
 }
@@ -240,6 +243,20 @@ impl Releases {
         (same.clone().find(|it| it.covers(pin))).or_else(|| same.next_back())
     }
 
+    /// Like [`Self::release_of`], for users: of the releases that ship the same, it names the newest.
+    pub fn shown_for(&self, pin: Pin) -> Option<&Release> {
+        let counts = |it: &Release| it.state != State::Failed || it.number == self.current.number;
+        let mut same = self.all().filter(|it| it.revision == pin.revision);
+        same.find(|it| counts(it)).or_else(|| self.release_of(pin))
+    }
+
+    /// Returns the release that a cluster with this one, or with none, has yet to get.
+    pub fn ahead_of(&self, own: Option<&Release>) -> Option<&Release> {
+        let newest = self.all().find(|it| it.state != State::Failed)?;
+        let is_older = |it: &Release| it.number < newest.number && it.revision != newest.revision;
+        own.is_none_or(is_older).then_some(newest)
+    }
+
     /// Returns the newest release that has got through a stage, and has not failed or been undone.
     pub fn stable(&self, stage: &str, history: &History) -> Option<&Release> {
         self.available(history)
@@ -269,7 +286,12 @@ impl Releases {
     pub(super) fn needed(&self) -> impl Iterator<Item = &Release> {
         let oldest = self.last_complete().map_or(0, |it| it.number);
         let since = self.all().take_while(move |it| it.number >= oldest);
-        since.filter(|it| it.is_proven() || it.is_open() && !it.stages.is_empty())
+        let of_skipped = self.skipped.iter().filter_map(|stage| {
+            self.all()
+                .find(|it| it.state != State::Failed && it.stages.contains(stage))
+        });
+        let since = since.filter(|it| it.is_proven() || it.is_open() && !it.stages.is_empty());
+        since.chain(of_skipped)
     }
 
     /// Returns the revisions that the record itself may send a cluster to.

@@ -33,6 +33,43 @@ pub enum Refusal {
     Superseded(u32),
     #[error("release {0} has failed; nothing was approved")]
     HasFailed(u32),
+    #[error(
+        "a restore holds some of its clusters, and the history is that of the backup; apply the \
+         manifests that they should run, or run muster rollout approve {0} --restore"
+    )]
+    Held(String),
+    #[error("cannot roll back a paused set; resume it first with muster rollout resume {0}")]
+    Paused(String),
+    #[error("cannot roll back a frozen set; unfreeze it first")]
+    Frozen,
+    #[error(
+        "a removal from clusters is waiting, and an undo changes only the manifests; apply the \
+         earlier clusters again, or name a release with --to-revision"
+    )]
+    Leaving,
+    #[error(
+        "only a referenced Secret has changed since revision {0}, and an undo keeps its present \
+         value; change that Secret on the hub"
+    )]
+    OnlyReferences(u32),
+}
+
+/// What an undo depends on besides the releases.
+#[derive(Debug, Clone)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct UndoFacts {
+    /// The name of the set.
+    pub name: String,
+    /// How the names of the Secrets start that belong to its manifests.
+    pub shipped: String,
+    /// Whether a restore holds some of its clusters.
+    pub is_held: bool,
+    /// Whether the whole set is paused.
+    pub is_paused: bool,
+    /// Whether the whole set is frozen.
+    pub is_frozen: bool,
+    /// Whether a removal from clusters is waiting.
+    pub is_leaving: bool,
 }
 
 fn join(numbers: &[u32]) -> String {
@@ -165,6 +202,40 @@ impl Steering<'_> {
             _ if is_in_spec(release) => Way::Already,
             _ => Way::Restore(release.clone().into(), None),
         })
+    }
+
+    /// Like [`Self::undo`], for a user's order.
+    ///
+    /// # Errors
+    ///
+    /// Also fails if no cluster could follow, or nothing would change.
+    pub fn order_undo(&self, to: Option<u32>, set: &UndoFacts) -> Result<Way, Refusal> {
+        match to {
+            _ if set.is_held => Err(Refusal::Held(set.name.clone())),
+            _ if set.is_paused => Err(Refusal::Paused(set.name.clone())),
+            _ if set.is_frozen => Err(Refusal::Frozen),
+            None if set.is_leaving => Err(Refusal::Leaving),
+            _ => match self.undo(to)? {
+                Way::Restore(to, _) if self.differs_only_in_references(&to, &set.shipped) => {
+                    Err(Refusal::OnlyReferences(to.number))
+                }
+                way => Ok(way),
+            },
+        }
+    }
+
+    /// Returns whether an undo would write what the spec and all later releases have shipped already.
+    fn differs_only_in_references(&self, to: &Release, shipped: &str) -> bool {
+        let freshness = |revision| self.history.get(revision).map(|it| &it.freshness);
+        let mut later = (self.releases.into_iter().flat_map(Releases::all))
+            .take_while(|it| it.number > to.number);
+        let both = freshness(to.revision).zip(freshness(self.revision));
+        self.manifests == to.manifests
+            && later.all(|it| it.manifests == to.manifests)
+            && both.is_some_and(|(old, new)| {
+                old.restarted_at == new.restarted_at
+                    && old.renewed(new, shipped).as_ref() == Some(new)
+            })
     }
 
     /// Returns the revision that an approval names.

@@ -96,12 +96,12 @@ impl Releases {
             return target;
         }
         if has_turn {
-            return Target::Release(self.mark_after(position, own, &self.current));
+            return Target::Release(Self::mark_after(position, own, &self.current));
         }
         if let Some(stable) = self.catch_up(cluster, own, history) {
             return Target::Other {
                 pin: stable.pin(),
-                mark: self.mark_after(position, own, stable),
+                mark: Self::mark_after(position, own, stable),
                 cause: Move::CatchUp,
             };
         }
@@ -142,14 +142,17 @@ impl Releases {
         history: &History,
     ) -> Option<Target> {
         let has_missed = cluster.is_guarded && !position.has_started;
-        if !own.goes_back && !cluster.has_failed && !(has_missed && own.state == State::Replaced) {
+        if !(own.goes_back || cluster.has_failed || has_missed && own.state == State::Replaced) {
             return None;
         }
         let before = position.mark.before.and_then(|it| self.release_of(it));
         let before = before.filter(|it| !it.goes_back && !history.lacks(it.revision));
         let stable = self.stable(cluster.stage, history);
         let known = stable.filter(|it| self.has_had(position, it));
-        let stable = known.or_else(|| self.approved(cluster, history)).or(stable);
+        // Behind a gate, what the cluster ran is the only other release that may enter its stage.
+        let stable = known
+            .or_else(|| self.approved(cluster, history))
+            .or(stable.and(before));
         let is_unproven = self.is_unproven(own, cluster.stage, history);
         let (to, cause) = if own.goes_back {
             let cause = if position.health == Health::Succeeded && !has_turn {
@@ -167,9 +170,9 @@ impl Releases {
             let ran = before.filter(|it| has_missed || it.number < stable.number);
             (ran.or(Some(stable)), Move::Alone)
         } else {
-            // It would start a replaced release on its return, or one that a user has taken back.
-            let is_taken_back = |it: &&Release| it.revision == self.current.revision;
-            let ran = before.filter(|it| position.is_offline || is_taken_back(it));
+            // It would start a replaced release on its return, or one that a user has undone.
+            let is_undone = |it: &&Release| it.revision == self.current.revision;
+            let ran = before.filter(|it| position.is_offline || is_undone(it));
             let is_due = has_missed && is_unproven && own.state == State::Replaced;
             (Some(ran.filter(|_| is_due)?), Move::BackAtOnce)
         };
@@ -181,7 +184,7 @@ impl Releases {
         if to.revision == position.revision || has_turn && !is_current(to) && !is_current(own) {
             return None;
         }
-        let after = self.mark_after(Some(position), Some(own), to);
+        let after = Self::mark_after(Some(position), Some(own), to);
         let is_new = before.is_some_and(|it| it.number < to.number && it.manifests != to.manifests);
         Some(Target::Other {
             pin: to.pin(),
@@ -230,7 +233,7 @@ impl Releases {
     }
 
     /// Returns the mark of a cluster that gets a release.
-    fn mark_after(&self, position: Option<&Position>, own: Option<&Release>, to: &Release) -> Mark {
+    fn mark_after(position: Option<&Position>, own: Option<&Release>, to: &Release) -> Mark {
         let Some(position) = position else {
             return Mark::default().with(to.number);
         };

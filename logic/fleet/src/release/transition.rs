@@ -37,21 +37,19 @@ pub fn next_change(
         clusters,
     };
     // An abort and a result come first, because they count even if another release follows at once.
-    let (mut releases, expiry, holds_works) = match next.abort().or_else(|| next.judge()) {
-        Some((releases, expiry)) => (releases, expiry, true),
-        None => {
+    let (mut releases, expiry, holds_works) =
+        if let Some((releases, expiry)) = next.abort().or_else(|| next.judge()) {
+            (releases, expiry, true)
+        } else {
             let passed = next.pass();
             next.record = passed.as_ref().unwrap_or(stored);
-            match next.start().or_else(|| next.fill()) {
-                Some((releases, expiry)) => (releases, expiry, true),
-                None => match passed {
-                    Some(passed) => (passed, Expiry::Nothing, false),
-                    None if stored.has_mark(request) => return None,
-                    None => (stored.clone(), Expiry::Nothing, true),
-                },
+            match (next.start().or_else(|| next.fill()), &passed) {
+                (Some((releases, expiry)), _) => (releases, expiry, true),
+                (None, Some(passed)) => (passed.clone(), Expiry::Nothing, false),
+                (None, None) if stored.has_mark(request) => return None,
+                (None, None) => (stored.clone(), Expiry::Nothing, true),
             }
-        }
-    };
+        };
     // A retry that has come meanwhile must outlast this change.
     let is_retried = stored.is_retried(request) && releases.current.number == stored.current.number;
     let mut failure = None;
@@ -94,7 +92,7 @@ impl<C: Clusters> Next<'_, C> {
             State::Failed => goes_back && !current.goes_back,
             State::Complete | State::Replaced => false,
         };
-        is_due.then(|| self.fail(current, failure.clone()))
+        is_due.then(|| self.fail(current, failure))
     }
 
     /// Takes the results of the releases that clusters are on their way to.
@@ -103,10 +101,11 @@ impl<C: Clusters> Next<'_, C> {
         let current = &record.current;
         match current.state {
             State::Rolling => match self.clusters.result() {
-                Some(RolloutResult::Complete { stages }) => {
+                Some(RolloutResult::Complete { stages, skipped }) => {
                     let mut next = record.clone();
                     next.current.state = State::Complete;
                     next.current.stages.extend(stages);
+                    next.skipped = skipped.into_iter().collect();
                     next.trim_details();
                     return Some((next, Expiry::Nothing));
                 }
@@ -115,7 +114,7 @@ impl<C: Clusters> Next<'_, C> {
                         waves,
                         ..Failure::new(current.revision, cause, now)
                     };
-                    return Some(self.fail(current, failure));
+                    return Some(self.fail(current, &failure));
                 }
                 None => {}
             },
@@ -130,7 +129,9 @@ impl<C: Clusters> Next<'_, C> {
         let (number, review) = self.clusters.review()?;
         let release = record.get(number)?;
         Some(match review {
-            Review::Failed(cause) => self.fail(release, Failure::new(release.revision, cause, now)),
+            Review::Failed(cause) => {
+                self.fail(release, &Failure::new(release.revision, cause, now))
+            }
             Review::Passed {
                 stages,
                 is_complete,
@@ -331,7 +332,7 @@ impl<C: Clusters> Next<'_, C> {
     }
 
     /// Fails a release, and with it the unfinished ones that have the same manifests.
-    fn fail(&self, release: &Release, failure: Failure) -> (Releases, Expiry) {
+    fn fail(&self, release: &Release, failure: &Failure) -> (Releases, Expiry) {
         let mut next = self.record.clone();
         let goes_back = failure.rollback || self.request.rolls_back;
         let floor = next.last_complete().map_or(0, |it| it.number);
@@ -352,7 +353,7 @@ impl<C: Clusters> Next<'_, C> {
         }
         let has_ended = self.record.current != next.current;
         if has_ended {
-            next.note_failure(Some(&failure));
+            next.note_failure(Some(failure));
             let is_stranded = next.newest_stable(self.clusters.history()).is_none();
             if is_stranded && failure.by.is_none() {
                 // New values of a Secret may be the cure.

@@ -14,6 +14,7 @@ use super::parts::Parts;
 use super::policy::Policy;
 use super::state::{Course, Replan, ReplicaSet, Work};
 use super::status::counts::{Counts, PackedCounts};
+use super::status::running::Running;
 use super::status::sums::FeedbackSums;
 use super::status::unknown::Unknown;
 use super::work_key::WorkKey;
@@ -31,7 +32,9 @@ impl ReplicaSet {
         self.is_configuring = true;
         self.set_template(template);
         self.set_parts(parts);
-        inputs.into_iter().for_each(|it| self.set_inputs(it));
+        if let Some(inputs) = inputs {
+            self.set_inputs(inputs);
+        }
         self.set_policy(policy);
         self.is_configuring = false;
         if std::mem::take(&mut self.is_rebuild_due) {
@@ -225,6 +228,7 @@ impl ReplicaSet {
                 facts,
                 contribution: PackedCounts::default(),
                 reported: false,
+                is_healthy: None,
             }),
         );
         self.recount_cluster(&cluster);
@@ -243,6 +247,7 @@ impl ReplicaSet {
             facts: known,
             contribution,
             reported,
+            is_healthy,
         } = &mut **work;
         if *known == facts {
             return None;
@@ -278,6 +283,8 @@ impl ReplicaSet {
                 record_progress(rollout, &key.cluster, Some(&facts), &self.policy, self.now);
             }
         }
+        let health = is_healthy.map(|_| counts.is_healthy(&facts));
+        self.running.update(facts.pin(), is_healthy, health);
         if *reported {
             self.sums.replace(&known.report, &facts.report);
             if facts.report.truncated {
@@ -321,9 +328,10 @@ impl ReplicaSet {
 
     /// Removes a work from all indexes. Returns whether it was in them.
     fn unindex(&mut self, key: &WorkKey) -> bool {
-        let Some(work) = self.works.remove(key) else {
+        let Some(mut work) = self.works.remove(key) else {
             return false;
         };
+        (self.running).update(work.facts.pin(), &mut work.is_healthy, None);
         self.orphans.remove(key);
         if work.reported {
             self.sums.remove(&work.facts.report);
@@ -367,7 +375,7 @@ impl ReplicaSet {
         let withdrawn = self.policy.releases.as_ref().filter(|_| goes_back);
         // All works of a cluster hold the same objects, so take feedback only from the first one
         // with the current template.
-        let mut has_feedback = false;
+        let (mut has_feedback, mut has_release) = (false, false);
         for reference in &template.placements {
             let Some(placement) = self.placements.get_mut(&reference.name) else {
                 continue;
@@ -417,6 +425,9 @@ impl ReplicaSet {
                 placement.count.subtract(work.contribution.unpack());
                 placement.count.add(counts);
                 work.contribution = PackedCounts::pack(counts);
+                let health = (included && !has_release).then(|| counts.is_healthy(&work.facts));
+                has_release |= included;
+                (self.running).update(work.facts.pin(), &mut work.is_healthy, health);
                 let reports = current && !has_feedback;
                 has_feedback |= reports;
                 if reports != work.reported {
@@ -477,6 +488,7 @@ impl ReplicaSet {
             return;
         }
         self.recombine();
+        self.running = Running::default();
         self.sums = FeedbackSums::default();
         self.truncated.clear();
         self.orphans.clear();
@@ -496,6 +508,7 @@ impl ReplicaSet {
             if let Some(work) = self.works.get_mut(&key) {
                 work.contribution = PackedCounts::default();
                 work.reported = false;
+                work.is_healthy = None;
             }
             self.index(&key, &placement.unwrap_or_default());
             self.dirty.insert(key.cluster);

@@ -68,10 +68,12 @@ pub use status::progress::{
     Progress, deferred_clusters, is_stopped, is_under_way, pending_removal, progress_line,
     progress_text,
 };
+pub use status::running::what_runs;
 pub use status::set_health::{STALLED_AFTER, SetHealth};
+pub use status::states::{ClusterState, SetState};
 pub use status::sums::{FeedbackSums, ResourceSum, ValueSum};
 pub use status::verdict::Verdict;
-pub use status::view::{ClusterView, Offer, StageView, View, Wait};
+pub use status::view::{ClusterView, Offer, ReleaseView, StageView, View, Wait};
 pub use takeover::{TAKE_OVER_OF_ANNOTATION, takeover_scope};
 pub use work_key::WorkKey;
 

@@ -23,6 +23,7 @@ use super::status::counts::{Counts, PackedCounts};
 use super::status::feedback_report::Shape;
 use super::status::overlap::Overlap;
 use super::status::problems::{ProblemIndex, WorkProblem};
+use super::status::running::Running;
 use super::status::sums::FeedbackSums;
 use super::status::unknown::Unknown;
 use super::work_key::WorkKey;
@@ -64,6 +65,8 @@ pub(super) struct Work {
     pub(super) contribution: PackedCounts,
     /// Whether `facts.report` is part of the sums.
     pub(super) reported: bool,
+    /// Whether it is healthy, if it counts for its release.
+    pub(super) is_healthy: Option<bool>,
 }
 
 impl Work {
@@ -123,6 +126,7 @@ pub struct ReplicaSet {
     pub(super) dependencies: Dependencies,
     /// The clusters for which the template cannot be rendered, and why.
     pub(super) unrendered: BTreeMap<ClusterName, String>,
+    pub(super) running: Running,
     pub(super) sums: FeedbackSums,
     /// The works in `sums` whose status is truncated.
     pub(super) truncated: BTreeSet<WorkKey>,
@@ -227,6 +231,7 @@ impl ReplicaSet {
             unchecked_consents: BTreeSet::new(),
             dependencies: Dependencies::default(),
             unrendered: BTreeMap::new(),
+            running: Running::default(),
             sums: FeedbackSums::default(),
             truncated: BTreeSet::new(),
             shapes: Interner::default(),
@@ -359,7 +364,7 @@ impl ReplicaSet {
         }
     }
 
-    /// Returns whether the current release goes on in the place of a spec that has failed or was undone.
+    /// Returns whether the current release goes on instead of a spec that has failed or was undone.
     pub(super) fn has_stand_in(&self) -> bool {
         self.policy.is_barred && !self.policy.is(State::Failed)
     }

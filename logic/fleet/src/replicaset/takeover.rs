@@ -16,7 +16,7 @@ pub const TAKE_OVER_OF_ANNOTATION: &str = "muster.dev/take-over-of";
 pub fn takeover_scope(template: &Value, options: &SetOptions) -> String {
     let manifests = template["workload"]["manifests"].as_array();
     let keys: BTreeSet<_> = manifests.into_iter().flatten().map(key_of).collect();
-    hex::encode(&value_hash(&(keys, &options.parts))[..8])
+    hex::encode(&value_hash(&(keys, &options.parts, &options.overrides, options.substitute))[..8])
 }
 
 /// Returns whether the set has other objects than those of its takeover.

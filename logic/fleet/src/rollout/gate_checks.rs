@@ -244,8 +244,8 @@ impl Check<'_> {
             .iter()
             .filter(|it| !Arc::ptr_eq(&it.gate, &placed.gate));
         let is_shared = others.any(|it| {
-            let mut places = [stage.saturating_sub(1), stage, stage + 1].into_iter();
-            places.any(|at| self.names(it, at).is_some_and(|it| it.shown == names.shown))
+            let mut near = [stage.saturating_sub(1), stage, stage + 1].into_iter();
+            near.any(|at| self.names(it, at).is_some_and(|it| it.shown == names.shown))
         });
         let suffix = match placed.gate.rule {
             Rule::Soak(_) if is_shared => SUFFIXES[0],
@@ -351,10 +351,10 @@ impl Check<'_> {
                     .iter()
                     .map(|it| self.rollout.members[it].report);
                 // An agent that was asked for a longer time than the gate now has does not hold it.
-                let is_told =
+                let is_reported =
                     |it: Option<u32>| it.is_none_or(|it| u64::from(it) > duration.as_secs());
                 let is_confirmed = inputs.is_complete
-                    || reports.any(|it| it.is_some_and(|it| is_told(it.observed_seconds)));
+                    || reports.any(|it| it.is_some_and(|it| is_reported(it.observed_seconds)));
                 if end.is_none() && is_confirmed {
                     return None;
                 }

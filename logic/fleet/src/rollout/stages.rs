@@ -142,7 +142,7 @@ impl Stage {
     }
 
     /// Returns whether a cluster has succeeded, and all others have a result that it accepts or are absent.
-    pub(super) fn is_through(&self) -> bool {
+    pub(super) fn has_passed(&self) -> bool {
         let is_idle = self.waiting.is_empty() && self.started + self.active == self.recoverable;
         is_idle && !self.succeeded.is_empty() && !self.exceeds_max_failures()
     }

@@ -50,7 +50,7 @@ impl Rollout {
 
     /// Returns the failing clusters of a wave, if the release has got through it.
     pub fn through(&self, wave: usize) -> Option<impl Iterator<Item = &ClusterName>> {
-        let stage = self.stages.get(wave).filter(|it| it.is_through())?;
+        let stage = self.stages.get(wave).filter(|it| it.has_passed())?;
         Some(stage.failing.iter())
     }
 

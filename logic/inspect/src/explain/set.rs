@@ -18,7 +18,7 @@ use muster_fleet::controller::{
 use muster_fleet::replicaset::{
     self, Decision, DeclaredGroup, Defaults, Dependencies, Neighbour, Pause, PlacementFacts,
     PlacementRef, Presence, Progress, Revision, WorkFacts, WorkKey, deferred_clusters, is_paused,
-    pending_removal, placement_label, progress_text, revision_hash,
+    pending_removal, placement_label, progress_text, revision_hash, what_runs,
 };
 use muster_fleet::rollout::Maintenance;
 
@@ -335,7 +335,11 @@ fn set_verdict(set: &ManifestWorkReplicaSet, blockers: &[Blocker]) -> NodeState 
             .since(created.filter(|_| status.conditions.is_empty()));
     }
     let pause = Pause::with_freeze(meta.annotations.as_ref());
-    let held_back = held_back(set, blockers);
+    let lead = what_runs(&status).map(|it| it + "; ").unwrap_or_default();
+    let mut held_back = held_back(set, blockers);
+    if let Some(it) = &mut held_back {
+        it.message.insert_str(0, &lead);
+    }
     let has_failed = held_back.iter().any(|it| it.state == State::Failed);
     if progress != Progress::Ready && pause.all && !has_failed {
         let progressing = conditions::find(
@@ -343,7 +347,7 @@ fn set_verdict(set: &ManifestWorkReplicaSet, blockers: &[Blocker]) -> NodeState 
             names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING,
         );
         let since = progressing.filter(|found| found.reason == names::REASON_PAUSED);
-        let message = format!("paused by annotation {}", pause.annotation());
+        let message = format!("{lead}paused by annotation {}", pause.annotation());
         return NodeState::new(State::Waiting, reasons::PAUSED, message)
             .since(since.map(|found| found.last_transition_time.0));
     }

@@ -169,7 +169,10 @@ mod tests {
     use super::*;
 
     fn meta(kind: &str) -> ManifestResourceMeta {
-        serde_json::from_value(json!({"group": "apps", "version": "v1", "kind": kind})).unwrap()
+        serde_json::from_value(
+            json!({"ordinal": 0, "group": "apps", "version": "v1", "kind": kind}),
+        )
+        .unwrap()
     }
 
     #[test]

@@ -29,7 +29,7 @@ use super::set::SetArgs;
 use muster_ctl::error::CommandError;
 use muster_ctl::exit::fail;
 use muster_ctl::names::cluster_name;
-use muster_ctl::output::print_line;
+use muster_ctl::output::{Format, document, print_line};
 use muster_ctl::target::Target;
 use muster_ctl::value_parsers::duration;
 use muster_ctl::{print, process};
@@ -62,6 +62,9 @@ struct DiffArgs {
     /// How long to wait for the agents' dry runs. With 0, nothing is written and every diff is an estimate.
     #[arg(long, default_value = "30s", value_parser = duration, value_name = "DURATION")]
     timeout: Duration,
+    /// Print each distinct diff with all its clusters, for scripts.
+    #[arg(short, long, value_enum, value_name = "FORMAT")]
+    output: Option<Format>,
     #[command(flatten)]
     set: SetArgs,
 }
@@ -116,7 +119,7 @@ impl DiffCommand {
         } else {
             Plan::read(&target, &objects, &self.args.clusters).await?
         };
-        print(&target, &plan, self.args.timeout).await
+        print(&target, &plan, self.args.timeout, self.args.output).await
     }
 
     async fn objects(&self, target: &Target, reads_secrets: bool) -> Result<Objects, CommandError> {
@@ -153,9 +156,17 @@ impl DiffCommand {
 }
 
 /// A reader that stops early changes no exit code.
-async fn print(target: &Target, plan: &Plan, timeout: Duration) -> Result<Report, CommandError> {
+async fn print(
+    target: &Target,
+    plan: &Plan,
+    timeout: Duration,
+    format: Option<Format>,
+) -> Result<Report, CommandError> {
     let report = Report::new(preview(target, plan, Scope::All, timeout).await?);
-    let printed = print_line(&report);
+    let printed = match format {
+        Some(format) => print_line(document(&report.as_json(), "the diff", format.into())?),
+        None => print_line(&report),
+    };
     if plan.is_protected && report.has_unprotected_data() {
         print::note("some agents cannot keep data, so this change needs a yes");
     } else if plan.is_protected && report.deletes_data() {
@@ -173,7 +184,7 @@ pub(super) async fn show(
     plan: &Plan,
     timeout: Option<Duration>,
 ) -> Result<(), CommandError> {
-    let report = print(target, plan, timeout.unwrap_or(DEFAULT_TIMEOUT)).await?;
+    let report = print(target, plan, timeout.unwrap_or(DEFAULT_TIMEOUT), None).await?;
     if report.has_errors() {
         return Err(target.refused("the dry run has errors"));
     }

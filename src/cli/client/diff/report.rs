@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use muster_work::preview::Preview;
+use serde_json::{Value, json};
 
 /// The most cluster names in a heading.
 const MAX_NAMES: usize = 5;
@@ -32,6 +33,34 @@ impl Report {
 
     pub(super) fn has_errors(&self) -> bool {
         self.0.values().any(|it| !it.errors.is_empty())
+    }
+
+    /// Returns each distinct diff as text, with its clusters. The most common one is first.
+    fn groups(&self) -> Vec<(String, Vec<&str>)> {
+        let mut groups = BTreeMap::<_, Vec<&str>>::new();
+        for (cluster, preview) in &self.0 {
+            groups
+                .entry(Body(preview).to_string())
+                .or_default()
+                .push(cluster);
+        }
+        let mut groups: Vec<_> = groups.into_iter().collect();
+        groups.sort_by_key(|(_, clusters)| (Reverse(clusters.len()), clusters.first().copied()));
+        groups
+    }
+
+    pub(super) fn as_json(&self) -> Value {
+        let diffs = self.groups().into_iter().map(|(_, clusters)| {
+            let preview = &self.0[clusters[0]];
+            let changes = preview
+                .changes
+                .iter()
+                .map(|(object, it)| (object, it.to_string()));
+            json!({"clusters": clusters, "estimated": preview.estimated,
+                "changes": changes.collect::<BTreeMap<_, _>>(), "deletedData": preview.data,
+                "hooks": preview.hooks, "warnings": preview.warnings, "errors": preview.errors})
+        });
+        json!({"hasChanges": self.has_changes(), "diffs": diffs.collect::<Value>()})
     }
 }
 
@@ -76,22 +105,12 @@ impl fmt::Display for Body<'_> {
     }
 }
 
-/// The most common diff is first.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_empty() {
             return f.write_str("no clusters are selected");
         }
-        let mut groups = BTreeMap::<_, Vec<&str>>::new();
-        for (cluster, preview) in &self.0 {
-            groups
-                .entry(Body(preview).to_string())
-                .or_default()
-                .push(cluster);
-        }
-        let mut groups: Vec<_> = groups.into_iter().collect();
-        groups.sort_by_key(|(_, clusters)| (Reverse(clusters.len()), clusters.first().copied()));
-        for (index, (body, clusters)) in groups.iter().enumerate() {
+        for (index, (body, clusters)) in self.groups().iter().enumerate() {
             let (count, gap) = (clusters.len(), if index == 0 { "" } else { "\n\n" });
             let names = clusters[..count.min(MAX_NAMES)].join(", ");
             let s = if count == 1 { "" } else { "s" };
@@ -129,8 +148,13 @@ mod tests {
                 ..Preview::default()
             },
         );
+        let report = Report::new(previews);
+        let diffs = report.as_json()["diffs"].take();
+        assert_eq!(diffs[0]["clusters"][6], "c7");
+        assert_eq!(diffs[0]["changes"]["ConfigMap a"], "update\n+ data.a: 2");
+        assert_eq!(diffs[1]["estimated"], "the agent is offline");
         assert_eq!(
-            Report::new(previews).to_string(),
+            report.to_string(),
             "in 7 clusters (c1, c2, c3, c4, c5, …):\n  ConfigMap a: update\n    + data.a: 2\n\n\
              in 1 cluster (a), estimated because the agent is offline: no changes"
         );

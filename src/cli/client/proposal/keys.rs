@@ -7,6 +7,7 @@ use muster_fleet::application::{
     Bundle, ChangedSecret, Circumstances, EarlierValues, Edit, Exposure, full_name, guard_values,
     mark_kept_values, request_replacement,
 };
+use muster_fleet::replicaset::Progress;
 use muster_work::keys::may_be_key;
 use muster_work::protection::is_custom;
 use serde_json::Value;
@@ -71,6 +72,8 @@ impl KeysAtRisk {
         let circumstances = Circumstances {
             is_update: set.metadata.uid.is_some(),
             takes_over: changes.take_over,
+            generation: set.metadata.generation,
+            has_failed: Progress::right_now(set) == Progress::Failed,
             overrides: [&overrides, &patched].map(|it| it.as_deref().unwrap_or_default()),
         };
         // An operator may run the pods, and another set may have them.

@@ -7,7 +7,7 @@ use clap::Args;
 use crate::cli::client::completion;
 use crate::cli::client::set::SetArgs;
 use muster_ctl::names::{cluster_name, revision_number};
-use muster_ctl::output::Output;
+use muster_ctl::output::{Format, Output};
 use muster_ctl::value_parsers::duration;
 
 /// `muster rollout status`.
@@ -66,6 +66,15 @@ pub struct HistoryArgs {
     /// Print the values of the template's Secrets instead of hiding them.
     #[arg(long, requires = "revision")]
     pub(super) show_secrets: bool,
+    /// Print the releases with their images, users, approvals and failures.
+    #[arg(
+        short,
+        long,
+        value_enum,
+        value_name = "FORMAT",
+        conflicts_with = "revision"
+    )]
+    pub(super) output: Option<Format>,
 }
 
 /// `muster rollout undo`.

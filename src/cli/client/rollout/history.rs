@@ -3,14 +3,15 @@
 use jiff::Timestamp;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_ctl::error::CommandError;
-use muster_ctl::output::print_line;
+use muster_ctl::output::{document, print_line};
 use muster_ctl::print;
 use muster_ctl::revisions::{
-    StoredRevision, cause, provenance, releases, revisions, running, shipped, whole_spec,
+    StoredRevision, cause, describe, provenance, releases, revisions, running, shipped, whole_spec,
 };
 use muster_ctl::table::{one_line, table};
 use muster_ctl::target::Target;
 use muster_fleet::release::{Failure, Provenance, Release, State};
+use serde_json::json;
 
 use super::args::HistoryArgs;
 use crate::cli::client::failure_log::FailureLog;
@@ -40,6 +41,11 @@ pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
             print::note(failure);
         }
         return Ok(());
+    }
+    if let Some(format) = args.output {
+        let releases = Box::pin(describe(&target, &set, &all)).await;
+        let history = json!({"namespace": target.access.namespace, "name": target.name, "releases": releases});
+        return print_line(document(&history, "the history", format.into())?);
     }
     if all.is_empty() {
         return print_line(format!("{target} has no revisions"));

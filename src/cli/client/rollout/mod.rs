@@ -78,7 +78,7 @@ impl RolloutCommand {
                 }
                 Self::Unfreeze(args) => (args.set, Action::Unfreeze(args.clusters)),
                 Self::Undo(args) => (args.set, Action::Undo(args.to_revision)),
-                Self::Approve(args) if args.removal => (args.set, Action::ApproveRemoval),
+                Self::Approve(args) if args.removal => (args.set, Action::ApproveRemoval(None)),
                 Self::Approve(args) if args.windows => (args.set, Action::ApproveWindows),
                 Self::Approve(args) if args.restore => (args.set, Action::SendBack(args.clusters)),
                 Self::Abort(args) if args.removal => (args.set, Action::AbortRemoval),

@@ -7,7 +7,9 @@ use std::time::Duration;
 use futures::StreamExt;
 use kube::ResourceExt;
 use kube::runtime::{WatchStreamExt, watcher};
-use muster_api::replicaset::{ManifestWorkReplicaSetSummary, PlacementSummary, RolloutStatus};
+use muster_api::replicaset::{
+    ManifestWorkReplicaSetSummary, PlacementSummary, ReleaseCount, RolloutStatus, WaitsFor,
+};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::GateType;
 use muster_ctl::error::{CommandError, permanent_watch_error, watch_message};
@@ -15,7 +17,8 @@ use muster_ctl::output::{self, Output, print_line};
 use muster_ctl::print;
 use muster_ctl::table::table;
 use muster_ctl::target::Target;
-use muster_fleet::replicaset::{Progress, progress_line};
+use muster_fleet::release::{Failure, Releases};
+use muster_fleet::replicaset::{Progress, Verdict, progress_line};
 use serde::Serialize;
 
 use super::args::StatusArgs;
@@ -171,6 +174,12 @@ struct Document<'a> {
     generation: i64,
     progress: &'static str,
     message: &'a str,
+    /// The number of the current release.
+    release: Option<u32>,
+    releases: &'a [ReleaseCount],
+    waits_for: Option<&'a WaitsFor>,
+    /// Why the release has failed. A timeout of the command leaves this null.
+    failure: Option<Failure>,
     summary: ManifestWorkReplicaSetSummary,
     placements: &'a [PlacementSummary],
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -266,6 +275,11 @@ fn document(set: &ManifestWorkReplicaSet, output: Output) -> Result<String, Comm
         generation: meta.generation.unwrap_or_default(),
         progress: Progress::from_set(set).as_str(),
         message: &status.message,
+        release: Releases::read(meta.annotations.as_ref()).map(|it| it.current.number),
+        releases: &status.releases,
+        waits_for: status.waits_for.as_ref(),
+        failure: Failure::read(meta.annotations.as_ref())
+            .filter(|_| Verdict::read(&status).is_some_and(Verdict::has_release_failed)),
         summary: status.summary,
         placements: &status.placements_summary,
         rollout: status.rollout.as_ref(),

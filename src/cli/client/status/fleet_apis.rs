@@ -5,7 +5,7 @@ use kube::{Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
-use muster_inspect::explain::agent_verdict;
+use muster_inspect::fleet::ClusterLine;
 use muster_inspect::fleet::{Fleet, Id, SetLine, WorkLine};
 
 use crate::cli::client::pagination::{Notes, list_each, optional};
@@ -83,7 +83,7 @@ impl Apis {
             listed => listed.map_err(|source| failed("ManifestWorks", source))?,
         }
         let listed = list_each(&self.clusters, &all, |cluster| {
-            let agent = agent_verdict(&cluster);
+            let agent = ClusterLine::read(&cluster);
             fleet.clusters.insert(cluster.name_any(), agent);
         })
         .await;

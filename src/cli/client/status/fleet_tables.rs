@@ -20,6 +20,8 @@ pub(super) struct Printer {
     output: Option<Output>,
     /// The requested namespace.
     namespace: Option<String>,
+    /// The only state of clusters to list.
+    pub(super) state: Option<String>,
     terminal: bool,
     shown: Option<(FleetReport, Vec<String>)>,
 }
@@ -29,6 +31,7 @@ impl Printer {
         Self {
             output,
             namespace,
+            state: None,
             terminal: std::io::stdout().is_terminal(),
             shown: None,
         }
@@ -40,7 +43,11 @@ impl Printer {
         report: &FleetReport,
         notes: &[String],
     ) -> Result<(), CommandError> {
-        let now = (report.clone(), notes.to_vec());
+        let mut report = report.clone();
+        if let Some(state) = &self.state {
+            (report.clusters).retain(|it| state.eq_ignore_ascii_case(&it.state.to_string()));
+        }
+        let (now, report) = ((report.clone(), notes.to_vec()), &report);
         if self.shown.as_ref() == Some(&now) {
             return Ok(());
         }
@@ -225,10 +232,13 @@ mod tests {
                 available: 1,
                 failed: 1,
                 message: "so\n and so".to_owned(),
+                releases: Vec::new(),
+                waits_for: None,
             }],
             clusters: vec![ClusterRow {
                 name: "c1".to_owned(),
-                state: State::Failed,
+                state: State::Failed.into(),
+                behind: [].into(),
                 works: 4,
                 applied: 3,
                 available: 2,

@@ -8,7 +8,7 @@ use futures::{Stream, StreamExt, stream};
 use kube::runtime::watcher::{self, Event};
 use kube::runtime::{WatchStreamExt, watcher as watch};
 use kube::{Client, ResourceExt};
-use muster_inspect::explain::{NodeState, agent_verdict};
+use muster_inspect::fleet::ClusterLine;
 use muster_inspect::fleet::{Fleet, Id, SetLine, WorkLine};
 
 use super::fleet_apis::{Apis, NO_WORKS, set_line, work_line};
@@ -25,7 +25,7 @@ const COALESCE_INTERVAL: Duration = Duration::from_millis(200);
 enum FleetEvent {
     Set(watcher::Result<Event<(Id, SetLine)>>),
     Work(watcher::Result<Event<(Id, WorkLine)>>),
-    Cluster(watcher::Result<Event<(String, NodeState)>>),
+    Cluster(watcher::Result<Event<(String, ClusterLine)>>),
 }
 
 /// A cache of watched objects, reduced to report lines.
@@ -158,7 +158,7 @@ fn events(apis: &Apis) -> impl Stream<Item = FleetEvent> + use<> {
         works.map(|event| FleetEvent::Work(event.map(|event| map(event, |work| work_line(&work)))));
     let clusters = clusters.map(|event| {
         let line = |cluster: muster_api::cluster::ManagedCluster| {
-            (cluster.name_any(), agent_verdict(&cluster))
+            (cluster.name_any(), ClusterLine::read(&cluster))
         };
         FleetEvent::Cluster(event.map(|event| map(event, line)))
     });

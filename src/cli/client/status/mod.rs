@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use clap::Args;
 use kube::api::{Api, ListParams};
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_fleet::replicaset::ClusterState;
 use muster_inspect::explain::State;
 use muster_inspect::fleet::FleetReport;
 
@@ -32,6 +33,9 @@ pub struct StatusArgs {
     /// Keep watching, and print the status again whenever it changes.
     #[arg(short, long)]
     watch: bool,
+    /// List only the clusters in this state.
+    #[arg(long, value_name = "STATE", value_parser = ["failed", "unknown", "paused", "waiting", "behind", "ok"], ignore_case = true)]
+    state: Option<String>,
     /// Output format. wide adds the problem in each cluster.
     #[arg(short, long, value_enum, value_name = "FORMAT")]
     output: Option<Output>,
@@ -64,6 +68,7 @@ impl StatusArgs {
             let access = Access::of(&self.hub).await?;
             let namespace = self.namespace(&access).await;
             let mut printer = Printer::new(self.output, namespace.map(str::to_owned));
+            printer.state.clone_from(&self.state);
             let client = access.client.clone();
             if self.watch {
                 return follow::follow(client, namespace, &mut printer).await;
@@ -88,11 +93,16 @@ fn verdict(report: &FleetReport) -> Result<(), CommandError> {
     if report.state != State::Failed {
         return Ok(());
     }
-    let failed = |states: &mut dyn Iterator<Item = State>| {
-        states.filter(|state| *state == State::Failed).count()
-    };
-    let sets = failed(&mut report.sets.iter().map(|row| row.state));
-    let clusters = failed(&mut report.clusters.iter().map(|row| row.state));
+    let sets = report
+        .sets
+        .iter()
+        .filter(|it| it.state == State::Failed)
+        .count();
+    let clusters = report
+        .clusters
+        .iter()
+        .filter(|it| it.state == ClusterState::Failed)
+        .count();
     let plural = |number: usize, what: &str| {
         let s = if number == 1 { "" } else { "s" };
         format!("{number} {what}{s}")

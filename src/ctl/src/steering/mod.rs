@@ -28,7 +28,8 @@ pub enum Action {
         group: Option<String>,
         release: Option<u32>,
     },
-    ApproveRemoval,
+    /// With an announcement, it refuses a removal that has been announced in other words since.
+    ApproveRemoval(Option<String>),
     /// Lets the current change ignore maintenance windows.
     ApproveWindows,
     /// Lets the clusters that a restore holds go back to the backup.
@@ -54,7 +55,7 @@ impl Action {
             Self::Approve { group, release } => {
                 approve::run(target, group.as_deref(), *release).await
             }
-            Self::ApproveRemoval => removal::approve(target).await,
+            Self::ApproveRemoval(shown) => removal::approve(target, shown.as_deref()).await,
             Self::ApproveWindows => approve::windows(target).await,
             Self::SendBack(clusters) => send_back::run(target, clusters).await,
             Self::Abort => failure::abort(target).await,

@@ -20,11 +20,19 @@ fn announced(target: &Target, set: &ManifestWorkReplicaSet) -> Result<Timestamp,
     Ok(pending.last_transition_time.0)
 }
 
-pub(super) async fn approve(target: &Target) -> Result<String, CommandError> {
+pub(super) async fn approve(target: &Target, shown: Option<&str>) -> Result<String, CommandError> {
     let user = user(target).await;
     update_set(target, async |set: &ManifestWorkReplicaSet| {
         let time = format!("{:.0}", Timestamp::now());
         let pending = set.status.as_ref().and_then(pending_removal);
+        if shown
+            .zip(pending)
+            .is_some_and(|(shown, it)| it.message != shown)
+        {
+            return Err(
+                target.refused("the removal has changed since you looked; nothing was approved")
+            );
+        }
         let subject = match pending.filter(|it| it.reason == names::REASON_OBJECTS_DROPPED) {
             // The generation that the status has reported.
             Some(brake) => shrinkage_approval(brake.observed_generation.unwrap_or_default()),

@@ -1,8 +1,14 @@
 //! Reads what the [steering](Steering) of a set depends on.
 
 use muster_api::set::ManifestWorkReplicaSet;
-use muster_fleet::release::{Failure, History, Releases, RevisionId, Steering, UndoOrder};
-use muster_fleet::replicaset::{Verdict, history, manifests_hash};
+use muster_contract::freeze;
+use muster_fleet::application::secret_prefix;
+use muster_fleet::release::{
+    Failure, History, Releases, RevisionId, Steering, UndoFacts, UndoOrder,
+};
+use muster_fleet::replicaset::{
+    Pause, Progress, Verdict, history, is_paused, manifests_hash, pending_removal,
+};
 
 use crate::error::CommandError;
 use crate::revisions::StoredRevision;
@@ -28,7 +34,7 @@ impl Standing {
         revisions: Option<&[StoredRevision]>,
     ) -> Result<Self, CommandError> {
         let annotations = set.metadata.annotations.as_ref();
-        let known = revisions.map(|all| Vec::from_iter(all.iter().map(|it| it.0.clone())));
+        let known = revisions.map(|all| all.iter().map(|it| it.0.clone()).collect::<Vec<_>>());
         let manifests = manifests_hash(set).map_err(|error| target.refused(error))?;
         Ok(Self {
             releases: Releases::read(annotations),
@@ -51,5 +57,19 @@ impl Standing {
             undo: self.undo,
             is_refused: self.is_refused,
         }
+    }
+}
+
+/// Reads what an undo depends on besides the releases.
+pub async fn undo_facts(target: &Target, set: &ManifestWorkReplicaSet) -> UndoFacts {
+    let annotations = set.metadata.annotations.as_ref();
+    let removal = set.status.as_ref().and_then(pending_removal);
+    UndoFacts {
+        name: target.name.clone(),
+        shipped: secret_prefix(&target.name),
+        is_held: target.is_held(set).await,
+        is_paused: is_paused(annotations),
+        is_frozen: Pause::with_freeze(annotations).frozen.contains(freeze::ALL),
+        is_leaving: removal.is_some() && !Progress::is_braked(set),
     }
 }

@@ -9,63 +9,29 @@ use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_contract::annotations::UNDO_ANNOTATION;
 use muster_fleet::application::secret_prefix;
-use muster_fleet::release::{PROVENANCE_ANNOTATION, Release, Releases, UndoOrder, Way};
+use muster_fleet::release::{PROVENANCE_ANNOTATION, Release, UndoOrder, Way};
 use muster_fleet::replicaset::{
-    Pause, Pins, Progress, Revision, TARGET_NAMESPACE_ANNOTATION, is_paused, pending_removal,
-    stored_template, stored_variations,
+    Pins, Revision, TARGET_NAMESPACE_ANNOTATION, stored_template, stored_variations,
 };
 use serde_json::{Value, json};
 
-use super::standing::Standing;
+use super::standing::{Standing, undo_facts};
 use super::update::{Change, Write, update_set};
 use super::user::signature;
 use crate::error::CommandError;
 use crate::revisions::{StoredRevision, cause, revealed, revisions};
 use crate::target::Target;
 
-/// Fails if no cluster could follow a change of the set.
-async fn check(target: &Target, set: &ManifestWorkReplicaSet) -> Result<(), CommandError> {
-    let (annotations, name) = (set.metadata.annotations.as_ref(), &target.name);
-    let refusal = if target.is_held(set).await {
-        format!(
-            "a restore holds some of its clusters, and the history is that of the backup; apply \
-             the manifests that they should run, or run muster rollout approve {name} --restore"
-        )
-    } else if is_paused(annotations) {
-        format!("cannot roll back a paused set; resume it first with muster rollout resume {name}")
-    } else if Pause::with_freeze(annotations).all {
-        "cannot roll back a frozen set; unfreeze it first".to_owned()
-    } else {
-        return Ok(());
-    };
-    Err(target.refused(refusal))
-}
-
 pub(super) async fn roll_back(
     target: &Target,
     number: Option<u32>,
 ) -> Result<String, CommandError> {
     update_set(target, async |set: &ManifestWorkReplicaSet| {
-        check(target, set).await?;
-        let is_leaving = set.status.as_ref().and_then(pending_removal).is_some();
-        if number.is_none() && is_leaving && !Progress::is_braked(set) {
-            return Err(target.refused(
-                "a removal from clusters is waiting, and an undo changes only the manifests; apply \
-                 the earlier clusters again, or name a release with --to-revision",
-            ));
-        }
         let found = revisions(target, set).await?;
         let standing = Standing::of(target, set, Some(&found))?;
-        let way = standing.steering().undo(number);
+        let way = (standing.steering()).order_undo(number, &undo_facts(target, set).await);
         let number = number.map(|it| it.to_string()).unwrap_or_default();
         Ok(match way.map_err(|error| target.refused(error))? {
-            Way::Restore(to, _) if differs_only_in_references(set, &standing, &to) => {
-                return Err(target.refused(format_args!(
-                    "only a referenced Secret has changed since revision {}, and an undo keeps its \
-                     present value; change that Secret on the hub",
-                    to.number
-                )));
-            }
             Way::Restore(to, order) => Change {
                 patch: Some(Box::pin(restore(target, set, &found, &to, order, "undo to")).await?),
                 message: if order.is_none() || to.is_proven() {
@@ -92,25 +58,7 @@ pub(super) async fn roll_back(
     .await
 }
 
-/// Returns whether an undo would write what the spec and all later releases have shipped already.
-fn differs_only_in_references(
-    set: &ManifestWorkReplicaSet,
-    standing: &Standing,
-    to: &Release,
-) -> bool {
-    let (steering, shipped) = (standing.steering(), secret_prefix(&set.name_any()));
-    let freshness = |revision| standing.history.get(revision).map(|it| &it.freshness);
-    let mut later = (steering.releases.into_iter().flat_map(Releases::all))
-        .take_while(|it| it.number > to.number);
-    let both = freshness(to.revision).zip(freshness(steering.revision));
-    steering.manifests == to.manifests
-        && later.all(|it| it.manifests == to.manifests)
-        && both.is_some_and(|(old, new)| {
-            old.restarted_at == new.restarted_at && old.renewed(new, &shipped).as_ref() == Some(new)
-        })
-}
-
-/// Releases the manifests again that the last undo has taken back.
+/// Releases the manifests again that the last undo has reverted.
 pub(super) async fn redo(target: &Target) -> Result<String, CommandError> {
     update_set(target, async |set: &ManifestWorkReplicaSet| {
         let found = revisions(target, set).await?;

@@ -1,13 +1,15 @@
 // The actions on a set. Without a login, an action only shows its command.
 
 import { call, textOf } from "./api.js";
-import { html, useState } from "./libraries.js";
+import { html, useEffect, useRef, useState } from "./libraries.js";
 import { condition } from "./model.js";
 import { Dialog, closeButton, command, submitted } from "./parts.js";
 
 /**
  * @typedef {import("./model.js").ReplicaSet} ReplicaSet
- * @typedef {{action: string, group?: string, revision?: number, cluster?: string}} Choice
+ * @typedef {{action: string, group?: string, to?: number, revision?: number, cluster?: string}} Choice
+ *   An undo goes `to` a release, and names it only as `revision`.
+ * @typedef {{template?: string, release?: number, removal?: string, clusters?: string[]}} Subject
  */
 
 /**
@@ -15,78 +17,116 @@ import { Dialog, closeButton, command, submitted } from "./parts.js";
  * @type {Record<string, [string, string]>}
  */
 const ACTIONS = {
-  approve: ["Approve", "The gate opens, and the next clusters get this revision."],
-  "approve-removal": ["Approve removal", "The set's objects are deleted from the clusters that it has announced. This cannot be undone."],
+  approve: ["Approve", "The gate opens, and the next clusters get this release."],
+  "approve-removal": ["Approve removal", "The objects are deleted from the clusters. This cannot be undone."],
   pause: ["Pause", "The hub writes no work until you resume. Agents still repair drift."],
   resume: ["Resume", "The rollout goes on."],
   freeze: ["Freeze", "The hub writes no work and agents repair no drift, so that a hotfix survives. The freeze ends by itself."],
   unfreeze: ["Unfreeze", "The rollout goes on, and agents undo what was changed by hand."],
-  abort: ["Abort", "The rollout stops, and its clusters return to the last good revision."],
-  retry: ["Retry", "The template that failed rolls out again."],
-  undo: ["Undo", "The set gets the template of that revision, which rolls out like any other."],
+  abort: ["Abort", "The rollout stops, and its clusters return to the stable release of their stage, once the set is neither paused nor frozen."],
+  retry: ["Retry", "The manifests that have failed or were undone roll out again."],
+  undo: ["Undo", "The clusters get the manifests of that release. If it was complete, they wait at no gate."],
 };
 
 /**
- * Returns the actions that make sense now.
+ * Opposites share a button, which so keeps the focus.
+ * @type {Record<string, string>}
+ */
+const SHARED_KEYS = { resume: "pause", unfreeze: "freeze" };
+/** So many clusters are named in a dialog. */
+const MAX_NAMES = 20;
+/** How long the message of a success stays. */
+const DONE_MS = 8000;
+
+/**
+ * Returns the actions that the hub offers.
  * @param {ReplicaSet} set
- * @param {import("./model.js").Details} [details]
  * @returns {Choice[]}
  */
-export function possible(set, details) {
-  const { phase, rollout } = set.status;
-  const previous = details?.revisions.find((it) => !it.isWanted && !it.hasFailed);
-  return [
-    rollout?.gate?.type === "Manual" && { action: "approve", group: rollout.gate.group },
-    condition(set, "RemovalPending") && { action: "approve-removal" },
-    { action: set.paused ? "resume" : "pause" },
-    { action: Object.keys(set.frozen).length ? "unfreeze" : "freeze" },
-    set.failure ? { action: "retry" } : phase && phase !== "Ready" && { action: "abort" },
-    previous && { action: "undo", revision: previous.number },
-  ].flatMap((choice) => (choice ? [choice] : []));
+export const offered = (set) => (set.view?.offers ?? []).map(({ action, of }) =>
+  (typeof of === "string" ? { action, group: of } : { action, to: of }));
+
+/**
+ * Returns what an action is about.
+ * @type {(set: ReplicaSet, choice: Choice) => Subject}
+ */
+function subjectOf(set, { action }) {
+  const [template, release] = [set.view?.template, set.view?.release?.[0]];
+  const names = (/** @type {(cluster: import("./model.js").ClusterView) => unknown} */ wanted) => set.clusters.filter(wanted).map((it) => it.name).sort();
+  switch (action) {
+    case "approve-removal": return { removal: condition(set, "RemovalPending")?.message, clusters: set.view?.leaving };
+    case "approve": {
+      const stage = set.view?.stages.find((it) => it.wait)?.name;
+      return { template, release, clusters: names((it) => it.stage === stage && it.runs !== release) };
+    }
+    case "abort": case "retry": case "undo": return { template, release };
+    default: return {};
+  }
 }
 
 /**
- * A button that asks for confirmation. It goes on with the choice and the template that it was clicked for.
- * @param {{set: string, choices: Choice[], template?: string, user?: string}} props
+ * Buttons that ask for confirmation. A dialog acts on what it has shown, or not at all.
+ * @param {{set: ReplicaSet, choices: Choice[], user?: string}} props
  */
-export function Actions({ set, choices, template, user }) {
-  const [open, setOpen] = useState(/** @type {Choice & {template?: string} | undefined} */ (undefined));
+export function Actions({ set, choices, user }) {
+  const [open, setOpen] = useState(/** @type {{name: string, choice: Choice, subject: Subject} | undefined} */ (undefined));
   const [done, setDone] = useState("");
-  return html`<div class="actions">
-    ${choices.map((choice) => html`<button key=${choice.action} data-action=${choice.action}
-      class=${choice.action.startsWith("approve") ? "primary" : undefined}
-      onClick=${() => setOpen({ ...choice, template })}>${ACTIONS[choice.action][0]}${choice.revision && ` to ${choice.revision}`}</button>`)}
+  const element = useRef(/** @type {HTMLElement | null} */ (null));
+  useEffect(() => {
+    const timer = setTimeout(() => setDone(""), DONE_MS);
+    return () => clearTimeout(timer);
+  }, [done]);
+  useEffect(() => {
+    // The button of an action that is done may have gone.
+    if (done && document.activeElement === document.body) element.current?.focus({ preventScroll: true });
+  }, [done, choices.map((it) => it.action).join()]);
+  const isSame = (/** @type {unknown} */ one, /** @type {unknown} */ other) => JSON.stringify(one) === JSON.stringify(other);
+  const isCurrent = open && choices.some((it) => isSame(it, open.choice)) && isSame(subjectOf(set, open.choice), open.subject);
+  const isPrimary = (/** @type {Choice} */ it) => it.action.startsWith("approve") && set.status.waitsFor === "Approval";
+  return html`<div class="actions" tabindex="-1" ref=${element}>
+    ${choices.map((choice) => html`<button key=${SHARED_KEYS[choice.action] ?? choice.action} data-action=${choice.action} class=${isPrimary(choice) ? "primary" : undefined}
+      onClick=${() => setOpen({ name: set.actor, choice, subject: subjectOf(set, choice) })}>${ACTIONS[choice.action][0]}${choice.to && ` to ${choice.to}`}</button>`)}
     <span role="status" class="faint">${done}</span>
-    ${open && html`<${Confirmation} set=${set} choice=${open} user=${user} onDone=${setDone} onClose=${() => setOpen(undefined)} />`}
+    ${open && html`<${Confirmation} ...${open} isCurrent=${isCurrent} user=${user} onDone=${setDone} onClose=${() => setOpen(undefined)} />`}
   </div>`;
 }
 
-/** @param {{set: string, choice: Choice, user?: string, onDone: (message: string) => void, onClose: () => void}} props */
-function Confirmation({ set, choice, user, onDone, onClose }) {
+/** @param {{name: string, choice: Choice, subject: Subject, isCurrent: boolean, user?: string, onDone: (message: string) => void, onClose: () => void}} props */
+function Confirmation({ name: set, choice: { to, ...choice }, subject: { clusters = [], ...shown }, isCurrent, user, onDone, onClose }) {
   const [length, setLength] = useState("2h");
   const [error, setError] = useState("");
+  const [isSent, setSent] = useState(false);
   const [[namespace, name], [label, effect]] = [set.split("/"), ACTIONS[choice.action]];
   const [verb, flag] = choice.action.split("-");
   const words = ["rollout", verb, name, "-n", namespace];
   if (flag) words.push(`--${flag}`);
-  if (choice.group) words.push("--group", choice.group);
+  if (choice.group) words.push("--group", choice.group, ...(shown.release ? ["--release", String(shown.release)] : []));
   if (choice.cluster) words.push("--cluster", choice.cluster);
   if (choice.revision) words.push("--to-revision", String(choice.revision));
   if (verb === "freeze") words.push("--for", length);
-  const confirm = () => call("steer", { set, ...choice, length }).then(
-    ({ message }) => {
-      onDone(message);
-      document.querySelector("dialog")?.close();
-    },
-    (refusal) => setError(textOf(refusal)));
-  const where = [choice.group && `, group ${choice.group}`, choice.cluster && `, on ${choice.cluster}`, choice.revision && `, to revision ${choice.revision}`];
+  const confirm = () => {
+    setSent(true);
+    call("steer", { set, ...choice, ...shown, length }).then(
+      ({ message }) => {
+        onDone(message);
+        document.querySelector("dialog")?.close();
+      },
+      (refusal) => {
+        setError(textOf(refusal));
+        setSent(false);
+      });
+  };
+  const where = [shown.release && `, release ${shown.release}`, choice.group && `, group ${choice.group}`, choice.cluster && `, on ${choice.cluster}`, to && `, to release ${to}`];
+  const problem = isCurrent || isSent ? error : "The set has changed since you opened this dialog. Close it, and look again.";
   return html`<${Dialog} title="${label}: ${set}${where.filter(Boolean).join("")}" onClose=${onClose}><form onSubmit=${submitted(confirm)}>
     <p>${effect}</p>
+    ${shown.removal && html`<p class="message">${shown.removal}</p>`}
+    ${clusters.length > 0 && html`<p class="message affected">Clusters: ${clusters.slice(0, MAX_NAMES).join(", ")}${clusters.length > MAX_NAMES && ", and more"}</p>`}
     ${verb === "freeze" && html`<label>For <input name="length" value=${length} required size="8"
       onInput=${(/** @type {Event} */ event) => setLength(/** @type {HTMLInputElement} */ (event.target).value)} /></label>`}
     <p class="faint">${user ? `This runs as ${user}, like:` : "You are not logged in, so this page is read-only. Run:"}</p>
     ${command(words)}
-    ${error && html`<p class="error" role="alert">${error}</p>`}
-    <div class="buttons">${closeButton(user ? "Cancel" : "Close")}${user && html`<button class="primary" id="confirm">${label}</button>`}</div>
+    ${problem && html`<p class="error" role="alert">${problem}</p>`}
+    <div class="buttons">${closeButton(user ? "Cancel" : "Close")}${user && isCurrent && html`<button class="primary" id="confirm" disabled=${isSent}>${label}</button>`}</div>
   </form><//>`;
 }

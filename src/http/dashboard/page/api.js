@@ -7,6 +7,8 @@ const TOKEN = "muster-token";
 const MIN_REFRESH_MS = 2000;
 /** A page that is left open keeps the hub busy for at most one part in this many. */
 const IDLE_RATIO = 10;
+/** The process sends a sign of life every four seconds. */
+const SILENCE_MS = 12000;
 
 /** @param {string} token Empty to log out. */
 export const setToken = (token) => sessionStorage.setItem(TOKEN, token);
@@ -34,19 +36,54 @@ async function send(path, options) {
 export const call = async (path, body) => (await send(path, body ? { method: "POST", body: JSON.stringify(body) } : {})).json();
 
 /**
- * Passes on each overview, until the process ends the stream. An `EventSource` could not send the login.
+ * Passes on each overview, until the process ends the stream. Throws if the process is silent.
+ * An `EventSource` could not send the login.
  * @param {(overview: import("./model.js").Overview) => void} onData
- * @param {AbortSignal} signal
+ * @param {AbortSignal} stop
  */
-export async function follow(onData, signal) {
-  const body = /** @type {ReadableStream} */ ((await send("events", { signal })).body);
-  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
-  for (let begun = "", read; !(read = await reader.read()).done;) {
-    const [first, ...others] = read.value.split("\n");
-    const lines = [begun + first, ...others];
-    begun = lines.pop() ?? "";
-    for (const line of lines) if (line.startsWith("data: ")) onData(JSON.parse(line.slice(6)));
+export async function follow(onData, stop) {
+  const silence = new AbortController();
+  const watch = () => setTimeout(() => silence.abort(), SILENCE_MS);
+  let timer = watch();
+  try {
+    const body = /** @type {ReadableStream} */ ((await send("events", { signal: AbortSignal.any([stop, silence.signal]) })).body);
+    const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+    for (let begun = "", read; !(read = await reader.read()).done;) {
+      clearTimeout(timer);
+      timer = watch();
+      const [first, ...others] = read.value.split("\n");
+      const lines = [begun + first, ...others];
+      begun = lines.pop() ?? "";
+      for (const line of lines) if (line.startsWith("data: ")) onData(JSON.parse(line.slice(6)));
+    }
+  } finally {
+    clearTimeout(timer);
   }
+}
+
+/** Counts the events `reconnected`, after which everything is read again. */
+function useConnection() {
+  const [connection, setConnection] = useState(0);
+  useEffect(() => {
+    const next = () => setConnection((last) => last + 1);
+    addEventListener("reconnected", next);
+    return () => removeEventListener("reconnected", next);
+  }, []);
+  return connection;
+}
+
+/**
+ * The filters of a page, which live in the URL.
+ * @returns {[Record<string, string>, (changes: Record<string, string>) => void]}
+ */
+export function useFilter() {
+  const [, setHash] = useState("");
+  const read = () => Object.fromEntries(new URLSearchParams(location.hash.split("?")[1]));
+  return [read(), (changes) => {
+    const query = String(new URLSearchParams(Object.entries({ ...read(), ...changes }).filter(([, value]) => value)));
+    history.replaceState(null, "", `${location.hash.split("?")[0] || "#/"}${query && `?${query}`}`);
+    setHash(location.hash);
+  }];
 }
 
 /** @param {unknown} error */
@@ -68,7 +105,7 @@ export function useLive(route, question, key) {
     return () => {
       isCurrent = false;
     };
-  }, [key]);
+  }, [key, useConnection()]);
   return read;
 }
 
@@ -99,6 +136,6 @@ export function useRoute(route, parameters, { once, key } = {}) {
       isCurrent = false;
       clearTimeout(timer);
     };
-  }, [path, key]);
+  }, [path, key, useConnection()]);
   return read.path === path ? read : {};
 }

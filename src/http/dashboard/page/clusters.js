@@ -1,51 +1,63 @@
 // The list of clusters, the matrix of sets by clusters, and the page of one cluster.
 
 import { Actions } from "./actions.js";
-import { useRoute } from "./api.js";
+import { useFilter, useRoute } from "./api.js";
 import { html, useState } from "./libraries.js";
-import { STATES, isRolledBack, setsOf, standing } from "./model.js";
-import { Age, card, chip, clusterLink, count, number, pending, setLink, submitted, table } from "./parts.js";
+import { CLUSTER_STATES, isRolledBack, setsOf, standing, waitText } from "./model.js";
+import { Age, card, chip, clusterChip, clusterLink, count, number, pending, setLink, submitted, table } from "./parts.js";
 import { Tree } from "./tree.js";
 
 /**
  * @typedef {import("./model.js").Overview} Overview
- * @typedef {{state: string, message: string, since?: string, revision: number | null, isBehind: boolean, isPending: boolean, hasDrifted: boolean, images: string[]}} Cell
- * @typedef {{name: string, labels: Record<string, string>, agent: {state: string, message: string, since?: string} | null, sets: Record<string, Cell>, works: Record<string, Cell>}} Cluster
+ * @typedef {{state: string, message: string, since?: string, runs: number | null, wait: import("./model.js").Wait, isBehind: boolean, isPending: boolean, hasDrifted: boolean, images: string[]}} Cell
+ * @typedef {{name: string, state: string, labels: Record<string, string>, own: Cell, sets: Record<string, Cell>, works: Record<string, Cell>}} Cluster
  * @typedef {{data?: {total: number, pageSize: number, clusters: Cluster[], notes: string[]}, error?: string}} Read
  */
 
-/** The most sets in the matrix. */
+/** The most sets in the matrix, and the most images in a cell that all its clusters have. */
 const MAX_COLUMNS = 30;
+const MAX_COMMON_IMAGES = 2;
 
 /** @param {Cell} cell */
-function revision(cell) {
-  const notes = [cell.state !== "ok" && cell.state, cell.isPending && "not applied", cell.hasDrifted && "drifted", cell.isBehind && "behind"];
-  const kind = cell.state !== "ok" ? STATES[cell.state] : cell.hasDrifted ? "held" : cell.isBehind ? "earlier" : "succeeded";
-  return chip(kind, [cell.revision && `r${cell.revision}`, ...notes].filter(Boolean).join(", ") || "ok");
+function release(cell) {
+  const [kind, word] = CLUSTER_STATES[cell.state];
+  const notes = [cell.runs && `r${cell.runs}`, cell.state !== "ok" && word, cell.isPending && "not applied", cell.hasDrifted && "drifted", cell.isBehind && "behind"];
+  return chip(cell.state === "ok" && cell.hasDrifted ? "held" : kind, [...new Set(notes.filter(Boolean))].join(", ") || "ok");
 }
 
-/** @param {Cluster} cluster */
-const agent = ({ agent }) => agent && agent.state !== "ok" && html`<span class="chip away" title=${agent.message}>offline</span>`;
+/** @param {Cell} cell */
+const cause = (cell) => cell.message || (cell.state === "failed" ? "a release has failed here" : waitText(cell.wait));
 
 /** @param {Cluster} cluster */
 const labels = (cluster) => Object.entries(cluster.labels).map((it) => it.join("=")).join(", ");
 
-/** @param {{title: string, extra?: unknown, show: (clusters: Cluster[]) => unknown}} props */
-function Paged({ title, extra, show }) {
-  const [filter, setFilter] = useState(/** @type {Record<string, string>} */ ({}));
+/**
+ * Returns the name and the cell that give a cluster its state.
+ * @param {Cluster} cluster
+ */
+const worstOf = (cluster) => Object.entries({ ...(cluster.own.state !== "ok" && { "": cluster.own }), ...cluster.sets, ...cluster.works })
+  .find(([, it]) => it.state === cluster.state);
+
+/** @param {{title: string, show: (clusters: Cluster[], filter: Record<string, string>) => unknown}} props */
+function Paged({ title, show }) {
+  const [filter, setFilter] = useFilter();
   /** @type {Read} */
   const read = useRoute("clusters", filter);
   const [offset, { total = 0, pageSize = 0, clusters = [], notes = [] } = {}] = [Number(filter.offset ?? 0), read.data];
-  const turn = (/** @type {number} */ by) => () => setFilter({ ...filter, offset: String(offset + by) });
+  const turn = (/** @type {number} */ by) => () => setFilter({ offset: String(Math.max(0, offset + by)) });
+  const field = (/** @type {string} */ name, /** @type {string} */ label, example = label) =>
+    html`<input name=${name} type="search" size="14" placeholder=${example} aria-label=${label} defaultValue=${filter[name]} />`;
   return html`<section class="card" data-key=${title}>
-    <div class="title"><h2>${title}</h2><form class="row" onSubmit=${submitted(setFilter)}>${extra}
-      <input name="name" type="search" placeholder="Cluster name" aria-label="Cluster name" />
-      <input name="labels" placeholder="region=eu" aria-label="Labels of the clusters" /><button>Filter</button></form></div>
-    ${read.data ? clusters.length > 0 && show(clusters) : pending(read)}
-    ${read.data && html`<div class="row pages">
-      <span class="faint">${[total > pageSize ? `${number(offset + 1)} to ${number(offset + clusters.length)} of ${count(total, "cluster")}, worst first` : count(total, "cluster"), ...notes].join(". ")}</span>
-      ${offset > 0 && html`<button onClick=${turn(-pageSize)}>Previous</button>`}
-      ${offset + pageSize < total && html`<button id="next" onClick=${turn(pageSize)}>Next</button>`}</div>`}
+    <div class="title"><h2>${title}</h2><form class="row" onSubmit=${submitted((fields) => setFilter({ ...fields, offset: "" }))}>
+      <select name="state" aria-label="State of the clusters">${["", ...Object.keys(CLUSTER_STATES)].map((it) =>
+        html`<option value=${it} defaultSelected=${it === filter.state}>${CLUSTER_STATES[it]?.[1] ?? "any state"}</option>`)}</select>
+      ${field("name", "Cluster name")}${field("labels", "Labels of the clusters", "region=eu")}${field("set", "Set name")}${field("image", "Image")}
+      <button>Filter</button></form></div>
+    ${read.data ? clusters.length > 0 && show(clusters, filter) : pending(read)}
+    <div class="row pages">
+      <span class="faint">${read.data && [total > pageSize ? `${number(offset + 1)} to ${number(offset + clusters.length)} of ${count(total, "cluster")}, worst first` : count(total, "cluster"), ...notes].join(". ")}</span>
+      ${offset > 0 && html`<button key="previous" onClick=${turn(-pageSize)}>Previous</button>`}
+      ${(!read.data && offset > 0 || offset + pageSize < total) && html`<button key="next" id="next" onClick=${turn(pageSize)}>Next</button>`}</div>
   </section>`;
 }
 
@@ -53,34 +65,53 @@ function Paged({ title, extra, show }) {
 export function Clusters({ overview }) {
   const rolledBack = setsOf(overview).filter(isRolledBack);
   const row = (/** @type {Cluster} */ cluster) => {
-    const cells = Object.entries({ ...cluster.sets, ...cluster.works });
-    const worst = Object.keys(STATES).flatMap((state) => cells.filter(([, it]) => it.state === state))[0];
-    const undone = worst?.[1].state === "ok" && rolledBack.find((set) => set.failure?.cluster === cluster.name);
-    const state = agent(cluster) || (undone ? chip("earlier", "rolled back") : worst ? chip(STATES[worst[1].state], worst[1].state) : chip("waiting", "no works"));
-    const problem = worst?.[1].message ? `${worst[0]}: ${worst[1].message}` : cluster.agent?.message || (undone && `${undone.actor}: ${undone.failure?.reason}`);
+    const [name, worst] = worstOf(cluster) ?? [];
+    const undone = cluster.state === "ok" && rolledBack.find((set) => set.failure?.cluster === cluster.name);
+    const state = undone ? chip("earlier", "rolled back") : worst ? clusterChip(cluster.state) : chip("waiting", "no works");
+    const problem = undone ? `${undone.actor}: ${undone.failure?.reason}` : worst && cluster.state !== "ok" && [name, cause(worst)].filter(Boolean).join(": ");
     const text = problem ? html`<div class="detail">${problem}</div>` : html`<div class="line" title=${labels(cluster)}>${labels(cluster)}</div>`;
-    const latest = cells.filter(([, it]) => it.state === worst[1].state).map(([, it]) => it.since ?? "").sort().at(-1);
-    const since = agent(cluster) ? cluster.agent?.since : latest;
-    return [clusterLink(cluster.name), state, html`<${Age} time=${since} />`, Object.keys(cluster.sets).length, text];
+    return [clusterLink(cluster.name), state, html`<${Age} time=${worst?.since} />`, Object.keys(cluster.sets).length, text];
   };
-  return html`<${Paged} title="Clusters" show=${(/** @type {Cluster[]} */ all) => table("fleet", ["Cluster", "State", "Since", "#Sets", "Problem, or labels"], all.map(row))} />`;
+  return html`<${Paged} title="Clusters" show=${(/** @type {Cluster[]} */ all) => table("fleet", ["Cluster", "State", "Since", "#Sets", "Cause, or labels"], all.map(row))} />`;
+}
+
+/**
+ * Renders an image. A long name is cut, and its tag never is.
+ * @param {string} image
+ */
+function imageLine(image) {
+  const [, name, tag = ""] = /^([^:@]*)(.*)$/.exec(image.split("/").at(-1) ?? "") ?? [];
+  return html`<div class="image"><span>${name}</span>${tag.replace(/(sha256:.{12}).*/, "$1")}</div>`;
+}
+
+/**
+ * @param {Cell | undefined} cell
+ * @param {(image: string) => boolean} stands Whether an image differs between clusters, or is searched for.
+ */
+function matrixCell(cell, stands) {
+  if (!cell) return html`<td></td>`;
+  const [first, common] = [cell.images.filter(stands), cell.images.filter((it) => !stands(it))];
+  const shown = [...first, ...common.slice(0, Math.max(0, MAX_COMMON_IMAGES - first.length))];
+  return html`<td title=${[cause(cell), ...cell.images].join("\n").trim()}>${release(cell)}${shown.map(imageLine)}
+    ${cell.images.length > shown.length && html`<div class="faint">and ${cell.images.length - shown.length} more</div>`}</td>`;
 }
 
 /** @param {{overview: Overview}} props */
 export function Matrix({ overview }) {
-  const [filter, setFilter] = useState("");
-  const all = setsOf(overview).filter((set) => set.actor.includes(filter));
-  const sets = all.slice(0, MAX_COLUMNS);
-  const cell = (/** @type {Cell | undefined} */ it) => html`<td title=${it && [it.message, ...it.images].join("\n").trim()}>${it && html`${revision(it)}
-    ${it.images.slice(0, 2).map((image) => html`<div class="image">${image.split("/").at(-1)}</div>`)}
-    ${it.images.length > 2 && html`<div class="faint">and ${it.images.length - 2} more</div>`}`}</td>`;
-  const show = (/** @type {Cluster[]} */ clusters) => html`<div class="scroll" tabindex="0"><table class="matrix">
-    <thead><tr><th scope="col">Cluster</th>${sets.map((set) => html`<th scope="col">${setLink(set.actor)}<br />${chip(...standing(set))}</th>`)}</tr></thead>
-    <tbody>${clusters.map((it) => html`<tr><th scope="row">${clusterLink(it.name)} ${agent(it)}</th>${sets.map((set) => cell(it.sets[set.actor]))}</tr>`)}</tbody>
-    </table></div>${all.length > sets.length && html`<p class="faint">Filter to see the other ${count(all.length - sets.length, "set")}.</p>`}`;
-  const extra = html`<input type="search" placeholder="Set name" aria-label="Set name"
-    onInput=${(/** @type {Event} */ event) => setFilter(/** @type {HTMLInputElement} */ (event.target).value.trim())} />`;
-  return html`<${Paged} title="Matrix" extra=${extra} show=${show} />`;
+  const show = (/** @type {Cluster[]} */ clusters, /** @type {Record<string, string>} */ { set: part = "", image }) => {
+    const all = setsOf(overview).filter((set) => set.actor.includes(part.toLowerCase()));
+    const columns = all.slice(0, MAX_COLUMNS).map((set) => {
+      const lists = clusters.map((it) => it.sets[set.actor]?.images).filter((it) => it?.length);
+      const stands = (/** @type {string} */ it) => Boolean(image && it.toLowerCase().includes(image.toLowerCase())) || lists.some((list) => !list.includes(it));
+      return { set, stands };
+    });
+    return html`<div class="scroll tall" tabindex="0"><table class="matrix">
+      <thead><tr><th scope="col">Cluster</th>${columns.map(({ set }) => html`<th key=${set.actor} scope="col">${setLink(set.actor)}<br />${chip(...standing(set))}</th>`)}</tr></thead>
+      <tbody>${clusters.map((it) => html`<tr key=${it.name}><th scope="row">${clusterLink(it.name)} ${it.own.state !== "ok" && clusterChip(it.own.state)}</th>
+        ${columns.map(({ set, stands }) => matrixCell(it.sets[set.actor], stands))}</tr>`)}</tbody>
+      </table></div>${all.length > columns.length && html`<p class="faint">Filter to see the other ${count(all.length - columns.length, "set")}.</p>`}`;
+  };
+  return html`<${Paged} title="Matrix" show=${show} />`;
 }
 
 /** @param {{overview: Overview, name: string, user?: string}} props */
@@ -90,18 +121,20 @@ export function ClusterPage({ overview, name, user }) {
   const [open, setOpen] = useState("");
   const cluster = read.data?.clusters[0];
   if (!cluster) return read.data ? html`<p class="error">There is no cluster ${name}, or you may not see it.</p>` : pending(read);
-  const rows = setsOf(overview).filter((set) => cluster.sets[set.actor]).map(({ actor, frozen, failure }) => {
+  const rows = setsOf(overview).filter((set) => cluster.sets[set.actor]).map((set) => {
+    const { actor, frozen, failure } = set;
     const [cell, choices] = [cluster.sets[actor], frozen["*"] ? [] : [{ action: frozen[name] ? "unfreeze" : "freeze", cluster: name }]];
-    return [setLink(actor), revision(cell), html`${cell.images.join(", ")}<div class="faint">${cell.message}</div>
-      ${failure?.cluster === name && !cell.message && html`<div class="cause message">The newest revision failed here: ${failure.reason}</div>`}`,
+    return [setLink(actor), release(cell), html`<${Age} time=${cell.since} />`, html`${cell.images.join(", ")}<div class="faint">${cause(cell)}</div>
+      ${failure?.cluster === name && !cell.message && html`<div class="cause message">The newest release failed here: ${failure.reason}</div>`}`,
       html`<div class="row"><button aria-expanded=${open === actor} onClick=${() => setOpen(open === actor ? "" : actor)}>Objects</button>
-        <${Actions} set=${actor} choices=${choices} user=${user} /></div>`];
+        <${Actions} set=${set} choices=${choices} user=${user} /></div>`];
   });
-  const works = Object.entries(cluster.works).map(([work, cell]) => [work, revision(cell), cell.images.join(", "), cell.message]);
+  const works = Object.entries(cluster.works).map(([work, cell]) => [work, release(cell), cell.images.join(", "), cell.message]);
   return html`<section class="card cluster">
-      <div class="title"><h2>${name}</h2>${agent(cluster)}</div>
-      <p class="message">${cluster.agent?.message}</p><p class="faint message">${labels(cluster)}</p>
-      ${rows.length ? table("own-sets", ["Set", "Revision", "Images", ""], rows) : html`<p class="faint">No set has a work here.</p>`}
+      <div class="title"><h2>${name}</h2>${clusterChip(cluster.state)}<${Age} time=${worstOf(cluster)?.[1].since} /></div>
+      <p class="message">${cluster.own.message}</p><p class="faint message">${labels(cluster)}</p>
+      ${overview.narrowed && html`<p class="faint">You see only your sets here, and no labels.</p>`}
+      ${rows.length ? table("own-sets", ["Set", "Release", "Since", "Images", ""], rows) : html`<p class="faint">No set has a work here.</p>`}
     </section>
     ${open && card(`Objects of ${open}`, html`<${Tree} key=${open} set=${open} cluster=${name} user=${user} />`)}
     ${works.length > 0 && card("Works without a set", table("works", ["Work", "State", "Images", "Problem"], works))}`;

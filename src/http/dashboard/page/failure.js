@@ -2,7 +2,7 @@
 
 import { useLive, useRoute } from "./api.js";
 import { html } from "./libraries.js";
-import { STATES, hasFailingClusters, isRollbackIncomplete, isRolledBack, standing } from "./model.js";
+import { STATES, isRolledBack, standing, stateOf } from "./model.js";
 import { Age, chip, clusterLink, command, count, logLines, pending } from "./parts.js";
 import { ObjectViews, nameOf } from "./tree.js";
 
@@ -78,29 +78,30 @@ function FailingObjects({ set, user }) {
 }
 
 /**
- * Says what the clusters run, now that the template has failed.
+ * Says what becomes of the clusters, now that the release has failed.
  * @param {ReplicaSet} set
- * @param {Revision} [running]
  */
-function consequence(set, running) {
-  if (!isRolledBack(set)) return "The rollout has stopped. The clusters that got this revision still have it.";
-  const image = running?.images.length === 1 ? ` (${running.images[0]})` : "";
-  const target = running && !running.isWanted ? `revision ${running.number}${image}` : "an earlier revision";
-  if (isRollbackIncomplete(set)) return `Some clusters could not go back to ${target}.`;
-  return standing(set)[1] === "rolled back" ? `The clusters run ${target}.` : `The clusters are going back to ${target}.`;
+function consequence(set) {
+  const isHeld = ["Pause", "Freeze"].includes(set.status.waitsFor ?? "");
+  switch (stateOf(set)) {
+    case "rollback-incomplete": return "Some clusters could not go back.";
+    case "rolling-back": return isHeld ? "The clusters go back once the set is neither paused nor frozen." : "The clusters are going back.";
+    case "rolled-back": return "The clusters have gone back.";
+    default: return "The rollout has stopped. The clusters that got this release still have it.";
+  }
 }
 
 /**
  * The opening of a failing set's page.
- * @param {{set: ReplicaSet, wanted?: Revision, running?: Revision, user?: string}} props
+ * @param {{set: ReplicaSet, wanted?: Revision, user?: string}} props
  */
-export function Cause({ set, wanted, running, user }) {
+export function Cause({ set, wanted, user }) {
   const failure = set.failure ?? wanted?.failure;
   return html`<div class="cause">
-      ${set.failure && html`<h3 class="error">${wanted ? `Revision ${wanted.number}` : "The rollout"} failed <${Age} time=${set.failure.time} /> ago</h3>`}
+      ${set.failure && html`<h3 class="error">${wanted ? `Release ${wanted.number}` : "The rollout"} failed <${Age} time=${set.failure.time} /> ago</h3>`}
       <p class="message">${set.failure?.reason ?? set.status.message}</p>
       ${failure && html`<${FailureLog} set=${set.actor} failure=${failure} stage=${standing(set)[1]} user=${user} />`}
-      ${(!isRolledBack(set) || hasFailingClusters(set)) && html`<${FailingObjects} set=${set.actor} user=${user} />`}
+      ${(!isRolledBack(set) || set.clusters[0]?.state === "failed") && html`<${FailingObjects} set=${set.actor} user=${user} />`}
     </div>
-    ${set.failure && html`<p class="message consequence">${consequence(set, running)}</p>`}`;
+    ${set.failure && html`<p class="message consequence">${consequence(set)}</p>`}`;
 }

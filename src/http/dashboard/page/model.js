@@ -6,20 +6,31 @@
  * @typedef {{waves: Wave[], nextCluster?: string, nextTime?: string, gate?: {type: string, group: string, since: string}}} Rollout
  * @typedef {{name: string, clusters: number, sum?: number, min: number, max: number, counts?: {value: string, count: number}[]}} Value
  * @typedef {{resource: string, namespace?: string, name: string, values: Value[]}} Feedback
- * @typedef {{phase?: string, message?: string, conditions?: Condition[], rollout?: Rollout, feedback?: Feedback[]}} Status
+ * @typedef {{phase?: string, message?: string, conditions?: Condition[], rollout?: Rollout, feedback?: Feedback[], waitsFor?: string}} Status
  * @typedef {{time: string, clusters: number[], sums: Record<string, number>}} Sample
  * @typedef {{template: string, reason: string, time: string, cluster?: string | null, waves?: Wave[]}} Failure
+ * @typedef {string | {Gate: string} | null} Wait
+ * @typedef {{name: string, stage: string | null, state: string, phase: string, runs: number | null, wait: Wait, since?: string, values: Record<string, string>}} ClusterView
+ *
+ * @typedef {object} SetView What runs where, as the hub sees it.
+ * @property {string} state
+ * @property {string} template
+ * @property {[number, string] | null} release The number and the state of the current one.
+ * @property {{release: number, clusters: number}[]} running
+ * @property {{name: string, stable: number | null, wait: [Wait, string] | null}[]} stages
+ * @property {string[]} leaving
+ * @property {{action: string, of?: string | number}[]} offers
  *
  * @typedef {object} ReplicaSet The snapshot of a set's aggregator.
  * @property {string} actor NAMESPACE/NAME
  * @property {Status} status
  * @property {Record<string, number>} stands The number of clusters in each phase.
- * @property {{name: string, stand: string, since?: string, values: Record<string, string>}[]} clusters
+ * @property {ClusterView[]} clusters The worst ones.
  * @property {Record<string, string>} failing The works that cannot be written.
  * @property {{samples: Sample[], events: {milestone: string, time: string, message: string}[]}} history
  * @property {Failure | null} failure
  * @property {Record<string, string>} frozen
- * @property {boolean} paused
+ * @property {SetView | null} view
  *
  * @typedef {object} Overview
  * @property {string} version
@@ -32,9 +43,9 @@
  * @property {Record<string, {name: string, state: object | null}[]>} actors
  *
  * @typedef {{type: string, before?: string, after?: string, placement?: string, expression?: string, duration?: string}} Gate
- * @typedef {{user?: string, verified?: boolean, approvals?: Record<string, string>, abortedBy?: string}} Release
- * @typedef {{number: number, created?: string, cause?: string, release?: Release | null, outcome?: string, hasFailed: boolean, failure?: Failure | null, images: string[], isWanted: boolean, isRunning: boolean}} Revision
- * @typedef {{template: string, gates: Gate[] | null, revisions: Revision[], lastGood: number | null}} Details
+ * @typedef {{group: string, user: string | null}} Approval
+ * @typedef {{number: number, state: string, created?: string, cause?: string, images: string[], clusters: number, user?: string, verified: boolean, approvals: Approval[], abortedBy?: string, failure?: Failure | null, isWanted: boolean, canRestore: boolean}} Revision
+ * @typedef {{gates: Gate[] | null, revisions: Revision[], lastGood: number | null}} Details
  */
 
 /**
@@ -64,6 +75,53 @@ export const PHASES = {
 export const STATES = { failed: "failed", unknown: "away", waiting: "progressing", ok: "succeeded" };
 
 /**
+ * The style and the label of each state of a cluster, worst first.
+ * @type {Record<string, [string, string]>}
+ */
+export const CLUSTER_STATES = {
+  failed: ["failed", "failed"],
+  unknown: ["away", "offline"],
+  paused: ["held", "paused"],
+  waiting: ["progressing", "changing"],
+  behind: ["earlier", "behind"],
+  ok: ["succeeded", "ok"],
+};
+
+/**
+ * The style of each state of a set, worst first.
+ * @type {Record<string, string>}
+ */
+const SET_STATES = {
+  "rollback-incomplete": "failed",
+  "rolling-back": "failed",
+  failed: "failed",
+  failing: "failed",
+  "rolled-back": "failed",
+  "removal-pending": "held",
+  "at-a-gate": "held",
+  paused: "held",
+  "agents-offline": "away",
+  frozen: "held",
+  progressing: "progressing",
+  waiting: "waiting",
+  "no-clusters": "waiting",
+  ready: "succeeded",
+};
+
+/** @type {Record<string, string>} */
+const WAITS = {
+  Pause: "paused or frozen",
+  Offline: "its agent is offline",
+  Window: "its maintenance window is closed",
+  Dependency: "waits for another set",
+  Turn: "waits for its turn",
+  Write: "its work is being written",
+};
+
+/** @param {Wait} [wait] */
+export const waitText = (wait) => (!wait ? "" : typeof wait === "string" ? WAITS[wait] : `waits at the gate of ${wait.Gate}`);
+
+/**
  * Returns the name and snapshot of each actor with this role.
  * @param {Overview} overview
  * @param {string} role
@@ -78,39 +136,21 @@ export const actors = (overview, role) =>
  */
 export const condition = (set, type) => set.status.conditions?.find((it) => it.type === type);
 
-/**
- * Returns whether the clusters have gone back, or are going, because the template failed.
- * @param {ReplicaSet} set
- */
-export const isRolledBack = (set) => ["RollingBack", "RolledBack"].includes(condition(set, "Stalled")?.reason ?? "");
-
-/**
- * Returns whether clusters have failed to apply the revision of a rollback.
- * @param {ReplicaSet} set
- */
-export const isRollbackIncomplete = (set) => condition(set, "Settled")?.reason === "RollbackIncomplete";
-
 /** @param {ReplicaSet} set */
-export const hasFailingClusters = (set) => ["timed-out", "failed", "not-applied"].some((it) => set.stands[it]) || (!isRolledBack(set) && Boolean(set.stands["rolled-back"]));
+export const stateOf = (set) => set.view?.state ?? "progressing";
+
+/**
+ * Returns whether the clusters have gone back, or are going, because the release has failed.
+ * @param {ReplicaSet} set
+ */
+export const isRolledBack = (set) => ["rolling-back", "rolled-back", "rollback-incomplete"].includes(stateOf(set));
 
 /**
  * Returns the style and the words that sum a set up.
  * @param {ReplicaSet} set
  * @returns {[string, string]}
  */
-export function standing(set) {
-  const { phase, rollout } = set.status;
-  if (isRollbackIncomplete(set)) return ["failed", "rollback incomplete"];
-  if (isRolledBack(set)) return ["failed", condition(set, "Stalled")?.reason === "RolledBack" ? "rolled back" : "rolling back"];
-  if (condition(set, "RemovalPending") && !set.failure && !hasFailingClusters(set)) return ["held", "removal pending"];
-  if (phase === "Failed" || set.failure) return ["failed", "failed"];
-  if (hasFailingClusters(set)) return ["failed", "failing"];
-  if (Object.keys(set.frozen).length) return ["held", "frozen"];
-  if (set.paused) return ["held", "paused"];
-  if (rollout?.gate) return ["held", "at a gate"];
-  if (!phase) return ["waiting", "no clusters"];
-  return phase === "Ready" ? ["succeeded", "ready"] : ["progressing", "progressing"];
-}
+export const standing = (set) => [SET_STATES[stateOf(set)], stateOf(set).replaceAll("-", " ")];
 
 /**
  * Returns when a set came to stand as it does.
@@ -127,6 +167,6 @@ export const byName = new Intl.Collator("en", { numeric: true }).compare;
  * @returns {ReplicaSet[]}
  */
 export function setsOf(overview) {
-  const urgency = (/** @type {ReplicaSet} */ set) => ["failed", "held", "progressing", "waiting", "succeeded"].indexOf(standing(set)[0]);
+  const urgency = (/** @type {ReplicaSet} */ set) => Object.keys(SET_STATES).indexOf(stateOf(set));
   return actors(overview, "ReplicaSetAggregator").sort((one, other) => urgency(one) - urgency(other) || byName(one.actor, other.actor));
 }

@@ -35,17 +35,21 @@ function useOverview(who) {
   const [state, setState] = useState(/** @type {ReturnType<typeof useOverview>} */ ({}));
   useEffect(() => {
     const stop = new AbortController();
+    let isLost = false;
     const connect = async () => {
       let delay = RECONNECT_MS;
       try {
         await follow((overview) => {
           setState({ overview });
+          if (isLost) dispatchEvent(new Event("reconnected"));
+          isLost = false;
           // Only the next request tells an expired login from an outage.
           delay = 0;
         }, stop.signal);
       } catch (error) {
         if (stop.signal.aborted) return;
         if (error instanceof Error && error.cause === 401) return setState({ needsLogin: true });
+        isLost = true;
         setState((/** @type {typeof state} */ last) => ({ ...last, lostAt: last.lostAt ?? new Date().toLocaleTimeString() }));
       }
       setTimeout(connect, delay);
@@ -59,16 +63,16 @@ function useOverview(who) {
 function App() {
   const [who, setWho] = useLogin();
   const { overview, lostAt, needsLogin } = useOverview(who);
-  const [hash, setHash] = useState(location.hash);
+  const [{ hash, visit }, setPlace] = useState({ hash: location.hash, visit: 0 });
   useEffect(() => {
     addEventListener("hashchange", () => {
-      setHash(location.hash);
+      setPlace((last) => ({ hash: location.hash, visit: last.visit + 1 }));
       document.querySelector("main")?.focus({ preventScroll: true });
       scrollTo(0, 0);
     });
   }, []);
   const hasHub = overview && overview.parts !== "agents";
-  const [, asked = "", ...rest] = hash.split("/");
+  const [, asked = "", ...rest] = hash.split("?")[0].split("/");
   const [tab, name] = [!hasHub ? "process" : Object.hasOwn(TABS, asked) ? asked : "sets", rest.join("/")];
   document.title = `${name || tab} · muster`;
   return html`<header>
@@ -79,7 +83,7 @@ function App() {
     </header>
     <main tabindex="-1" class=${lostAt ? "lost" : undefined}>
       ${who?.notice && html`<p id="notice" class="error" role="alert">${who.notice}</p>`}
-      ${overview ? page(overview, tab, name, who?.name) : html`<p class="faint">${needsLogin ? "Log in to see your sets." : "Waiting for data …"}</p>`}
+      ${overview ? html`<div key=${visit}>${page(overview, tab, name, who?.name)}</div>` : html`<p class="faint">${needsLogin ? "Log in to see your sets." : "Waiting for data …"}</p>`}
     </main>`;
 }
 

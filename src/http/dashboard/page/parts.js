@@ -1,7 +1,7 @@
 // The small components that all pages use.
 
 import { html, useEffect, useRef, useState } from "./libraries.js";
-import { PHASES } from "./model.js";
+import { CLUSTER_STATES, PHASES } from "./model.js";
 
 /** @typedef {import("./libraries.js").View} View */
 
@@ -38,15 +38,25 @@ export function Age({ time }) {
 /** @type {(kind: string, text?: string) => View} */
 export const chip = (kind, text = kind) => html`<span class="chip ${kind}">${text}</span>`;
 
+/** @param {string} state */
+export const clusterChip = (state) => chip(...CLUSTER_STATES[state]);
+
+/**
+ * A field that filters while the user types.
+ * @type {(value: string | undefined, onChange: (text: string) => void) => View}
+ */
+export const nameFilter = (value, onChange) => html`<input id="filter" type="search" placeholder="Filter by name" aria-label="Filter by name"
+  defaultValue=${value} onInput=${(/** @type {Event} */ event) => onChange(/** @type {HTMLInputElement} */ (event.target).value.trim())} />`;
+
 /** @param {string} name NAMESPACE/NAME */
-export const setLink = (name) => html`<a href="#/sets/${name}">${name}</a>`;
+export const setLink = (name) => html`<a key=${name} href="#/sets/${name}">${name}</a>`;
 
 /** @param {string} name */
-export const clusterLink = (name) => html`<a href="#/clusters/${name}">${name}</a>`;
+export const clusterLink = (name) => html`<a key=${name} href="#/clusters/${name}">${name}</a>`;
 
 /**
  * Renders the first rows. A header that starts with # marks a numeric column. On a narrow screen,
- * each cell shows its header.
+ * each cell shows its header. A row has the key of its first cell, so it keeps its dialog and focus when it moves.
  * @param {string} name A class.
  * @param {string[]} headers
  * @param {unknown[][]} rows
@@ -56,7 +66,7 @@ export function table(name, headers, rows) {
   const names = headers.map((text) => text.replace("#", ""));
   return html`<div class="scroll"><table class="stacked ${name}">
     <thead><tr>${names.map((text, at) => html`<th scope="col" class=${kind(at)}>${text}</th>`)}</tr></thead>
-    <tbody>${rows.slice(0, MAX_ROWS).map((cells) => html`<tr>${cells.map((cell, at) =>
+    <tbody>${rows.slice(0, MAX_ROWS).map((cells) => html`<tr key=${/** @type {{key?: string}} */ (cells[0])?.key}>${cells.map((cell, at) =>
       html`<td class=${kind(at)} data-head=${names[at] || undefined}>${typeof cell === "number" ? number(cell) : cell}</td>`)}</tr>`)}
     ${rows.length > MAX_ROWS && html`<tr><td colspan=${headers.length} class="faint">and ${number(rows.length - MAX_ROWS)} more</td></tr>`}
     </tbody></table></div>`;

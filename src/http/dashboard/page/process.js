@@ -1,9 +1,9 @@
 // The page of the process itself: its agents, watch rules, streams and checks.
 
-import { call, textOf } from "./api.js";
+import { call, textOf, useFilter } from "./api.js";
 import { html, useState } from "./libraries.js";
 import { actors, byName } from "./model.js";
-import { Age, card, chip, count, number, sum, table, tile } from "./parts.js";
+import { Age, card, chip, count, nameFilter, number, sum, table, tile } from "./parts.js";
 
 /**
  * @typedef {import("./model.js").Overview} Overview
@@ -15,6 +15,9 @@ import { Age, card, chip, count, number, sum, table, tile } from "./parts.js";
  * @type {Record<string, string>}
  */
 const FINDINGS = { failed: "failed", warning: "away", ok: "succeeded" };
+
+/** More healthy agents than this are folded. */
+const MAX_AGENTS = 10;
 
 /** @param {string} text */
 const alarm = (text) => html`<strong class="error">${text}</strong>`;
@@ -40,8 +43,11 @@ function tiles(overview) {
 /** @type {(title: string, name: string, headers: string[], rows: unknown[][]) => unknown} */
 const listed = (title, name, headers, rows) => rows.length > 0 && card(title, table(name, headers, rows));
 
-/** @type {(overview: Overview, isShown: (name: string) => boolean) => unknown} */
-function agents(overview, isShown) {
+/**
+ * What fails comes first.
+ * @type {(overview: Overview, isShown: (name: string) => boolean) => unknown}
+ */
+function sections(overview, isShown) {
   const watches = new Map(actors(overview, "WatchSupervisor").map((it) => [it.actor, it]));
   const rows = actors(overview, "ClusterAgent").filter((it) => isShown(it.cluster)).map(({ cluster, works, evictions, synced }) => {
     const { open = 0, max_watches: limit = 0, waiting = [], refused = {} } = watches.get(cluster) ?? {};
@@ -51,9 +57,12 @@ function agents(overview, isShown) {
   rows.sort((one, other) => isFine(one) - isFine(other) || byName(one[0], other[0]));
   const refusals = [...watches.values()].flatMap((it) => Object.entries(it.refused).map((entry) => [it.actor, ...entry]));
   return [
-    listed("Agents in this process", "agents", ["Cluster", "#Works", "#Evicting", "#Watches", "#Waiting", "#Refused", ""], rows),
-    listed("Refused watches, whose objects are polled", "refusals", ["Cluster", "Watch", "Reason"], refusals.filter(([name]) => isShown(name))),
     listed("Failing works", "troubled", ["Work", "Reason"], Object.entries(overview.works.troubled).filter(([name]) => isShown(name))),
+    listed("Refused watches, whose objects are polled", "refusals", ["Cluster", "Watch", "Reason"], refusals.filter(([name]) => isShown(name))),
+    rules(overview, isShown),
+    streams(overview, isShown),
+    rows.length > 0 && card("Agents in this process", html`<details open=${rows.length <= MAX_AGENTS || !isFine(rows[0])}><summary>${count(rows.length, "agent")}</summary>
+      ${table("agents", ["Cluster", "#Works", "#Evicting", "#Watches", "#Waiting", "#Refused", ""], rows)}</details>`),
   ];
 }
 
@@ -63,13 +72,13 @@ function rules(overview, isShown) {
     it.actor, it.failing ? html`${chip("failed", "failing")} ${it.failing[0]} <${Age} time=${it.failing[1]} />` : chip("succeeded", "ok"),
     it.waiting, it.delivered, it.objects, it.behind,
   ]);
-  const problems = [
-    ...actors(overview, "RuleStore").map((it) => [it.actor, it.wrong]),
-    ...actors(overview, "RuleSupervisor").map((it) => [it.actor, { ...it.unresolved, ...(it.discovery && { discovery: it.discovery }) }]),
-  ].flatMap(([cluster, wrong]) => Object.entries(wrong).map((entry) => [cluster, ...entry]));
+  const invalid = new Map(actors(overview, "RuleStore").map((it) => [it.actor, it.wrong]));
+  const problems = actors(overview, "RuleSupervisor").map((it) => [
+    it.actor, { ...it.not_ready, ...it.unresolved, ...invalid.get(it.actor), ...(it.discovery && { discovery: it.discovery }) },
+  ]).flatMap(([cluster, wrong]) => Object.entries(wrong).map((entry) => [cluster, ...entry]));
   return [
+    listed("Watch rules that are not ready", "rules", ["Cluster", "Rule", "Problem"], problems.filter(([cluster, rule]) => isShown(cluster) || isShown(rule))),
     listed("Sinks", "sinks", ["Sink", "State", "#Waiting", "#Delivered", "#Objects", "#Areas behind"], sinks),
-    listed("Watch rules", "rules", ["Cluster", "Rule", "Problem"], problems.filter(([cluster, rule]) => isShown(cluster) || isShown(rule))),
   ];
 }
 
@@ -84,9 +93,9 @@ function streams(overview, isShown) {
 
 /** @param {{overview: Overview}} props */
 export function Process({ overview }) {
-  const [filter, setFilter] = useState("");
+  const [filter, setFilter] = useFilter();
   const [findings, setFindings] = useState(/** @type {Finding[] | undefined} */ ([]));
-  const isShown = (/** @type {string} */ name) => name.toLowerCase().includes(filter);
+  const isShown = (/** @type {string} */ name) => name.toLowerCase().includes((filter.name ?? "").toLowerCase());
   const check = () => {
     setFindings(undefined);
     call("checks").then((it) => setFindings(it.checks), (error) => setFindings([{ name: "checks", status: "failed", message: textOf(error) }]));
@@ -96,10 +105,9 @@ export function Process({ overview }) {
   return html`<div class="title"><h2>This process</h2>
       <span id="process" class="faint">${overview.version}, ${overview.parts}, up <${Age} time=${overview.started_at} /></span>
       ${lease && (lease.standing === "Leading" ? chip("succeeded", "holds the lease") : chip("waiting", `standby${lease.holder ? ` (leader: ${lease.holder})` : ""}`))}
-      <div class="row"><input id="filter" type="search" placeholder="Filter by name" aria-label="Filter by name"
-        onInput=${(/** @type {Event} */ event) => setFilter(/** @type {HTMLInputElement} */ (event.target).value.trim().toLowerCase())} />
+      <div class="row">${nameFilter(filter.name, (name) => setFilter({ name }))}
       <button id="check" disabled=${!findings} onClick=${check}>Run checks</button></div></div>
     ${tiles(overview)}
     ${listed("Checks", "checks", ["Check", "Result", "Finding", "Hint"], found.map((it) => [it.name, chip(FINDINGS[it.status], it.status), it.message, it.hint]))}
-    ${agents(overview, isShown)}${rules(overview, isShown)}${streams(overview, isShown)}`;
+    ${sections(overview, isShown)}`;
 }

@@ -4,16 +4,16 @@ import { Actions } from "./actions.js";
 import { useRoute } from "./api.js";
 import { FailureLog } from "./failure.js";
 import { html, useState } from "./libraries.js";
-import { Age, card, chip, pending, submitted, table } from "./parts.js";
+import { Age, card, chip, count, pending, submitted, table } from "./parts.js";
 
 /** @param {string} text */
 const diff = (text) => html`<pre class="diff" tabindex="0">${text.trimEnd().split("\n").map((line) =>
   html`<span class=${{ "+": "added", "-": "removed" }[line[0]]}>${line}${"\n"}</span>`)}</pre>`;
 
-/** @param {import("./model.js").Revision["release"]} release */
-const people = (release) => release && [
+/** @param {import("./model.js").Revision} release */
+const people = (release) => [
   release.user && `by ${release.user}${release.verified ? "" : ", says the client"}`,
-  ...Object.entries(release.approvals ?? {}).map(([group, user]) => `${group} approved${user && ` by ${user}`}`),
+  ...release.approvals.map(({ group, user }) => `${group} approved${user ? ` by ${user}` : ""}`),
   release.abortedBy && `aborted by ${release.abortedBy}`,
 ].filter(Boolean).join("; ");
 
@@ -35,25 +35,27 @@ function PastFailure({ set, revision, failure, user }) {
     ${isOpen && html`<${FailureLog} set=${set} revision=${revision} failure=${failure} user=${user} />`}</div>`;
 }
 
-/** @param {{set: string, details: {data?: import("./model.js").Details, error?: string}, user?: string}} props */
+/** @param {{set: import("./model.js").ReplicaSet, details: {data?: import("./model.js").Details, error?: string}, user?: string}} props */
 export function Revisions({ set, details, user }) {
   const [compared, setCompared] = useState(/** @type {Record<string, string> | undefined} */ (undefined));
-  if (!details.data) return card("Revisions", pending(details));
-  const { revisions, template, lastGood } = details.data;
+  if (!details.data) return card("Releases", pending(details));
+  const { revisions, lastGood } = details.data;
   const rows = revisions.map((it) => [
-    html`${it.number} ${it.hasFailed && chip("failed")} ${it.isRunning && chip("progressing", "current")}`,
+    html`<span key=${it.number}>${it.number} ${it.state === "Failed" && chip("failed")} ${it.clusters > 0 && chip("progressing", count(it.clusters, "cluster"))}</span>`,
     html`<${Age} time=${it.created} />`,
-    html`${it.images.join(", ")}<div class="faint">${it.cause}</div><div class="faint people">${people(it.release)}</div>
-      ${it.failure && html`<${PastFailure} key=${it.number} set=${set} revision=${it.number} failure=${it.failure} user=${user} />`}`,
-    !it.isWanted && html`<${Actions} set=${set} choices=${[{ action: "undo", revision: it.number }]} template=${template} user=${user} />`,
+    html`${it.images.join(", ")}<div class="faint">${it.cause}</div><div class="faint people">${people(it)}</div>
+      ${it.failure && html`<${PastFailure} set=${set.actor} revision=${it.number} failure=${it.failure} user=${user} />`}`,
+    html`<${Actions} set=${set} choices=${it.canRestore ? [{ action: "undo", to: it.number, revision: it.number }] : []} user=${user} />`,
   ]);
-  const to = (revisions.find((it) => it.isWanted) ?? revisions[0])?.number;
-  const from = lastGood ?? revisions.find((it) => it.number !== to)?.number;
-  /** @type {(name: string, chosen?: number) => unknown} */
+  const newest = (revisions.find((it) => it.isWanted) ?? revisions[0])?.number;
+  const atGate = set.view?.stages.find((it) => it.wait)?.stable;
+  // An open diff keeps its releases.
+  const { from = atGate ?? lastGood ?? revisions.find((it) => it.number !== newest)?.number, to = newest } = compared ?? {};
+  /** @type {(name: string, chosen?: number | string) => unknown} */
   const choice = (name, chosen) => html`<label>${name} <select name=${name} key="${from} ${to}">${revisions.map((it) =>
-    html`<option key=${it.number} value=${it.number} defaultSelected=${it.number === chosen}>
-      ${it.number}${it.hasFailed ? " (failed)" : it.number === lastGood && it.outcome ? " (good)" : ""}</option>`)}</select></label>`;
-  return card("Revisions", html`${table("revisions", ["Revision", "Age", "Images and notes", ""], rows)}
+    html`<option key=${it.number} value=${it.number} defaultSelected=${it.number === Number(chosen)}>
+      ${it.number}${it.state === "Failed" ? " (failed)" : ""}</option>`)}</select></label>`;
+  return card("Releases", html`${table("revisions", ["Release", "Age", "Images and notes", ""], rows)}
     ${revisions.length > 1 && html`<form class="row compare" onSubmit=${submitted(setCompared)}>${choice("from", from)}${choice("to", to)}<button>Compare</button></form>`}
-    ${compared && html`<${Changes} set=${set} ...${compared} />`}`);
+    ${compared && html`<${Changes} set=${set.actor} ...${compared} />`}`);
 }

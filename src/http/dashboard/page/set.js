@@ -1,11 +1,11 @@
 // The page of one set.
 
-import { Actions, possible } from "./actions.js";
+import { Actions, offered } from "./actions.js";
 import { useRoute } from "./api.js";
 import { Cause } from "./failure.js";
 import { html } from "./libraries.js";
-import { PHASES, isRolledBack, standing } from "./model.js";
-import { Age, bar, card, chip, clusterLink, count, legend, number, sum, table } from "./parts.js";
+import { standing, stateOf, waitText } from "./model.js";
+import { Age, bar, card, chip, clusterChip, clusterLink, count, legend, number, sum, table } from "./parts.js";
 import { Plots } from "./plots.js";
 import { Revisions } from "./revisions.js";
 import { Tree } from "./tree.js";
@@ -31,28 +31,40 @@ function feedback(set) {
 
 /** @param {ReplicaSet} set */
 function clusters(set) {
-  const rows = set.clusters.slice(0, MAX_CLUSTERS).map(({ name, stand, since, values }) => {
+  const rows = set.clusters.slice(0, MAX_CLUSTERS).map(({ name, state, runs, wait, since, values }) => {
     const texts = Object.entries(values).map(([key, value]) => `${key} ${value}`).join(", ");
-    return [clusterLink(name), chip(stand, PHASES[stand]), html`<${Age} time=${since} />`, html`<div class="line" title=${texts}>${texts}</div>`];
+    return [clusterLink(name), clusterChip(state), runs ?? "none", html`<${Age} time=${since} />`, html`<div class="line" title=${texts}>${waitText(wait) || texts}</div>`];
   });
   const more = sum(Object.values(set.stands)) - rows.length;
-  return rows.length > 0 && card("Clusters", html`${table("clusters", ["Cluster", "State", "Since", "Values"], rows)}
-    ${more > 0 && html`<p class="faint">The worst are first. <a href="#/matrix">The matrix</a> has the other ${count(more, "cluster")}.</p>`}`);
+  return rows.length > 0 && card("Clusters", html`${table("clusters", ["Cluster", "State", "#Release", "Since", "Wait, or values"], rows)}
+    ${more > 0 && html`<p class="faint">The worst are first. <a href="#/matrix?set=${set.actor}">The matrix</a> has the other ${count(more, "cluster")}.</p>`}`);
+}
+
+/**
+ * Says what runs where.
+ * @param {ReplicaSet} set
+ * @param {import("./model.js").Revision[]} [revisions]
+ */
+function running(set, revisions) {
+  const parts = (set.view?.running ?? []).map(({ release, clusters: amount }) => {
+    const images = revisions?.find((it) => it.number === release)?.images;
+    return `release ${release}${images?.length === 1 ? ` (${images[0]})` : ""} in ${count(amount, "cluster")}`;
+  });
+  return parts.length > 0 && html`<p class="message running">${parts.join(", ")}</p>`;
 }
 
 /** @param {{set: ReplicaSet, user?: string}} props */
 export function SetPage({ set, user }) {
   const [kind, words] = standing(set);
   /** @type {{data?: import("./model.js").Details, error?: string}} */
-  const details = useRoute("revisions", { set: set.actor }, { key: words });
-  const { revisions, template, gates } = details.data ?? {};
-  const [wanted, running] = [revisions?.find((it) => it.isWanted), revisions?.find((it) => it.isRunning)];
-  const restored = isRolledBack(set) && !running?.isWanted && running;
+  const details = useRoute("revisions", { set: set.actor }, { key: `${words} ${set.view?.release}` });
+  const { revisions, gates } = details.data ?? {};
   const refused = Object.entries(set.failing);
   return html`<section class="card set">
-      <div class="title"><h2>${set.actor}</h2>${chip(kind, words)}${running && html`<span class="faint">${restored ? "to " : ""}revision ${running.number}</span>`}
-        <${Actions} set=${set.actor} choices=${possible(set, details.data)} template=${template} user=${user} /></div>
-      ${kind === "failed" ? html`<${Cause} set=${set} wanted=${wanted} running=${running} user=${user} />` : html`<p class="message">${set.status.message}</p>`}
+      <div class="title"><h2>${set.actor}</h2>${chip(kind, words)}
+        <${Actions} set=${set} choices=${offered(set)} user=${user} /></div>
+      ${running(set, revisions)}
+      ${kind === "failed" ? html`<${Cause} set=${set} wanted=${revisions?.find((it) => it.isWanted)} user=${user} />` : html`<p class="message">${set.status.message}</p>`}
       ${Object.entries(set.frozen).filter(([, end]) => Date.parse(end) > 0).map(([cluster, end]) =>
         html`<p class="message">Frozen in ${cluster === "*" ? "all clusters" : cluster} until ${new Date(end).toLocaleString()}.</p>`)}
       ${bar(set.stands)}${legend(set.stands)}
@@ -60,9 +72,9 @@ export function SetPage({ set, user }) {
     ${refused.length > 0 && card("Works that the hub's API refuses", table("refused", ["Work", "Reason"], refused))}
     <div class=${revisions?.some((it) => it.failure) ? undefined : "columns"}>
       <${Waves} set=${set} gates=${gates ?? []} />
-      <${Revisions} set=${set.actor} details=${details} user=${user} />
+      <${Revisions} set=${set} details=${details} user=${user} />
     </div>
-    ${card("Objects", html`${restored && words === "rolled back" && html`<p class="faint">These belong to revision ${restored.number}, and not to the one that failed.</p>`}
+    ${card("Objects", html`${stateOf(set) === "rolled-back" && html`<p class="faint">These belong to the releases that the clusters run, and not to the one that has failed.</p>`}
       <${Tree} set=${set.actor} user=${user} state=${words} />`)}
     ${clusters(set)}<${Plots} set=${set} />${feedback(set)}`;
 }

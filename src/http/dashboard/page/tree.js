@@ -1,6 +1,6 @@
 // The tree of `muster explain`, and below it the pods, Events and logs that a cluster sends on request.
 
-import { useLive, useRoute } from "./api.js";
+import { useFilter, useLive, useRoute } from "./api.js";
 import { html, useState } from "./libraries.js";
 import { STATES } from "./model.js";
 import { chip, clusterLink, command, count, logLines, pending, submitted, table } from "./parts.js";
@@ -118,15 +118,15 @@ function Branch({ node, team, cluster, isObject, isOpen, user }) {
  * @param {{set: string, cluster?: string, state?: string, user?: string}} props
  */
 export function Tree({ set, cluster, state, user }) {
-  const [filter, setFilter] = useState(/** @type {Record<string, string>} */ (cluster ? { cluster } : {}));
+  const [filter, setFilter] = useFilter();
   /** @type {{data?: {tree: Node, matched: number, notes: string[]}, error?: string}} */
-  const read = useRoute("explain", { set, ...filter }, { key: state });
+  const read = useRoute("explain", { ...(cluster ? { cluster } : filter), set }, { key: state });
   const placements = read.data?.tree.children ?? [];
   const roots = cluster ? placements.flatMap((it) => it.children ?? []) : placements;
   return html`<div class="explain">
     ${!cluster && html`<form class="row" onSubmit=${submitted(setFilter)}>
-      <select name="state" aria-label="State of the clusters">${["", ...Object.keys(STATES)].map((it) => html`<option value=${it}>${it || "any state"}</option>`)}</select>
-      <input name="labels" placeholder="region=eu" aria-label="Labels of the clusters" /><button>Filter</button>
+      <select name="state" aria-label="State of the clusters">${["", ...Object.keys(STATES)].map((it) => html`<option value=${it} defaultSelected=${it === filter.state}>${it || "any state"}</option>`)}</select>
+      <input name="labels" defaultValue=${filter.labels} placeholder="region=eu" aria-label="Labels of the clusters" /><button>Filter</button>
       <span class="faint">${read.data && [`Matching: ${count(read.data.matched, "cluster")}`, ...read.data.notes].join(". ")}</span>
     </form>`}
     ${read.data ? html`<ul class="tree">${roots.map((node) => html`<${Branch} key=${node.name} node=${node} team=${set.split("/")[0]} isOpen user=${user} />`)}</ul>` : pending(read)}

@@ -40,5 +40,5 @@ export function Waves({ set, gates }) {
     gatesAt("after", at),
   ]);
   const next = !isPast && rollout?.nextCluster && `Next: ${rollout.nextCluster}${rollout.nextTime ? `, not before ${new Date(rollout.nextTime).toLocaleString()}` : ""}`;
-  return card(isPast ? "Waves, when the revision failed" : "Waves", html`<ol class="waves">${steps}</ol>${next && html`<p class="faint">${next}</p>`}`);
+  return card(isPast ? "Waves, when the release failed" : "Waves", html`<ol class="waves">${steps}</ol>${next && html`<p class="faint">${next}</p>`}`);
 }

@@ -220,13 +220,12 @@ fn set(state: &State) -> Checked {
         status.number("/observedGeneration") == set.generation(),
         "{set}"
     );
-    let current = || {
-        works
-            .iter()
-            .filter(|it| it.spec_version() == template_version(set))
-    };
+    // After a rollback, the counts are about what the clusters run instead.
+    let is_back = set.condition("Progressing")["reason"] == "RolledBack";
+    let has_template = |it: &Value| it.spec_version() == template_version(set);
+    let current = || works.iter().filter(|it| has_template(it) != is_back);
     let count = |type_| current().filter(|it| it.reports(type_, "True")).count();
-    let updated = current().count();
+    let updated = works.iter().filter(|it| has_template(it)).count();
     let recount = [
         ("total", works.len()),
         ("desiredTotal", selected.len()),
@@ -257,7 +256,6 @@ fn set(state: &State) -> Checked {
     );
     let is_bad = |it: &Value| it["spec"].to_string().contains("never-ready");
     let has_ended = if state.settings.has_deadline && status["phase"] == "Failed" {
-        let is_back = set.condition("Progressing")["reason"] == "RolledBack";
         let is_stable = works.len() == selected.len() && works.iter().all(|it| !is_bad(it));
         require!(
             RollbacksArrive,

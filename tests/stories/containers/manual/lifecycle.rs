@@ -142,7 +142,7 @@ async fn join(site: &Site, release: &Release) -> Result<String> {
         .run(&[
             release.program.clone(),
             format!("join=$({})", OwnStore::read()?.token),
-            format!("{join} --with executors 2>&1"),
+            format!("{join} --label tier=canary --with executors 2>&1"),
         ])
         .await?;
     site.is_running("agent").await?;

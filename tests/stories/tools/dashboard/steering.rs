@@ -194,11 +194,11 @@ async fn a_rollback_keeps_its_cause(desk: &Desk) -> Result<()> {
     let browser = &desk.browser;
     desk.ship("crash:2", Some("Rollback")).await?;
     is(browser, STATE, &["rolled back"]).await?;
-    is(browser, ".set .cause", &["Revision 2 failed"]).await?;
+    is(browser, ".set .cause", &["Release 2 failed"]).await?;
     let cause = is(browser, ".set .cause .message", &CAUSE).await?;
     ensure!(cause.starts_with("Deployment "), "{cause}");
     is(browser, ".set .kept .log", &[LOG_LINE]).await?;
-    is(browser, ".consequence", &["run revision 1 (web:1)"]).await?;
+    is(browser, ".running", &["release 1 (web:1) in 3 clusters"]).await?;
     look_at(browser, "cause").await?;
 
     click(browser, "a[href='#/clusters']").await?;
@@ -264,7 +264,7 @@ async fn a_failing_revision_is_read_and_undone(desk: &Desk) -> Result<()> {
     look_at(browser, "log").await?;
 
     desk.act("abort", "rolled back").await?;
-    is(browser, ".set", &["Revision 3 failed", "aborted by"]).await?;
+    is(browser, ".set", &["Release 3 failed", "aborted by"]).await?;
     let waves = is(browser, ".waves", &["all/canary"]).await?;
     let legend = is(browser, ".set .legend", &[]).await?;
     ensure!(!(waves + &legend).contains("succeeded"), "{legend}");

@@ -83,11 +83,12 @@ pub(super) struct Api {
     pub(super) works: BTreeMap<WorkKey, Rc<Work>>,
 }
 
+type Source = (Spec, bool, [Option<String>; 2]);
 type Compilation = (SetViewSpec, Arc<Compiled>);
 
 thread_local! {
     /// The model checker meets the same few specs in all its states.
-    static COMPILED: RefCell<HashMap<(Spec, bool, [Option<String>; 2]), Compilation>> = RefCell::default();
+    static COMPILED: RefCell<HashMap<Source, Compilation>> = RefCell::default();
 }
 
 impl Api {

@@ -192,7 +192,7 @@ fn a_lowered_time_does_not_wait_for_the_longer_one_of_the_agent() {
     let canary = hub.write();
     hub.report(&canary, "AVpO");
     hub.change(|it| {
-        Rc::make_mut(&mut it.strategy)["progressivePerGroup"]["minSuccessTime"] = "10s".into()
+        Rc::make_mut(&mut it.strategy)["progressivePerGroup"]["minSuccessTime"] = "10s".into();
     });
     hub.wait(10);
     assert_eq!(hub.write(), "b1 b2");

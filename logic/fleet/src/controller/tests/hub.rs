@@ -269,7 +269,7 @@ impl Hub {
         !lanes.is_empty()
     }
 
-    /// Serves the requests that are `chosen` until no more are due. Returns the clusters that get a new
+    /// Serves the requests that are `chosen` until none is due. Returns the clusters that get a new
     /// spec or lose theirs.
     fn serve(&mut self, is_chosen: impl Fn(&Request) -> bool) -> String {
         let mut written = BTreeSet::new();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use muster_api::constants::REVISION_HISTORY_LIMIT_ANNOTATION;
 use serde_json::json;
 
 use super::api::WRONG_FOLDER;
@@ -232,6 +233,8 @@ fn the_view_says_what_runs_where_why_it_waits_and_what_can_be_done() {
         view.offers,
         [
             Offer::Approve("prod".to_owned()),
+            Offer::Pause,
+            Offer::Freeze,
             Offer::Abort,
             Offer::Undo(1)
         ]
@@ -305,17 +308,7 @@ fn decisions_that_are_half_written_take_no_cluster_past_its_gate() {
 fn an_undo_gives_a_gated_stage_no_release_that_was_complete_without_it() {
     let mut hub = gated();
     hub.finish();
-    hub.place(Arc::new(PlacementFacts {
-        declared: ["canary", "prod"]
-            .map(|name| DeclaredGroup {
-                name: name.to_owned(),
-                may_be_empty: true,
-            })
-            .into(),
-        selected: 1,
-        is_decided: false,
-        ..Arc::unwrap_or_clone(in_groups(&GROUPS[..1]))
-    }));
+    hub.place(without_prod());
     assert_eq!(hub.state(), State::Complete);
     hub.place(in_groups(GROUPS));
     hub.roll_out(NEWER);
@@ -361,4 +354,61 @@ fn an_aborted_restart_goes_no_further() {
         (hub.state(), hub.releases().current.number),
         (State::Failed, 3)
     );
+}
+
+/// Returns the groups with a prod that has no cluster.
+fn without_prod() -> Arc<PlacementFacts> {
+    Arc::new(PlacementFacts {
+        declared: ["canary", "prod"]
+            .map(|name| DeclaredGroup {
+                name: name.to_owned(),
+                may_be_empty: true,
+            })
+            .into(),
+        selected: 1,
+        is_decided: false,
+        ..Arc::unwrap_or_clone(in_groups(&GROUPS[..1]))
+    })
+}
+
+#[test]
+fn a_rollback_brings_no_unapproved_release_behind_a_gate() {
+    let gates = json!({"gates": [{"type": "Manual", "before": "prod"}]});
+    let strategy = json!({"type": "ProgressivePerGroup"});
+    let mut hub = Hub::empty(Choices::SAFE, strategy, gates, &GROUPS[..1]);
+    hub.set_region("b", 1);
+    hub.set_region("c", 1);
+    hub.place(without_prod());
+    hub.finish();
+    assert_eq!(hub.state(), State::Complete);
+    hub.place(in_groups(GROUPS));
+    hub.roll_out(NEW);
+    hub.finish();
+    hub.approve("prod");
+    assert_eq!(hub.write(), "b c");
+    hub.report("b c", "APD");
+    hub.wait(601);
+    hub.write();
+    assert_eq!(hub.images(), [OLD, NEW, NEW]);
+}
+
+#[test]
+fn a_stage_without_clusters_keeps_its_stable_release_beyond_the_history_limit() {
+    let mut hub = gated();
+    hub.complete();
+    hub.annotate(REVISION_HISTORY_LIMIT_ANNOTATION, Some("1".to_owned()));
+    let stable = hub.releases().current.revision;
+    hub.place(without_prod());
+    for cluster in ["b", "c"] {
+        hub.api.works.remove(&key(cluster));
+        hub.send(Input::Work(key(cluster), None));
+    }
+    for image in NEWER + 20..NEWER + 24 {
+        hub.roll_out(image);
+        hub.finish();
+    }
+    assert!(hub.shipped(stable).is_some());
+    hub.place(in_groups(GROUPS));
+    hub.finish();
+    assert_eq!(hub.images(), [NEWER + 23, NEW, NEW]);
 }

@@ -201,6 +201,7 @@ impl Clusters for ReplicaSet {
             && (self.policy.invalid.is_none() || self.tally().deferred + self.tally().held == 0);
         (has_all || self.is_ready_anyway()).then(|| RolloutResult::Complete {
             stages: self.stage_names().map(str::to_owned).collect(),
+            skipped: self.empty_stages().map(str::to_owned).collect(),
         })
     }
 

@@ -82,12 +82,21 @@ impl ReplicaSet {
         all.map(|it| &*it.0)
     }
 
+    /// Returns the named stages that have no cluster.
+    pub(crate) fn empty_stages(&self) -> impl Iterator<Item = &str> {
+        let all = self.referenced().flat_map(|it| &it.1.stages.of_wave);
+        let named = all
+            .map(|it| &**it)
+            .filter(|it| it.rsplit('/').next() != Some(REST));
+        named.filter(|name| self.stage_names().all(|it| it != *name))
+    }
+
     /// Returns the stages that the current release has got through, and that its record lacks.
     pub(crate) fn passed_stages(&self, current: &Release) -> Vec<String> {
         let mut passed = Vec::new();
         let is_settled = |it: &Placement| it.facts.iter().all(|it| !it.is_half_written());
         for (name, placement) in self.referenced().filter(|it| is_settled(it.1)) {
-            let is_through = |wave: &usize| {
+            let has_passed = |wave: &usize| {
                 let failing = placement.rollout().and_then(|it| it.through(*wave));
                 // A cluster that goes back alone does so only while its stage has not passed.
                 failing.is_some_and(|mut all| !all.any(|it| self.transit.is_returning(it)))
@@ -95,7 +104,7 @@ impl ReplicaSet {
             for (stage, waves) in &placement.stages.filled {
                 // A cluster that has changed its stage may have brought the release along.
                 if !current.stages.contains(&**stage)
-                    && waves.iter().rev().all(is_through)
+                    && waves.iter().rev().all(has_passed)
                     && waves.iter().all(|it| self.is_approved(name, *it))
                 {
                     passed.push(stage.to_string());
@@ -149,12 +158,12 @@ impl ReplicaSet {
         failure.or_else(|| {
             let mut replaced = releases.all().filter(|it| it.state == State::Replaced);
             replaced.find_map(|release| {
-                let is_through = |(stage, size): (&&str, &usize)| {
+                let has_passed = |(stage, size): (&&str, &usize)| {
                     let own = results.get(&(release.number, *stage));
                     own.is_some_and(|it| it.succeeded == *size)
                 };
                 let open = sizes.iter().filter(|it| !release.stages.contains(*it.0));
-                let (passed, left): (Vec<_>, Vec<_>) = open.partition(|it| is_through(*it));
+                let (passed, left): (Vec<_>, Vec<_>) = open.partition(|it| has_passed(*it));
                 let review = Review::Passed {
                     stages: passed.iter().map(|it| (*it.0).to_owned()).collect(),
                     is_complete: left.is_empty(),
@@ -179,7 +188,7 @@ impl ReplicaSet {
         })
     }
 
-    /// Asks for a review once a wave has no more clusters on their way to an earlier release.
+    /// Asks for a review once a wave has no cluster left on its way to an earlier release.
     pub(crate) fn note_arrival(&mut self, wave: usize) {
         self.is_review_due |= !self.transit.has_in_wave(Leg::Finishing, wave);
     }

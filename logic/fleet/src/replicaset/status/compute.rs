@@ -112,6 +112,8 @@ impl ReplicaSet {
             feedback: self.sums.sums(),
             rollout: self.rollout_status(),
             blockers,
+            releases: self.running.by_release(self.policy.releases.as_deref()),
+            waits_for: self.waits_for(verdict, &builder.rollout),
         };
         self.limit_feedback(&mut status);
         self.report_failure(&mut status);
@@ -125,6 +127,7 @@ impl ReplicaSet {
             }));
         self.report_transit(&mut status);
         self.report_deferred(&mut status);
+        self.report_releases(&mut status);
         self.report_held(&mut status);
         self.report_removal(&mut status);
         status
@@ -388,7 +391,7 @@ impl ReplicaSet {
             ),
             (Verdict::RolledBack, Course::Back { revision }) => (
                 names::REASON_ROLLED_BACK,
-                format!("rolled back to revision {revision}: {cause}"),
+                format!("{}: {cause}", self.rollback_result(status, revision)),
             ),
             (Verdict::RollbackIncomplete, Course::Back { revision }) => {
                 let mut kinds = [ProblemKind::Failed, ProblemKind::Degraded].into_iter();

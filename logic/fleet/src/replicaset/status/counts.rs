@@ -117,6 +117,16 @@ impl Counts {
         counts
     }
 
+    /// Returns whether a work with this contribution is healthy with the release that it has.
+    pub(crate) fn is_healthy(self, work: &WorkFacts) -> bool {
+        let own = if self.updated > 0 {
+            self
+        } else {
+            Self::from_work(work, true)
+        };
+        own.succeeded > 0 && own.degraded + own.failed + own.unavailable == 0
+    }
+
     /// Merges a cluster's contributions, one for each placement that requires a work there. The
     /// worst state wins.
     pub(crate) fn merge(contributions: impl Iterator<Item = Self>) -> Self {

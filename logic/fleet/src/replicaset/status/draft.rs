@@ -1,7 +1,9 @@
 //! The status of a replica set, before it gets its timestamps.
 
 use muster_api::blockers::Blocker;
-use muster_api::replicaset::{ManifestWorkReplicaSetSummary, ReplicaSetPhase, RolloutStatus};
+use muster_api::replicaset::{
+    ManifestWorkReplicaSetSummary, ReleaseCount, ReplicaSetPhase, RolloutStatus, WaitsFor,
+};
 
 use super::verdict::Verdict;
 use crate::replicaset::ResourceSum;
@@ -77,4 +79,8 @@ pub struct StatusDraft {
     pub rollout: Option<RolloutStatus>,
     /// What holds the set up and does not show in its works.
     pub blockers: Vec<Blocker>,
+    /// What runs where.
+    pub releases: Vec<ReleaseCount>,
+    /// What keeps the rollout from going on.
+    pub waits_for: Option<WaitsFor>,
 }

@@ -6,6 +6,7 @@ use muster_api::replicaset::ReplicaSetPhase;
 use muster_api::{conditions, constants as names};
 
 use super::phrases::availability;
+use super::running::what_runs;
 use super::verdict::Verdict;
 use crate::release::{Failure, Releases, RevisionId, State, UndoOrder, is_shrinkage_approved};
 use crate::replicaset::config::revision_hash;
@@ -212,6 +213,9 @@ pub fn progress_text(set: &ManifestWorkReplicaSet) -> String {
     );
     let ready = ready.filter(|_| status.message.is_empty());
     let message = ready.map_or(&status.message, |it| &it.message);
+    if what_runs(status).is_some() {
+        return format!("{verdict}{message}");
+    }
     // The numbers take the place of those in the message, after the cause of a failure.
     match message.split_once(&availability(available, desired)) {
         Some((cause, rest)) => format!("{verdict}{cause}{numbers}{rest}"),

@@ -2,7 +2,8 @@
 
 use jiff::Timestamp;
 use muster_api::blockers::{Blocker, BlockerReason};
-use muster_api::replicaset::RolloutStatus;
+use muster_api::replicaset::{RolloutStatus, WaitsFor};
+use muster_api::set_options::GateType;
 
 use super::phrases::{
     DELETION_WAITS_FOR, NOT_RENDERED_IN, OFFLINE_SINCE, PAUSED_TO_WAIT, ROLLED_BACK_IN, STOPPED,
@@ -203,6 +204,24 @@ impl RolloutSummary<'_> {
             .opens_at
             .map(|time| format!(", until {}", format_time(time)));
         Some(one_line(&gate.awaited) + &until.unwrap_or_default())
+    }
+
+    /// Returns what keeps further clusters from starting, unless that is a pause of the set or a failure.
+    pub(super) fn waits_for(&self, has_offline_agents: bool) -> Option<WaitsFor> {
+        let is_absence = self.occupant.is_none() && self.awaited_clusters().is_some();
+        Some(match self.gate.map(|it| &it.type_) {
+            Some(GateType::Manual) => WaitsFor::Approval,
+            Some(GateType::Soak) => WaitsFor::Soak,
+            Some(GateType::Window) => WaitsFor::Window,
+            Some(_) => WaitsFor::Condition,
+            None if !self.is_idle() || self.stopped.is_some() => return None,
+            None if is_absence && has_offline_agents => WaitsFor::Agents,
+            None if is_absence && self.losses.is_none() => WaitsFor::Window,
+            None if self.dependency.is_some() => WaitsFor::Dependency,
+            None if self.soak_end.is_some() => WaitsFor::Soak,
+            None if self.tally.held > 0 => WaitsFor::Pause,
+            None => return None,
+        })
     }
 
     pub(crate) fn wait_blocker(&self) -> Option<Blocker> {

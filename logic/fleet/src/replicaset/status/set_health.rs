@@ -80,6 +80,8 @@ mod tests {
             feedback: Vec::new(),
             rollout: None,
             blockers: Vec::new(),
+            releases: Vec::new(),
+            waits_for: None,
         }
     }
 

@@ -1,17 +1,31 @@
 //! What runs where, what should, why it waits, and what a user can do about it.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
+use muster_contract::freeze;
 use serde::Serialize;
 
-use super::cluster_phase::ClusterPhase;
-use crate::release::{State, Steering, Target, Way};
+use super::cluster_phase::{ClusterPhase, ClusterStatus};
+use super::states::{ClusterState, SetState};
+use crate::release::{RevisionId, State, Steering, Target, UndoFacts, Way};
 use crate::replicaset::delivery::transit::Leg;
+use crate::replicaset::inputs::is_paused;
 use crate::replicaset::state::{Course, ReplicaSet};
 use crate::rollout::RolloutPhase;
 
 /// The releases of a set in its stages and clusters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct View {
+    /// The one word for the set.
+    pub state: SetState,
+    /// The revision of the spec.
+    pub template: RevisionId,
+    /// The releases that clusters have, newest first.
+    pub running: Vec<ReleaseView>,
+    /// The clusters from which a removal is announced.
+    pub leaving: Vec<String>,
     /// The number and the state of the current release.
     pub release: Option<(u32, State)>,
     /// The stages that have clusters, in order.
@@ -20,6 +34,20 @@ pub struct View {
     pub clusters: Vec<ClusterView>,
     /// The actions that are possible now.
     pub offers: Vec<Offer>,
+}
+
+/// A release that clusters have.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ReleaseView {
+    /// Its number.
+    pub release: u32,
+    /// What it ships.
+    pub revision: RevisionId,
+    /// The number of its clusters.
+    pub clusters: u32,
+    /// Whether they have yet to get a newer one.
+    pub is_behind: bool,
 }
 
 /// One stage.
@@ -41,6 +69,8 @@ pub struct ClusterView {
     pub name: String,
     /// Its stage, unless its placement cannot roll out.
     pub stage: Option<String>,
+    /// The one word for it.
+    pub state: ClusterState,
     /// How it does with the current release.
     pub phase: ClusterPhase,
     /// The release in its work.
@@ -49,7 +79,7 @@ pub struct ClusterView {
     pub should_run: Option<u32>,
     /// Why it lacks that release or the current one.
     pub wait: Option<Wait>,
-    /// When that wait, or else its phase, has begun.
+    /// When its state has begun.
     pub since: Option<Timestamp>,
 }
 
@@ -74,9 +104,20 @@ pub enum Wait {
 
 /// An action that is possible.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "action", content = "of", rename_all = "kebab-case")]
 pub enum Offer {
     /// An approval of this group.
     Approve(String),
+    /// An approval of the removal that is waiting.
+    ApproveRemoval,
+    /// A pause of the set.
+    Pause,
+    /// The end of that.
+    Resume,
+    /// A freeze of the set.
+    Freeze,
+    /// The end of its freezes.
+    Unfreeze,
     /// An abort of the release.
     Abort,
     /// Another release of the manifests that have failed or were undone.
@@ -116,34 +157,100 @@ impl ReplicaSet {
         })
     }
 
+    fn cluster_view(&self, status: &ClusterStatus<'_>) -> ClusterView {
+        let (releases, name) = (self.policy.releases.as_deref(), status.cluster.into());
+        let work = self.first_work(&name);
+        let own = work.and_then(|it| releases?.shown_for(it.pin()));
+        let target = match self.target(&name, work) {
+            Target::Release(_) => releases.map(|it| (it.current.revision, it.current.number)),
+            Target::Other { pin, .. } => Some((pin.revision, pin.release)),
+            Target::Stay | Target::Stranded => None,
+        };
+        let due = target.filter(|it| Some(it.0) != work.map(|it| it.pin().revision));
+        let wait = self.wait_of(&name, due.is_some());
+        let ahead = releases.and_then(|it| it.ahead_of(own));
+        let state = self.cluster_state(status, work.is_none() || ahead.is_some());
+        let since = match state {
+            ClusterState::Unknown => self.offline.get(&name).copied(),
+            ClusterState::Behind | ClusterState::Paused => ahead.and_then(|it| it.time),
+            _ => status.since,
+        };
+        ClusterView {
+            name: status.cluster.to_owned(),
+            stage: self.place_of(&name).map(|it| it.stage.to_owned()),
+            state,
+            phase: status.phase,
+            runs: own.map(|it| it.number),
+            should_run: due.map(|it| it.1).or(own.map(|it| it.number)),
+            since: since.or(wait.as_ref().and_then(|it| it.1)).or(status.since),
+            wait: wait.map(|it| it.0),
+        }
+    }
+
+    /// `shipped` gives the start of the names of a set's own Secrets.
+    pub(crate) fn undo_facts(
+        &self,
+        shipped: fn(&str) -> String,
+        annotations: Option<&BTreeMap<String, String>>,
+    ) -> UndoFacts {
+        UndoFacts {
+            name: self.name.clone(),
+            shipped: shipped(&self.name),
+            is_held: self.problems.held().is_some(),
+            is_paused: is_paused(annotations),
+            is_frozen: self.pause.frozen.contains(freeze::ALL),
+            is_leaving: self.removal.pending().is_some(),
+        }
+    }
+
+    fn offers(&self, steering: &Steering<'_>, set: &UndoFacts) -> Vec<Offer> {
+        let gate = self.wait().filter(|_| !self.is_halted());
+        let undo = match steering.order_undo(None, set) {
+            Ok(Way::Restore(to, _)) => Some(Offer::Undo(to.number)),
+            _ => None,
+        };
+        let is_rolling = self.policy.is(State::Rolling) || self.course() == Course::Stopped;
+        let is_frozen = !self.pause.frozen.is_empty();
+        let offers = [
+            gate.map(|it| Offer::Approve(it.gate.group.clone())),
+            (set.is_leaving || self.policy.is_braked).then_some(Offer::ApproveRemoval),
+            Some(if set.is_paused {
+                Offer::Resume
+            } else {
+                Offer::Pause
+            }),
+            Some(if is_frozen {
+                Offer::Unfreeze
+            } else {
+                Offer::Freeze
+            }),
+            (is_rolling && steering.abort().is_ok()).then_some(Offer::Abort),
+            steering.retry().is_ok().then_some(Offer::Retry),
+            undo,
+        ];
+        offers.into_iter().flatten().collect()
+    }
+
     /// Costs O(clusters log clusters).
-    pub(crate) fn view(&self, steering: &Steering<'_>) -> View {
+    pub(crate) fn view(&self, steering: &Steering<'_>, set: &UndoFacts) -> View {
         let releases = self.policy.releases.as_deref();
-        let number = |pin| Some(releases?.release_of(pin)?.number);
-        let clusters = self.cluster_statuses().into_iter().map(|status| {
-            let name = status.cluster.into();
-            let work = self.first_work(&name);
-            let (runs, has) = (
-                work.and_then(|it| number(it.pin())),
-                work.map(|it| it.pin().revision),
-            );
-            let target = match self.target(&name, work) {
-                Target::Release(_) => releases.map(|it| (it.current.revision, it.current.number)),
-                Target::Other { pin, .. } => Some((pin.revision, pin.release)),
-                Target::Stay | Target::Stranded => None,
-            };
-            let due = target.filter(|it| Some(it.0) != has);
-            let wait = self.wait_of(&name, due.is_some());
-            ClusterView {
-                name: status.cluster.to_owned(),
-                stage: self.place_of(&name).map(|it| it.stage.to_owned()),
-                phase: status.phase,
-                runs,
-                should_run: due.map(|it| it.1).or(runs),
-                since: wait.as_ref().and_then(|it| it.1).or(status.since),
-                wait: wait.map(|it| it.0),
-            }
-        });
+        let statuses = self.cluster_statuses();
+        let mut clusters: Vec<_> = statuses.iter().map(|it| self.cluster_view(it)).collect();
+        clusters.sort_by_key(|it| Reverse(it.state));
+        let running = self
+            .running
+            .by_release(releases)
+            .into_iter()
+            .filter_map(|it| {
+                let own = releases?.get(it.release)?;
+                Some(ReleaseView {
+                    release: it.release,
+                    revision: own.revision,
+                    clusters: it.clusters,
+                    is_behind: releases?.ahead_of(Some(own)).is_some(),
+                })
+            });
+        let leaving = self.removal.unwanted().filter(|_| set.is_leaving);
         let mut stages = Vec::new();
         for (_, placement) in self.referenced() {
             stages.extend(placement.stages.filled.iter().map(|(name, waves)| {
@@ -160,23 +267,15 @@ impl ReplicaSet {
                 }
             }));
         }
-        let gate = self.wait().filter(|_| !self.is_halted());
-        let undo = match steering.undo(None) {
-            Ok(Way::Restore(to, _)) if !self.pause.all => Some(Offer::Undo(to.number)),
-            _ => None,
-        };
-        let is_rolling = self.policy.is(State::Rolling) || self.course() == Course::Stopped;
-        let offers = [
-            gate.map(|it| Offer::Approve(it.gate.group.clone())),
-            (is_rolling && steering.abort().is_ok()).then_some(Offer::Abort),
-            steering.retry().is_ok().then_some(Offer::Retry),
-            undo,
-        ];
         View {
+            state: self.state(clusters.first().map(|it| it.state).unwrap_or_default()),
+            template: steering.revision,
+            running: running.collect(),
+            leaving: leaving.map(ToString::to_string).collect(),
             release: releases.map(|it| (it.current.number, it.current.state)),
             stages,
-            clusters: clusters.collect(),
-            offers: offers.into_iter().flatten().collect(),
+            clusters,
+            offers: self.offers(steering, set),
         }
     }
 }

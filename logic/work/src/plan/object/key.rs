@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::state::{Failure, Next, ObjectPlan};
 use crate::adoption::Refusal;
-use crate::keys::{Replacement, may_always_change};
+use crate::keys::{Replacement, may_always_change, request};
 use crate::plan::step::{Step, Write};
 use crate::protection::{Policy, has_kept_values, is_of_a_work, is_secret, writers};
 use crate::survey::is_of_any_agent;
@@ -73,10 +73,13 @@ impl ObjectPlan {
         // A repair and the undo of a replacement only restore values that the set had before.
         let is_return = self.past.is_repeat(&self.goal.want)
             || self.goal.disposal.to_restore && Replacement::of(live) == Replacement::Any;
+        // A request counts once, and going back to its release does not renew it.
+        let is_spent = request(new)
+            .is_some_and(|it| request(live) == Some(it) || self.goal.disposal.to_restore);
         match Replacement::of(new) {
             _ if has_kept_values(new) => true,
             _ if self.goal.key.is_from_backup && !may_always_change(new) => false,
-            Replacement::Any => true,
+            Replacement::Any => !is_spent || !is_of_the_cluster(live, name),
             // Kept values may never have been in a manifest, so nothing could restore them.
             _ if !is_ours || has_kept_values(live) || is_of_the_cluster(live, name) => false,
             Replacement::Own => true,

@@ -71,6 +71,7 @@ impl Cluster {
 }
 
 #[derive(Debug, Clone)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Oracle {
     pub(super) kind: Kind,
     pub(super) clusters: [Cluster; 4],
@@ -407,6 +408,16 @@ impl Oracle {
             "view: ready, and not complete"
         );
         let view = hub.controller.view().unwrap();
+        for count in hub.set().status().releases {
+            let listed = view
+                .clusters
+                .iter()
+                .filter(|it| it.runs == Some(count.release));
+            require!(
+                listed.count() == count.clusters as usize,
+                "view: the status has {count:?}"
+            );
+        }
         for (name, cluster) in self.selected() {
             let shown = view
                 .clusters

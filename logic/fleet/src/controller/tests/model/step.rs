@@ -108,17 +108,25 @@ impl Step {
     const fn reach(self) -> Reach {
         use Step::*;
         match self {
-            Deliver | Report(None) | Approve | Wait(_) | Heal => Reach::Core,
-            Apply(Image::Good | Image::Bad | Image::HangsInProd) | Rotate | Undo(None) => {
-                Reach::Core
-            }
-            Disconnect(2) | Join | Network(Fault::Delay) => Reach::Core,
+            Deliver
+            | Report(None)
+            | Approve
+            | Wait(_)
+            | Heal
+            | Apply(Image::Good | Image::Bad | Image::HangsInProd)
+            | Rotate
+            | Undo(None)
+            | Disconnect(2)
+            | Join
+            | Network(Fault::Delay) => Reach::Core,
             Report(_)
             | Pause(1 | 3)
             | Disconnect(1 | 3)
             | CloseWindow(0 | 1 | 3)
-            | Relabel(1 | 3) => Reach::Fine,
-            Move(0 | 1 | 3) | LoseWork(1 | 3) | FallSick(1 | 3) => Reach::Fine,
+            | Relabel(1 | 3)
+            | Move(0 | 1 | 3)
+            | LoseWork(1 | 3)
+            | FallSick(1 | 3) => Reach::Fine,
             _ => Reach::Wide,
         }
     }

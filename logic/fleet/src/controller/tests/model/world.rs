@@ -119,7 +119,10 @@ impl World {
                 .any(|it| it.is_paused || it.is_sick);
         let steps = [
             (Step::Deliver, !hub.pending.is_empty()),
-            (Step::Report(None), (0..4).any(|at| self.news(at).is_some())),
+            (
+                Step::Report(None),
+                (0..4).any(|at| self.next_report(at).is_some()),
+            ),
             (Step::Approve, self.awaited_approval(true).is_some()),
             (Step::Wait(DEADLINE + 1), is_due),
             (Step::Heal, is_disturbed),
@@ -136,20 +139,20 @@ impl World {
     }
 
     pub(super) fn possible(&self) -> Vec<Step> {
+        use Image::*;
         let (hub, mut steps) = (&self.hub, Vec::new());
         let mut add = |step, is_possible: &dyn Fn() -> bool| {
             steps.extend((self.budget.allows(step) && is_possible()).then_some(step));
         };
         add(Step::Deliver, &|| !hub.pending.is_empty());
         add(Step::Report(None), &|| {
-            (0..4).any(|at| self.news(at).is_some())
+            (0..4).any(|at| self.next_report(at).is_some())
         });
         add(Step::Approve, &|| self.awaited_approval(false).is_some());
         add(Step::Wait(DEADLINE + 1), &|| hub.pending.is_empty());
         add(Step::Wait(SOAK), &|| hub.pending.is_empty());
         add(Step::Heal, &|| true);
         let is_refused = hub.api.spec.options.get(REFUSED).is_some();
-        use Image::*;
         for it in [First, Good, Bad, BadInOne, HangsInProd, WrongFolder] {
             let has_brake = it != WrongFolder || self.oracle.kind != Kind::Plain;
             add(Step::Apply(it), &|| {
@@ -182,7 +185,7 @@ impl World {
         for (at, name) in CLUSTERS.into_iter().enumerate() {
             let cluster = &self.oracle.clusters[at];
             if cluster.is_selected {
-                add(Step::Report(Some(at)), &|| self.news(at).is_some());
+                add(Step::Report(Some(at)), &|| self.next_report(at).is_some());
                 add(Step::Pause(at), &|| !cluster.is_paused);
                 add(Step::Disconnect(at), &|| !hub.offline.contains_key(name));
                 add(Step::CloseWindow(at), &|| hub.windows.is_empty());
@@ -398,7 +401,7 @@ impl World {
     }
 
     /// Returns what an agent has yet to report.
-    fn news(&self, at: usize) -> Option<Agent> {
+    fn next_report(&self, at: usize) -> Option<Agent> {
         let (name, cluster) = (CLUSTERS[at], &self.oracle.clusters[at]);
         let image = self
             .hub
@@ -417,7 +420,7 @@ impl World {
     }
 
     fn report(&mut self, at: usize) {
-        if let Some(agent) = self.news(at) {
+        if let Some(agent) = self.next_report(at) {
             let letters = match agent {
                 Agent::Healthy => "AVp",
                 Agent::Failing => "APD",

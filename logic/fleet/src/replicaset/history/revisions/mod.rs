@@ -315,14 +315,14 @@ pub fn plan_revisions(known: &[Revision], desired: &DesiredHistory<'_>) -> Vec<R
         // The record keeps only the last reasons.
         let kept = (revision.failure.clone()).filter(|_| outcome == Some(Outcome::Failed));
         let (number, failure) = (last.number.into(), failure.or(kept));
-        let has_news = is_current
+        let has_additions = is_current
             && (desired
                 .cause
                 .is_some_and(|it| revision.cause.as_deref() != Some(it))
                 || (desired.provenance)
                     .is_some_and(|it| it.added_to(&revision.releases) != revision.releases));
         let stored = (revision.number, revision.outcome, &revision.failure);
-        (has_news || (number, outcome, &failure) != stored).then(|| RevisionWrite::Update {
+        (has_additions || (number, outcome, &failure) != stored).then(|| RevisionWrite::Update {
             name: revision.name.clone(),
             version: revision.version.clone(),
             number,

@@ -5,18 +5,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::ClusterName;
+use muster_api::cluster::ManagedCluster;
 use muster_api::conditions;
 use muster_api::constants as names;
-use muster_api::replicaset::ManifestWorkReplicaSetStatus;
-use muster_api::replicaset::ReplicaSetPhase;
+use muster_api::replicaset::{
+    ManifestWorkReplicaSetStatus, ReleaseCount, ReplicaSetPhase, WaitsFor,
+};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_contract::conditions::notes::PRUNING_DEFERRED;
 use muster_contract::freeze::Freeze;
-use muster_fleet::replicaset::{self, Progress, owner_label, pending_removal};
+use muster_fleet::release::{Mark, Releases};
+use muster_fleet::replicaset::{
+    self, ClusterState, Pause, Progress, is_paused, owner_label, pending_removal,
+};
 use serde::{Deserialize, Serialize};
 
-use crate::explain::{NodeState, State, reasons, work_verdict};
+use crate::explain::{NodeState, State, agent_verdict, reasons, work_verdict};
 
 /// Namespace and name of an object; the namespace of a work is its cluster.
 pub type Id = (String, String);
@@ -26,6 +31,8 @@ pub type Id = (String, String);
 pub struct WorkLine {
     /// The owner label. Empty if no set owns the work.
     pub owner: String,
+    /// The release of its set that it has, or 0.
+    pub release: u32,
     /// Its state, and the reason for it.
     pub verdict: NodeState,
     /// Whether its current generation is applied.
@@ -52,6 +59,10 @@ impl WorkLine {
             labels.get(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY)
         });
         let owner = owner.cloned().unwrap_or_default();
+        let release = meta
+            .annotations
+            .as_ref()
+            .map_or(0, |it| Mark::read(it).release);
         match status.transpose() {
             Ok(status) => {
                 let all = status.flatten().unwrap_or_default().conditions;
@@ -60,6 +71,7 @@ impl WorkLine {
                 let is_true = |type_| conditions::is_true_for(&all, type_, generation);
                 Self {
                     owner,
+                    release,
                     verdict: work_verdict(meta, &all),
                     applied: is_true(names::WORK_APPLIED),
                     available: is_true(names::WORK_AVAILABLE),
@@ -70,6 +82,7 @@ impl WorkLine {
                 let message = format!("failed to parse its status: {error}");
                 Self {
                     owner,
+                    release,
                     verdict: NodeState::new(State::Unknown, reasons::NOT_READ, message),
                     applied: false,
                     available: false,
@@ -92,6 +105,38 @@ pub struct SetLine {
     degraded: i64,
     message: String,
     freeze: Option<String>,
+    pause: Pause,
+    record: Option<Box<Releases>>,
+    releases: Vec<ReleaseCount>,
+    waits_for: Option<WaitsFor>,
+}
+
+/// The fields of a cluster needed for the report.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClusterLine {
+    agent: NodeState,
+    is_paused: bool,
+}
+
+impl ClusterLine {
+    /// Summarizes a cluster.
+    pub fn read(cluster: &ManagedCluster) -> Self {
+        Self {
+            agent: agent_verdict(cluster),
+            is_paused: is_paused(cluster.metadata.annotations.as_ref()),
+        }
+    }
+}
+
+impl From<State> for ClusterState {
+    fn from(state: State) -> Self {
+        match state {
+            State::Ok => Self::Ok,
+            State::Waiting => Self::Waiting,
+            State::Unknown => Self::Unknown,
+            State::Failed => Self::Failed,
+        }
+    }
 }
 
 impl SetLine {
@@ -108,6 +153,37 @@ impl SetLine {
             degraded: status.summary.degraded,
             message: message(&status),
             freeze: Freeze::read(set.metadata.annotations.as_ref()).describe(Timestamp::now()),
+            pause: Pause::with_freeze(set.metadata.annotations.as_ref()),
+            record: Releases::read(set.metadata.annotations.as_ref()).map(Box::new),
+            releases: status.releases,
+            waits_for: status.waits_for,
+        }
+    }
+
+    /// Tells the row of a cluster whether the set is paused there, or has a newer release than its work.
+    fn compare(&self, name: &str, work: &WorkLine, row: &mut ClusterRow) {
+        // The works of another hub have other numbers.
+        let record = self.record.as_ref().filter(|it| !it.is_inherited);
+        let ahead = record.and_then(|it| it.ahead_of(Some(it.get(work.release)?)));
+        let since = ahead.and_then(|it| it.time);
+        if self.pause.clusters.contains(&*row.name) || self.pause.all && ahead.is_some() {
+            row.take(ClusterState::Paused, since, || {
+                format!("set {name} is paused or frozen")
+            });
+        }
+        if let Some(ahead) = ahead {
+            let (release, newest) = (work.release, ahead.number);
+            row.take(ClusterState::Behind, since, || {
+                format!("set {name} has release {release} of {newest}")
+            });
+            row.behind.insert(
+                name.to_owned(),
+                Lag {
+                    release,
+                    newest,
+                    since,
+                },
+            );
         }
     }
 }
@@ -136,8 +212,8 @@ pub struct Fleet {
     pub sets: BTreeMap<Id, SetLine>,
     /// The works.
     pub works: BTreeMap<Id, WorkLine>,
-    /// The [`agent_verdict`](crate::explain::agent_verdict) of each cluster, by name.
-    pub clusters: BTreeMap<String, NodeState>,
+    /// The clusters, by name.
+    pub clusters: BTreeMap<String, ClusterLine>,
 }
 
 /// A serializable status report for a fleet.
@@ -169,6 +245,7 @@ pub struct SurplusRow {
 
 /// A replica set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct SetRow {
     /// The namespace.
     pub namespace: String,
@@ -189,6 +266,22 @@ pub struct SetRow {
     pub failed: usize,
     /// The status message.
     pub message: String,
+    /// What runs where.
+    pub releases: Vec<ReleaseCount>,
+    /// What keeps the rollout from going on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<WaitsFor>,
+}
+
+/// How far a cluster is behind in one set.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Lag {
+    /// The release in its work.
+    pub release: u32,
+    /// The release that it has yet to get.
+    pub newest: u32,
+    /// When that has started.
+    pub since: Option<Timestamp>,
 }
 
 /// A cluster.
@@ -197,7 +290,10 @@ pub struct ClusterRow {
     /// The name.
     pub name: String,
     /// The worst state of the cluster's works and agent.
-    pub state: State,
+    pub state: ClusterState,
+    /// The sets in which it is behind, as `NAMESPACE/NAME`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub behind: BTreeMap<String, Lag>,
     /// Number of works.
     pub works: usize,
     /// Number of applied works.
@@ -235,37 +331,48 @@ pub struct WorkRow {
 }
 
 impl ClusterRow {
-    fn new(name: &str) -> Self {
-        Self {
+    fn new(name: &str, cluster: Option<&ClusterLine>) -> Self {
+        let mut row = Self {
             name: name.to_owned(),
-            state: State::Ok,
+            state: ClusterState::Ok,
+            behind: BTreeMap::new(),
             works: 0,
             applied: 0,
             available: 0,
             failing: 0,
             since: None,
             message: String::new(),
+        };
+        if let Some(cluster) = cluster {
+            row.merge("", &cluster.agent);
+            if cluster.is_paused {
+                row.take(ClusterState::Paused, None, || {
+                    "it is paused for all sets".to_owned()
+                });
+            }
         }
+        row
     }
 
     /// Merges the verdict on a work or agent into the row.
     fn merge(&mut self, prefix: &str, verdict: &NodeState) {
-        let NodeState {
-            state,
-            message,
-            since,
-            ..
-        } = verdict;
-        if verdict.is_ok() {
-            return;
+        if !verdict.is_ok() {
+            self.take(verdict.state.into(), verdict.since, || {
+                format!("{prefix}{}", verdict.message)
+            });
         }
-        // Report the worst problem. Ties go to the oldest.
+    }
+
+    /// Keeps the worst problem. Ties go to the oldest.
+    fn take(
+        &mut self,
+        state: ClusterState,
+        since: Option<Timestamp>,
+        message: impl FnOnce() -> String,
+    ) {
         let age = |since: Option<Timestamp>| since.unwrap_or(Timestamp::MAX);
-        let worse = *state > self.state;
-        if worse || (*state == self.state && age(*since) < age(self.since)) {
-            self.state = *state;
-            self.since = *since;
-            self.message = format!("{prefix}{message}");
+        if state > self.state || state == self.state && age(since) < age(self.since) {
+            (self.state, self.since, self.message) = (state, since, message());
         }
     }
 }
@@ -308,11 +415,8 @@ impl Fleet {
             .collect();
         let mut clusters: BTreeMap<&str, ClusterRow> = BTreeMap::new();
         if namespace.is_none() {
-            for (name, agent) in &self.clusters {
-                let row = clusters
-                    .entry(name)
-                    .or_insert_with(|| ClusterRow::new(name));
-                row.merge("", agent);
+            for (name, cluster) in &self.clusters {
+                clusters.insert(name, ClusterRow::new(name, Some(cluster)));
             }
         }
         let mut failed: BTreeMap<&Id, BTreeSet<&str>> = BTreeMap::new();
@@ -322,13 +426,12 @@ impl Fleet {
             if namespace.is_some() && owner.is_none() {
                 continue;
             }
-            let row = clusters.entry(cluster).or_insert_with(|| {
-                let mut row = ClusterRow::new(cluster);
-                if let Some(agent) = self.clusters.get(cluster) {
-                    row.merge("", agent);
-                }
-                row
-            });
+            let row = clusters
+                .entry(cluster)
+                .or_insert_with(|| ClusterRow::new(cluster, self.clusters.get(cluster)));
+            if let Some(id) = owner {
+                self.sets[id].compare(&format!("{}/{}", id.0, id.1), work, row);
+            }
             row.works += 1;
             row.applied += usize::from(work.applied);
             row.available += usize::from(work.available);
@@ -368,9 +471,15 @@ impl Fleet {
                 set.row(id, failed)
             })
             .collect();
-        let clusters: Vec<ClusterRow> = clusters.into_values().collect();
+        let mut clusters: Vec<ClusterRow> = clusters.into_values().collect();
+        clusters.sort_by_key(|row| std::cmp::Reverse(row.state));
         let set_states = sets.iter().map(|row| row.state);
-        let cluster_states = clusters.iter().map(|row| row.state);
+        let cluster_states = clusters.iter().map(|row| match row.state {
+            ClusterState::Ok | ClusterState::Behind | ClusterState::Paused => State::Ok,
+            ClusterState::Waiting => State::Waiting,
+            ClusterState::Unknown => State::Unknown,
+            ClusterState::Failed => State::Failed,
+        });
         FleetReport {
             state: set_states.chain(cluster_states).max().unwrap_or_default(),
             sets,
@@ -406,182 +515,11 @@ impl SetLine {
             available: self.available,
             failed,
             message,
+            releases: self.releases.clone(),
+            waits_for: self.waits_for.clone(),
         }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-    use crate::explain::agent_verdict;
-
-    fn condition(type_: &str, status: &str, since: &str) -> Value {
-        json!({"type": type_, "status": status, "observedGeneration": 1, "reason": "R",
-            "message": format!("{type_} is {status}"), "lastTransitionTime": since})
-    }
-
-    /// Builds a set that the hub has processed.
-    fn set(namespace: &str, name: &str, phase: &str, ready: &str) -> (Id, SetLine) {
-        let since = "2026-01-01T00:00:00Z";
-        let set = serde_json::from_value(json!({
-            "metadata": {"namespace": namespace, "name": name, "generation": 1},
-            "spec": {"placementRefs": [{"name": "all"}]},
-            "status": {"phase": phase, "message": "so and so",
-                "conditions": [condition("Ready", ready, since),
-                    condition("Progressing", "False", since)],
-                "summary": {"desiredTotal": 3, "updated": 2, "available": 1}}}))
-        .unwrap();
-        ((namespace.into(), name.into()), SetLine::read(&set))
-    }
-
-    fn work(cluster: &str, name: &str, owner: Option<&str>, conditions: &Value) -> (Id, WorkLine) {
-        let key = "work.open-cluster-management.io/manifestworkreplicaset";
-        let labels = owner.map_or(json!({}), |owner| json!({key: owner}));
-        let work = serde_json::from_value(json!({
-            "metadata": {"namespace": cluster, "name": name, "generation": 1, "labels": labels},
-            "status": {"conditions": conditions}}))
-        .unwrap();
-        ((cluster.into(), name.into()), WorkLine::read(&work))
-    }
-
-    fn fleet() -> Fleet {
-        let healthy = json!([
-            condition("Applied", "True", "2026-01-01T00:00:00Z"),
-            condition("Available", "True", "2026-01-01T00:00:00Z")
-        ]);
-        let failed = |at: &str| json!([condition("Applied", "False", at)]);
-        let late = failed("2026-01-01T00:02:00Z");
-        Fleet {
-            sets: BTreeMap::from([
-                set("default", "web", "Progressing", "False"),
-                set("other", "db", "Ready", "True"),
-            ]),
-            works: BTreeMap::from([
-                work("c1", "web-1", Some("default.web"), &healthy),
-                work("c1", "db-1", Some("other.db"), &healthy),
-                work("c2", "web-1", Some("default.web"), &late),
-                work("c2", "own", None, &failed("2026-01-01T00:01:00Z")),
-                work("c3", "web-1", Some("default.web"), &json!(null)),
-            ]),
-            clusters: BTreeMap::from([("c4".to_owned(), NodeState::default())]),
-        }
-    }
-
-    #[test]
-    fn a_fleet_is_summarized_by_set_and_cluster() {
-        let report = fleet().report(None);
-        assert_eq!(report.state, State::Failed);
-        let sets: Vec<_> = report
-            .sets
-            .iter()
-            .map(|row| (&*row.name, row.state, row.desired, row.failed))
-            .collect();
-        assert_eq!(
-            sets,
-            [("web", State::Failed, 3, 1), ("db", State::Ok, 3, 0)]
-        );
-        let clusters: Vec<_> = report
-            .clusters
-            .iter()
-            .map(|row| {
-                let numbers = [row.works, row.applied, row.available, row.failing];
-                (&*row.name, row.state, numbers, &*row.message)
-            })
-            .collect();
-        assert_eq!(
-            clusters,
-            [
-                ("c1", State::Ok, [2, 2, 2, 0], ""),
-                // The oldest failure is reported.
-                ("c2", State::Failed, [2, 0, 0, 2], "own: Applied is False"),
-                (
-                    "c3",
-                    State::Waiting,
-                    [1, 0, 0, 0],
-                    "web-1: no agent has processed it"
-                ),
-                ("c4", State::Ok, [0, 0, 0, 0], "")
-            ]
-        );
-        assert_eq!(
-            report.clusters[1].since,
-            "2026-01-01T00:01:00Z".parse().ok()
-        );
-        let works: Vec<_> = report
-            .works
-            .iter()
-            .map(|row| (&*row.cluster, &*row.name))
-            .collect();
-        assert_eq!(works, [("c2", "own")]);
-    }
-
-    #[test]
-    fn a_namespace_report_covers_only_its_sets_and_their_works() {
-        let report = fleet().report(Some("other"));
-        assert_eq!(report.state, State::Ok);
-        let clusters: Vec<_> = report
-            .clusters
-            .iter()
-            .map(|row| (&*row.name, row.works))
-            .collect();
-        assert_eq!(
-            (report.sets.len(), clusters, report.works.len()),
-            (1, vec![("c1", 1)], 0)
-        );
-    }
-
-    #[test]
-    fn a_failed_set_is_reported_regardless_of_its_works() {
-        let mut fleet = Fleet::default();
-        fleet
-            .sets
-            .extend([set("default", "web", "Failed", "False")]);
-        assert_eq!(fleet.report(None).state, State::Failed);
-        let unseen = serde_json::from_value(json!({
-            "metadata": {"namespace": "default", "name": "web", "generation": 1}, "spec": {}}));
-        let unseen = SetLine::read(&unseen.unwrap());
-        fleet.sets.insert(("default".into(), "web".into()), unseen);
-        let report = fleet.report(None);
-        assert_eq!(
-            (report.state, &*report.sets[0].message),
-            (State::Waiting, "no hub has processed this generation")
-        );
-    }
-
-    #[test]
-    fn an_offline_agent_makes_its_cluster_unknown() {
-        let offline = serde_json::from_value(
-            json!({"metadata": {}, "spec": {}, "status": {"conditions": [
-            condition("ManagedClusterConditionAvailable", "Unknown", "2026-01-01T00:00:00Z")]}}),
-        );
-        let verdict = agent_verdict(&offline.unwrap());
-        assert_eq!(
-            (&*verdict.reason, verdict.since),
-            ("AgentAway", "2026-01-01T00:00:00Z".parse().ok())
-        );
-        let mut fleet = fleet();
-        fleet.clusters.insert("c1".to_owned(), verdict);
-        for namespace in [None, Some("other")] {
-            let row = &fleet.report(namespace).clusters[0];
-            assert_eq!((&*row.name, row.state), ("c1", State::Unknown));
-        }
-    }
-
-    #[test]
-    fn an_invalid_status_is_unknown() {
-        let (id, line) = work("c1", "odd", None, &json!(5));
-        let fleet = Fleet {
-            works: BTreeMap::from([(id, line)]),
-            ..Fleet::default()
-        };
-        let report = fleet.report(None);
-        assert_eq!(report.state, State::Unknown);
-        assert!(
-            report.works[0]
-                .message
-                .starts_with("failed to parse its status")
-        );
-    }
-}
+mod tests;

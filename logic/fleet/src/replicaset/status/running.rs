@@ -1,0 +1,154 @@
+//! Counts the clusters of each release, and says what runs where.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+
+use muster_api::replicaset::{
+    ManifestWorkReplicaSetStatus, ManifestWorkReplicaSetSummary, ReleaseCount,
+};
+
+use super::draft::StatusDraft;
+use super::phrases::availability;
+use super::verdict::Verdict;
+use super::wording::clusters;
+use crate::release::{Pin, Releases};
+use crate::replicaset::ReplicaSet;
+
+/// The most releases in a status, and in its message.
+const MAX_LISTED: usize = 32;
+const MAX_NAMED: usize = 4;
+
+/// The clusters with each pin, and the healthy ones among them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Running(HashMap<Pin, (u32, u32)>);
+
+impl Running {
+    /// Changes whether a work is healthy. With `None`, it does not count.
+    pub(crate) fn update(&mut self, pin: Pin, known: &mut Option<bool>, now: Option<bool>) {
+        let before = std::mem::replace(known, now);
+        if before == now {
+            return;
+        }
+        let (all, healthy) = self.0.entry(pin).or_default();
+        *all = *all + u32::from(now.is_some()) - u32::from(before.is_some());
+        *healthy = *healthy + u32::from(now == Some(true)) - u32::from(before == Some(true));
+        if *all == 0 {
+            self.0.remove(&pin);
+        }
+    }
+
+    /// Returns the counts by release, newest first.
+    pub(crate) fn by_release(&self, record: Option<&Releases>) -> Vec<ReleaseCount> {
+        let mut all = BTreeMap::<_, ReleaseCount>::new();
+        for (pin, (clusters, healthy)) in &self.0 {
+            if let Some(release) = record.and_then(|it| it.shown_for(*pin)) {
+                let count = all.entry(Reverse(release.number)).or_default();
+                count.release = release.number;
+                count.clusters += clusters;
+                count.healthy += healthy;
+            }
+        }
+        all.into_values().take(MAX_LISTED).collect()
+    }
+}
+
+/// Returns whether the message of a set starts with its releases. The counts of the current release
+/// would then read like an outage.
+fn leads(
+    releases: &[ReleaseCount],
+    summary: &ManifestWorkReplicaSetSummary,
+    verdict: Verdict,
+) -> bool {
+    match verdict {
+        Verdict::Deleting | Verdict::Unplaced => false,
+        Verdict::Rolling if summary.updated < summary.total => !releases.is_empty(),
+        _ => releases.len() > 1,
+    }
+}
+
+/// Returns a phrase such as `release 3 in 8 clusters, release 2 in 16`.
+fn describe(releases: &[ReleaseCount], without_work: u32) -> String {
+    let (named, older) = releases.split_at(releases.len().min(MAX_NAMED));
+    let mut parts = Vec::new();
+    for ReleaseCount {
+        release,
+        clusters: count,
+        ..
+    } in named
+    {
+        let count = if parts.is_empty() {
+            clusters(*count)
+        } else {
+            count.to_string()
+        };
+        parts.push(format!("release {release} in {count}"));
+    }
+    let older = older.iter().map(|it| it.clusters).sum();
+    for (what, count) in [("older ones", older), ("none", without_work)] {
+        parts.extend((count > 0).then(|| format!("{what} in {count}")));
+    }
+    parts.join(", ")
+}
+
+/// Says what runs where, if the message of this status starts with that.
+pub fn what_runs(status: &ManifestWorkReplicaSetStatus) -> Option<String> {
+    let (releases, summary) = (&status.releases, &status.summary);
+    let without_work = u32::try_from(summary.desired_total - summary.total).unwrap_or(0);
+    leads(releases, summary, Verdict::read(status)?).then(|| describe(releases, without_work))
+}
+
+impl ReplicaSet {
+    /// Starts the message with what runs where, if the clusters differ.
+    pub(super) fn report_releases(&self, status: &mut StatusDraft) {
+        let summary = status.summary;
+        if !leads(&status.releases, &summary.into(), status.verdict) {
+            return;
+        }
+        let healthy: u32 = status.releases.iter().map(|it| it.healthy).sum();
+        let health = match self.unknown.number() {
+            0 if healthy == summary.total => "all healthy".to_owned(),
+            0 => format!("{healthy} healthy"),
+            _ => format!("{healthy} healthy at their last report"),
+        };
+        let counts = availability(summary.available.into(), summary.desired_total.into());
+        let without_work = summary.desired_total.saturating_sub(summary.total);
+        status.message = format!(
+            "{}; {}",
+            describe(&status.releases, without_work),
+            status.message.replacen(&counts, &health, 1)
+        );
+    }
+
+    /// Says where a rollback has ended. Stages may have different stable releases.
+    pub(super) fn rollback_result(&self, status: &StatusDraft, most: u32) -> String {
+        let record = self.policy.releases.as_deref();
+        let stays = |it: &&ReleaseCount| {
+            record
+                .and_then(|all| all.get(it.release))
+                .is_some_and(|it| !it.goes_back)
+        };
+        match status.releases.iter().filter(stays).count() {
+            0 | 1 => format!("rolled back to revision {most}"),
+            _ => "rolled back".to_owned(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_phrase_names_the_newest_releases_and_the_clusters_without_one() {
+        let count = |release| ReleaseCount {
+            release,
+            clusters: release,
+            healthy: 0,
+        };
+        assert_eq!(describe(&[count(1)], 0), "release 1 in 1 cluster");
+        assert_eq!(
+            describe(&[6, 5, 4, 3, 2, 1].map(count), 7),
+            "release 6 in 6 clusters, release 5 in 5, release 4 in 4, release 3 in 3, older ones in 3, none in 7"
+        );
+    }
+}

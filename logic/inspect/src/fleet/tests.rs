@@ -1,0 +1,179 @@
+//! Tests of the report.
+
+use serde_json::{Value, json};
+
+use super::*;
+
+fn condition(type_: &str, status: &str, since: &str) -> Value {
+    json!({"type": type_, "status": status, "observedGeneration": 1, "reason": "R",
+        "message": format!("{type_} is {status}"), "lastTransitionTime": since})
+}
+
+/// Builds a set that the hub has processed.
+fn set(namespace: &str, name: &str, phase: &str, ready: &str) -> (Id, SetLine) {
+    let since = "2026-01-01T00:00:00Z";
+    let set = serde_json::from_value(json!({
+        "metadata": {"namespace": namespace, "name": name, "generation": 1},
+        "spec": {"placementRefs": [{"name": "all"}]},
+        "status": {"phase": phase, "message": "so and so",
+            "conditions": [condition("Ready", ready, since),
+                condition("Progressing", "False", since)],
+            "summary": {"desiredTotal": 3, "updated": 2, "available": 1}}}))
+    .unwrap();
+    ((namespace.into(), name.into()), SetLine::read(&set))
+}
+
+fn work(cluster: &str, name: &str, owner: Option<&str>, conditions: &Value) -> (Id, WorkLine) {
+    let key = "work.open-cluster-management.io/manifestworkreplicaset";
+    let labels = owner.map_or(json!({}), |owner| json!({key: owner}));
+    let work = serde_json::from_value(json!({
+        "metadata": {"namespace": cluster, "name": name, "generation": 1, "labels": labels},
+        "status": {"conditions": conditions}}))
+    .unwrap();
+    ((cluster.into(), name.into()), WorkLine::read(&work))
+}
+
+fn fleet() -> Fleet {
+    let healthy = json!([
+        condition("Applied", "True", "2026-01-01T00:00:00Z"),
+        condition("Available", "True", "2026-01-01T00:00:00Z")
+    ]);
+    let failed = |at: &str| json!([condition("Applied", "False", at)]);
+    let late = failed("2026-01-01T00:02:00Z");
+    Fleet {
+        sets: BTreeMap::from([
+            set("default", "web", "Progressing", "False"),
+            set("other", "db", "Ready", "True"),
+        ]),
+        works: BTreeMap::from([
+            work("c1", "web-1", Some("default.web"), &healthy),
+            work("c1", "db-1", Some("other.db"), &healthy),
+            work("c2", "web-1", Some("default.web"), &late),
+            work("c2", "own", None, &failed("2026-01-01T00:01:00Z")),
+            work("c3", "web-1", Some("default.web"), &json!(null)),
+        ]),
+        clusters: BTreeMap::from([("c4".to_owned(), ClusterLine::default())]),
+    }
+}
+
+#[test]
+fn a_fleet_is_summarized_by_set_and_cluster() {
+    let report = fleet().report(None);
+    assert_eq!(report.state, State::Failed);
+    let sets: Vec<_> = report
+        .sets
+        .iter()
+        .map(|row| (&*row.name, row.state, row.desired, row.failed))
+        .collect();
+    assert_eq!(
+        sets,
+        [("web", State::Failed, 3, 1), ("db", State::Ok, 3, 0)]
+    );
+    let clusters: Vec<_> = report
+        .clusters
+        .iter()
+        .map(|row| {
+            let numbers = [row.works, row.applied, row.available, row.failing];
+            (&*row.name, row.state, numbers, &*row.message)
+        })
+        .collect();
+    assert_eq!(
+        clusters,
+        [
+            // The oldest failure is reported.
+            (
+                "c2",
+                ClusterState::Failed,
+                [2, 0, 0, 2],
+                "own: Applied is False"
+            ),
+            (
+                "c3",
+                ClusterState::Waiting,
+                [1, 0, 0, 0],
+                "web-1: no agent has processed it"
+            ),
+            ("c1", ClusterState::Ok, [2, 2, 2, 0], ""),
+            ("c4", ClusterState::Ok, [0, 0, 0, 0], "")
+        ]
+    );
+    assert_eq!(
+        report.clusters[0].since,
+        "2026-01-01T00:01:00Z".parse().ok()
+    );
+    let works: Vec<_> = report
+        .works
+        .iter()
+        .map(|row| (&*row.cluster, &*row.name))
+        .collect();
+    assert_eq!(works, [("c2", "own")]);
+}
+
+#[test]
+fn a_namespace_report_covers_only_its_sets_and_their_works() {
+    let report = fleet().report(Some("other"));
+    assert_eq!(report.state, State::Ok);
+    let clusters: Vec<_> = report
+        .clusters
+        .iter()
+        .map(|row| (&*row.name, row.works))
+        .collect();
+    assert_eq!(
+        (report.sets.len(), clusters, report.works.len()),
+        (1, vec![("c1", 1)], 0)
+    );
+}
+
+#[test]
+fn a_failed_set_is_reported_regardless_of_its_works() {
+    let mut fleet = Fleet::default();
+    fleet
+        .sets
+        .extend([set("default", "web", "Failed", "False")]);
+    assert_eq!(fleet.report(None).state, State::Failed);
+    let unseen = serde_json::from_value(json!({
+        "metadata": {"namespace": "default", "name": "web", "generation": 1}, "spec": {}}));
+    let unseen = SetLine::read(&unseen.unwrap());
+    fleet.sets.insert(("default".into(), "web".into()), unseen);
+    let report = fleet.report(None);
+    assert_eq!(
+        (report.state, &*report.sets[0].message),
+        (State::Waiting, "no hub has processed this generation")
+    );
+}
+
+#[test]
+fn an_offline_agent_makes_its_cluster_unknown() {
+    let offline = serde_json::from_value(
+        json!({"metadata": {}, "spec": {}, "status": {"conditions": [
+        condition("ManagedClusterConditionAvailable", "Unknown", "2026-01-01T00:00:00Z")]}}),
+    );
+    let line = ClusterLine::read(&offline.unwrap());
+    assert_eq!(
+        (&*line.agent.reason, line.agent.since),
+        ("AgentAway", "2026-01-01T00:00:00Z".parse().ok())
+    );
+    let mut fleet = fleet();
+    fleet.clusters.insert("c1".to_owned(), line);
+    for namespace in [None, Some("other")] {
+        let rows = fleet.report(namespace).clusters;
+        let row = rows.iter().find(|it| it.name == "c1").unwrap();
+        assert_eq!(row.state, ClusterState::Unknown);
+    }
+}
+
+#[test]
+fn an_invalid_status_is_unknown() {
+    let (id, line) = work("c1", "odd", None, &json!(5));
+    let fleet = Fleet {
+        works: BTreeMap::from([(id, line)]),
+        ..Fleet::default()
+    };
+    let report = fleet.report(None);
+    assert_eq!(report.state, State::Unknown);
+    assert!(
+        report.works[0]
+            .message
+            .starts_with("failed to parse its status")
+    );
+}

@@ -1,0 +1,200 @@
+//! Every view says what runs where, and a dialog acts on what it has shown.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use super::fixture::{click, count, has_no_complaints, is, look_at, submit};
+use crate::support::bed::{Bed, Setup};
+use crate::support::browser::Browser;
+use crate::support::live::LIMIT;
+use crate::support::manifests::deployment;
+use crate::support::{Servers, Story, eventually};
+
+pub(super) fn stories() -> Vec<Story> {
+    once![releases_at_a_gate_show_in_every_view]
+}
+
+const MIXED: &str = "release 2 in 1 cluster, release 1 in 2";
+
+async fn ship(bed: &Bed, flags: &str, image: &str) -> Result<()> {
+    let line = format!("apply web -f - {flags}");
+    let input = deployment("web", image).to_string();
+    bed.exits(0, &line, &input).await.map(drop)
+}
+
+async fn json_of(bed: &Bed, line: &str) -> Result<Value> {
+    let ended = bed.run(&format!("{line} -o json"), "").await?;
+    Ok(ended.stdout.parse()?)
+}
+
+async fn releases_at_a_gate_show_in_every_view(servers: Arc<Servers>) -> Result<()> {
+    let setup = Setup {
+        agent_settings: "simulator.pace = '50ms'",
+        ..Setup::default()
+    };
+    let mut bed = Bed::start(&servers, setup).await?;
+    for cluster in ["east", "west"] {
+        bed.register(cluster).await?;
+        bed.start_agent(cluster).await?;
+    }
+    let namespace = bed.cluster().namespace().await?;
+    let first =
+        format!("--all-clusters --target-namespace {namespace} --canary name=edge --gate manual");
+    ship(&bed, &first, "web:1").await?;
+    for line in ["status web --until-gate", "approve web", "status web"] {
+        bed.exits(0, &format!("rollout {line}"), "").await?;
+    }
+    ship(&bed, "", "web:2").await?;
+    let line = bed.exits(0, "rollout status web --until-gate", "").await?;
+    let expected = format!("{MIXED}; all healthy; waiting for approval");
+    ensure!(line.contains(&expected), "{line}");
+    scripts_get_the_same_facts(&bed).await?;
+
+    let browser = servers.browser().await?;
+    the_fleet_is_searched(&bed, &browser).await?;
+    a_dialog_is_about_one_release(&bed, &browser).await?;
+    has_no_complaints(&browser).await?;
+
+    let silence = is(&browser, "#connection.lost", &["disconnected"]);
+    let (frozen, shown) = tokio::join!(bed.hub()?.freeze(Duration::from_secs(20)), silence);
+    frozen.and(shown)?;
+    is(&browser, "#connection", &["live"]).await?;
+    browser.close().await
+}
+
+async fn scripts_get_the_same_facts(bed: &Bed) -> Result<()> {
+    let status = json_of(bed, "rollout status web --watch=false").await?;
+    let releases = json!([{"release": 2, "clusters": 1, "healthy": 1}, {"release": 1, "clusters": 2, "healthy": 2}]);
+    ensure!(
+        status["releases"] == releases && status["waitsFor"] == "Approval",
+        "{status}"
+    );
+    ensure!(
+        status["release"] == 2 && status["failure"].is_null(),
+        "{status}"
+    );
+
+    let fleet = json_of(bed, "status --state behind").await?;
+    let lag = &fleet["clusters"][1]["behind"]["default/web"];
+    ensure!(
+        fleet["clusters"][2].is_null() && fleet["sets"][0]["releases"] == releases,
+        "{fleet}"
+    );
+    ensure!(
+        lag["release"] == 1 && lag["newest"] == 2 && lag["since"].is_string(),
+        "{fleet}"
+    );
+
+    let history = json_of(bed, "rollout history web").await?;
+    let first = &history["releases"][0];
+    ensure!(
+        first["images"] == json!(["web:1"]) && first["clusters"] == 2,
+        "{history}"
+    );
+    ensure!(
+        first["approvals"][0]["time"].is_string() && first["user"].is_string(),
+        "{history}"
+    );
+
+    let diff = json_of(bed, "diff web --timeout 0s").await?;
+    ensure!(
+        diff["diffs"][0]["clusters"] == json!(["east", "west"]),
+        "{diff}"
+    );
+    let explained = bed.exits(0, "explain mwrs web", "").await?;
+    ensure!(
+        explained
+            .lines()
+            .next()
+            .is_some_and(|it| it.contains(MIXED)),
+        "{explained}"
+    );
+    let labels = r#"set="default/web",reason="Approval""#;
+    bed.hub()?
+        .metric_is("muster_mwrs_waiting", labels, 1.0)
+        .await
+}
+
+async fn the_fleet_is_searched(bed: &Bed, browser: &Browser) -> Result<()> {
+    let form = "[data-key=Matrix] form";
+    browser.open(&bed.hub()?.url("/#/matrix")).await?;
+    submit(browser, form, &[("image", "WEB:2")]).await?;
+    is(browser, ".pages", &["1 cluster"]).await?;
+    is(browser, ".matrix tbody tr", &["edge", "r2"]).await?;
+    let fields = [("image", ""), ("state", "behind"), ("name", "WEST")];
+    submit(browser, form, &fields).await?;
+    is(browser, ".matrix tbody tr", &["west", "r1, behind"]).await?;
+    look_at(browser, "behind").await?;
+
+    click(browser, ".matrix tbody a").await?;
+    is(
+        browser,
+        ".cluster",
+        &["west", "behind", "waits at the gate"],
+    )
+    .await?;
+    browser.run("history.back(); return ''").await?;
+    is(browser, ".pages", &["1 cluster"]).await?;
+    click(browser, "a[href='#/sets']").await?;
+    is(browser, ".tiles", &["Waiting for you\n1"]).await?;
+    is(browser, ".sets .detail", &[MIXED]).await.map(drop)
+}
+
+async fn a_dialog_is_about_one_release(bed: &Bed, browser: &Browser) -> Result<()> {
+    let bind = "create clusterrolebinding oncall --clusterrole=cluster-admin --serviceaccount=default:oncall";
+    for line in ["create serviceaccount oncall", bind] {
+        bed.kubectl(line, "").await?;
+    }
+    let token = bed.kubectl("create token oncall", "").await?;
+    click(browser, "#login").await?;
+    submit(browser, "dialog form", &[("token", token.trim())]).await?;
+    is(browser, "#user", &["Log out"]).await?;
+    click(browser, ".sets a").await?;
+    click(browser, ".set [data-action=approve]").await?;
+    is(
+        browser,
+        "dialog",
+        &["release 2", "east, west", "--release 2"],
+    )
+    .await?;
+
+    ship(bed, "", "web:3").await?;
+    is(browser, "dialog", &["release 2", "has changed"]).await?;
+    ensure!(browser.run(&count("#confirm")).await? == "0");
+    click(browser, "dialog .buttons button").await?;
+    bed.exits(0, "rollout status web --until-gate", "").await?;
+    is(
+        browser,
+        ".set",
+        &["at a gate", "release 3 (web:3) in 1 cluster"],
+    )
+    .await?;
+    submit(browser, "form.compare", &[]).await?;
+    is(browser, ".diff .removed", &["web:1"]).await?;
+    look_at(browser, "mixed").await?;
+
+    // The canary returns to the release that has got through it, and a pause takes the undo away.
+    ship(bed, "", "crash:4").await?;
+    is(
+        browser,
+        ".set",
+        &[
+            "rolled back",
+            "release 3 (web:3) in 1 cluster, release 1 (web:1) in 2 clusters",
+        ],
+    )
+    .await?;
+    let status = json_of(bed, "rollout status web --watch=false").await?;
+    ensure!(status["failure"]["cluster"] == "edge", "{status}");
+    is(browser, ".set .actions", &["Undo to 1"]).await?;
+    bed.exits(0, "rollout pause web", "").await?;
+    bed.exits(1, "rollout undo web", "").await?;
+    eventually(LIMIT, "no undo to be offered", || async {
+        ensure!(browser.run(&count("[data-action=undo]")).await? == "0");
+        Ok(())
+    })
+    .await
+}
