@@ -17,6 +17,7 @@ use muster_api::constants::{PART_OF_LABEL, REPLICA_SET_REVISION_LABEL};
 use muster_api::placement::Placement;
 use muster_fleet::application::STAGED_LABEL;
 use muster_fleet::controller::SetView;
+use muster_fleet::replicaset::former_placements;
 use muster_fleet::replicaset::stored_variations;
 use muster_kubeclient::api_text::text;
 use muster_kubeclient::list_each;
@@ -122,8 +123,10 @@ impl Candidates {
     }
 
     fn drop_used_by(&mut self, set: &SetView) {
-        let placements: Vec<_> = set.spec.placement_refs.iter().map(|it| &it.name).collect();
-        self.placements.retain(|it| !placements.contains(&&it.name));
+        let mut placements = former_placements(set.metadata.annotations.as_ref());
+        placements.extend(set.spec.placement_refs.iter().map(|it| it.name.as_str()));
+        self.placements
+            .retain(|it| !placements.contains(&&*it.name));
         let options = set.spec.options.clone();
         let Ok(options) = options.with_annotations(set.metadata.annotations.as_ref()) else {
             // It could mean any of them.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReviewSpec};
 use muster_api::constants::{FAILED_ANNOTATION, WORK_GROUP_NAME};
 use muster_api::set_options::ANNOTATION_PREFIX;
@@ -131,6 +132,12 @@ impl<'a> Write<'a> {
     }
 }
 
+/// Returns the groups whose approvals name no user.
+fn unsigned_groups(annotations: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
+    let all = Approval::all(Some(annotations));
+    all.filter(|it| it.1.signature.is_none()).map(|it| it.0)
+}
+
 impl Admission for ReleaseAdmission {
     fn name(&self) -> &'static str {
         "releases.muster.dev"
@@ -140,12 +147,28 @@ impl Admission for ReleaseAdmission {
         let write = Write::of(request)?;
         let own =
             Provenance::read(Some(&write.new)).filter(|_| write.changes(PROVENANCE_ANNOTATION));
-        if own.is_none() && !write.may_start_release() || write.is_record() {
+        let (user, changed) = (&request.user.username, write.new_approvals());
+        let is_signed = own.is_some() || write.may_start_release();
+        let mut approved = unsigned_groups(&changed).peekable();
+        if !is_signed && approved.peek().is_none() || write.is_record() {
             return None;
         }
-        let user = Some(request.user.username.clone());
-        let signature = Provenance::signature(user, own.and_then(|it| it.message));
-        Some((PROVENANCE_ANNOTATION.to_owned(), signature.to_string()))
+        let mut next = Provenance::read(Some(&write.old)).unwrap_or_default();
+        if is_signed {
+            let stays = |group: &String| unsigned_groups(&write.new).any(|it| it == group);
+            next.approvals.retain(|group, _| stays(group));
+            next.approved_at.retain(|group, _| stays(group));
+            next = Provenance {
+                approvals: next.approvals,
+                approved_at: next.approved_at,
+                ..Provenance::signature(Some(user.clone()), own.and_then(|it| it.message))
+            };
+        }
+        for group in approved {
+            next.approvals.insert(group.to_owned(), user.clone());
+            next.approved_at.insert(group.to_owned(), Timestamp::now());
+        }
+        Some((PROVENANCE_ANNOTATION.to_owned(), next.to_string()))
     }
 
     fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), Denial> {

@@ -130,6 +130,7 @@ impl Steering {
                 release: self.release,
             },
             "approve-removal" => Action::ApproveRemoval(Some(self.removal.clone())),
+            "abort-removal" => Action::AbortRemoval(Some(self.removal.clone())),
             "abort" => Action::Abort,
             "retry" => Action::Retry { failed: false },
             "undo" => Action::Undo(self.revision),

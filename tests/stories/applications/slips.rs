@@ -42,8 +42,40 @@ async fn undo_restores_the_namespace_and_leaves_the_options(servers: Arc<Servers
     .await?;
     has(
         &bed.exits(1, "rollout undo web", "").await?,
-        &["apply the earlier clusters again"],
+        &["abort --removal"],
     )?;
+    bed.exits(0, "apply web -f - -l name=second-typo", MAP)
+        .await?;
+    bed.exits(0, "rollout abort web --removal", "").await?;
+    has(&bed.exits(0, "rollout status web", "").await?, &["1 of 1"])?;
+    has(
+        &bed.exits(1, "rollout abort web --removal", "").await?,
+        &["no removal"],
+    )?;
+    has(&bed.exits(0, &first, MAP).await?, &["unchanged"])?;
+
+    // A later removal by a label has no former selection to return to.
+    bed.exits(0, "apply web -f - -l name=typo", MAP).await?;
+    bed.exits(0, &first, MAP).await?;
+    eventually(LIMIT, "the former selection to be forgotten", || async {
+        ensure!(
+            !bed.kubectl("get mwrs web -o json", "")
+                .await?
+                .contains("former-placements")
+        );
+        Ok(())
+    })
+    .await?;
+    let label = format!("label --overwrite managedcluster {EDGE} name");
+    bed.kubectl(&format!("{label}=other"), "").await?;
+    eventually(LIMIT, "the removal to wait", || async {
+        has(
+            &bed.exits(1, "rollout abort web --removal", "").await?,
+            &["restore the labels"],
+        )
+    })
+    .await?;
+    bed.kubectl(&format!("{label}={EDGE}"), "").await?;
     bed.exits(0, &first, MAP).await?;
     ensure!(map.get().await?["metadata"]["uid"] == uid);
 

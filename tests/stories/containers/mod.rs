@@ -13,6 +13,7 @@ use serde_json::json;
 
 use self::cases::{Case, LOG_LINE, Logs};
 use self::client::Client;
+use crate::stories::tools::dashboard::fixture::{click, is, submit};
 use crate::support::bed::{Bed, Setup};
 use crate::support::manifests::documents;
 use crate::support::{Servers, Story, pods};
@@ -80,10 +81,31 @@ async fn a_release_is_rolled_back(servers: Arc<Servers>, case: Case) -> Result<(
         }
     }
 
+    if case.name == "crash_at_once" {
+        the_page_shows_the_log_and_the_events(&servers, &bed).await?;
+    }
+
     // Its containers would keep the node busy for the rest of the run.
     let namespace = bed.live("/api/v1/namespaces", &namespace);
     drop(bed);
     namespace.delete().await
+}
+
+async fn the_page_shows_the_log_and_the_events(servers: &Servers, bed: &Bed) -> Result<()> {
+    let bind = "create clusterrolebinding oncall --clusterrole=cluster-admin --serviceaccount=default:oncall";
+    for line in ["create serviceaccount oncall", bind] {
+        bed.kubectl(line, "").await?;
+    }
+    let token = bed.kubectl("create token oncall", "").await?;
+    let browser = servers.browser().await?;
+    browser.open(&bed.hub()?.url("/#/sets/default/web")).await?;
+    click(&browser, "#login").await?;
+    submit(&browser, "dialog form", &[("token", token.trim())]).await?;
+    is(&browser, ".set .cause", &["Release 2 failed", "code 3"]).await?;
+    is(&browser, ".set .kept .log", &[LOG_LINE]).await?;
+    click(&browser, ".explain [data-view=pods] ~ [data-view=events]").await?;
+    is(&browser, ".explain .look", &["ScalingReplicaSet"]).await?;
+    browser.close().await
 }
 
 /// Checks that one line has the whole cause, and that the log is there only if it may be.

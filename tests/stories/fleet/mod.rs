@@ -12,6 +12,7 @@ mod expectation;
 mod generated;
 mod history;
 mod knowledge;
+mod offers;
 mod rules;
 mod session;
 mod shape;

@@ -16,7 +16,7 @@ use super::status::Status;
 use super::step::{Expected, PLACEMENT_FILE, Plan, Step};
 use super::terminal::{Running, Terminal};
 use super::version::Version;
-use super::views;
+use super::{offers, views};
 use crate::support::knobs::number;
 use crate::support::muster::Ended;
 use crate::support::{Backend, Servers};
@@ -94,7 +94,25 @@ impl Session {
         while is_ready && !self.followers.is_empty() {
             self.end_of_wait().await?;
         }
-        Ok(())
+        // An action that works changes the fleet, so it comes last. Plans differ in which one they try.
+        let offered = self.offers_at_rest().await?.unwrap_or_default();
+        match offered.get(steps.len() % offered.len().max(1)) {
+            Some(action) => offers::try_out(&self.site, &self.terminal, action, &offered).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns what the hub offers, unless that may change by itself.
+    async fn offers_at_rest(&self) -> Result<Option<Vec<&'static str>>> {
+        let (set, known) = (self.site.set().await?, self.known()?);
+        let (status, mut members) = (Status::of(&set), known.members.values());
+        let has_ended = status.is("Ready") || status.is("Settled") || status.is_at_gate();
+        if !has_ended || members.any(|it| it.sick.is_on() || it.stalled.is_on()) {
+            return Ok(None);
+        }
+        self.settle(LONG_QUIET).await?;
+        let (offered, later) = (offers::read(&self.site).await?, self.site.set().await?);
+        Ok(Some(offered).filter(|_| later == set))
     }
 
     fn known(&self) -> Result<Knowledge> {
@@ -230,6 +248,12 @@ impl Session {
     async fn expect(&mut self, expected: Expected) -> Result<()> {
         match expected {
             Expected::Missed(id) => self.site.await_agent(id, false).await?,
+            Expected::Agreement => {
+                self.until(expected).await?;
+                if let Some(offered) = self.offers_at_rest().await? {
+                    offers::try_others(&self.site, &self.terminal, &offered).await?;
+                }
+            }
             Expected::Stays(_) => {
                 self.until(expected).await?;
                 self.settle(LONG_QUIET).await?;

@@ -225,7 +225,27 @@ async fn a_member_approves(
                 .contains("list manifestworkreplicasets"),
         "{refused:?}"
     );
+    click(&browser, "a[href='#/matrix']").await?;
+    is(
+        &browser,
+        ".pages",
+        &["the clusters of your sets, without their labels"],
+    )
+    .await?;
+    submit(
+        &browser,
+        "[data-key=Matrix] form",
+        &[("labels", "env!=prod")],
+    )
+    .await?;
+    is(
+        &browser,
+        "main",
+        &["only a user who may list all sets and works"],
+    )
+    .await?;
     for selector in [
+        "a[href='#/sets']",
         "a[href='#/sets/red/web']",
         "[data-action=approve]",
         "#confirm",

@@ -170,6 +170,15 @@ async fn a_reference_follows_its_secret(servers: Arc<Servers>, hub: HubKind) -> 
         refusal.contains("only a referenced Secret has changed"),
         "{refusal}"
     );
+    eventually(LIMIT, "the history to name the Secret", || async {
+        let history = site.bed.exits(0, "rollout history db", "").await?;
+        ensure!(
+            history.contains("new value of Secret db-login"),
+            "{history}"
+        );
+        Ok(())
+    })
+    .await?;
 
     // The manifest's own entries stay out of the set too.
     let mixed = json!({"apiVersion": "v1", "kind": "Secret", "stringData": {"extra": CANARY[0], "password": "replaced"},

@@ -6,7 +6,7 @@ use actix::{Handler, MessageResult};
 use jiff::Timestamp;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_fleet::release::Failure;
-use muster_fleet::replicaset::{ClusterPhase, ClusterStatus, ClusterView, View};
+use muster_fleet::replicaset::{ClusterPhase, ClusterStatus, ClusterView, View, what_runs};
 use muster_runtime::supervision::Snapshot;
 use serde::Serialize;
 
@@ -27,6 +27,8 @@ const MAX_FAILURES: usize = 100;
 struct AggregatorSnapshot<'a> {
     /// The desired status, which may not have been written yet.
     status: ManifestWorkReplicaSetStatus,
+    /// The start of its message that says what runs where, before `; `.
+    lead: Option<String>,
     /// Number of revisions. `None` until they have been listed.
     revisions: Option<usize>,
     in_flight: usize,
@@ -85,9 +87,11 @@ impl Handler<Snapshot> for ReplicaSetAggregator {
                 values: (statuses.get(&*view.name).map(|it| values(it))).unwrap_or_default(),
                 view,
             });
+        let status = status_builder::build_status(draft, &self.status.stored, Timestamp::now());
         Snapshot::of(&AggregatorSnapshot {
             view,
-            status: status_builder::build_status(draft, &self.status.stored, Timestamp::now()),
+            lead: what_runs(&status).filter(|it| status.message.starts_with(it)),
+            status,
             revisions: self.controller.revisions().map(<[_]>::len),
             in_flight: self.controller.in_flight().len(),
             failing: failing

@@ -92,6 +92,13 @@ pub struct Freshness {
 }
 
 impl Freshness {
+    /// Returns the Secrets that have other values than in an `earlier` one.
+    pub fn changed_secrets<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a str> {
+        let all = self.snapshots.iter();
+        all.filter(|(secret, own)| earlier.snapshots.get(*secret) != Some(own))
+            .map(|it| it.0.as_str())
+    }
+
     /// Returns it with the restart and the values of a `newer` one, if those differ. The Secrets whose
     /// names start with `shipped` belong to the manifests, and keep their values.
     pub fn renewed(&self, newer: &Self, shipped: &str) -> Option<Self> {

@@ -16,9 +16,12 @@ use crate::application::secret_prefix;
 use crate::blueprint::{Blueprint, Essentials};
 use crate::release::{
     self, Change, Clusters, History, OUTDATED_ANNOTATION, PROVENANCE_ANNOTATION, Provenance,
-    Releases, RevisionId, Spec, State, UndoOrder, next_change,
+    Release, Releases, RevisionId, Spec, State, UndoOrder, next_change,
 };
-use crate::replicaset::Pins;
+use crate::replicaset::{FORMER_PLACEMENTS_ANNOTATION, Pins, former_placements};
+
+/// The user of a release that the hub has started by itself.
+const HUB_USER: &str = "<hub>";
 
 /// A blueprint with what a [`Spec`] borrows.
 struct Candidate {
@@ -155,6 +158,16 @@ impl Controller {
         )
     }
 
+    /// Names the Secrets whose new values start the current release of `next`, if nothing else does.
+    fn rotation(&self, next: &Releases) -> Option<String> {
+        let same = |it: &&Release| it.manifests == next.current.manifests;
+        let before = next.all().skip(1).find(same)?;
+        let before = &self.set.history().get(before.revision)?.freshness;
+        let now = self.blueprint()?.variations().freshness();
+        let changed: Vec<_> = now.changed_secrets(before).collect();
+        (!changed.is_empty()).then(|| format!("new value of Secret {}", changed.join(", ")))
+    }
+
     /// Returns the annotations that store a change.
     fn annotations_of(
         &self,
@@ -170,7 +183,13 @@ impl Controller {
             || self.spec_id() == Some(next.current.revision)
             || Provenance::unused(stored).is_none();
         let started = Provenance::of_start(stored, next, now, self.settings.signs_changes);
-        let started = started.filter(|_| is_own).map(|it| Some(it.to_string()));
+        let started = started.filter(|_| is_own).map(|mut it| {
+            if it.user.is_none() && it.message.is_none() {
+                it.message = self.rotation(next);
+                it.user = it.message.as_ref().map(|_| HUB_USER.to_owned());
+            }
+            Some(it.to_string())
+        });
         all.extend(started.map(|it| (PROVENANCE_ANNOTATION.to_owned(), it)));
         let mut record = policy.releases.iter();
         if record.any(|it| it.lacks(self.set.seen(), policy.failure.is_some())) {
@@ -199,6 +218,12 @@ impl Controller {
         let annotations = match &change {
             Some(change) => Some(self.annotations_of(change, set, around.now)),
             None if self.set.has_stale_consent() => removal(CONSENT_ANNOTATION),
+            None if is_valid
+                && !former_placements(set.annotations.as_ref()).is_empty()
+                && !self.set.leaves_former_placement() =>
+            {
+                removal(FORMER_PLACEMENTS_ANNOTATION)
+            }
             // A signature has started no release.
             None if is_valid && !must_wait && !is_reading && self.record.signature.is_some() => {
                 removal(PROVENANCE_ANNOTATION)

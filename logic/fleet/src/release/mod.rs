@@ -38,6 +38,6 @@ pub use judging::Clusters;
 pub use mark::{Mark, RELEASE_ANNOTATION, Seen};
 pub use provenance::{MAX_MESSAGE_BYTES, OUTDATED_ANNOTATION, PROVENANCE_ANNOTATION, Provenance};
 pub use record::{MAX_LISTED, Release, Releases, State, Undo};
-pub use steering::{Refusal, Steering, UndoFacts, Way};
+pub use steering::{Cancellation, Refusal, Steering, UndoFacts, Way};
 pub use target::{Cluster, Move, Target};
 pub use transition::next_change;

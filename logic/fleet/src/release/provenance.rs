@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::mem::take;
 
 use jiff::Timestamp;
 use kube::api::ObjectMeta;
@@ -109,12 +110,14 @@ impl Provenance {
         }
         let stored = Releases::read(annotations);
         let starts = stored.is_none_or(|it| it.current.number != number);
-        let Self { user, message, .. } = signature.unwrap_or_default();
+        let mut signature = signature.unwrap_or_default();
         starts.then(|| Self {
             release: Some(number),
             time: Some(now),
             is_verified,
-            ..Self::signature(user, message)
+            approvals: take(&mut signature.approvals),
+            approved_at: take(&mut signature.approved_at),
+            ..Self::signature(signature.user, signature.message)
         })
     }
 
@@ -127,11 +130,15 @@ impl Provenance {
         let shrinkage = shrinkage_approval(set.generation.unwrap_or_default());
         let approvals = Approval::all(annotations)
             .filter(|(_, it)| it.template.starts_with(&revision) || it.template == shrinkage);
-        (own.approvals, own.approved_at) = Default::default();
+        // An embedded hub has noted who has written an approval without a signature.
+        let (mut users, times) = (take(&mut own.approvals), take(&mut own.approved_at));
         for (group, approval) in approvals {
-            let (user, time) = approval.signature.unwrap_or_default();
-            own.approvals.insert(group.to_owned(), user.to_owned());
-            (own.approved_at).extend(time.parse().ok().map(|it| (group.to_owned(), it)));
+            let (user, time) = match approval.signature {
+                Some((user, time)) => (Some(user.to_owned()), time.parse().ok()),
+                None => (users.remove(group), times.get(group).copied()),
+            };
+            (own.approvals).insert(group.to_owned(), user.unwrap_or_default());
+            (own.approved_at).extend(time.map(|it| (group.to_owned(), it)));
         }
         let failure = Failure::read(annotations).filter(|it| it.is_of(current.revision));
         own.aborted_by = failure.and_then(|it| it.by);

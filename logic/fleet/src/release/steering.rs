@@ -43,10 +43,17 @@ pub enum Refusal {
     #[error("cannot roll back a frozen set; unfreeze it first")]
     Frozen,
     #[error(
-        "a removal from clusters is waiting, and an undo changes only the manifests; apply the \
-         earlier clusters again, or name a release with --to-revision"
+        "a removal from clusters is waiting, and an undo changes only the manifests; cancel it \
+         with muster rollout abort --removal, or name a release with --to-revision"
     )]
     Leaving,
+    #[error("no removal is waiting")]
+    NoRemoval,
+    #[error(
+        "muster apply has not caused this removal; to cancel it, restore the labels of the \
+         clusters, the placement or the set's placementRefs"
+    )]
+    DeselectedElsewhere,
     #[error(
         "only a referenced Secret has changed since revision {0}, and an undo keeps its present \
          value; change that Secret on the hub"
@@ -54,7 +61,7 @@ pub enum Refusal {
     OnlyReferences(u32),
 }
 
-/// What an undo depends on besides the releases.
+/// What an undo and the end of a removal depend on besides the releases.
 #[derive(Debug, Clone)]
 #[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct UndoFacts {
@@ -70,6 +77,23 @@ pub struct UndoFacts {
     pub is_frozen: bool,
     /// Whether a removal from clusters is waiting.
     pub is_leaving: bool,
+    /// Whether the brake holds a release that drops workloads or data.
+    pub is_braked: bool,
+    /// Whether the set is being deleted.
+    pub is_deleted: bool,
+    /// Whether the set names the placements that it had before.
+    pub has_former_placements: bool,
+}
+
+/// How a waiting removal is cancelled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cancellation {
+    /// The deleted set goes, and leaves its works.
+    KeepWorks,
+    /// The set gets its former placements back.
+    Reselect,
+    /// The set gets its former manifests back.
+    Undo,
 }
 
 fn join(numbers: &[u32]) -> String {
@@ -221,6 +245,21 @@ impl Steering<'_> {
                 }
                 way => Ok(way),
             },
+        }
+    }
+
+    /// Returns how to cancel the waiting removal.
+    ///
+    /// # Errors
+    ///
+    /// Fails if none waits, or its cause is outside the set.
+    pub fn cancel_removal(&self, set: &UndoFacts) -> Result<Cancellation, Refusal> {
+        match set.is_leaving {
+            true if set.is_deleted => Ok(Cancellation::KeepWorks),
+            true if set.has_former_placements => Ok(Cancellation::Reselect),
+            true => Err(Refusal::DeselectedElsewhere),
+            false if set.is_braked => self.order_undo(None, set).map(|_| Cancellation::Undo),
+            false => Err(Refusal::NoRemoval),
         }
     }
 

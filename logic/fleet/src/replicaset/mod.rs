@@ -53,6 +53,7 @@ pub use policy::Policy;
 pub use removal::consent::{
     Change, ConsentTooLarge, Listed, RemovalOrder, SetConsent, UNCONFIRMED_ANNOTATION,
 };
+pub use removal::former::{FORMER_PLACEMENTS_ANNOTATION, former_placements};
 pub use removal::handover::Departing;
 pub use removal::peaks::Peaks;
 pub use removal::rules::{RemovalCause, RemovalRules};

@@ -112,9 +112,7 @@ pub(super) struct Placed {
 /// What a gate is called at one place. A gate for each group answers to the index of the group
 /// there, and to its name.
 struct Names {
-    /// The one in the status.
-    group: String,
-    /// The one in messages.
+    /// The one in the status and in messages.
     shown: String,
     index: String,
 }
@@ -123,9 +121,13 @@ impl Names {
     fn only(group: String) -> Self {
         Self {
             shown: group.clone(),
-            index: group.clone(),
-            group,
+            index: group,
         }
+    }
+
+    fn with_suffix(&self, suffix: &str) -> Self {
+        let [shown, index] = [&self.shown, &self.index].map(|it| format!("{it}{suffix}"));
+        Self { shown, index }
     }
 
     fn is_in(&self, approved: &BTreeSet<String>) -> bool {
@@ -227,13 +229,7 @@ impl Check<'_> {
             || (self.all.gates.iter())
                 .any(|it| it.gate.group == name && it.gate.is_after != gate.is_after);
         let shown = if is_ambiguous { index.clone() } else { name };
-        let are_all_named = stages.iter().all(|it| it.label() != it.index());
-        let group = if are_all_named { &shown } else { &index }.clone();
-        Some(Names {
-            group,
-            shown,
-            index,
-        })
+        Some(Names { shown, index })
     }
 
     /// Returns the names that approve this gate, and no other in its place.
@@ -247,19 +243,12 @@ impl Check<'_> {
             let mut near = [stage.saturating_sub(1), stage, stage + 1].into_iter();
             near.any(|at| self.names(it, at).is_some_and(|it| it.shown == names.shown))
         });
-        let suffix = match placed.gate.rule {
+        names.with_suffix(match placed.gate.rule {
             Rule::Soak(_) if is_shared => SUFFIXES[0],
             Rule::Condition(..) if is_shared => SUFFIXES[1],
             Rule::Window(_) if is_shared => SUFFIXES[2],
             _ => "",
-        };
-        let [group, shown, index] =
-            [&names.group, &names.shown, &names.index].map(|it| format!("{it}{suffix}"));
-        Names {
-            group,
-            shown,
-            index,
-        }
+        })
     }
 
     /// Returns the manual gate right before a stage, and its names.
@@ -284,7 +273,7 @@ impl Check<'_> {
         let names = after.map_or_else(|| Names::only(stage.label()), |(_, names)| names);
         (!names.is_in(self.inputs.approved)).then(|| Closed {
             canary: Some(number),
-            ..Closed::without_evidence(stage, names.group, deadline)
+            ..Closed::without_evidence(stage, names.shown, deadline)
         })
     }
 
@@ -294,8 +283,8 @@ impl Check<'_> {
         let names = self.names(placed, stage)?;
         let before = stage.checked_sub(1).map(|it| &self.rollout.stages[it]);
         let soak_start = before.and_then(|it| {
-            let watched = inputs.watched_since.get(&names.group).copied();
-            it.finished.max(watched)
+            let watched = [&names.shown, &names.index].map(|it| inputs.watched_since.get(it));
+            it.finished.max(watched[0].max(watched[1]).copied())
         });
         let own = self.own_names(placed, stage, &names);
         if own.is_in(inputs.approved) {
@@ -314,12 +303,12 @@ impl Check<'_> {
         {
             let waiver = match self.manual_gate(stage) {
                 Some((_, manual)) if manual.shown == names.shown || manual.index == names.index => {
-                    Names::only(format!("{}{WAIVER_SUFFIX}", names.group))
+                    names.with_suffix(WAIVER_SUFFIX)
                 }
                 _ => names,
             };
             return (!waiver.is_in(inputs.approved))
-                .then(|| Closed::without_evidence(before, waiver.group, gate.deadline));
+                .then(|| Closed::without_evidence(before, waiver.shown, gate.deadline));
         }
         let side = if gate.is_after { "after" } else { "before" };
         let place = format!("{side} group {}", names.shown);
@@ -368,7 +357,7 @@ impl Check<'_> {
         };
         Some(Closed {
             type_,
-            group: own.group,
+            group: own.shown,
             awaited,
             opens_at,
             deadline: gate.deadline,

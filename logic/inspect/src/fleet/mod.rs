@@ -8,6 +8,7 @@ use muster_api::ClusterName;
 use muster_api::cluster::ManagedCluster;
 use muster_api::conditions;
 use muster_api::constants as names;
+use muster_api::placement::PlacementDecision;
 use muster_api::replicaset::{
     ManifestWorkReplicaSetStatus, ReleaseCount, ReplicaSetPhase, WaitsFor,
 };
@@ -109,6 +110,27 @@ pub struct SetLine {
     record: Option<Box<Releases>>,
     releases: Vec<ReleaseCount>,
     waits_for: Option<WaitsFor>,
+    /// Its placements, if a cluster of theirs has no work.
+    unserved: Vec<String>,
+}
+
+/// The clusters that one decision of a placement selects.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DecisionLine {
+    placement: String,
+    clusters: Vec<String>,
+}
+
+impl DecisionLine {
+    /// Summarizes a decision.
+    pub fn read(decision: &PlacementDecision) -> Self {
+        let labels = decision.metadata.labels.as_ref();
+        let placement = labels.and_then(|it| it.get(names::PLACEMENT_LABEL));
+        Self {
+            placement: placement.cloned().unwrap_or_default(),
+            clusters: replicaset::Decision::read(decision).clusters,
+        }
+    }
 }
 
 /// The fields of a cluster needed for the report.
@@ -157,14 +179,23 @@ impl SetLine {
             record: Releases::read(set.metadata.annotations.as_ref()).map(Box::new),
             releases: status.releases,
             waits_for: status.waits_for,
+            unserved: (set.spec.placement_refs.iter())
+                .filter(|_| status.summary.total < status.summary.desired_total)
+                .map(|it| it.name.clone())
+                .collect(),
         }
     }
 
-    /// Tells the row of a cluster whether the set is paused there, or has a newer release than its work.
-    fn compare(&self, name: &str, work: &WorkLine, row: &mut ClusterRow) {
+    /// Tells the row of a cluster whether the set is paused there, or has a newer release than the one
+    /// in its work, if it has a work.
+    fn compare(&self, (namespace, name): &Id, release: Option<u32>, row: &mut ClusterRow) {
+        let name = format!("{namespace}/{name}");
         // The works of another hub have other numbers.
         let record = self.record.as_ref().filter(|it| !it.is_inherited);
-        let ahead = record.and_then(|it| it.ahead_of(Some(it.get(work.release)?)));
+        let ahead = record.and_then(|it| match release {
+            Some(release) => it.ahead_of(Some(it.get(release)?)),
+            None => Some(&it.current),
+        });
         let since = ahead.and_then(|it| it.time);
         if self.pause.clusters.contains(&*row.name) || self.pause.all && ahead.is_some() {
             row.take(ClusterState::Paused, since, || {
@@ -172,12 +203,13 @@ impl SetLine {
             });
         }
         if let Some(ahead) = ahead {
-            let (release, newest) = (work.release, ahead.number);
-            row.take(ClusterState::Behind, since, || {
-                format!("set {name} has release {release} of {newest}")
+            let newest = ahead.number;
+            row.take(ClusterState::Behind, since, || match release {
+                Some(release) => format!("set {name} has release {release} of {newest}"),
+                None => format!("set {name} has not arrived"),
             });
             row.behind.insert(
-                name.to_owned(),
+                name,
                 Lag {
                     release,
                     newest,
@@ -214,6 +246,8 @@ pub struct Fleet {
     pub works: BTreeMap<Id, WorkLine>,
     /// The clusters, by name.
     pub clusters: BTreeMap<String, ClusterLine>,
+    /// The decisions of the placements. Without the works, they would mislead.
+    pub decisions: BTreeMap<Id, DecisionLine>,
 }
 
 /// A serializable status report for a fleet.
@@ -276,8 +310,8 @@ pub struct SetRow {
 /// How far a cluster is behind in one set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Lag {
-    /// The release in its work.
-    pub release: u32,
+    /// The release in its work, if it has a work.
+    pub release: Option<u32>,
     /// The release that it has yet to get.
     pub newest: u32,
     /// When that has started.
@@ -404,6 +438,29 @@ impl SurplusRow {
 }
 
 impl Fleet {
+    /// Returns whether the report needs the decisions.
+    pub fn needs_decisions(&self) -> bool {
+        self.sets.values().any(|it| !it.unserved.is_empty())
+    }
+
+    /// Returns the selected clusters without a work, for these sets by their owner labels.
+    fn unserved<'a>(&'a self, sets: &BTreeMap<String, &'a Id>) -> BTreeSet<(&'a Id, &'a str)> {
+        let mut all = BTreeSet::new();
+        for id in sets.values() {
+            for placement in &self.sets[*id].unserved {
+                let decisions = self.decisions.iter();
+                let own = decisions.filter(|(key, it)| key.0 == id.0 && it.placement == *placement);
+                all.extend(own.flat_map(|it| &it.1.clusters).map(|it| (*id, &**it)));
+            }
+        }
+        for ((cluster, _), work) in &self.works {
+            if let Some(id) = sets.get(&work.owner) {
+                all.remove(&(*id, &**cluster));
+            }
+        }
+        all
+    }
+
     /// Builds a report for the whole fleet, or for the sets in one namespace and their works.
     pub fn report(&self, namespace: Option<&str>) -> FleetReport {
         let shown = |id: &Id| namespace.is_none_or(|namespace| id.0 == namespace);
@@ -430,7 +487,7 @@ impl Fleet {
                 .entry(cluster)
                 .or_insert_with(|| ClusterRow::new(cluster, self.clusters.get(cluster)));
             if let Some(id) = owner {
-                self.sets[id].compare(&format!("{}/{}", id.0, id.1), work, row);
+                self.sets[id].compare(id, Some(work.release), row);
             }
             row.works += 1;
             row.applied += usize::from(work.applied);
@@ -456,6 +513,12 @@ impl Fleet {
                     since: verdict.since,
                 });
             }
+        }
+        for (id, cluster) in self.unserved(&sets) {
+            let row = clusters
+                .entry(cluster)
+                .or_insert_with(|| ClusterRow::new(cluster, self.clusters.get(cluster)));
+            self.sets[id].compare(id, None, row);
         }
         let sets: Vec<SetRow> = self
             .sets

@@ -53,6 +53,7 @@ fn fleet() -> Fleet {
             work("c3", "web-1", Some("default.web"), &json!(null)),
         ]),
         clusters: BTreeMap::from([("c4".to_owned(), ClusterLine::default())]),
+        ..Fleet::default()
     }
 }
 

@@ -25,7 +25,7 @@ use muster_ctl::value_parsers::duration;
 use muster_ctl::{print, process};
 use muster_fleet::application::{EarlierValues, conceal_part};
 use muster_fleet::release::{Approval, MAX_MESSAGE_BYTES, Releases, shrinkage_approval};
-use muster_fleet::replicaset::UNCONFIRMED_ANNOTATION;
+use muster_fleet::replicaset::{FORMER_PLACEMENTS_ANNOTATION, UNCONFIRMED_ANNOTATION};
 use muster_yaml::documents::Document;
 use serde_json::json;
 
@@ -214,6 +214,11 @@ impl ApplyArgs {
             let is_other = !placements(old).is_subset(&placements(&proposal.objects.set));
             let annotations = proposal.objects.set.annotations_mut();
             annotations.extend(consent.map(|it| (CONSENT_ANNOTATION.to_owned(), it)));
+            if is_other {
+                // After a second slip, the way back is still the one from before the first.
+                (annotations.entry(FORMER_PLACEMENTS_ANNOTATION.to_owned()))
+                    .or_insert_with(|| Vec::from_iter(placements(old)).join(","));
+            }
             if may_leave {
                 annotations.remove(UNCONFIRMED_ANNOTATION);
             } else if is_other {

@@ -20,6 +20,7 @@ use muster_ctl::target::Target;
 use muster_ctl::{fetch, print};
 use muster_fleet::application::{Objects, STAGED_LABEL, group_names};
 use muster_fleet::release::PROVENANCE_ANNOTATION;
+use muster_fleet::replicaset::FORMER_PLACEMENTS_ANNOTATION;
 use muster_fleet::rollout::CANARY;
 use serde_json::{Value, json};
 
@@ -131,7 +132,12 @@ pub(in crate::cli::client) async fn write(
 /// Returns the annotations of a set, except those that are about its last change.
 fn lasting(set: &ManifestWorkReplicaSet) -> impl Iterator<Item = (&String, &String)> {
     let all = set.annotations().iter();
-    all.filter(|(key, _)| ![CONSENT_ANNOTATION, UNDO_ANNOTATION].contains(&key.as_str()))
+    let passing = [
+        CONSENT_ANNOTATION,
+        UNDO_ANNOTATION,
+        FORMER_PLACEMENTS_ANNOTATION,
+    ];
+    all.filter(move |(key, _)| !passing.contains(&key.as_str()))
 }
 
 async fn write_parts(target: &Target, all: &[ControllerRevision]) -> Result<(), CommandError> {

@@ -117,7 +117,7 @@ pub struct ApproveArgs {
 pub struct AbortArgs {
     #[command(flatten)]
     pub(super) set: SetArgs,
-    /// Keep the works of a set whose namespace was deleted, and let only the set go.
+    /// Cancel the removal that is waiting, instead of a release.
     #[arg(long)]
     pub(super) removal: bool,
 }

@@ -81,7 +81,7 @@ impl RolloutCommand {
                 Self::Approve(args) if args.removal => (args.set, Action::ApproveRemoval(None)),
                 Self::Approve(args) if args.windows => (args.set, Action::ApproveWindows),
                 Self::Approve(args) if args.restore => (args.set, Action::SendBack(args.clusters)),
-                Self::Abort(args) if args.removal => (args.set, Action::AbortRemoval),
+                Self::Abort(args) if args.removal => (args.set, Action::AbortRemoval(None)),
                 Self::Approve(ApproveArgs {
                     set,
                     group,

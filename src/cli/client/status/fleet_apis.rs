@@ -3,10 +3,10 @@
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
+use muster_api::placement::PlacementDecision;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
-use muster_inspect::fleet::ClusterLine;
-use muster_inspect::fleet::{Fleet, Id, SetLine, WorkLine};
+use muster_inspect::fleet::{ClusterLine, DecisionLine, Fleet, Id, SetLine, WorkLine};
 
 use crate::cli::client::pagination::{Notes, list_each, optional};
 use muster_ctl::error::CommandError;
@@ -19,6 +19,7 @@ pub(super) struct Apis {
     pub(super) sets: Api<ManifestWorkReplicaSet>,
     pub(super) works: Api<RawManifestWork>,
     pub(super) clusters: Api<ManagedCluster>,
+    pub(super) decisions: Api<PlacementDecision>,
     /// Whether the sets are those of one namespace.
     is_namespaced: bool,
 }
@@ -35,10 +36,23 @@ pub(super) fn work_line(work: &RawManifestWork) -> (Id, WorkLine) {
     (id, WorkLine::read(work))
 }
 
+/// Reduces a decision to its clusters.
+pub(super) fn decision_line(decision: &PlacementDecision) -> (Id, DecisionLine) {
+    let id = (
+        decision.namespace().unwrap_or_default(),
+        decision.name_any(),
+    );
+    (id, DecisionLine::read(decision))
+}
+
 impl Apis {
     pub(super) fn new(client: Client, namespace: Option<&str>) -> Self {
         Self {
             sets: match namespace {
+                Some(namespace) => Api::namespaced(client.clone(), namespace),
+                None => Api::all(client.clone()),
+            },
+            decisions: match namespace {
                 Some(namespace) => Api::namespaced(client.clone(), namespace),
                 None => Api::all(client.clone()),
             },
@@ -88,6 +102,11 @@ impl Apis {
         })
         .await;
         optional(listed, "ManagedClusters", &mut notes)?;
+        if fleet.needs_decisions() {
+            let each = |it| fleet.decisions.extend([decision_line(&it)]);
+            let listed = list_each(&self.decisions, &all, each).await;
+            optional(listed, "PlacementDecisions", &mut notes)?;
+        }
         Ok((fleet, notes))
     }
 }

@@ -8,10 +8,9 @@ use futures::{Stream, StreamExt, stream};
 use kube::runtime::watcher::{self, Event};
 use kube::runtime::{WatchStreamExt, watcher as watch};
 use kube::{Client, ResourceExt};
-use muster_inspect::fleet::ClusterLine;
-use muster_inspect::fleet::{Fleet, Id, SetLine, WorkLine};
+use muster_inspect::fleet::{ClusterLine, DecisionLine, Fleet, Id, SetLine, WorkLine};
 
-use super::fleet_apis::{Apis, NO_WORKS, set_line, work_line};
+use super::fleet_apis::{Apis, NO_WORKS, decision_line, set_line, work_line};
 use super::fleet_tables::Printer;
 use crate::cli::client::pagination::{Notes, PAGE_SIZE, optional};
 use muster_ctl::access::missing_namespace_error;
@@ -21,11 +20,12 @@ use muster_ctl::print;
 /// The batching window for redraws, roughly the time it takes to notice one.
 const COALESCE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// An event from one of the three watches.
+/// An event from one of the watches.
 enum FleetEvent {
     Set(watcher::Result<Event<(Id, SetLine)>>),
     Work(watcher::Result<Event<(Id, WorkLine)>>),
     Cluster(watcher::Result<Event<(String, ClusterLine)>>),
+    Decision(watcher::Result<Event<(Id, DecisionLine)>>),
 }
 
 /// A cache of watched objects, reduced to report lines.
@@ -84,6 +84,7 @@ pub(super) async fn follow(
     let mut sets = Cache::default();
     let mut works = Cache::default();
     let mut clusters = Cache::default();
+    let mut decisions = Cache::default();
     let mut notes = Notes::new();
     let mut errors = WatchErrors::default();
     let mut redraw = pin!(tokio::time::sleep(COALESCE_INTERVAL));
@@ -112,19 +113,21 @@ pub(super) async fn follow(
                             notes.push(NO_WORKS.to_owned());
                         }
                     }
-                    // ManagedClusters are optional.
+                    Some(FleetEvent::Decision(Ok(event))) => decisions.apply(event),
                     Some(FleetEvent::Cluster(Err(error))) => {
-                        let Some(refusal) = permanent_watch_error(&error) else {
-                            errors.report("ManagedClusters", &error)?;
-                            continue;
-                        };
-                        if std::mem::replace(&mut clusters.listed, true) {
+                        let listed = &mut clusters.listed;
+                        if !errors.go_without("ManagedClusters", &error, listed, &mut notes)? {
                             continue;
                         }
-                        optional(Err::<(), _>(refusal), "ManagedClusters", &mut notes)?;
+                    }
+                    Some(FleetEvent::Decision(Err(error))) => {
+                        let listed = &mut decisions.listed;
+                        if !errors.go_without("PlacementDecisions", &error, listed, &mut notes)? {
+                            continue;
+                        }
                     }
                 }
-                if !due && sets.listed && works.listed && clusters.listed {
+                if !due && sets.listed && works.listed && clusters.listed && decisions.listed {
                     due = true;
                     redraw.as_mut().reset(tokio::time::Instant::now() + COALESCE_INTERVAL);
                 }
@@ -135,6 +138,11 @@ pub(super) async fn follow(
                     sets: sets.live.clone(),
                     works: works.live.clone(),
                     clusters: clusters.live.clone(),
+                    decisions: if notes.iter().any(|it| it == NO_WORKS) {
+                        BTreeMap::new()
+                    } else {
+                        decisions.live.clone()
+                    },
                 };
                 printer.show(&fleet.report(namespace), &notes)?;
             }
@@ -142,7 +150,7 @@ pub(super) async fn follow(
     }
 }
 
-/// Merges the watches of sets, works and clusters.
+/// Merges the watches of sets, works, clusters and decisions.
 fn events(apis: &Apis) -> impl Stream<Item = FleetEvent> + use<> {
     let config = || watcher::Config::default().page_size(PAGE_SIZE);
     let sets = watch(apis.sets.clone(), config()).default_backoff();
@@ -162,7 +170,15 @@ fn events(apis: &Apis) -> impl Stream<Item = FleetEvent> + use<> {
         };
         FleetEvent::Cluster(event.map(|event| map(event, line)))
     });
-    stream::select_all([sets.boxed(), works.boxed(), clusters.boxed()])
+    let decisions = watch(apis.decisions.clone(), config()).default_backoff();
+    let decisions = decisions
+        .map(|event| FleetEvent::Decision(event.map(|event| map(event, |it| decision_line(&it)))));
+    stream::select_all([
+        sets.boxed(),
+        works.boxed(),
+        clusters.boxed(),
+        decisions.boxed(),
+    ])
 }
 
 fn map<K, L>(event: Event<K>, line: impl FnOnce(K) -> L) -> Event<L> {
@@ -180,6 +196,24 @@ fn map<K, L>(event: Event<K>, line: impl FnOnce(K) -> L) -> Event<L> {
 struct WatchErrors(BTreeMap<&'static str, String>);
 
 impl WatchErrors {
+    /// Takes an error of a watch that is optional. Returns whether the report goes without it from now on.
+    fn go_without(
+        &mut self,
+        what: &'static str,
+        error: &watcher::Error,
+        is_listed: &mut bool,
+        notes: &mut Notes,
+    ) -> Result<bool, CommandError> {
+        let Some(refusal) = permanent_watch_error(error) else {
+            return self.report(what, error).map(|()| false);
+        };
+        let is_first = !std::mem::replace(is_listed, true);
+        if is_first {
+            optional(Err::<(), _>(refusal), what, notes)?;
+        }
+        Ok(is_first)
+    }
+
     fn report(&mut self, what: &'static str, error: &watcher::Error) -> Result<(), CommandError> {
         if let Some(source) = permanent_watch_error(error) {
             return Err(CommandError::Api {

@@ -35,7 +35,8 @@ pub enum Action {
     /// Lets the clusters that a restore holds go back to the backup.
     SendBack(Vec<String>),
     Abort,
-    AbortRemoval,
+    /// Cancels the waiting removal, with the same check.
+    AbortRemoval(Option<String>),
     /// With `failed`, the clusters that still fail get a new deadline.
     Retry {
         failed: bool,
@@ -59,7 +60,7 @@ impl Action {
             Self::ApproveWindows => approve::windows(target).await,
             Self::SendBack(clusters) => send_back::run(target, clusters).await,
             Self::Abort => failure::abort(target).await,
-            Self::AbortRemoval => removal::abort(target).await,
+            Self::AbortRemoval(shown) => removal::abort(target, shown.as_deref()).await,
             Self::Retry { failed } => failure::retry(target, *failed).await,
             Self::Undo(revision) => undo::roll_back(target, *revision).await,
         }

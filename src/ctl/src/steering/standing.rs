@@ -7,7 +7,8 @@ use muster_fleet::release::{
     Failure, History, Releases, RevisionId, Steering, UndoFacts, UndoOrder,
 };
 use muster_fleet::replicaset::{
-    Pause, Progress, Verdict, history, is_paused, manifests_hash, pending_removal,
+    Pause, Progress, Verdict, former_placements, history, is_paused, manifests_hash,
+    pending_removal,
 };
 
 use crate::error::CommandError;
@@ -71,5 +72,8 @@ pub async fn undo_facts(target: &Target, set: &ManifestWorkReplicaSet) -> UndoFa
         is_paused: is_paused(annotations),
         is_frozen: Pause::with_freeze(annotations).frozen.contains(freeze::ALL),
         is_leaving: removal.is_some() && !Progress::is_braked(set),
+        is_braked: Progress::is_braked(set),
+        is_deleted: set.metadata.deletion_timestamp.is_some(),
+        has_former_placements: !former_placements(annotations).is_empty(),
     }
 }

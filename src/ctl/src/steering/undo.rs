@@ -22,40 +22,60 @@ use crate::error::CommandError;
 use crate::revisions::{StoredRevision, cause, revealed, revisions};
 use crate::target::Target;
 
+/// The options that belong to a revision. A takeover is for the objects of one apply, so it only ends.
+const REVISION_OPTIONS: [&str; 8] = [
+    "substitute",
+    "overrides",
+    "updateStrategy",
+    "parts",
+    "secretRefs",
+    "secretSnapshots",
+    "restartedAt",
+    "takeOver",
+];
+
 pub(super) async fn roll_back(
     target: &Target,
     number: Option<u32>,
 ) -> Result<String, CommandError> {
     update_set(target, async |set: &ManifestWorkReplicaSet| {
-        let found = revisions(target, set).await?;
-        let standing = Standing::of(target, set, Some(&found))?;
-        let way = (standing.steering()).order_undo(number, &undo_facts(target, set).await);
-        let number = number.map(|it| it.to_string()).unwrap_or_default();
-        Ok(match way.map_err(|error| target.refused(error))? {
-            Way::Restore(to, order) => Change {
-                patch: Some(Box::pin(restore(target, set, &found, &to, order, "undo to")).await?),
-                message: if order.is_none() || to.is_proven() {
-                    format!("{target} rolled back to revision {}", to.number)
-                } else {
-                    format!(
-                        "{target} tries revision {} again, through its gates",
-                        to.number
-                    )
-                },
-            },
-            Way::Unmark => Change {
-                patch: Some(Write::Merge(json!({"metadata": {"annotations": {
-                    names::FAILED_ANNOTATION: null,
-                    PROVENANCE_ANNOTATION: signature(target, Some("retry".to_owned())).await}}}))),
-                message: format!("{target} tries revision {number} again"),
-            },
-            Way::Already => Change {
-                patch: None,
-                message: format!("{target} already has the template of revision {number}"),
-            },
-        })
+        Box::pin(plan(target, set, number)).await
     })
     .await
+}
+
+pub(super) async fn plan(
+    target: &Target,
+    set: &ManifestWorkReplicaSet,
+    number: Option<u32>,
+) -> Result<Change, CommandError> {
+    let found = revisions(target, set).await?;
+    let standing = Standing::of(target, set, Some(&found))?;
+    let way = (standing.steering()).order_undo(number, &undo_facts(target, set).await);
+    let number = number.map(|it| it.to_string()).unwrap_or_default();
+    Ok(match way.map_err(|error| target.refused(error))? {
+        Way::Restore(to, order) => Change {
+            patch: Some(Box::pin(restore(target, set, &found, &to, order, "undo to")).await?),
+            message: if order.is_none() || to.is_proven() {
+                format!("{target} rolled back to revision {}", to.number)
+            } else {
+                format!(
+                    "{target} tries revision {} again, through its gates",
+                    to.number
+                )
+            },
+        },
+        Way::Unmark => Change {
+            patch: Some(Write::Merge(json!({"metadata": {"annotations": {
+                    names::FAILED_ANNOTATION: null,
+                    PROVENANCE_ANNOTATION: signature(target, Some("retry".to_owned())).await}}}))),
+            message: format!("{target} tries revision {number} again"),
+        },
+        Way::Already => Change {
+            patch: None,
+            message: format!("{target} already has the template of revision {number}"),
+        },
+    })
 }
 
 /// Releases the manifests again that the last undo has reverted.
@@ -96,7 +116,11 @@ async fn restore(
         revision,
         stored_template(&object).unwrap_or(&Value::Null),
     );
-    operations.extend(restore_options(set, &variations(set, &object)));
+    operations.extend(restore_options(
+        set,
+        &REVISION_OPTIONS,
+        &variations(set, &object),
+    ));
     let reason = cause(revision, to.number, &[]).map(|it| format!(": {it}"));
     let message = format!(
         "{verb} revision {}{}",
@@ -157,28 +181,22 @@ fn replace(set: &ManifestWorkReplicaSet, to: &Revision, template: &Value) -> Vec
     operations
 }
 
-/// Returns the operations that restore the options that belong to a revision. Each goes where
-/// the set has it now. One that it lacks goes into an annotation, which no CRD prunes. A takeover is
-/// for the objects of one apply, so it only ends.
-fn restore_options(set: &ManifestWorkReplicaSet, variations: &Value) -> Vec<Value> {
+/// Returns the operations that give options these values. Each goes where the set has it now. One that
+/// it lacks goes into an annotation, which no CRD prunes.
+pub(super) fn restore_options(
+    set: &ManifestWorkReplicaSet,
+    fields: &[&str],
+    values: &Value,
+) -> Vec<Value> {
     let (spec, annotations) = (json!(set.spec.options), set.metadata.annotations.as_ref());
     let mut operations = Vec::new();
-    for field in [
-        "substitute",
-        "overrides",
-        "updateStrategy",
-        "parts",
-        "secretRefs",
-        "secretSnapshots",
-        "restartedAt",
-        "takeOver",
-    ] {
+    for field in fields {
         let key = format!("{ANNOTATION_PREFIX}{field}");
         let (in_spec, in_annotation) = (format!("/spec/{field}"), annotation_path(&key));
         if annotations.is_some_and(|all| all.contains_key(&key)) {
             operations.push(json!({"op": "remove", "path": in_annotation}));
         }
-        operations.extend(match (spec.get(field), variations.get(field)) {
+        operations.extend(match (spec.get(field), values.get(field)) {
             (Some(_), Some(value)) => Some(json!({"op": "add", "path": in_spec, "value": value})),
             (Some(_), None) => Some(json!({"op": "remove", "path": in_spec})),
             (None, Some(value)) => {
@@ -193,7 +211,7 @@ fn restore_options(set: &ManifestWorkReplicaSet, variations: &Value) -> Vec<Valu
     operations
 }
 
-fn annotation_path(key: &str) -> String {
+pub(super) fn annotation_path(key: &str) -> String {
     format!("/metadata/annotations/{}", key.replace('/', "~1"))
 }
 

@@ -19,6 +19,7 @@ import { Dialog, closeButton, command, submitted } from "./parts.js";
 const ACTIONS = {
   approve: ["Approve", "The gate opens, and the next clusters get this release."],
   "approve-removal": ["Approve removal", "The objects are deleted from the clusters. This cannot be undone."],
+  "abort-removal": ["Cancel removal", "Nothing is deleted. The set gets its former selection or its former manifests back. A set that is being deleted goes, and leaves its works."],
   pause: ["Pause", "The hub writes no work until you resume. Agents still repair drift."],
   resume: ["Resume", "The rollout goes on."],
   freeze: ["Freeze", "The hub writes no work and agents repair no drift, so that a hotfix survives. The freeze ends by itself."],
@@ -54,7 +55,7 @@ function subjectOf(set, { action }) {
   const [template, release] = [set.view?.template, set.view?.release?.[0]];
   const names = (/** @type {(cluster: import("./model.js").ClusterView) => unknown} */ wanted) => set.clusters.filter(wanted).map((it) => it.name).sort();
   switch (action) {
-    case "approve-removal": return { removal: condition(set, "RemovalPending")?.message, clusters: set.view?.leaving };
+    case "approve-removal": case "abort-removal": return { removal: condition(set, "RemovalPending")?.message, clusters: set.view?.leaving };
     case "approve": {
       const stage = set.view?.stages.find((it) => it.wait)?.name;
       return { template, release, clusters: names((it) => it.stage === stage && it.runs !== release) };
@@ -127,6 +128,6 @@ function Confirmation({ name: set, choice: { to, ...choice }, subject: { cluster
     <p class="faint">${user ? `This runs as ${user}, like:` : "You are not logged in, so this page is read-only. Run:"}</p>
     ${command(words)}
     ${problem && html`<p class="error" role="alert">${problem}</p>`}
-    <div class="buttons">${closeButton(user ? "Cancel" : "Close")}${user && isCurrent && html`<button class="primary" id="confirm" disabled=${isSent}>${label}</button>`}</div>
+    <div class="buttons">${closeButton("Close")}${user && isCurrent && html`<button class="primary" id="confirm" disabled=${isSent}>${label}</button>`}</div>
   </form><//>`;
 }

@@ -24,6 +24,7 @@
  * @typedef {object} ReplicaSet The snapshot of a set's aggregator.
  * @property {string} actor NAMESPACE/NAME
  * @property {Status} status
+ * @property {string | null} lead The start of its message that says what runs where.
  * @property {Record<string, number>} stands The number of clusters in each phase.
  * @property {ClusterView[]} clusters The worst ones.
  * @property {Record<string, string>} failing The works that cannot be written.
@@ -119,7 +120,7 @@ const WAITS = {
 };
 
 /** @param {Wait} [wait] */
-export const waitText = (wait) => (!wait ? "" : typeof wait === "string" ? WAITS[wait] : `waits at the gate of ${wait.Gate}`);
+export const waitText = (wait) => (!wait ? "" : typeof wait === "string" ? WAITS[wait] : `waits at the gate ${wait.Gate}`);
 
 /**
  * Returns the name and snapshot of each actor with this role.

@@ -50,6 +50,8 @@ function running(set, revisions) {
     const images = revisions?.find((it) => it.number === release)?.images;
     return `release ${release}${images?.length === 1 ? ` (${images[0]})` : ""} in ${count(amount, "cluster")}`;
   });
+  const without = sum(Object.values(set.stands)) - sum((set.view?.running ?? []).map((it) => it.clusters));
+  if (parts.length > 0 && without > 0) parts.push(`none in ${count(without, "cluster")}`);
   return parts.length > 0 && html`<p class="message running">${parts.join(", ")}</p>`;
 }
 
@@ -64,7 +66,7 @@ export function SetPage({ set, user }) {
       <div class="title"><h2>${set.actor}</h2>${chip(kind, words)}
         <${Actions} set=${set} choices=${offered(set)} user=${user} /></div>
       ${running(set, revisions)}
-      ${kind === "failed" ? html`<${Cause} set=${set} wanted=${revisions?.find((it) => it.isWanted)} user=${user} />` : html`<p class="message">${set.status.message}</p>`}
+      ${kind === "failed" ? html`<${Cause} set=${set} wanted=${revisions?.find((it) => it.isWanted)} user=${user} />` : html`<p class="message">${set.status.message?.slice(set.lead ? set.lead.length + 2 : 0)}</p>`}
       ${Object.entries(set.frozen).filter(([, end]) => Date.parse(end) > 0).map(([cluster, end]) =>
         html`<p class="message">Frozen in ${cluster === "*" ? "all clusters" : cluster} until ${new Date(end).toLocaleString()}.</p>`)}
       ${bar(set.stands)}${legend(set.stands)}

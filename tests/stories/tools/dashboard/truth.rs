@@ -44,9 +44,21 @@ async fn releases_at_a_gate_show_in_every_view(servers: Arc<Servers>) -> Result<
     let first =
         format!("--all-clusters --target-namespace {namespace} --canary name=edge --gate manual");
     ship(&bed, &first, "web:1").await?;
-    for line in ["status web --until-gate", "approve web", "status web"] {
-        bed.exits(0, &format!("rollout {line}"), "").await?;
-    }
+    bed.exits(0, "rollout status web --until-gate", "").await?;
+    let fleet = json_of(&bed, "status --state behind").await?;
+    ensure!(
+        fleet["clusters"][1]["message"] == "set default/web has not arrived",
+        "{fleet}"
+    );
+    let template = bed
+        .kubectl("get mwrs web -o jsonpath={.status.rollout.template}", "")
+        .await?;
+    bed.kubectl(
+        &format!("annotate mwrs web approved.muster.dev/canary={template}"),
+        "",
+    )
+    .await?;
+    bed.exits(0, "rollout status web", "").await?;
     ship(&bed, "", "web:2").await?;
     let line = bed.exits(0, "rollout status web --until-gate", "").await?;
     let expected = format!("{MIXED}; all healthy; waiting for approval");
@@ -56,6 +68,7 @@ async fn releases_at_a_gate_show_in_every_view(servers: Arc<Servers>) -> Result<
     let browser = servers.browser().await?;
     the_fleet_is_searched(&bed, &browser).await?;
     a_dialog_is_about_one_release(&bed, &browser).await?;
+    a_removal_is_cancelled_as_shown(&bed, &browser).await?;
     has_no_complaints(&browser).await?;
 
     let silence = is(&browser, "#connection.lost", &["disconnected"]);
@@ -98,6 +111,7 @@ async fn scripts_get_the_same_facts(bed: &Bed) -> Result<()> {
         first["approvals"][0]["time"].is_string() && first["user"].is_string(),
         "{history}"
     );
+    ensure!(first["approvals"][0]["user"] == first["user"], "{history}");
 
     let diff = json_of(bed, "diff web --timeout 0s").await?;
     ensure!(
@@ -133,7 +147,7 @@ async fn the_fleet_is_searched(bed: &Bed, browser: &Browser) -> Result<()> {
     is(
         browser,
         ".cluster",
-        &["west", "behind", "waits at the gate"],
+        &["west", "behind", "waits at the gate canary"],
     )
     .await?;
     browser.run("history.back(); return ''").await?;
@@ -197,4 +211,28 @@ async fn a_dialog_is_about_one_release(bed: &Bed, browser: &Browser) -> Result<(
         Ok(())
     })
     .await
+}
+
+async fn a_removal_is_cancelled_as_shown(bed: &Bed, browser: &Browser) -> Result<()> {
+    bed.exits(0, "rollout resume web", "").await?;
+    ship(bed, "-l name!=west", "web:3").await?;
+    click(browser, ".set [data-action=approve-removal]").await?;
+    is(browser, "dialog", &["1 of 3 clusters", "Clusters: west"]).await?;
+    ship(bed, "-l name=edge", "web:3").await?;
+    is(browser, "dialog", &["1 of 3 clusters", "has changed"]).await?;
+    ensure!(browser.run(&count("#confirm")).await? == "0");
+    click(browser, "dialog .buttons button").await?;
+
+    is(browser, ".set", &["2 of 3 clusters"]).await?;
+    click(browser, ".set [data-action=abort-removal]").await?;
+    is(browser, "dialog", &["Clusters: east, west"]).await?;
+    click(browser, "#confirm").await?;
+    is(
+        browser,
+        ".set",
+        &["at a gate", "release 1 (web:1) in 2 clusters"],
+    )
+    .await?;
+    ensure!(browser.run(&count("[data-action$=-removal]")).await? == "0");
+    Ok(())
 }

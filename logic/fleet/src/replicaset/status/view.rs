@@ -11,6 +11,7 @@ use super::cluster_phase::{ClusterPhase, ClusterStatus};
 use super::states::{ClusterState, SetState};
 use crate::release::{RevisionId, State, Steering, Target, UndoFacts, Way};
 use crate::replicaset::delivery::transit::Leg;
+use crate::replicaset::former_placements;
 use crate::replicaset::inputs::is_paused;
 use crate::replicaset::state::{Course, ReplicaSet};
 use crate::rollout::RolloutPhase;
@@ -110,6 +111,8 @@ pub enum Offer {
     Approve(String),
     /// An approval of the removal that is waiting.
     ApproveRemoval,
+    /// The end of that removal.
+    AbortRemoval,
     /// A pause of the set.
     Pause,
     /// The end of that.
@@ -200,6 +203,9 @@ impl ReplicaSet {
             is_paused: is_paused(annotations),
             is_frozen: self.pause.frozen.contains(freeze::ALL),
             is_leaving: self.removal.pending().is_some(),
+            is_braked: self.policy.is_braked,
+            is_deleted: self.is_being_deleted(),
+            has_former_placements: !former_placements(annotations).is_empty(),
         }
     }
 
@@ -213,7 +219,8 @@ impl ReplicaSet {
         let is_frozen = !self.pause.frozen.is_empty();
         let offers = [
             gate.map(|it| Offer::Approve(it.gate.group.clone())),
-            (set.is_leaving || self.policy.is_braked).then_some(Offer::ApproveRemoval),
+            (set.is_leaving || set.is_braked).then_some(Offer::ApproveRemoval),
+            (steering.cancel_removal(set).is_ok()).then_some(Offer::AbortRemoval),
             Some(if set.is_paused {
                 Offer::Resume
             } else {
