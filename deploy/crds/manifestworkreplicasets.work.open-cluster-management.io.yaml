@@ -2,7 +2,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    muster.dev/crd-revision: "8"
+    muster.dev/crd-revision: "9"
   name: manifestworkreplicasets.work.open-cluster-management.io
 spec:
   group: work.open-cluster-management.io

@@ -325,7 +325,11 @@ fn raw_json(values: &[String]) -> Result<Option<bool>, Vec<GateError>> {
             "RawFeedbackJsonString" => named = Some(on),
             "AllAlpha" => all = Some(on),
             // Permissions are always rechecked after an RBAC change.
-            "ExecutorValidatingCaches" | "AllBeta" => {}
+            // Logs and metrics need no gate.
+            "ExecutorValidatingCaches"
+            | "AllBeta"
+            | "ManifestWorkApplyLogs"
+            | "ManifestWorkApplyMetrics" => {}
             _ => problems.push(GateError::Unrecognized(name.to_owned())),
         }
     }

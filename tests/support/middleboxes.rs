@@ -1,4 +1,4 @@
-//! What stands between a client and its server in real networks: tinyproxy, nginx and PgBouncer.
+//! What stands between a client and its server in real networks: tinyproxy, nginx, HAProxy and PgBouncer.
 
 use std::ffi::OsString;
 use std::os::unix::fs::MetadataExt as _;
@@ -81,6 +81,18 @@ impl Middlebox {
         );
         let flags = ["-e", "stderr", "-p", &dir.to_string_lossy(), "-c"];
         Self::start(&servers.part(Part::Nginx)?, &flags, dir, &config).await
+    }
+
+    /// Starts HAProxy as a TCP balancer that takes these ports in turn, and checks no health.
+    pub(crate) async fn balancer(servers: &Servers, dir: &Path, ports: &[u16]) -> Result<Self> {
+        let backends = ports
+            .iter()
+            .map(|it| format!("  server s{it} 127.0.0.1:{it}\n"));
+        let config = format!(
+            "listen hubs\n  mode tcp\n  balance roundrobin\n  bind 127.0.0.1:PORT\n{}",
+            backends.collect::<Vec<_>>().concat()
+        );
+        Self::start(&servers.part(Part::Haproxy)?, &["-db", "-f"], dir, &config).await
     }
 
     /// Starts a pooler for a database in this `pool_mode`.

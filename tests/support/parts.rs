@@ -35,6 +35,8 @@ pub(crate) enum Part {
     MosquittoPub,
     MosquittoSub,
     Nginx,
+    /// HAProxy, as a balancer.
+    Haproxy,
     /// A folder: the kubelet, kube-proxy, a container runtime and an image.
     Node,
     /// A folder: the same as [`Self::ControlPlane`], of the oldest supported Kubernetes.
@@ -77,6 +79,7 @@ impl Part {
             Self::MosquittoPasswd => "MUSTER_MOSQUITTO_PASSWD",
             Self::MosquittoPub => "MUSTER_MOSQUITTO_PUB",
             Self::MosquittoSub => "MUSTER_MOSQUITTO_SUB",
+            Self::Haproxy => "MUSTER_HAPROXY",
             Self::Nginx => "MUSTER_NGINX",
             Self::Node => "MUSTER_NODE",
             Self::OldControlPlane => "MUSTER_OLD_CONTROL_PLANE",

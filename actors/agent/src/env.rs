@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::cache::access::Access;
 use crate::cache::claims::Claims;
+use crate::cache::freezes::Freezes;
 use crate::cache::preload::Preload;
 use crate::cache::records::Records;
 use crate::client::applied_work::Identity;
@@ -32,6 +33,7 @@ pub(crate) struct Env {
     pub(crate) access: Access,
     /// Objects that works want but do not own yet.
     pub(crate) claims: Claims,
+    pub(crate) freezes: Freezes,
     pub(crate) events: Events,
     current: watch::Sender<Current>,
 }
@@ -103,6 +105,7 @@ impl Env {
             preload: Preload::new(),
             access: Access::default(),
             claims: Claims::default(),
+            freezes: Freezes::default(),
             events: Events::new(deps.io.clone(), deps.spoke.clone()),
             current: watch::Sender::new(Current::new(
                 deps.settings.clone(),

@@ -26,7 +26,7 @@ use muster_contract::annotations::{
 use muster_contract::conditions::notes::EXTENSIONS;
 use muster_contract::consent::Consent;
 use muster_contract::extensions;
-use muster_contract::freeze::FROZEN_UNTIL_ANNOTATION;
+use muster_contract::freeze::{FROZEN_UNTIL_ANNOTATION, WorkFreeze};
 use muster_contract::manifest::ParsedManifest;
 use muster_contract::parts::{Header, split_name};
 use muster_contract::wanted::Wanted;
@@ -75,8 +75,8 @@ pub struct Work {
     approval: Option<Arc<str>>,
     /// Its last restore; see [`EPOCH_ANNOTATION`].
     restored: Option<Arc<str>>,
-    /// Until when none of its objects is written.
-    pub(crate) frozen_until: Option<Timestamp>,
+    /// For how long none of its objects is written.
+    pub(crate) freeze: Option<Arc<WorkFreeze>>,
     /// Why its set is deleting it; see [`REMOVAL_ANNOTATION`].
     pub(crate) removal: Option<Arc<str>>,
     /// The data that may be deleted.
@@ -164,7 +164,9 @@ impl From<RawManifestWork> for Work {
             set_generation: annotation(SET_GENERATION_ANNOTATION).and_then(|it| it.parse().ok()),
             approval: annotation(SEND_BACK_ANNOTATION).map(Into::into),
             restored: annotation(EPOCH_ANNOTATION).map(Into::into),
-            frozen_until: annotation(FROZEN_UNTIL_ANNOTATION).and_then(|it| it.parse().ok()),
+            freeze: annotation(FROZEN_UNTIL_ANNOTATION)
+                .and_then(WorkFreeze::parse)
+                .map(Arc::new),
             removal: annotation(REMOVAL_ANNOTATION).map(Into::into),
             consent: annotation(CONSENT_ANNOTATION)
                 .and_then(Consent::parse)
@@ -402,7 +404,7 @@ impl Work {
             || self.spec != newer.spec
             || self.labels != newer.labels
             || self.hooks != newer.hooks
-            || self.frozen_until != newer.frozen_until
+            || self.freeze != newer.freeze
             || self.restored != newer.restored
             || self.approval != newer.approval
             || self.deleting != newer.deleting

@@ -130,6 +130,7 @@ impl CatchUp {
             buffer.apply(route, id, Observation::ListStarted);
             let first_page = Query::List {
                 continue_token: None,
+                page_size: muster_kubeclient::PAGE_SIZE,
                 listed: Listed::default(),
             };
             Some((route, first_page))

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use kube::Client;
-use kube::api::ListParams;
+use kube::api::{ListParams, ObjectList, Request};
 use muster_informers::{Listed, WatchedObject, api_of};
+use muster_kubeclient::bounded_page;
 
 use crate::observation::{DecodedObject, Observation, Route, Uncertain};
 use crate::request::{RequestError, with_timeout};
 
-const PAGE_SIZE: u32 = 500;
 /// The first page of a large list can take this long.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -22,6 +22,7 @@ pub(crate) enum Query {
     /// A page of a list. `listed` names the objects of the earlier pages.
     List {
         continue_token: Option<String>,
+        page_size: u32,
         listed: Listed,
     },
 }
@@ -53,8 +54,9 @@ impl ClusterReader for Client {
                 Query::Get(uncertain) => get(self.clone(), route, uncertain).await,
                 Query::List {
                     continue_token,
+                    page_size,
                     listed,
-                } => list(self.clone(), route, continue_token, listed).await,
+                } => list(self.clone(), route, continue_token, page_size, listed).await,
             }
         }))
     }
@@ -77,6 +79,7 @@ async fn list(
     client: Client,
     route: &Route,
     continue_token: Option<String>,
+    mut page_size: u32,
     mut listed: Listed,
 ) -> kube::Result<Page> {
     let api = api_of(
@@ -84,11 +87,19 @@ async fn list(
         &route.area.resource,
         route.area.namespace.as_deref(),
     );
-    let params = ListParams {
-        continue_token,
-        ..ListParams::default().limit(PAGE_SIZE)
+    let requests = Request::new(api.resource_url());
+    let request = |limit| {
+        let params = ListParams {
+            continue_token: continue_token.clone(),
+            ..ListParams::default().limit(limit)
+        };
+        requests.list(&params).map_err(kube::Error::BuildRequest)
     };
-    let list = api.list(&params).await?;
+    let page = bounded_page(&api.into_client(), &mut page_size, request).await?;
+    let page = String::from_utf8(page).map_err(kube::Error::FromUtf8)?;
+    let list: ObjectList<WatchedObject> =
+        serde_json::from_str(&page).map_err(kube::Error::SerdeError)?;
+    drop(page);
     let mut observations = Vec::new();
     for object in list.items {
         listed.add(object.namespace(), object.name());
@@ -98,6 +109,7 @@ async fn list(
     let next = if continue_token.is_some() {
         Some(Query::List {
             continue_token,
+            page_size,
             listed,
         })
     } else {

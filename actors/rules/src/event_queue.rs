@@ -210,6 +210,7 @@ impl EventQueue {
         }
         self.deliver(ctx);
         self.save(ctx);
+        self.compare(ctx);
         self.report(ctx);
         self.metrics.queue(self.buffer.pending());
         if let Some(flush) = self.stopping.as_mut().filter(|_| !self.task_busy) {
@@ -275,6 +276,39 @@ impl EventQueue {
             }
             // Save before the next delivery, so that a crash repeats at most one batch.
             actor.save(ctx);
+            actor.advance(ctx);
+        }));
+    }
+
+    /// Reads the sink after a list, because others can change it, and the state file can be lost.
+    fn compare(&mut self, ctx: &mut Context<Self>) {
+        if self.task_busy || self.stopping.is_some() || self.delivery == Delivery::BackingOff {
+            return;
+        }
+        let areas = self.buffer.take_uncompared();
+        if areas.is_empty() {
+            return;
+        }
+        self.task_busy = true;
+        let contents = self.task.contents(areas.clone()).into_actor(self);
+        ctx.spawn(contents.map(move |contents, actor, ctx| {
+            actor.task_busy = false;
+            match contents {
+                Ok(None) => {}
+                Ok(Some(stored)) => {
+                    for route in areas.iter().filter_map(|it| actor.routes.active().get(it)) {
+                        actor.buffer.compare(route, &stored);
+                    }
+                }
+                Err(error) if error.lost => actor.delivery_failed(error, ctx),
+                Err(error) => {
+                    warn!(sink = %actor.sink, %error, "failed to read sink, retrying");
+                    ctx.run_later(actor.relist_backoff.failed(), |actor, ctx| {
+                        actor.buffer.compare_again(areas);
+                        actor.advance(ctx);
+                    });
+                }
+            }
             actor.advance(ctx);
         }));
     }

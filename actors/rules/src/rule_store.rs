@@ -4,19 +4,24 @@
 //! published before both kinds are listed, so a start never looks like an empty set of rules.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use actix::{
-    Actor, ActorContext, AsyncContext, Context, Handler, MessageResult, Recipient, SpawnHandle,
-    StreamHandler, Supervised,
+    Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, MessageResult, Recipient,
+    SpawnHandle, StreamHandler, Supervised, WrapFuture,
 };
 use futures::StreamExt;
+use k8s_openapi::api::core::v1::Namespace;
+use kube::core::PartialObjectMeta;
 use kube::runtime::watcher;
-use kube::{Api, ResourceExt};
+use kube::{Api, Client, ResourceExt};
 use muster_api::rules::{ClusterWatchRule, WatchRule, WatchRuleStatus};
 use muster_watchrules::watch_rules::{
     CompiledRule, RuleError, RuleKind, RuleName, compile_cluster_watch_rule, compile_watch_rule,
 };
 use serde::Serialize;
+use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::config::ClusterDeps;
@@ -24,6 +29,11 @@ use crate::rule_slot::{ObservedRule, RulePublisher, Rules, SlotFilled};
 use muster_runtime::spans;
 use muster_runtime::supervision::{Snapshot, Stop, tell};
 use muster_runtime::watching::{WatchEvent, watch};
+
+/// How often a namespace is read while it is being deleted.
+const NAMESPACE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the watches of a namespace may lag behind its end.
+const DRAIN_TIME: Duration = Duration::from_secs(10);
 
 /// A rule object, compiled on the watch's worker.
 #[derive(Debug)]
@@ -57,6 +67,8 @@ pub(crate) struct RuleStore {
     publisher: RulePublisher,
     supervisor: Recipient<SlotFilled>,
     streams: Vec<SpawnHandle>,
+    /// The deleted rules that last until their namespaces have gone.
+    lingering: BTreeMap<RuleName, SpawnHandle>,
 }
 
 impl RuleStore {
@@ -71,7 +83,42 @@ impl RuleStore {
             publisher,
             supervisor,
             streams: Vec::new(),
+            lingering: BTreeMap::new(),
         }
+    }
+
+    fn wake_supervisor(&self) {
+        // If its mailbox is full, the supervisor finds the rules on its next tick.
+        let _ = tell(&self.supervisor, SlotFilled);
+    }
+
+    /// Drops a deleted rule. One that goes with its namespace first records the rest of that deletion.
+    fn retire(&mut self, name: RuleName, ctx: &mut Context<Self>) {
+        let ended = end_of_deletion(self.deps.client.clone(), name.namespace.clone());
+        let (ended, own) = (self.deps.io.run(ended).into_actor(self), name.clone());
+        let handle = ctx.spawn(ended.map(move |_, actor, _| {
+            actor.lingering.remove(&own);
+            if actor.publisher.change(|rules| rules.compiled.remove(&own)) {
+                actor.wake_supervisor();
+            }
+        }));
+        self.lingering.insert(name, handle);
+    }
+}
+
+/// Waits while a namespace is being deleted, and then for the last events of its watches.
+async fn end_of_deletion(client: Client, namespace: Option<Arc<str>>) {
+    let Some(name) = namespace else { return };
+    let api = Api::<PartialObjectMeta<Namespace>>::all(client);
+    let mut was_terminating = false;
+    loop {
+        match api.get_opt(&name).await {
+            Ok(Some(it)) if it.metadata.deletion_timestamp.is_some() => was_terminating = true,
+            Ok(None) => return sleep(DRAIN_TIME).await,
+            Err(_) if was_terminating => {}
+            Ok(Some(_)) | Err(_) => return,
+        }
+        sleep(NAMESPACE_INTERVAL).await;
     }
 }
 
@@ -165,11 +212,17 @@ impl Supervised for RuleStore {
         // The current rules stay in use until the relists replace them.
         self.listing.clear();
         self.streams.clear();
+        self.lingering.clear();
     }
 }
 
 impl StreamHandler<RuleEvent> for RuleStore {
-    fn handle(&mut self, RuleEvent(kind, event): RuleEvent, _: &mut Self::Context) {
+    fn handle(&mut self, RuleEvent(kind, event): RuleEvent, ctx: &mut Self::Context) {
+        if let WatchEvent::Item(rule) | WatchEvent::Changed(rule) = &event
+            && let Some(removal) = self.lingering.remove(&rule.name)
+        {
+            ctx.cancel_future(removal);
+        }
         let cluster = &self.deps.cluster;
         let wake = match event {
             WatchEvent::Listing => {
@@ -192,14 +245,16 @@ impl StreamHandler<RuleEvent> for RuleStore {
                     None => rules.compiled.remove(&name),
                 }
             }),
-            WatchEvent::Gone(rule) => self.publisher.change(|rules| {
-                rules.observed.remove(&rule.name);
-                rules.compiled.remove(&rule.name)
-            }),
+            WatchEvent::Gone(rule) => {
+                self.retire(rule.name.clone(), ctx);
+                self.publisher.change(|rules| {
+                    rules.observed.remove(&rule.name);
+                    false
+                })
+            }
         };
         if wake {
-            // If its mailbox is full, the supervisor finds the rules on its next tick.
-            let _ = tell(&self.supervisor, SlotFilled);
+            self.wake_supervisor();
         }
     }
 

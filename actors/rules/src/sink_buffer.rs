@@ -9,8 +9,8 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use muster_informers::{Area, Listed};
 use muster_watchrules::rule_events::{
-    Event, Mirror, ObjectKey, Operation, Pending, QueueCapacity, Record, RuleNames, SinkEffect,
-    State,
+    Event, FIRST_RELIST, Mirror, ObjectKey, Operation, Pending, QueueCapacity, Record, RuleNames,
+    SinkEffect, State,
 };
 use muster_watchrules::watch_plan::Resource;
 use muster_watchrules::watch_rules::Catalog;
@@ -18,6 +18,7 @@ use muster_workqueue::Coalescer;
 
 use crate::metrics::SinkMetrics;
 use crate::observation::{MatchedObject, Observation, Route, Uncertain, object_key};
+use crate::sinks::Stored;
 use crate::state_file::Delivered;
 
 /// The number of events of each rule, and the time of its last one.
@@ -47,6 +48,11 @@ pub(crate) struct SinkBuffer {
     /// Updates for the state file, in order.
     records: Vec<Record>,
     counts: EventCounts,
+    /// Areas that were listed, and have yet to be compared with the sink.
+    uncompared: BTreeSet<Area>,
+    /// Areas whose next list repairs what a comparison has found. Another comparison would find again
+    /// what the sink refuses.
+    repairing: BTreeSet<Area>,
 }
 
 impl SinkBuffer {
@@ -61,6 +67,8 @@ impl SinkBuffer {
             replaced: HashMap::new(),
             records: Vec::new(),
             counts: EventCounts::new(),
+            uncompared: BTreeSet::new(),
+            repairing: BTreeSet::new(),
         }
     }
 
@@ -85,6 +93,7 @@ impl SinkBuffer {
     pub(crate) fn remove_area(&mut self, route: &Route, is_served: bool) {
         let area = &route.area;
         self.behind.remove(area);
+        self.repairing.remove(area);
         let Some(mut mirror) = self.mirrors.remove(area) else {
             return;
         };
@@ -235,6 +244,9 @@ impl SinkBuffer {
         let Some(mirror) = self.mirrors.get_mut(area) else {
             return;
         };
+        if source < FIRST_RELIST || !self.repairing.remove(area) {
+            self.uncompared.insert(area.clone());
+        }
         let absent = mirror.listed(source, |namespace, name| listed.holds(namespace, name));
         for (namespace, name) in absent.uncertain {
             let key = object_key(area, namespace, name);
@@ -249,6 +261,45 @@ impl SinkBuffer {
             .extract_if(|key, _| contains(area, key) && !listed.holds(&key.namespace, &key.name));
         for (_, old) in unlisted.collect::<Vec<_>>() {
             self.delete(route, old.key, 0, &old.on_delete);
+        }
+    }
+
+    /// Takes the areas that are due for [`Self::compare`].
+    pub(crate) fn take_uncompared(&mut self) -> Vec<Area> {
+        std::mem::take(&mut self.uncompared).into_iter().collect()
+    }
+
+    /// Makes areas due again, because the sink could not be read.
+    pub(crate) fn compare_again(&mut self, areas: Vec<Area>) {
+        self.uncompared.extend(areas);
+    }
+
+    /// Compares an area with what the sink has, and requests a relist if they differ.
+    pub(crate) fn compare(&mut self, route: &Route, stored: &[Stored]) {
+        let area = &route.area;
+        let pending = self.pending.keys().filter(|it| contains(area, it));
+        let place = |key: &ObjectKey| (Arc::clone(&key.namespace), Arc::clone(&key.name));
+        let pending: BTreeSet<_> = pending.map(place).collect();
+        let own = stored.iter().filter(|it| {
+            contains(area, &it.key) && mirror_of(&mut self.mirrors, area, &it.key).is_some()
+        });
+        let own = own.map(|Stored { key, labels, hash }| {
+            let namespace = Some(&*key.namespace).filter(|it| !it.is_empty());
+            let interest = route.audience.of(namespace, labels);
+            (
+                place(key),
+                (
+                    *hash,
+                    interest.map(|it| Arc::clone(it.of(Operation::Delete))),
+                ),
+            )
+        });
+        let own = own.collect();
+        if (self.mirrors.get_mut(area))
+            .is_some_and(|it| it.correct(own, |key| pending.contains(key)))
+        {
+            self.repairing.insert(area.clone());
+            self.request_relist(area);
         }
     }
 

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use muster_informers::Area;
 use muster_runtime::supervision::{Io, IoError, Running, panic_text};
 use muster_watchrules::rule_events::{Event, Record};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::sinks::{Sink, SinkError};
+use crate::sinks::{Sink, SinkError, Stored};
 use crate::state_file::{StateFile, StateFileError};
 
 /// A delivery that takes longer is cancelled and retried.
@@ -20,6 +21,10 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 enum Job {
     Deliver(Vec<Event>, oneshot::Sender<Result<(), SinkError>>),
+    Read(
+        Vec<Area>,
+        oneshot::Sender<Result<Option<Vec<Stored>>, SinkError>>,
+    ),
     Save {
         records: Vec<Record>,
         write: bool,
@@ -50,6 +55,14 @@ impl SinkTask {
         self.submit(|reply| Job::Deliver(batch, reply))
     }
 
+    /// Reads what the sink has in these areas.
+    pub(crate) fn contents(
+        &self,
+        areas: Vec<Area>,
+    ) -> impl Future<Output = Result<Option<Vec<Stored>>, SinkError>> + use<> {
+        self.submit(|reply| Job::Read(areas, reply))
+    }
+
     /// Writes records to the state file, or only buffers them unless `write` is set. The job
     /// completes even if the future is dropped, provided that no other job was waiting.
     pub(crate) fn save(
@@ -71,10 +84,10 @@ impl SinkTask {
         async move { jobs.closed().await }
     }
 
-    fn submit<E: From<IoError> + Send + 'static>(
+    fn submit<T: Send + 'static, E: From<IoError> + Send + 'static>(
         &self,
-        job: impl FnOnce(oneshot::Sender<Result<(), E>>) -> Job,
-    ) -> BoxFuture<'static, Result<(), E>> {
+        job: impl FnOnce(oneshot::Sender<Result<T, E>>) -> Job,
+    ) -> BoxFuture<'static, Result<T, E>> {
         let (reply, result) = oneshot::channel();
         let jobs = self.jobs.clone();
         let refused = jobs.try_send(job(reply)).err();
@@ -104,8 +117,11 @@ impl Owner {
                 Job::Deliver(batch, mut reply) => tokio::select! {
                     biased;
                     () = reply.closed() => {}
-                    result = self.deliver(&batch) => drop(reply.send(result)),
+                    result = guarded(async { self.sink.deliver(&batch).await }) => drop(reply.send(result)),
                 },
+                Job::Read(areas, reply) => {
+                    drop(reply.send(guarded(async { self.sink.contents(areas).await }).await));
+                }
                 Job::Save {
                     records,
                     write,
@@ -113,14 +129,6 @@ impl Owner {
                 } => drop(reply.send(self.save(records, write).await)),
             }
         }
-    }
-
-    async fn deliver(&mut self, batch: &[Event]) -> Result<(), SinkError> {
-        let delivery = AssertUnwindSafe(async { self.sink.deliver(batch).await }).catch_unwind();
-        timeout(DELIVERY_TIMEOUT, delivery)
-            .await
-            .map_err(|_| SinkError::new(format!("no answer within {DELIVERY_TIMEOUT:?}")))?
-            .map_err(|panic| IoError::Panicked(panic_text(&*panic).to_owned()))?
     }
 
     async fn save(&mut self, records: Vec<Record>, write: bool) -> Result<(), StateFileError> {
@@ -138,4 +146,12 @@ impl Owner {
         self.file = Some(file);
         result
     }
+}
+
+/// Turns a panic of the sink, and its silence, into errors.
+async fn guarded<T>(call: impl Future<Output = Result<T, SinkError>>) -> Result<T, SinkError> {
+    timeout(DELIVERY_TIMEOUT, AssertUnwindSafe(call).catch_unwind())
+        .await
+        .map_err(|_| SinkError::new(format!("no answer within {DELIVERY_TIMEOUT:?}")))?
+        .map_err(|panic| IoError::Panicked(panic_text(&*panic).to_owned()))?
 }

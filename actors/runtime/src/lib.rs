@@ -16,7 +16,7 @@ mod erased;
 pub mod event_link;
 pub mod events;
 pub mod lease;
-pub mod probe;
+pub use muster_kubeclient::probe;
 pub mod spans;
 pub mod supervision;
 pub mod watching;

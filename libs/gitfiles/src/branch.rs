@@ -152,6 +152,31 @@ impl Branch {
         .map(Option::flatten)
     }
 
+    /// Reads the files below the base folder for which `wanted` returns a key, all from one commit.
+    /// Returns what `reduce` makes of each.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the remote cannot be read.
+    pub fn read_each<K, T>(
+        &self,
+        wanted: impl Fn(&FilePath) -> Option<K>,
+        reduce: impl Fn(K, &[u8]) -> T,
+    ) -> Result<Vec<T>, GitError> {
+        let base = self.config.base.as_ref();
+        self.at_tip(|RemoteState { objects, .. }, tree| {
+            let mut all = Vec::new();
+            for path in tree::files(objects, tree, base)? {
+                if let Some(key) = wanted(&path) {
+                    let content = tree::read(objects, tree, &path.below(base)?)?;
+                    all.extend(content.map(|it| reduce(key, &it)));
+                }
+            }
+            Ok(all)
+        })
+        .map(Option::unwrap_or_default)
+    }
+
     /// Applies `changes` in one commit on the remote's tip, and pushes it. The last change of a
     /// path wins.
     ///

@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 
 use crate::deadline::read_list;
 use crate::event_reader::{EventReader, MAX_EVENT_BYTES};
+use crate::listing::bounded_page;
 use crate::object::{AnyObject, Decoder, Page, Versioned};
 use crate::own_writes::OwnWrites;
 
@@ -99,20 +100,29 @@ impl Collection {
     pub(crate) async fn list(
         &self,
         continue_token: Option<String>,
+        page_size: &mut Option<u32>,
         unpacker: &mut Unpacker,
     ) -> Result<Page> {
-        let mut params = self.list_params(self.config.page_size);
-        params.continue_token = continue_token;
-        if self.cached_list_limit.is_some() {
-            params = params.match_any();
-        }
-        let request = if self.only_metadata {
-            self.requests.list_metadata(&params)
-        } else {
-            self.requests.list(&params)
+        let request = |limit| {
+            let mut params = self.list_params(limit);
+            params.continue_token.clone_from(&continue_token);
+            if self.cached_list_limit.is_some() {
+                params = params.match_any();
+            }
+            let request = if self.only_metadata {
+                self.requests.list_metadata(&params)
+            } else {
+                self.requests.list(&params)
+            };
+            request.map_err(Error::BuildRequest)
         };
-        self.page(request.map_err(Error::BuildRequest)?, unpacker)
-            .await
+        *page_size = page_size.or(self.config.page_size);
+        // An agent keeps all its works anyway, and a dropped page would cost its link.
+        let Some(limit) = page_size.as_mut().filter(|_| self.own_writes.is_none()) else {
+            return self.page(request(self.config.page_size)?, unpacker).await;
+        };
+        let request = |limit| request(Some(limit)).map(offering_packing);
+        self.decode(bounded_page(&self.client, limit, request).await?, unpacker)
     }
 
     /// Requests the first page of a list, as metadata unless the server is muster's.
@@ -172,16 +182,15 @@ impl Collection {
         }
     }
 
-    async fn page(
-        &self,
-        mut request: http::Request<Vec<u8>>,
-        unpacker: &mut Unpacker,
-    ) -> Result<Page> {
-        let mode = HeaderValue::from_static(Mode::Whole.value());
-        request.headers_mut().insert(packing::HEADER, mode);
+    async fn page(&self, request: http::Request<Vec<u8>>, unpacker: &mut Unpacker) -> Result<Page> {
         let limit = self.cached_list_limit.as_ref();
         let max_bytes = || limit.map_or(usize::MAX, |limit| limit());
-        let bytes = unpacked(read_list(&self.client, request, max_bytes).await?, unpacker)?;
+        let list = read_list(&self.client, offering_packing(request), max_bytes).await?;
+        self.decode(list, unpacker)
+    }
+
+    fn decode(&self, list: Vec<u8>, unpacker: &mut Unpacker) -> Result<Page> {
+        let bytes = unpacked(list, unpacker)?;
         let text = String::from_utf8(bytes).map_err(Error::FromUtf8)?;
         (self.decoder.page)(&text).map_err(Error::SerdeError)
     }
@@ -217,6 +226,12 @@ impl Collection {
     fn timeout_seconds(&self) -> u32 {
         self.config.timeout.unwrap_or(DEFAULT_TIMEOUT_SECONDS)
     }
+}
+
+fn offering_packing(mut request: http::Request<Vec<u8>>) -> http::Request<Vec<u8>> {
+    let mode = HeaderValue::from_static(Mode::Whole.value());
+    request.headers_mut().insert(packing::HEADER, mode);
+    request
 }
 
 /// Replaces the packed lines of a list with their items.

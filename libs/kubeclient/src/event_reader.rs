@@ -32,6 +32,8 @@ pub(crate) struct EventReader {
     partial: Vec<u8>,
     /// After this long without a byte, the connection counts as lost.
     max_silence: Duration,
+    /// Whether it has ended for that reason.
+    pub(crate) has_gone_silent: bool,
 }
 
 /// Omits the text, which can contain Secrets.
@@ -66,6 +68,7 @@ impl EventReader {
             body: Some(Box::pin(body)),
             partial: Vec::new(),
             max_silence,
+            has_gone_silent: false,
         }
     }
 
@@ -84,6 +87,7 @@ impl EventReader {
             let body = self.body.as_mut()?;
             let Ok(chunk) = timeout(self.max_silence, body.fill_buf()).await else {
                 self.close();
+                self.has_gone_silent = true;
                 return None;
             };
             let chunk = match chunk {

@@ -22,6 +22,7 @@ mod object;
 mod own_writes;
 mod plugin;
 mod pool;
+pub mod probe;
 mod sparing;
 mod throttling;
 
@@ -31,7 +32,7 @@ pub use deadline::ListTooLarge;
 pub use go_escapes::with_go_escapes;
 pub use kubeconfig::{config, infer_config, read_config};
 pub use list_watch::{Events, Step, Steps, answer_of, list_watch, watcher};
-pub use listing::{PAGE_SIZE, list_each};
+pub use listing::{PAGE_SIZE, bounded_page, list_each};
 pub use object::{AnyObject, Versioned};
 pub use own_writes::{OwnWrites, Writing};
 pub use plugin::keep_plugins_out_of_log;

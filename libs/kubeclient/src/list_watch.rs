@@ -89,6 +89,7 @@ pub fn list_watch(collection: Arc<Collection>, accepted: Arc<AtomicBool>) -> Ste
         unpacker: Unpacker::default(),
         mode: Mode::Differences,
         sparing: None,
+        page_size: None,
         state: State::Start,
     });
     stream::unfold(watch, |mut watch| async {
@@ -134,6 +135,8 @@ struct ListWatch {
     mode: Mode,
     /// Set if the list has had only metadata.
     sparing: Option<Sparing>,
+    /// The objects in a page of the running list, which large ones lower.
+    page_size: Option<u32>,
     state: State,
 }
 
@@ -143,7 +146,7 @@ impl ListWatch {
         loop {
             match &mut self.state {
                 State::Start => {
-                    (self.was_cut_off, self.sparing) = (false, None);
+                    (self.was_cut_off, self.sparing, self.page_size) = (false, None, None);
                     self.unpacker = Unpacker::default();
                     self.enter(State::Listing(
                         vec::IntoIter::default(),
@@ -180,7 +183,14 @@ impl ListWatch {
                 State::Watching(reader) => {
                     let decoder = self.collection.decoder.object;
                     let Some(event) = reader.next(decoder, &mut self.unpacker).await else {
+                        let has_gone_silent = reader.has_gone_silent;
                         self.enter(State::Resuming);
+                        if has_gone_silent {
+                            // The server ends such a watch on time, which also empties a proxy's buffer.
+                            self.mode = Mode::Whole;
+                            let error = kube::Error::Service("the watch has gone silent".into());
+                            return Err(Error::WatchFailed(error));
+                        }
                         self.mode = Mode::Differences;
                         self.watch_ended()?;
                         continue;
@@ -253,7 +263,9 @@ impl ListWatch {
                 return Ok(Page { items, ..outline });
             }
         }
-        collection.list(continue_token, &mut self.unpacker).await
+        collection
+            .list(continue_token, &mut self.page_size, &mut self.unpacker)
+            .await
     }
 
     /// Like [`Self::follow`]. If the object cannot be read, the next watch has the same event again.

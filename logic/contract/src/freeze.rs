@@ -8,12 +8,51 @@ use jiff::Timestamp;
 
 /// Annotation on a set: its frozen clusters, as a comma-separated list of `CLUSTER=END`.
 pub const FROZEN_ANNOTATION: &str = "muster.dev/frozen";
-/// On a work: the time until which its agent writes no object.
+/// On a work: the time until which its agent writes no object, and in brackets the seconds that were left.
 pub const FROZEN_UNTIL_ANNOTATION: &str = "muster.dev/frozen-until";
 /// Stands for all clusters.
 pub const ALL: &str = "*";
 /// The longest freeze.
 pub const MAX_DURATION: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// The freeze of one work, written as `2027-01-02T15:00:00Z[left=7200]` (RFC 9557).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WorkFreeze {
+    /// Its end, by the hub's clock.
+    pub until: Timestamp,
+    /// How long it had yet to last when the hub wrote it. An agent measures that by its own clock.
+    pub left: Option<Duration>,
+}
+
+impl WorkFreeze {
+    /// Returns the freeze that ends `until`, as of `now`.
+    pub fn new(until: Timestamp, now: Timestamp) -> Self {
+        let left = Some(now.duration_until(until).try_into().unwrap_or_default());
+        Self { until, left }
+    }
+
+    /// Reads the annotation of a work.
+    pub fn parse(text: &str) -> Option<Self> {
+        let seconds = text
+            .split_once("[left=")
+            .and_then(|it| it.1.strip_suffix(']'));
+        let left = seconds
+            .and_then(|it| it.parse().ok())
+            .map(Duration::from_secs);
+        Some(Self {
+            until: text.parse().ok()?,
+            left: left.map(|it| it.min(MAX_DURATION)),
+        })
+    }
+}
+
+impl fmt::Display for WorkFreeze {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.until)?;
+        let seconds = self.left.map(|it| it.as_millis().div_ceil(1000));
+        seconds.map_or(Ok(()), |it| write!(f, "[left={it}]"))
+    }
+}
 
 /// When the freeze of each cluster ends, written as `edge-1=2027-01-02T15:00:00Z,*=…`.
 ///
@@ -78,6 +117,16 @@ impl fmt::Display for Freeze {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_freeze_of_a_work_is_a_time_with_its_length() {
+        let until = Timestamp::from_second(7200).unwrap();
+        let text = WorkFreeze::new(until, Timestamp::UNIX_EPOCH).to_string();
+        assert_eq!(text, "1970-01-01T02:00:00Z[left=7200]");
+        assert_eq!(text.parse::<Timestamp>().unwrap(), until);
+        let left = Some(Duration::from_secs(7200));
+        assert_eq!(WorkFreeze::parse(&text), Some(WorkFreeze { until, left }));
+    }
 
     #[test]
     fn the_later_of_two_freezes_counts_until_it_ends() {

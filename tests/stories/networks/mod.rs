@@ -4,6 +4,7 @@ mod bytes;
 mod chaos;
 mod databases;
 mod kubeconfigs;
+mod links;
 mod services;
 mod site;
 mod transports;
@@ -16,6 +17,7 @@ pub(crate) fn stories() -> Vec<Story> {
         chaos::stories(),
         databases::stories(),
         kubeconfigs::stories(),
+        links::stories(),
         services::stories(),
         transports::stories(),
     ];

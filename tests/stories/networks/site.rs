@@ -15,7 +15,8 @@ use crate::support::muster::{Muster, hub_kubeconfig};
 use crate::support::works::work_condition;
 use crate::support::{Rest, Servers, client_of, eventually, unique_name};
 
-const WORKS: &str = "/apis/work.open-cluster-management.io/v1/namespaces/edge/manifestworks";
+pub(super) const WORKS: &str =
+    "/apis/work.open-cluster-management.io/v1/namespaces/edge/manifestworks";
 const ACCOUNTS: &str = "/api/v1/namespaces/edge/serviceaccounts";
 /// The leak test searches everything that muster can log.
 pub(super) const TRACE: &str = "MUSTER__TELEMETRY__LOG_LEVEL=trace";

@@ -7,13 +7,17 @@ use futures::future::try_join_all;
 use muster_pki::Authority;
 use serde_json::json;
 
-use super::fixture::{Hub, MAPS, map, revision, shared, until};
+use super::fixture::{Hub, MAPS, WORKS, map, revision, shared, template, until, work};
+use crate::support::middleboxes::Middlebox;
+use crate::support::muster::{Muster, hub_kubeconfig};
 use crate::support::postgres::{PASSWORD, Postgres};
+use crate::support::proxy::Proxy;
 use crate::support::{Rest, Servers, Story, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
     once![
         three_hubs_are_one_api,
+        an_agent_leaves_a_hub_that_has_lost_its_database,
         a_hub_starts_without_its_database_and_waits_for_it,
         a_full_or_slow_database_is_reported_until_it_recovers,
         an_older_schema_is_migrated_and_a_newer_one_is_left_alone,
@@ -138,6 +142,57 @@ async fn three_hubs_are_one_api(servers: Arc<Servers>) -> Result<()> {
         "{}",
         hubs[0].log()?
     );
+    Ok(())
+}
+
+async fn an_agent_leaves_a_hub_that_has_lost_its_database(servers: Arc<Servers>) -> Result<()> {
+    let (database, dir) = (
+        servers.postgres().await?,
+        servers.new_dir(&unique_name("two"))?,
+    );
+    let (ports, data): ([u16; 2], _) = (muster_testing::free_ports(), dir.join("data"));
+    let (mut hubs, mut links) = (Vec::new(), Vec::new());
+    for port in ports {
+        let link = Proxy::to(database.address()).await?;
+        let settings = shared(&data, &database, link.address()) + "transport.driver = 'kube'";
+        let settings = settings.replace("HUB", &format!("127.0.0.1:{port}"));
+        hubs.push(Hub::start(dir.join(port.to_string()), &settings).await?);
+        links.push(link);
+    }
+    let client = hubs[0].client().await?;
+    muster_hub::register_cluster(&client, "edge", &std::collections::BTreeMap::new()).await?;
+    Rest::new(client)
+        .post(WORKS, &work(&template("first")))
+        .await?
+        .created()?;
+
+    let balancer = Middlebox::balancer(&servers, &dir, &ports).await?;
+    let direct = std::fs::read_to_string(hub_kubeconfig(&data))?;
+    let file = dir.join("balanced.kubeconfig");
+    let text = direct.replace(&format!(":{}", ports[1]), &format!(":{}", balancer.port));
+    ensure!(text != direct, "the kubeconfig names another hub");
+    std::fs::write(&file, text)?;
+    let settings = format!(
+        "transport.driver = 'kube'\nhub.api = 'kubeconfig'\nhub.kubeconfig = '{}'\n\
+         agent.leader_election = false\nclusters = [{{name = 'edge', simulated = true}}]",
+        file.display()
+    );
+    let _agent = Muster::start(&dir.join("agent"), "agent", &settings).await?;
+
+    // Whichever hub has the agent's watch loses the database once.
+    let path = format!("{WORKS}/web");
+    for (lost, text) in ["second", "third"].into_iter().enumerate() {
+        links[lost].cut();
+        hubs[lost].is_not_ready("storage").await?;
+        let other = hubs[1 - lost].rest().await?;
+        other
+            .merge_patch(&path, &work(&template(text)))
+            .await?
+            .ok()?;
+        until(&other, &path, |it| it["status"].to_string().contains(text)).await?;
+        links[lost].reopen();
+        hubs[lost].is_ready().await?;
+    }
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! Watch rules deliver cluster changes to a sink.
 
+mod convergence;
 mod everything;
 mod fixtures;
 mod repository;
@@ -24,6 +25,7 @@ pub(crate) fn stories() -> Vec<Story> {
         rules_that_cannot_work_say_why_and_hold_up_nobody,
     ];
     stories.extend(shutdown::stories());
+    stories.extend(convergence::stories());
     stories.extend(everything::stories());
     stories.extend(restarts::stories());
     stories.extend(sinks::stories());

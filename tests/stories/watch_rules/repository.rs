@@ -34,6 +34,43 @@ impl Repository {
         git(&[&["-C", path.as_str()], args].concat())
     }
 
+    /// Writes or removes a file on the branch, as someone else would.
+    pub(super) fn push(&self, file: &str, text: Option<&str>) -> Result<()> {
+        let clone = tempfile::tempdir()?;
+        let dir = clone.path().display().to_string();
+        git(&[
+            "clone",
+            "-q",
+            "-b",
+            "main",
+            &self.path.display().to_string(),
+            &dir,
+        ])?;
+        let path = clone.path().join(file);
+        match text {
+            Some(text) => muster_privatefiles::create_parents(&path)
+                .and_then(|()| std::fs::write(&path, text))?,
+            None if path.exists() => std::fs::remove_file(&path)?,
+            None => {}
+        }
+        let user = [
+            "-C",
+            &dir,
+            "-c",
+            "user.name=ann",
+            "-c",
+            "user.email=ann@example.org",
+        ];
+        for line in [
+            "add -A",
+            "commit -q --allow-empty -m edit",
+            "push -q origin main",
+        ] {
+            git(&user.into_iter().chain(line.split(' ')).collect::<Vec<_>>())?;
+        }
+        Ok(())
+    }
+
     pub(super) fn tip(&self) -> Result<String> {
         Ok(self.git(&["rev-parse", "main"])?.trim().to_owned())
     }

@@ -3,5 +3,6 @@
 pub(crate) mod access;
 pub(crate) mod claims;
 pub(crate) mod failures;
+pub(crate) mod freezes;
 pub(crate) mod preload;
 pub(crate) mod records;

@@ -144,7 +144,9 @@ impl Hub {
         let writing = self.own_writes.begin(&work.uid);
         let answer: RawManifestWork = self.calls.send(request).await?;
         let written = work.after_write(&answer.metadata, status);
-        writing.succeeded(|| written.raw(answer.metadata));
+        // A webhook may have changed the spec with this write. The watch then reads the new one.
+        let is_whole = answer.metadata.generation.unwrap_or_default() == work.generation;
+        writing.succeeded(|| written.raw(answer.metadata).filter(|_| is_whole));
         Ok(written)
     }
 

@@ -10,6 +10,7 @@ use muster_runtime::supervision::{Snapshot, Stop};
 use tokio::sync::oneshot;
 
 use super::messages::{PartChanged, RecordSeen, SettingsChanged, WorkChanged};
+use super::repairs::Change;
 use super::state::{Event, State};
 use super::timers::TimerKind;
 use super::{ManifestWork, ManifestWorkState};
@@ -60,9 +61,8 @@ impl Handler<Judged> for ManifestWork {
             Staleness::Changed => self.require_poll(ctx),
             Staleness::Moved => self.poll_early(ctx),
             Staleness::Drifted => {
-                self.has_drifted = true;
-                let delay = self.drift.failed();
-                self.arm(TimerKind::Drift, delay, ctx);
+                self.change = self.change.max(Some(Change::Edit));
+                self.arm(TimerKind::Drift, self.repairs.delay(Change::Edit), ctx);
                 self.poll_early(ctx);
             }
             Staleness::Due => self.poll(Event::PassRequested, ctx),

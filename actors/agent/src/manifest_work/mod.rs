@@ -14,6 +14,7 @@
 mod handlers;
 mod messages;
 mod polling;
+mod repairs;
 mod state;
 mod timers;
 
@@ -28,7 +29,7 @@ use muster_api::constants::WORK_APPLIED;
 use muster_informers::{
     ChangeDetector, DetectorClient, ObjectRead, Reads, SubscriptionClient, WatchSupervisor,
 };
-use muster_runtime::supervision::{Backoff, BackoffPolicy, Io, IoError, tell};
+use muster_runtime::supervision::{Io, IoError, tell};
 use serde::Serialize;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -36,6 +37,7 @@ use tracing::{info, warn};
 
 pub use self::messages::{ExecutorUsed, PartChanged, RecordSeen, SettingsChanged, WorkChanged};
 use self::polling::Polling;
+use self::repairs::{Change, RepairPace};
 use self::state::{Action, Event, State};
 use self::timers::{TimerKind, Timers};
 use crate::cache::preload;
@@ -49,13 +51,6 @@ use crate::pass::report::report;
 use crate::requeue::{RequeueBackoff, RequeueReasons};
 use crate::work::Work;
 use crate::workers::Urgency;
-
-/// Repairs back off, because another controller may change the object again after each one.
-const DRIFT: BackoffPolicy = BackoffPolicy {
-    first: Duration::from_millis(20),
-    max: Duration::from_secs(60),
-    reset_after: Duration::from_secs(180),
-};
 
 /// The snapshot of a [`ManifestWork`].
 #[derive(Debug, Clone, Serialize)]
@@ -111,14 +106,14 @@ pub struct ManifestWork {
     polling: Polling,
     /// The purpose of the next pass.
     purpose: Purpose,
-    /// Whether the next pass has drift to repair.
-    has_drifted: bool,
+    /// The change that the next pass has to look at.
+    change: Option<Change>,
     /// Dropping it lets a pass that waits for a worker go first.
     hurry: Option<oneshot::Sender<()>>,
     /// Set while stopping; dropped once the final report is done.
     flushed: Option<oneshot::Sender<()>>,
     pace: Pace,
-    drift: Backoff,
+    repairs: RepairPace,
     backoff: RequeueBackoff,
     passes: u64,
     last_result: Option<ReconcileResult>,
@@ -150,11 +145,11 @@ impl ManifestWork {
             observations: PendingObservations::default(),
             timers: Timers::default(),
             purpose: Purpose::Reconcile,
-            has_drifted: false,
+            change: None,
             hurry: None,
             flushed: None,
             pace: Pace::default(),
-            drift: Backoff::new(DRIFT),
+            repairs: RepairPace::new(),
             backoff: RequeueBackoff::new(),
             passes: 0,
             last_result: None,
@@ -197,10 +192,8 @@ impl ManifestWork {
         let purpose = std::mem::replace(&mut self.purpose, Purpose::Reconcile);
         self.polling.pass_started(purpose == Purpose::Reconcile);
         self.resume_polling(ctx);
-        let thaw = self
-            .work
-            .frozen_until
-            .map(|end| end.duration_since(jiff::Timestamp::now()));
+        let thaw = self.env.freezes.end_of(&self.work);
+        let thaw = thaw.map(|end| end.duration_since(jiff::Timestamp::now()));
         if let Some(delay) = thaw.filter(jiff::SignedDuration::is_positive) {
             self.arm(TimerKind::Thaw, delay.unsigned_abs(), ctx);
         }
@@ -211,7 +204,7 @@ impl ManifestWork {
         };
         let (hurry, hurried) = oneshot::channel();
         self.hurry = Some(hurry);
-        let has_drifted = std::mem::take(&mut self.has_drifted);
+        let (change, queued) = (self.change.take(), Instant::now());
         let env = Arc::clone(&self.env);
         let work = self.work.clone();
         let memory = std::mem::take(&mut self.memory);
@@ -221,7 +214,7 @@ impl ManifestWork {
             let workers = env.workers();
             let _permits = tokio::select! {
                 biased;
-                permits = workers.acquire(urgency(&work, &memory, has_drifted)) => permits,
+                permits = workers.acquire(urgency(&work, &memory, change.is_some())) => permits,
                 _ = hurried => workers.acquire(Urgency::Repair).await,
             };
             let begin = Instant::now();
@@ -231,8 +224,14 @@ impl ManifestWork {
             outcome
         });
         ctx.spawn(
-            wrap_future::<_, Self>(pass)
-                .map(move |outcome, actor, ctx| actor.pass_finished(outcome, started, ctx)),
+            wrap_future::<_, Self>(pass).map(move |outcome, actor, ctx| {
+                if let (Some(change), Ok(outcome)) = (change, &outcome) {
+                    actor
+                        .repairs
+                        .passed(change, outcome.memory.has_repaired_since(queued));
+                }
+                actor.pass_finished(outcome, started, ctx);
+            }),
         );
     }
 
@@ -314,10 +313,15 @@ impl ManifestWork {
 
     fn start_report(&mut self, ctx: &mut Context<Self>) {
         let changes = self.observations.take(&mut self.memory.subscriptions);
+        let change = if changes.any_gone {
+            Change::Deletion
+        } else {
+            Change::Edit
+        };
         if self.work.deleting {
             // The deletion may be waiting for one of these objects.
             if changes.any_gone && self.timers.is_set(TimerKind::Requeue) {
-                self.schedule_repair(ctx);
+                self.schedule_repair(change, ctx);
             }
         } else if !self.memory.is_of(&self.work) {
             self.dispatch(Event::PassRequested, ctx);
@@ -329,13 +333,13 @@ impl ManifestWork {
             let task = wrap_future::<_, Self>(self.io.run(task));
             ctx.spawn(task.map(move |outcome, actor, ctx| {
                 if changes.needs_pass || outcome.as_ref().is_ok_and(|outcome| outcome.again) {
-                    actor.schedule_repair(ctx);
+                    actor.schedule_repair(change, ctx);
                 }
                 actor.report_finished(outcome, &version, ctx);
             }));
             return;
         } else if changes.needs_pass {
-            self.schedule_repair(ctx);
+            self.schedule_repair(change, ctx);
         }
         self.dispatch(Event::NothingToReport, ctx);
     }
@@ -371,13 +375,11 @@ impl ManifestWork {
     }
 
     /// Schedules a pass to correct drift, unless one is already due.
-    fn schedule_repair(&mut self, ctx: &mut Context<Self>) {
-        if self.state == (State::Reporting { requeued: false })
-            && !self.timers.is_set(TimerKind::Repair)
-        {
-            self.has_drifted = true;
-            let delay = self.drift.failed();
-            self.arm(TimerKind::Repair, delay, ctx);
+    fn schedule_repair(&mut self, change: Change, ctx: &mut Context<Self>) {
+        let is_due = self.timers.is_set(TimerKind::Repair) && self.change >= Some(change);
+        if self.state == (State::Reporting { requeued: false }) && !is_due {
+            self.change = self.change.max(Some(change));
+            self.arm(TimerKind::Repair, self.repairs.delay(change), ctx);
         }
     }
 

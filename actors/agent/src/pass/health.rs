@@ -13,7 +13,7 @@ use muster_work::health::history::{Inherited, own_failure};
 use muster_work::health::nodes::{self, Excuse};
 use muster_work::health::pods::{CurrentPods, own_finding, stuck_pod};
 use muster_work::health::revision::Revision;
-use muster_work::health::{Finding, Health, claims, is_unreadable, unjudged};
+use muster_work::health::{Finding, Health, Suspect, claims, is_unreadable, unjudged};
 use serde_json::Value;
 use tracing::debug;
 
@@ -24,6 +24,7 @@ use crate::env::Env;
 use crate::gate::{Collection, Reader};
 use crate::pass::evaluation::{derive_conditions, own_health};
 use crate::pass::evidence::{self, namespace_of, uid_of};
+use crate::pass::operated;
 use crate::work::Work;
 
 /// The most pods that are read for one workload. A bad template shows in nearly all of them.
@@ -47,7 +48,7 @@ pub(crate) struct Derived {
 /// The health of an object.
 pub(super) struct Judged {
     pub(super) finding: Finding,
-    /// Whether its containers are still watched for restarts.
+    /// Whether its pods are still watched for restarts or errors.
     is_observed: bool,
     /// What was left out of the verdict.
     excuse: Option<String>,
@@ -117,7 +118,15 @@ pub(super) async fn judge(
     are_new: bool,
 ) -> Judged {
     let (spoke, gvk, uid) = (&env.spoke, Gvk::of(object), uid_of(object));
-    let own = own_health(rules.hub_rule(), object).await;
+    let (own, reader) = (
+        own_health(rules.hub_rule(), object).await,
+        Reader::new(env, rights),
+    );
+    if own == Health::Succeeded
+        && let Some(behind) = Box::pin(operated::behind_source(reader, object)).await
+    {
+        return behind.into();
+    }
     let generation = Generation {
         work: Arc::clone(&work.uid),
         number: work.generation,
@@ -139,7 +148,6 @@ pub(super) async fn judge(
         }
         .into();
     }
-    let reader = Reader::new(env, rights);
     let Some(all) = (reader.collection(Target::core("pods", namespace_of(object)))).await else {
         return own
             .noting("; the executor may not list pods to find out more")
@@ -184,20 +192,13 @@ pub(super) async fn judge(
         history.pods = current.filter(|_| finding.health == Health::Succeeded);
         is_observed &= !history.restarts.is_over(time, now);
     }
+    if let Some(explained) = Box::pin(operated::with_pods(all, object, &finding.health)).await {
+        (finding.health, is_observed) = (explained, true);
+    }
     if finding.health.is_failed() || finding.names_pod() || now >= EVIDENCE_DELAY {
         finding = evidence::gather(env, work, reader, object, finding).await;
     }
-    if finding.names_pod() {
-        history.suspect.clone_from(&finding.suspect);
-    } else if let Some(suspect) = history
-        .suspect
-        .clone()
-        .filter(|_| finding.health.is_failed())
-    {
-        let cause = suspect.cause.as_deref().unwrap_or_default();
-        finding.health = finding.health.noting(&format!(": {cause}"));
-        finding.suspect = Some(suspect);
-    }
+    finding = with_last_suspect(finding, &mut history.suspect);
     if finding.health == Health::Succeeded && history.restarts.is_over(time, now) {
         spoke.failures.forget(uid, work.template.as_ref());
     } else {
@@ -208,6 +209,18 @@ pub(super) async fn judge(
         is_observed,
         excuse,
     }
+}
+
+/// Remembers the pod that a finding names, or gives a failure without one the last that was named.
+fn with_last_suspect(mut finding: Finding, last: &mut Option<Suspect>) -> Finding {
+    if finding.names_pod() {
+        last.clone_from(&finding.suspect);
+    } else if let Some(suspect) = last.clone().filter(|_| finding.health.is_failed()) {
+        let cause = suspect.cause.as_deref().unwrap_or_default();
+        finding.health = finding.health.noting(&format!(": {cause}"));
+        finding.suspect = Some(suspect);
+    }
+    finding
 }
 
 /// Returns the history of this generation, which starts with what was failing before it.
@@ -235,19 +248,29 @@ async fn without_dead_nodes(
     let is_open = matches!(health, Health::Progressing(_));
     let selector = nodes::selector(workload).filter(|_| is_open)?;
     let pods = all.select(&selector, MAX_PODS_SEARCHED).await.ok()?;
-    let mut down = Vec::new();
+    let (mut before, mut since) = (Vec::new(), Vec::new());
     for name in nodes::silent(&pods) {
         let node = Target {
             name,
             ..Target::core("nodes", "")
         };
-        let node: Option<Value> = spoke.get(node).await.ok()?;
-        down.extend(
-            node.filter(|it| nodes::was_down(it, workload))
-                .map(|_| name),
-        );
+        match spoke.get::<Value>(node).await.ok()? {
+            Some(node) if nodes::was_down(&node, workload) => before.push(name),
+            Some(node) if nodes::is_down(&node) => since.push(name),
+            _ => {}
+        }
     }
-    (!down.is_empty()).then(|| Excuse::new(workload, health.clone(), &pods, &down))
+    let mut health = health.clone();
+    if !since.is_empty() {
+        health = health.noting(&format!("; nodes that are down: {}", since.join(", ")));
+    }
+    if before.is_empty() {
+        return (!since.is_empty()).then(|| Excuse {
+            health,
+            note: String::new(),
+        });
+    }
+    Some(Excuse::new(workload, health, &pods, &before))
 }
 
 /// Reads which ReplicaSet has the template of a Deployment, until that is known.

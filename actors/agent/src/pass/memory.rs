@@ -163,6 +163,11 @@ impl Memory {
         self
     }
 
+    /// Returns whether drift was repaired at this time or later.
+    pub(crate) fn has_repaired_since(&self, time: Instant) -> bool {
+        self.repairs.values().any(|it| it.last >= time)
+    }
+
     /// Returns the work's own record after the last pass.
     pub(crate) fn record(&self) -> Option<&KnownRecord> {
         self.parts.first()?.record.as_ref()

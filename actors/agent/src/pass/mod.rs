@@ -23,6 +23,7 @@ mod missing_rights;
 mod object;
 mod observation;
 pub(crate) mod occupants;
+mod operated;
 pub(crate) mod outcome;
 mod part;
 mod peers;

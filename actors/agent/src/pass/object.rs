@@ -85,7 +85,9 @@ pub(super) async fn object<'a>(
             .plans(pass.memory, subject.at, *config, hub_rule, gvk_of(meta))
             .await;
         let is_run = planned.as_ref().is_ok_and(|it| it.0.goal.is_awaited());
-        let is_judged = pass.observer.checks_health || is_run && subject.role != Role::Apply;
+        let is_judged = pass.observer.checks_health
+            || health::is_asked_for(config.condition_rules)
+            || is_run && subject.role != Role::Apply;
         if is_judged && (health::applies_to(gvk_of(meta)) || !hub_rule.is_empty()) {
             (scrape, plans.rules) = (&FeedbackScrapeType::Watch, plans.rules.with_health());
         }

@@ -191,7 +191,7 @@ impl Job<'_> {
         let rights = Rights::of(first.spec.executor.as_ref());
         let kinds = DataKinds::of(&first.spec.manifest_configs);
         (memory.ledger.rights, memory.ledger.kinds) = (rights.clone(), kinds.clone());
-        let limits = limits(parts, &rights, &kinds, dry_run.is_some());
+        let limits = limits(env, parts, &rights, &kinds, dry_run.is_some());
         let observer = Observer::new(env, parts, Some(informers));
         let mut pass = Pass {
             env,
@@ -420,19 +420,19 @@ impl Job<'_> {
 }
 
 fn limits<'a>(
+    env: &Env,
     parts: &'a [Part<'a>],
     rights: &'a Rights,
     kinds: &'a DataKinds,
     is_dry_run: bool,
 ) -> Limits<'a> {
-    let mut ends = parts.iter().filter_map(|it| it.work.frozen_until);
     let option = parts[0].spec.delete_option.as_ref();
     let policy = parts[0].work.policy().with_delete_option(option);
     Limits {
         rights,
         policy,
         kinds,
-        frozen_until: ends.find(|end| *end > Timestamp::now()),
+        frozen_until: parts.iter().find_map(|it| env.freezes.end_of(it.work)),
         is_restored: parts.iter().any(|it| it.work.is_restored()),
         is_dry_run,
     }

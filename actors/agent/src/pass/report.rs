@@ -10,6 +10,7 @@ use muster_informers::{ObjectState, Observation, SubscriptionId};
 use muster_watchdog::working_on;
 use muster_work::apply::Digest;
 use muster_work::feedback::is_truncated;
+use muster_work::health::sources;
 
 use crate::application::Application;
 use crate::env::Env;
@@ -84,8 +85,12 @@ async fn evaluate(
         let runs = &memory.ledger.runs;
         let is_refused = is_true(&known.conditions, MANIFEST_DEGRADED)
             && !is_true(&known.conditions, MANIFEST_APPLIED);
-        if is_refused || !runs.is_empty() && runs.contains_key(&Digest::of(&&**key)) {
-            // Only a pass knows that a refusal has ended, or that a Job which is removed was done.
+        let is_followed = known.resource_meta.group == sources::GROUP
+            && subscribed.filter.plans.rules.has_health();
+        if is_refused || is_followed || !runs.is_empty() && runs.contains_key(&Digest::of(&&**key))
+        {
+            // Only a pass knows that a refusal has ended, that a Job which is removed was done, or what
+            // a source means for its followers.
             needs_pass = true;
             continue;
         }

@@ -205,3 +205,67 @@ async fn a_deleted_object_has_unknown_conditions_and_no_feedback() {
     assert_eq!(world.hub_gate.writes(), [], "reported only once");
     world.end().await;
 }
+
+#[actix::test]
+async fn a_well_known_rule_judges_the_object_that_it_names() {
+    let world = AgentFixture::start().await;
+    let rule = json!({"type": "WellKnownConditions", "condition": "Progressing"});
+    let objects = workload([deployment("web"), deployment("other")]);
+    world
+        .create_work(
+            "w",
+            with_rule(objects, ("apps", "deployments", "web"), rule),
+        )
+        .await;
+    let work = world.settled("w").await;
+    let judged = status(&work).resource_status.manifests.iter();
+    let judged = judged.map(|it| it.conditions.iter().any(|it| it.type_ == "Progressing"));
+    assert_eq!(judged.collect::<Vec<_>>(), [true, false]);
+}
+
+#[actix::test]
+async fn a_kustomization_is_done_with_the_present_revision_of_its_source() {
+    let world = AgentFixture::start().await;
+    let types = [
+        (
+            "kustomize.toolkit.fluxcd.io",
+            "Kustomization",
+            "kustomizations",
+        ),
+        (
+            "source.toolkit.fluxcd.io",
+            "GitRepository",
+            "gitrepositories",
+        ),
+    ];
+    let crds = types.map(|(group, kind, plural)| json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": format!("{plural}.{group}")},
+        "spec": {"group": group, "scope": "Namespaced", "names": {"plural": plural, "kind": kind},
+            "versions": [{"name": "v1", "served": true, "storage": true, "subresources": {"status": {}},
+                "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}}}]}}));
+    world.create_work("crds", workload(crds)).await;
+    let mut spec = workload(types.map(|(group, kind, _)| json!({
+        "apiVersion": format!("{group}/v1"), "kind": kind, "metadata": {"name": "app", "namespace": "ns1"},
+        "spec": {"sourceRef": {"kind": "GitRepository", "name": "app"}}})));
+    spec["manifestConfigs"] = json!([muster_contract::entries::health_request()]);
+    world.create_work("w", spec).await;
+    world
+        .work("w", |it| has_condition(it, "Applied", "True"))
+        .await;
+    let [follower, source] = types.map(|(group, _, plural)| target(group, plural, "app"));
+    let ready = |revision: &str| {
+        json!({"observedGeneration": 1, "lastAppliedRevision": revision,
+        "artifact": {"revision": revision}, "conditions": [{"type": "Ready", "status": "True"}]})
+    };
+    for revision in ["v1", "v2"] {
+        world.set_status(source, ready(revision)).await;
+        let is_behind =
+            |it: &ManifestWork| manifest_statuses(it, "Progressing") == ["True", "False"];
+        world.work("w", is_behind).await;
+        world.set_status(follower, ready(revision)).await;
+        world
+            .work("w", |it| has_condition(it, "Progressing", "False"))
+            .await;
+    }
+}

@@ -242,3 +242,29 @@ async fn another_field_manager_drops_the_keys_of_the_earlier_one() {
     }
     world.end().await;
 }
+
+#[actix::test]
+async fn a_freeze_lasts_its_length_whatever_the_clock_of_the_hub_says() {
+    let world = AgentFixture::start().await;
+    world
+        .create_work("w", workload([config_map("cm1", json!({"a": "b"}))]))
+        .await;
+    world.settled("w").await;
+    let freeze = async |text: &str| {
+        let patch = json!({"metadata": {"annotations": {"muster.dev/frozen-until": text}}});
+        world.patch_work("w", patch).await;
+    };
+    freeze("2000-01-01T00:00:00Z[left=3600]").await;
+    world.polls(2).await;
+    world
+        .merge(cm("cm1"), json!({"data": {"a": "hotfix"}}))
+        .await;
+    world.polls(3).await;
+    assert_eq!(world.get(cm("cm1")).await.unwrap()["data"]["a"], "hotfix");
+    freeze("2999-01-01T00:00:00Z[left=1]").await;
+    eventually(
+        || world.get(cm("cm1")),
+        |it| it.as_ref().is_some_and(|it| it["data"]["a"] == "b"),
+    )
+    .await;
+}

@@ -12,7 +12,7 @@ use kube::api::{ObjectMeta, Patch, PatchParams};
 use kube::{Api, Client};
 use muster_api::ClusterName;
 use muster_contract::annotations::PART_LABEL;
-use muster_contract::freeze::{FROZEN_ANNOTATION, FROZEN_UNTIL_ANNOTATION, Freeze};
+use muster_contract::freeze::{FROZEN_ANNOTATION, FROZEN_UNTIL_ANNOTATION, Freeze, WorkFreeze};
 use muster_fleet::controller::SetView;
 use serde_json::json;
 use tracing::warn;
@@ -105,7 +105,8 @@ async fn copy_to_works(
     behind: BTreeSet<ClusterName>,
     barred: BTreeSet<ClusterName>,
 ) -> Result<Freeze, WriteError> {
-    let freeze = stored.at(Timestamp::now());
+    let now = Timestamp::now();
+    let freeze = stored.at(now);
     let until = |work: &ObjectMeta| {
         let cluster = work.namespace.as_deref().unwrap_or_default();
         // A surplus part is never written again, and would keep the other parts frozen.
@@ -117,10 +118,18 @@ async fn copy_to_works(
         if barred.contains(cluster) {
             return own.cloned();
         }
-        let kept = own
-            .filter(|_| is_first && behind.contains(cluster))
-            .cloned();
-        freeze.until(cluster).map(|it| it.to_string()).or(kept)
+        match (
+            freeze.until(cluster),
+            own.and_then(|it| WorkFreeze::parse(it)),
+        ) {
+            (Some(until), Some(known)) if known.until == until => own.cloned(),
+            (Some(until), _) => Some(WorkFreeze::new(until, now).to_string()),
+            // An agent that restarts would measure the length of an expired freeze again.
+            (None, Some(known)) if known.until > now && is_first && behind.contains(cluster) => {
+                own.cloned()
+            }
+            (None, _) => None,
+        }
     };
     annotate_works(&client, &set, FROZEN_UNTIL_ANNOTATION, until).await?;
     if freeze != stored {

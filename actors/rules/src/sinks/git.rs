@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use muster_gitfiles::{
     Branch, Branches, Change, Config, FilePath, GitError, GitErrorKind, ObjectName, message,
 };
+use muster_informers::Area;
 use muster_metrics::{Label, Metric};
 use muster_watchrules::rule_events::{Event, Operation};
 use tokio::io::AsyncWriteExt as _;
@@ -26,8 +27,9 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tracing::warn;
 
+use super::git_contents;
 use super::secrets::SECRETS;
-use super::sink::{Sink, SinkError, SinkFactory};
+use super::sink::{Sink, SinkError, SinkFactory, Stored};
 
 pub(super) const SKIPPED: Metric = Metric::counter(
     "muster_rule_git_left_out_total",
@@ -148,6 +150,21 @@ impl Sink for GitSink {
 
     fn window(&self) -> Duration {
         self.window
+    }
+
+    fn contents(
+        &mut self,
+        areas: Vec<Area>,
+    ) -> BoxFuture<'_, Result<Option<Vec<Stored>>, SinkError>> {
+        let branch = self.branch.clone();
+        async move {
+            let branch = branch?;
+            let read = move || git_contents::read(&branch, &areas).map_err(|it| failed(&it));
+            let done = tokio::task::spawn_blocking(read).await;
+            done.map_err(|error| SinkError::new(error.to_string()))?
+                .map(Some)
+        }
+        .boxed()
     }
 }
 

@@ -55,7 +55,8 @@ type Job = (Vec<String>, oneshot::Sender<Result<(), SinkError>>);
 #[derive(Debug)]
 struct Writer {
     target: LogTarget,
-    file: Option<(File, u64)>,
+    /// Whether the rotated files have got their permissions.
+    has_narrowed: bool,
     /// Whether the last write may have left an unterminated line.
     partial_line: bool,
 }
@@ -72,7 +73,7 @@ impl LogSinks {
     pub fn new(target: LogTarget) -> Self {
         let writer = Writer {
             target,
-            file: None,
+            has_narrowed: false,
             partial_line: false,
         };
         Self {
@@ -193,11 +194,8 @@ impl Writer {
             } => {
                 let mut rest = lines;
                 while !rest.is_empty() {
-                    let written = self.write_to(&path, &mut rest, max_bytes, keep);
-                    if let Err(error) = written {
-                        self.file = None; // reopen it, in case it was moved
-                        return Err(SinkError::new(format!("{}: {error}", path.display())));
-                    }
+                    self.write_to(&path, &mut rest, max_bytes, keep)
+                        .map_err(|error| SinkError::new(format!("{}: {error}", path.display())))?;
                 }
                 Ok(())
             }
@@ -213,15 +211,15 @@ impl Writer {
         keep: u32,
     ) -> io::Result<()> {
         let mut length = lines.first().map_or(0, String::len) as u64;
-        let (mut file, mut size) = if let Some(open) = self.file.take() {
-            open
-        } else {
+        if !self.has_narrowed {
             let older = (1..=keep).map(|n| older(path, n));
             for older in older.take_while(|older| older.exists()) {
                 muster_privatefiles::narrow(&older)?;
             }
-            open(path)?
-        };
+            self.has_narrowed = true;
+        }
+        // Each time, because logrotate may have moved or truncated the file.
+        let (mut file, mut size) = open(path)?;
         if size > 0 && size + length > max_bytes {
             drop(file);
             rotate(path, keep)?;
@@ -244,7 +242,6 @@ impl Writer {
         self.partial_line = true;
         file.write_all(fitting.concat().as_bytes())?;
         self.partial_line = false;
-        self.file = Some((file, size + length));
         Ok(())
     }
 }

@@ -6,6 +6,8 @@
 mod body;
 #[cfg(feature = "git")]
 mod git;
+#[cfg(feature = "git")]
+mod git_contents;
 mod log;
 mod mqtt;
 mod secrets;
@@ -17,7 +19,7 @@ use muster_metrics::Metric;
 pub use git::GitSinks;
 pub use log::{LogSinks, LogTarget};
 pub use mqtt::MqttSinks;
-pub use sink::{Sink, SinkError, SinkFactory};
+pub use sink::{Sink, SinkError, SinkFactory, Stored};
 
 /// The metrics of sinks.
 #[cfg(feature = "git")]

@@ -1,10 +1,12 @@
 //! The interface that sinks implement.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use muster_informers::Area;
 use muster_runtime::supervision::IoError;
-use muster_watchrules::rule_events::Event;
+use muster_watchrules::rule_events::{Event, ObjectKey};
 
 /// Creates one configured sink for each cluster.
 pub trait SinkFactory: Send + Sync + std::fmt::Debug {
@@ -31,6 +33,29 @@ pub trait Sink: Send + 'static {
     fn window(&self) -> Duration {
         Duration::ZERO
     }
+
+    /// Returns the objects that it has in these areas. A sink that keeps only events returns `None`.
+    ///
+    /// # Errors
+    ///
+    /// After an error, it is asked again with backoff.
+    fn contents(
+        &mut self,
+        _areas: Vec<Area>,
+    ) -> BoxFuture<'_, Result<Option<Vec<Stored>>, SinkError>> {
+        Box::pin(async { Ok(None) })
+    }
+}
+
+/// An object as a sink has it.
+#[derive(Debug, Clone)]
+pub struct Stored {
+    /// The object.
+    pub key: ObjectKey,
+    /// Its labels.
+    pub labels: BTreeMap<String, String>,
+    /// The hash of its content, unless that is encrypted.
+    pub hash: Option<[u8; 32]>,
 }
 
 /// A delivery failed.

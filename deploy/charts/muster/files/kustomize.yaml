@@ -1509,6 +1509,10 @@ components/watch-rules/rbac.yaml: |
     - apiGroups: [rules.muster.dev]
       resources: [watchrules/status, clusterwatchrules/status]
       verbs: [patch]
+    # Follows the deletion of a rule's namespace: actors/rules/src/rule_store.rs, end_of_deletion.
+    - apiGroups: [""]
+      resources: [namespaces]
+      verbs: [get]
     # Detects new and removed types: actors/rules/src/rule_supervisor.rs, watch_crds. Without
     # this, detection takes up to watch.heartbeat.
     - apiGroups: [apiextensions.k8s.io]

@@ -239,12 +239,15 @@ fn encode(verb: Verb, call: &Call, answer: Answer) -> Response<ApiBody> {
             value_response(code, encoding, &metadata)
         }
         (Answer::Value(code, value), _) => value_response(code, encoding, &value),
-        (Answer::Stream(body), _) if verb == Verb::Watch && encoding == Encoding::Protobuf => {
-            response(
-                StatusCode::OK,
-                "application/vnd.kubernetes.protobuf;stream=watch",
-                body,
-            )
+        (Answer::Stream(body), _) if verb == Verb::Watch => {
+            let media_type = match encoding {
+                Encoding::Protobuf => "application/vnd.kubernetes.protobuf;stream=watch",
+                _ => encoding.media_type(),
+            };
+            let mut watch = response(StatusCode::OK, media_type, body);
+            // Otherwise nginx holds the events back until its buffer is full.
+            (watch.headers_mut()).insert("x-accel-buffering", http::HeaderValue::from_static("no"));
+            watch
         }
         (Answer::Stream(body), _) => response(StatusCode::OK, encoding.media_type(), body),
         (Answer::NoContent, _) => empty(StatusCode::NO_CONTENT),

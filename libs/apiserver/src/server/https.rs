@@ -421,6 +421,7 @@ impl Service<Request<Incoming>> for ConnectionService {
         } = &*self.shared;
         // Tokens and roles are in the store. A 401 would make agents give up their certificates.
         if !server.is_ready() {
+            self.visitor.dismiss();
             return Box::pin(std::future::ready(Ok(not_ready(&request))));
         }
         let mut remote = Remote {
@@ -462,7 +463,17 @@ impl Service<Request<Incoming>> for ConnectionService {
             counted: true,
             user,
         };
-        service.call(request)
+        let (response, visitor) = (service.call(request), self.visitor.clone());
+        Box::pin(async move {
+            let Ok(response) = response.await;
+            // A balancer can then give the client to a replica that has the database.
+            if response.status() == StatusCode::SERVICE_UNAVAILABLE
+                && Box::pin(service.server.store.is_cut_off()).await
+            {
+                visitor.dismiss();
+            }
+            Ok(response)
+        })
     }
 }
 

@@ -145,6 +145,12 @@ impl Store {
         }
     }
 
+    /// Returns whether it fails, and cannot learn of what other servers write either.
+    pub(crate) async fn is_cut_off(&self) -> bool {
+        let is_failing = self.failure().is_some_and(|it| it.borrow().is_some());
+        is_failing && self.catch_up().await.is_err()
+    }
+
     /// Watches the error for which writes are being rejected. Returns `None` for an in-memory
     /// store.
     pub(crate) fn failure(&self) -> Option<watch::Receiver<Option<String>>> {

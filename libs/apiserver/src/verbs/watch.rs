@@ -219,7 +219,9 @@ impl Watch {
                     return self.bookmarks.take().and_then(|_| self.progress());
                 }
                 () = tokio::time::sleep_until(self.next_recheck), if self.call.remote => {
-                    self.is_allowed().then_some(())?;
+                    // Silence must not pass for the absence of changes.
+                    let is_stale = Box::pin(self.call.server.store.is_cut_off()).await;
+                    (self.is_allowed() && !is_stale).then_some(())?;
                     continue;
                 }
                 () = tick(&mut self.bookmarks) => match self.progress() {

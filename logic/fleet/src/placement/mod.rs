@@ -7,6 +7,7 @@ mod scores;
 mod spread;
 mod taints;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
@@ -14,7 +15,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use muster_api::LabelSelector;
 use muster_api::placement::{
-    ClusterClaimSelector, ClusterPredicate, PlacementDecisionStatus, PlacementSpec,
+    ClusterClaimSelector, ClusterPredicate, PlacementDecisionStatus, PlacementSortByType,
+    PlacementSpec,
 };
 use muster_apimachinery::labels::Selector;
 
@@ -38,7 +40,7 @@ pub fn has_other_scheduler(placement: &ObjectMeta) -> bool {
     value.is_some_and(|it| it == "true")
 }
 
-/// Returns the clusters that `spec` selects, sorted by name.
+/// Returns the clusters that `spec` selects, in the order of its `sortBy`.
 ///
 /// A cluster qualifies if it is accepted, its taints are tolerated, and it matches any predicate
 /// (or there are no predicates). If more than `numberOfClusters` qualify, they are ranked by the
@@ -131,6 +133,10 @@ pub fn select_among(
         .map_or(&[][..], |it| &it.spread_constraints);
     let mut names = spread::pick(constraints, &chosen, limit)?;
     names.sort();
+    if spec.sort_by == PlacementSortByType::Score {
+        let scores: BTreeMap<_, _> = chosen.iter().map(|it| (it.name, it.score)).collect();
+        names.sort_by_cached_key(|it| Reverse(scores.get(it).copied()));
+    }
     Ok((names, barred))
 }
 
@@ -139,7 +145,7 @@ pub fn select_among(
 pub struct Group {
     /// Empty for the clusters that no named group selects.
     pub name: String,
-    /// Its clusters, sorted by name.
+    /// Its clusters, in the order of the selection.
     pub clusters: Vec<String>,
 }
 
@@ -416,6 +422,15 @@ mod tests {
             {"requiredClusterSelector": {"claimSelector": {"matchExpressions": [
                 {"key": "region", "operator": "In", "values": ["us"]}]}}}]});
         assert_eq!(select_from(&clusters(), spec, &[]).unwrap(), ["c2", "c3"]);
+    }
+
+    #[test]
+    fn a_selection_can_be_sorted_by_score() {
+        let spec = json!({"sortBy": "Score", "prioritizerPolicy": {}});
+        assert_eq!(
+            select_from(&clusters(), spec, &[]).unwrap(),
+            ["c3", "c2", "c1"]
+        );
     }
 
     #[test]

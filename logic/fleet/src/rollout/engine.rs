@@ -190,7 +190,14 @@ impl Rollout {
         let started = reported.started.or(member.started);
         let stale_success =
             reported.state == ClusterState::Succeeded && was_under_way && reported.since <= started;
-        let since = if stale_success {
+        // The time of an agent whose clock is ahead or behind says nothing, so the first report counts.
+        let is_repeated = member.report.is_some_and(|it| it.state == reported.state)
+            && reported.state == ClusterState::Succeeded
+            && member.started == started
+            && (reported.since >= Some(now) || reported.since < started);
+        let since = if is_repeated && member.since.is_some() {
+            member.since
+        } else if stale_success {
             // The conditions have not transitioned since the previous template, so their timestamps
             // are stale. Count the success from now.
             Some(now)

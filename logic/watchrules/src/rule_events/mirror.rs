@@ -106,6 +106,46 @@ impl Mirror {
         self.known.insert((namespace, name), known);
     }
 
+    /// Takes what the sink really has, for the next list to repair. Returns whether that differs.
+    /// `stored` has the hash of each object if that is known, and the rules that want its deletion if any
+    /// rule selects it. Objects for which an event `is_pending` stay as they are.
+    pub fn correct(
+        &mut self,
+        mut stored: HashMap<Key, (Option<[u8; 32]>, Option<RuleNames>)>,
+        is_pending: impl Fn(&Key) -> bool,
+    ) -> bool {
+        let mut differs = false;
+        self.known.retain(|key, known| match stored.remove(key) {
+            _ if is_pending(key) => true,
+            Some((hash, _)) => {
+                let hash = hash.unwrap_or(known.state.hash);
+                differs |= std::mem::replace(&mut known.state.hash, hash) != hash;
+                true
+            }
+            None => {
+                differs = true;
+                false
+            }
+        });
+        for (key, (hash, on_delete)) in stored {
+            if let Some(on_delete) = on_delete.filter(|_| !is_pending(&key)) {
+                let (uid, hash) = (Arc::default(), hash.unwrap_or_default());
+                self.restore(
+                    key.0,
+                    key.1,
+                    State {
+                        uid,
+                        version: 0,
+                        hash,
+                        on_delete,
+                    },
+                );
+                differs = true;
+            }
+        }
+        differs
+    }
+
     /// Hands the objects of one namespace, or of all, to another area's mirror, where they count as
     /// just seen.
     pub fn hand_over(&mut self, namespace: Option<&str>, to: &mut Self) {

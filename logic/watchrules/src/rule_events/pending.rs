@@ -106,6 +106,11 @@ impl Pending {
         fits && self.bytes + bytes <= self.room.bytes
     }
 
+    /// Returns the objects that have an event.
+    pub fn keys(&self) -> impl Iterator<Item = &ObjectKey> {
+        self.taken.iter().chain(&self.waiting).map(|it| &it.key)
+    }
+
     /// Returns whether the queue is less than half full, so that a relist can proceed.
     pub fn has_headroom(&self) -> bool {
         self.len() * 2 <= self.room.events && self.bytes * 2 <= self.room.bytes

@@ -127,10 +127,7 @@ impl FeedbackPlan {
     /// Returns whether the values may depend on this top-level field. [`FeedbackPlan::evaluate`]
     /// needs only those fields, plus `apiVersion` and `kind`. For a Secret it needs every field.
     pub fn may_read(&self, gvk: Gvk<'_>, field: &str) -> bool {
-        let any = |queries: &[ValueQuery]| {
-            let mut paths = queries.iter().filter_map(|query| query.path.as_ref().ok());
-            paths.any(|path| path.may_read(field))
-        };
+        let any = |queries: &[ValueQuery]| queries.iter().any(|it| it.may_read(field));
         muster_contract::secrets::is_secret(gvk)
             || self.rules.iter().any(|rule| match rule {
                 Rule::WellKnown => well_known::values_for(gvk).map_or(field == "status", any),
@@ -205,7 +202,7 @@ impl Evaluation<'_> {
             return Err(ValueError::VersionMismatch { name: name.clone() });
         }
         let path = query.path.as_ref().map_err(Clone::clone)?;
-        let found = path.eval_within(self.object, &mut self.visits);
+        let found = path.eval_within(query.root(self.object), &mut self.visits);
         if let Some(secret) = &self.secret
             && secret.is_exposed_by(&found, path)
         {

@@ -469,3 +469,17 @@ fn only_equal_rules_share_a_plan() {
     assert!(Arc::ptr_eq(&first, &shared(FeedBackType::WellKnownStatus)));
     assert!(!Arc::ptr_eq(&first, &shared(FeedBackType::JsonPaths)));
 }
+
+#[test]
+fn a_path_may_start_at_the_status() {
+    let paths = serde_json::json!([{"name": "a", "path": r#".conditions[?(@.type=="Available")].status"#},
+        {"name": "b", "path": ".type"}]);
+    let rule = serde_json::from_value(serde_json::json!({"type": "JSONPaths", "jsonPaths": paths}));
+    let plan = FeedbackPlan::compile(&[rule.unwrap()]);
+    let object = serde_json::json!({"apiVersion": "v1", "kind": "X", "type": "own",
+        "status": {"type": "other", "conditions": [{"type": "Available", "status": "True"}]}});
+    let values = plan.evaluate(&object, FeedbackLimits::default()).values;
+    let texts: Vec<_> = values.iter().map(|it| it.value.string.as_deref()).collect();
+    assert_eq!(texts, [Some("True"), Some("own")]);
+    assert!(plan.may_read(Gvk::of(&object), "status"));
+}

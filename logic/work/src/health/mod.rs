@@ -24,6 +24,7 @@ pub mod observation;
 pub mod pods;
 pub mod restarts;
 pub mod revision;
+pub mod sources;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,8 @@ mod workloads;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use muster_api::constants::{MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
+use muster_api::work::{ConditionRule, ConditionRuleType};
 use muster_contract::annotations::HEALTH_ANNOTATION;
 use serde_json::Value;
 
@@ -112,6 +115,7 @@ impl Health {
             return false;
         }
         self.has_reason(NO_STATUS)
+            || self.has_reason(sources::BEHIND)
             || matches!(
                 (gvk.group, gvk.kind),
                 ("apps", _) | ("batch", "Job") | ("", "Pod" | "PersistentVolumeClaim")
@@ -159,6 +163,14 @@ pub fn replaces_pods(group: &str, kind: &str) -> bool {
     )
 }
 
+/// Returns whether the condition rules of an object ask for its health.
+pub fn is_asked_for(rules: &[ConditionRule]) -> bool {
+    rules.iter().any(|it| {
+        it.type_ == ConditionRuleType::WellKnownConditions
+            && [MANIFEST_PROGRESSING, MANIFEST_DEGRADED].contains(&&*it.condition)
+    })
+}
+
 /// Returns whether objects of a type can be anything but healthy, and so are worth a watch.
 pub fn applies_to(gvk: Gvk<'_>) -> bool {
     !is_built_in(gvk) || rule_for(gvk).is_some()
@@ -194,6 +206,13 @@ fn outdated(object: Object<'_>) -> Option<Health> {
         generation.zip(object.integer("/status/observedGeneration"))
         && generation != observed
     {
+        // Flux names a generation in the status only once it has succeeded or given up.
+        let error = object.condition_at("Ready", "False");
+        if let Some(error) =
+            error.filter(|it| it.integer("/observedGeneration") == Some(generation))
+        {
+            return Some(error.progressing());
+        }
         let text = format!("its controller has seen generation {observed}, not {generation}");
         return Some(Health::progressing("LatestGenerationNotObserved", text));
     }

@@ -42,6 +42,13 @@ pub(super) fn changed_at(object: &Value) -> Option<&str> {
     writes.filter_map(|it| it["time"].as_str()?.get(..19)).max()
 }
 
+/// Returns whether a node says that it is not ready, or does not respond.
+pub fn is_down(node: &Value) -> bool {
+    Object(node)
+        .condition("Ready")
+        .is_some_and(|it| !it.is_true())
+}
+
 /// Returns whether a node has been down since before a workload was last written.
 pub fn was_down(node: &Value, workload: &Value) -> bool {
     let ready = Object(node).condition("Ready");

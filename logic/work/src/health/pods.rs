@@ -185,6 +185,35 @@ impl CurrentPods {
     }
 }
 
+/// Returns a label selector for the pods of a custom resource, if it has one.
+pub fn operated_selector(resource: &Value) -> Option<String> {
+    let (object, gvk) = (Object(resource), Gvk::of(resource));
+    match (gvk.group, gvk.kind) {
+        _ if super::is_built_in(gvk) => None,
+        ("postgresql.cnpg.io", "Cluster") => {
+            Some(format!("cnpg.io/cluster={}", object.text("/metadata/name")))
+        }
+        // That is where the scale subresource usually has it.
+        _ => Some(object.text("/status/selector").to_owned()).filter(|it| !it.is_empty()),
+    }
+}
+
+/// Adds the error of one of its pods to a custom resource that is not ready. Only its operator knows
+/// whether that is final.
+pub fn explain_operated(health: Health, pods: &[Value]) -> Health {
+    let blocked = live(pods)
+        .filter(|it| is_open(*it))
+        .filter_map(|it| Some((blocker(it)?, it)));
+    match blocked.min_by_key(|it| !it.0.is_failed()) {
+        Some((cause, pod)) => health.noting(&format!(
+            ": {}, in pod {}",
+            cause.text(),
+            pod.text("/metadata/name")
+        )),
+        None => health,
+    }
+}
+
 /// Returns whether a workload lacks pods, and has no condition that could say why.
 pub fn may_be_refused(workload: &Value) -> bool {
     let (object, gvk) = (Object(workload), Gvk::of(workload));

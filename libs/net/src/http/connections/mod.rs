@@ -17,6 +17,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tower::Service;
@@ -85,6 +86,7 @@ struct Client {
     /// It is written once and then only cloned, so a [`Visitor`] stays unwind safe.
     parsed: AssertUnwindSafe<OnceLock<Box<dyn Any + Send + Sync>>>,
     has_holder: AtomicBool,
+    dismissed: Notify,
 }
 
 impl Visitor {
@@ -128,6 +130,11 @@ impl Visitor {
     /// Marks the connection as authenticated. It is then evicted last, and only while idle.
     pub fn mark_authenticated(&self) {
         self.slot.state().mark_authenticated();
+    }
+
+    /// Ends the connection once its requests have had a moment to finish.
+    pub fn dismiss(&self) {
+        self.client.dismissed.notify_one();
     }
 
     /// Counts a request without a valid token.
@@ -332,7 +339,7 @@ impl Connections {
             let known = &visitor.client.certificate;
             known.get_or_init(|| certificate[..].into());
         }
-        let slot = Arc::clone(&visitor.slot);
+        let (slot, client) = (Arc::clone(&visitor.slot), Arc::clone(&visitor.client));
         let counted = service_fn(move |request: Request<Incoming>| {
             let (guard, mut service) = (visitor.begin(), service.clone());
             async move {
@@ -369,6 +376,7 @@ impl Connections {
                 return;
             }
             () = stop.cancelled() => serving.as_mut().graceful_shutdown(),
+            () = client.dismissed.notified() => serving.as_mut().graceful_shutdown(),
         }
         let _ = timeout(DRAIN_TIMEOUT, serving).await;
     }

@@ -73,9 +73,12 @@ pub(super) fn judge(object: Object<'_>) -> Health {
             Some(fields::progressing(status, name))
         })
         .or_else(|| {
-            let details = || detail(status, MAX_DEPTH).or_else(|| lacking_replicas(object));
+            let details =
+                || detail(status, MAX_DEPTH).or_else(|| lacking_replicas(object, "ready"));
             (!is_settled).then(details)?
         })
+        // Old pods can keep an object ready.
+        .or_else(|| lacking_replicas(object, "updated"))
         .unwrap_or(Health::Succeeded)
 }
 
@@ -275,12 +278,9 @@ fn counters(object: Object<'_>) -> impl Iterator<Item = Counter> {
     })
 }
 
-fn lacking_replicas(object: Object<'_>) -> Option<Health> {
-    let Counter {
-        state,
-        have,
-        wanted,
-    } = counters(object).find(|it| it.have < it.wanted)?;
+fn lacking_replicas(object: Object<'_>, state: &str) -> Option<Health> {
+    let Counter { have, wanted, .. } =
+        counters(object).find(|it| it.state == state && it.have < it.wanted)?;
     Some(Health::progressing(
         "",
         format_args!("{have} of {wanted} replicas are {state}"),

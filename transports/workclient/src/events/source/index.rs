@@ -235,6 +235,18 @@ impl SourceIndex {
             .is_none_or(|entry| entry.needs_status(work))
     }
 
+    /// Returns whether the hub API shows a status other than the one that this source has stored last.
+    pub(super) fn is_overwritten(&self, work: &WorkSummary) -> bool {
+        let entry = self.works.get(&work.uid);
+        entry.is_some_and(|it| it.has_status && it.needs_status(work))
+    }
+
+    /// Returns whether a work has the status with this digest, and no other one is on its way.
+    pub(super) fn still_has(&self, uid: &str, digest: u64) -> bool {
+        let entry = self.works.get(uid);
+        entry.is_some_and(|it| it.stored == digest && it.pending.is_none())
+    }
+
     /// Returns the digest of a work's spec, if the index has it for this version.
     pub(super) fn spec_digest(&self, uid: &str, version: i64) -> Option<NonZeroU64> {
         let entry = self.works.get(uid)?;

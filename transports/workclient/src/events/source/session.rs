@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ use super::in_transit::InTransit;
 use super::index::{Change, SourceIndex};
 use super::message::SourceMessage;
 use super::store::HubWorks;
+use super::summary::WorkSummary;
 use super::trust::Trust;
 use super::write_queue::WriteQueue;
 use crate::events::mailbox::Mailbox;
@@ -33,6 +34,12 @@ use crate::events::{EventLink, EventsError};
 /// How long after its start a source waits for an agent to show itself. OCM's agents do not, and
 /// behind a broker they do not notice that the source has restarted.
 const PRESENCE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How long a status that someone else has written stays. It may be a late echo of an own write.
+const OVERWRITTEN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The works whose statuses seem overwritten, by cluster, each with the digest of that status.
+type Overwritten = Mutex<BTreeMap<ClusterName, BTreeMap<ResourceId, u64>>>;
 
 /// The configuration of the source side.
 #[derive(Debug, Clone)]
@@ -81,6 +88,7 @@ pub struct SourceSession {
     index: watch::Sender<SourceIndex>,
     presence: watch::Sender<BTreeMap<ClusterName, AgentPresence>>,
     writes: WriteQueue,
+    overwritten: Arc<Overwritten>,
     receiver: mpsc::Receiver<SourceMessage>,
     store: Arc<HubWorks>,
     client: SourceClient<WorkCodec, HubWorks>,
@@ -144,6 +152,7 @@ impl SourceSession {
             index,
             presence: watch::Sender::default(),
             writes: WriteQueue::default(),
+            overwritten: Arc::default(),
             receiver,
             client: SourceClient::new(source, Arc::clone(&store), events.options),
             store,
@@ -210,6 +219,37 @@ impl SourceSession {
         });
     }
 
+    /// Later asks a work's agent for its statuses, unless the work has another status by then.
+    fn restore_status(&mut self, work: &WorkSummary) {
+        let cluster = ClusterName::from(&*work.cluster);
+        let mut all = self
+            .overwritten
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let is_scheduled = all.contains_key(&cluster);
+        let own = all.entry(cluster.clone()).or_default();
+        own.insert(work.uid.clone(), work.status_digest);
+        drop(all);
+        if is_scheduled {
+            return;
+        }
+        let (client, index) = (self.client.clone(), self.index.subscribe());
+        let all = Arc::clone(&self.overwritten);
+        let restore = async move {
+            tokio::time::sleep(OVERWRITTEN_TIMEOUT).await;
+            let own = all
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .remove(&cluster);
+            let mut works = own.iter().flatten();
+            if works.any(|(uid, digest)| index.borrow().still_has(uid, *digest)) {
+                // The next connection starts with a resync too.
+                let _ = client.resync(&cluster).await;
+            }
+        };
+        self.tasks.spawn_on(restore, &self.workers);
+    }
+
     /// Drives the session until the future is dropped.
     pub async fn run(mut self, watch: impl Stream<Item = Event<RawManifestWork>> + Unpin) {
         let mut watch = watch.fuse();
@@ -261,6 +301,9 @@ impl SourceSession {
             }
             SourceMessage::WorkObserved(work) => {
                 self.store.judge_new_store(|| Trust::Trusted);
+                if index.is_overwritten(&work) {
+                    self.restore_status(&work);
+                }
                 self.publish(&work.uid, index.observe(&work));
             }
             SourceMessage::WorkRemoved(uid) => self.publish(&uid, index.mark_removed(&uid)),

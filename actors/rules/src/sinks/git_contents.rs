@@ -1,0 +1,39 @@
+//! Reads back the objects of a `git` sink.
+
+use muster_gitfiles::{Branch, FilePath, GitError, ObjectName};
+use muster_informers::Area;
+use muster_watchrules::rule_events::ObjectKey;
+use muster_watchrules::watch_rules::content_hash;
+use serde::Deserialize;
+
+use super::secrets::SECRETS;
+use super::sink::Stored;
+use crate::observation::object_key;
+
+/// Returns the objects of these areas, blocking the thread. Other files are not the sink's.
+pub(super) fn read(branch: &Branch, areas: &[Area]) -> Result<Vec<Stored>, GitError> {
+    branch.read_each(|path| key_of(path, areas), stored)
+}
+
+fn key_of(path: &FilePath, areas: &[Area]) -> Option<ObjectKey> {
+    let file = ObjectName::parse(path)?;
+    let namespace = file.namespace.unwrap_or_default();
+    let area = areas.iter().find(|area| {
+        let of = &area.resource;
+        [of.group(), of.version(), of.resource()] == [&file.group, &file.version, &file.resource]
+            && area.has(&namespace)
+    })?;
+    Some(object_key(area, namespace, file.name))
+}
+
+fn stored(key: ObjectKey, file: &[u8]) -> Stored {
+    // A file that is no YAML differs from every object.
+    let documents = muster_yaml::documents::values("", file).unwrap_or_default();
+    let object = documents.into_iter().next().unwrap_or_default().1;
+    let is_secret = (key.resource.group(), key.resource.resource()) == SECRETS;
+    Stored {
+        labels: Deserialize::deserialize(&object["metadata"]["labels"]).unwrap_or_default(),
+        hash: (!is_secret).then(|| content_hash(&object)),
+        key,
+    }
+}

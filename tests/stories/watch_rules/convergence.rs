@@ -1,0 +1,175 @@
+//! Whatever happens to a sink, it ends up with what the cluster has.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, ensure};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use serde_json::{Value, json};
+
+use super::fixtures::{RuleFixture, config_map, rule};
+use super::repository::Repository;
+use crate::support::knobs::number;
+use crate::support::live::LIMIT;
+use crate::support::{Story, World, eventually, unique_name};
+
+pub(crate) fn stories() -> Vec<Story> {
+    on_embedded![
+        a_repository_ends_up_with_the_cluster_after_any_faults,
+        a_log_follows_its_path_and_a_namespace_to_its_end,
+    ]
+}
+
+const OBJECTS: u32 = 8;
+const STEPS: u32 = 16;
+
+/// Each round changes objects, rules, the branch and the agent's state while the agent is up or down.
+async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) -> Result<()> {
+    let dir = world.dir(&unique_name("converging"))?;
+    let (repository, state) = (Repository::new(&dir, "git")?, dir.join("state"));
+    let settings = format!(
+        "{}[rules]\ndata_dir = '{}'\n",
+        repository.settings(),
+        state.display()
+    );
+    let mut ruled = RuleFixture::with(&world, &settings).await?;
+    let folder = format!("clusters/{0}/v1/configmaps/{0}/", ruled.agent.name());
+    let to_git = |name: &str| {
+        let mut rule = rule(name, &["configmaps"]);
+        rule["spec"]["destination"] = json!("git");
+        rule
+    };
+    ruled.create_rule(&to_git("maps")).await?;
+    let mut cluster = BTreeMap::from([("first".to_owned(), "0".to_owned())]);
+    ruled.apply(&config_map("first", "0")).await?;
+    agrees(&repository, &folder, &cluster).await?;
+    let foreign = [
+        "README.md".to_owned(),
+        "clusters/other/v1/configmaps/a/b.yaml".to_owned(),
+        format!("{folder}notes.txt"),
+    ];
+    for file in &foreign {
+        repository.push(file, Some("theirs"))?;
+    }
+    for seed in 0..number("MUSTER_SINK_ROUNDS", 4) {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let killed_at = rng.random_range(0..STEPS);
+        for step in 0..STEPS {
+            if step == killed_at {
+                ruled.agent.kill().await?;
+            }
+            let (name, value) = (
+                format!("map-{}", rng.random_range(0..OBJECTS)),
+                format!("{seed}-{step}"),
+            );
+            let edited = config_map(&name, "edited").to_string();
+            let push = async |text| {
+                let file = format!("{folder}{name}.yaml");
+                eventually(LIMIT, "the push", || async { repository.push(&file, text) }).await
+            };
+            match rng.random_range(0..10) {
+                0..4 => {
+                    ruled.apply(&config_map(&name, &value)).await?;
+                    cluster.insert(name, value);
+                }
+                4..6 => {
+                    ruled
+                        .kubectl(&["delete", "cm", &name, "--ignore-not-found"])
+                        .await?;
+                    cluster.remove(&name);
+                }
+                6 => push(None).await?,
+                7 => push(Some(&edited)).await?,
+                8 => ruled.apply(&to_git("more")).await?,
+                _ => drop(
+                    ruled
+                        .kubectl(&["delete", "wr", "more", "--ignore-not-found"])
+                        .await?,
+                ),
+            }
+        }
+        if seed % 2 == 1 {
+            std::fs::remove_dir_all(&state)?;
+        }
+        ruled.agent.run().await?;
+        agrees(&repository, &folder, &cluster).await?;
+    }
+    for file in &foreign {
+        repository.file_is(file, |it| it == "theirs").await?;
+    }
+    Ok(())
+}
+
+async fn agrees(
+    repository: &Repository,
+    folder: &str,
+    cluster: &BTreeMap<String, String>,
+) -> Result<()> {
+    eventually(
+        LIMIT,
+        "the repository to have the cluster's objects",
+        || async {
+            let mut stored = BTreeMap::new();
+            for file in repository.files()?.lines() {
+                if let Some(name) = file
+                    .strip_prefix(folder)
+                    .and_then(|it| it.strip_suffix(".yaml"))
+                {
+                    let object: Value = serde_saphyr::from_str(
+                        &repository.git(&["show", &format!("main:{file}")])?,
+                    )?;
+                    stored.insert(
+                        name.to_owned(),
+                        object["data"]["a"].as_str().unwrap_or_default().to_owned(),
+                    );
+                }
+            }
+            ensure!(stored == *cluster, "{stored:?}, not {cluster:?}");
+            Ok(())
+        },
+    )
+    .await
+}
+
+async fn a_log_follows_its_path_and_a_namespace_to_its_end(world: World) -> Result<()> {
+    let ruled = RuleFixture::new(&world).await?;
+    ruled.create_rule(&rule("maps", &["configmaps"])).await?;
+    ruled.apply(&config_map("slow", "1")).await?;
+    ruled.reports_that("slow", &["CREATE slow 1"]).await?;
+    std::fs::rename(&ruled.file, ruled.file.with_extension("moved"))?;
+    // The finalizer of this Secret keeps the namespace terminating after its rule has gone.
+    let holder = json!({"apiVersion": "v1", "kind": "Secret",
+        "metadata": {"name": "holder", "finalizers": ["example.org/hold"]}});
+    ruled.apply(&holder).await?;
+    ruled.apply(&config_map("slow", "2")).await?;
+    ruled.reports_that("slow", &["UPDATE slow 2"]).await?;
+    ruled
+        .kubectl(&["delete", "namespace", ruled.agent.name(), "--wait=false"])
+        .await?;
+    ruled
+        .reports_that("slow", &["UPDATE slow 2", "DELETE slow -"])
+        .await?;
+
+    // That is longer than the agent takes to drop the watch of a deleted rule.
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    ensure!(
+        ruled
+            .kubectl(&["get", "wr", "-o", "name"])
+            .await?
+            .is_empty()
+    );
+    ensure!(
+        ruled.watches().await? > 0.5,
+        "the rule has ended before its namespace"
+    );
+    ruled
+        .kubectl(&[
+            "patch",
+            "secret",
+            "holder",
+            "-p",
+            r#"{"metadata":{"finalizers":null}}"#,
+        ])
+        .await?;
+    ruled.metrics_are(&[("muster_watches_open", "", 0.0)]).await
+}
