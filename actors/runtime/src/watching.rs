@@ -493,8 +493,11 @@ mod tests {
             for parameter in ["watch=true", "timeoutSeconds=50", "resourceVersion=7"] {
                 assert!(request.contains(parameter), "{request}");
             }
+            // It asks whether the server was restored meanwhile.
+            let request = timeout(Duration::from_secs(60), requests.recv()).await;
+            assert!(request.unwrap().unwrap().ends_with("limit=1"));
+            assert!(health.not_ready()[0].contains("silent"));
         }
-        assert!(health.not_ready().is_empty());
     }
 
     #[tokio::test(start_paused = true)]

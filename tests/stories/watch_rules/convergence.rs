@@ -143,9 +143,8 @@ async fn a_log_follows_its_path_and_a_namespace_to_its_end(world: World) -> Resu
     ruled.apply(&holder).await?;
     ruled.apply(&config_map("slow", "2")).await?;
     ruled.reports_that("slow", &["UPDATE slow 2"]).await?;
-    ruled
-        .kubectl(&["delete", "namespace", ruled.agent.name(), "--wait=false"])
-        .await?;
+    let delete = ["delete", "namespace", ruled.agent.name(), "--wait=false"];
+    ruled.agent.spoke().kubectl(&delete).await?.ok()?;
     ruled
         .reports_that("slow", &["UPDATE slow 2", "DELETE slow -"])
         .await?;

@@ -55,8 +55,8 @@ type Job = (Vec<String>, oneshot::Sender<Result<(), SinkError>>);
 #[derive(Debug)]
 struct Writer {
     target: LogTarget,
-    /// Whether the rotated files have got their permissions.
-    has_narrowed: bool,
+    /// Stays open until the path is opened again, because the reader of a pipe ends with its last writer.
+    file: Option<File>,
     /// Whether the last write may have left an unterminated line.
     partial_line: bool,
 }
@@ -73,7 +73,7 @@ impl LogSinks {
     pub fn new(target: LogTarget) -> Self {
         let writer = Writer {
             target,
-            has_narrowed: false,
+            file: None,
             partial_line: false,
         };
         Self {
@@ -211,12 +211,11 @@ impl Writer {
         keep: u32,
     ) -> io::Result<()> {
         let mut length = lines.first().map_or(0, String::len) as u64;
-        if !self.has_narrowed {
+        if self.file.is_none() {
             let older = (1..=keep).map(|n| older(path, n));
             for older in older.take_while(|older| older.exists()) {
                 muster_privatefiles::narrow(&older)?;
             }
-            self.has_narrowed = true;
         }
         // Each time, because logrotate may have moved or truncated the file.
         let (mut file, mut size) = open(path)?;
@@ -241,7 +240,7 @@ impl Writer {
         let fitting = lines.split_off(..count).unwrap_or_default();
         self.partial_line = true;
         file.write_all(fitting.concat().as_bytes())?;
-        self.partial_line = false;
+        (self.partial_line, self.file) = (false, Some(file));
         Ok(())
     }
 }

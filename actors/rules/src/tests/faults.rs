@@ -23,7 +23,8 @@ async fn a_silent_connection_is_replaced_within_90_seconds() {
     world.write("a", "x", "1", json!({})).await;
     world.expect_events("one", &["CREATE x"]).await;
     assert!(before.elapsed() < Duration::from_secs(90));
-    assert_eq!(world.gate.asked(MAPS_OF_A, false).len(), lists);
+    // That list has a single item, and shows whether the server was restored meanwhile.
+    assert_eq!(world.gate.asked(MAPS_OF_A, false).len(), lists + 1);
     world.end().await;
 }
 

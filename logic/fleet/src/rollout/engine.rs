@@ -194,7 +194,7 @@ impl Rollout {
         let is_repeated = member.report.is_some_and(|it| it.state == reported.state)
             && reported.state == ClusterState::Succeeded
             && member.started == started
-            && (reported.since >= Some(now) || reported.since < started);
+            && reported.since.is_none_or(|it| Some(it) < started);
         let since = if is_repeated && member.since.is_some() {
             member.since
         } else if stale_success {

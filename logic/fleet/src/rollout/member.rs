@@ -66,10 +66,11 @@ impl Timing {
     }
 
     /// Returns whether a cluster has reported its state within the time that it had to succeed.
-    pub fn is_early(self, report: Report) -> bool {
+    pub fn is_early(self, report: Report, now: Timestamp) -> bool {
         let time = self.deadline().saturating_add(self.soak());
         let end = report.started.map(|it| saturating_add(it, time));
-        report.is_late || report.since <= end
+        let is_applied = report.state != ClusterState::ToApply;
+        report.is_late || report.since.or(is_applied.then_some(now)) <= end
     }
 
     /// Judges a cluster outside the rollout, whichever revision its report is about. No deadline counts

@@ -18,8 +18,9 @@
 //! `clusterIP: None`, and a dual-stack one keeps its IP families. A manually chosen address looks
 //! like an assigned one and is removed.
 
+use muster_contract::hash::sha256;
 use muster_contract::manifest::Gvk;
-use muster_work::apply::{strip_null_timestamps, value_hash};
+use muster_work::apply::strip_null_timestamps;
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 use serde_json::{Map, Value};
@@ -244,7 +245,21 @@ fn remove(fields: &mut Map<String, Value>, path: &[&str], when: When) {
 /// Hashes a sanitized object, ignoring key order. An update with the same hash changed nothing that
 /// an author wrote.
 pub fn content_hash(object: &Value) -> [u8; 32] {
-    value_hash(object)
+    /// Writes `1.0` as `1`, which is what a YAML file or Kubernetes makes of it.
+    struct WholeFloats;
+    impl serde_json::ser::Formatter for WholeFloats {
+        fn write_f64<W: ?Sized + std::io::Write>(
+            &mut self,
+            to: &mut W,
+            value: f64,
+        ) -> std::io::Result<()> {
+            write!(to, "{value}")
+        }
+    }
+    let mut json = serde_json::Serializer::with_formatter(Vec::with_capacity(1024), WholeFloats);
+    // Encoding a `Value` cannot fail, and its keys are sorted.
+    let _ = object.serialize(&mut json);
+    sha256(&json.into_inner())
 }
 
 /// Serializes an object in conventional order: `apiVersion`, `kind`, `metadata` (name and namespace

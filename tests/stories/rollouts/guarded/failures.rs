@@ -125,6 +125,9 @@ async fn a_workload_that_stays_unready_passes_unless_health_is_checked(world: Wo
         })
         .await
     };
+    // A cluster that is still on its way to one release keeps its slot from the next.
+    let limit = "/spec/placementRefs/0/rolloutStrategy/progressive/maxConcurrency";
+    fleet.put(limit, json!(3)).await?;
     fleet.roll_to(failing("node-lost")).await?;
     is_unready("NodeLost").await?;
     // It is unready for one pace at a time, which has to outlast a probe.

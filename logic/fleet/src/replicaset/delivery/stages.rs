@@ -145,7 +145,7 @@ impl ReplicaSet {
             // One that falls sick long afterwards is no longer on its way.
             if phase.is_failing()
                 && is_unproven(&release)
-                && (place.rollout.timing()).is_early(report_of(work, self.now))
+                && (place.rollout.timing()).is_early(report_of(work, self.now), self.now)
             {
                 let failed = own.failed.entry(place.wave).or_default();
                 *failed = (failed.0.or(Some(cluster)), failed.1 + 1);

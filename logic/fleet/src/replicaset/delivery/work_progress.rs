@@ -12,7 +12,7 @@ pub(crate) fn report_of(work: &WorkFacts, now: Timestamp) -> Report {
     Report {
         state,
         // A spoke whose clock runs ahead must not delay other clusters.
-        since: since.map(|since| since.min(now)),
+        since: since.filter(|since| *since <= now),
         started: work.started,
         observed_seconds: (conditions.is_observed).then_some(conditions.observed_seconds),
         has_replaced_pods: conditions.has_replaced_pods,

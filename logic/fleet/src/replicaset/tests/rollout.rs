@@ -174,6 +174,29 @@ fn status_matches_the_upstream_design_example() {
     );
 }
 
+#[test]
+fn a_soak_has_its_length_whatever_the_clock_of_the_agent_says() {
+    for hours in [2, -2] {
+        let strategy = progressive(&json!({"maxConcurrency": 1, "minSuccessTime": "1m"}));
+        let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2"]));
+        assert_eq!(fixture.actions(), ["create c1"]);
+        let mut facts = work(V1, "AVp");
+        facts.started = Some(fixture.now);
+        let own = &mut facts.conditions;
+        for condition in [&mut own.applied, &mut own.available, &mut own.progressing] {
+            condition.as_mut().unwrap().transition =
+                fixture.now + SignedDuration::from_hours(hours);
+        }
+        for has_replaced_pods in [false, true] {
+            facts.conditions.has_replaced_pods = has_replaced_pods;
+            fixture.set.set_work(key("c1"), facts.clone());
+            assert!(fixture.actions().is_empty(), "{hours}");
+            fixture.advance(30);
+        }
+        assert_eq!(fixture.actions(), ["create c2"], "{hours}");
+    }
+}
+
 /// If a new template causes no transition, condition timestamps do not show when it succeeded.
 #[test]
 fn soak_counts_from_success_with_the_new_template() {

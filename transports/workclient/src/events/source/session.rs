@@ -35,7 +35,7 @@ use crate::events::{EventLink, EventsError};
 /// behind a broker they do not notice that the source has restarted.
 const PRESENCE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How long a status that someone else has written stays. It may be a late echo of an own write.
+/// How long a status that someone else has written stays. It may be a late echo of this source's write.
 const OVERWRITTEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The works whose statuses seem overwritten, by cluster, each with the digest of that status.
