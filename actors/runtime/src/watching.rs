@@ -487,14 +487,15 @@ mod tests {
         assert!(matches!(seen.next().await, Some(WatchEvent::Listing)));
         assert!(matches!(seen.next().await, Some(WatchEvent::Listed)));
         assert!(!requests.recv().await.unwrap().contains("watch=true"));
-        for _ in 0..3 {
+        for failures in 1..=3 {
             let request = timeout(Duration::from_secs(60), requests.recv()).await;
             let request = request.unwrap().unwrap();
             for parameter in ["watch=true", "timeoutSeconds=50", "resourceVersion=7"] {
                 assert!(request.contains(parameter), "{request}");
             }
-            // It asks whether the server was restored meanwhile.
-            let request = timeout(Duration::from_secs(60), requests.recv()).await;
+            // After the silence and a backoff, it asks whether the server was restored meanwhile.
+            let limit = Duration::from_secs(56 + (1 << failures));
+            let request = timeout(limit, requests.recv()).await;
             assert!(request.unwrap().unwrap().ends_with("limit=1"));
             assert!(health.not_ready()[0].contains("silent"));
         }

@@ -3,6 +3,7 @@
 //! [`client()`] and [`watcher`] take the place of kube's. ADRs 0035 and 0036 say why.
 
 pub mod api_text;
+mod apply_patch;
 mod client;
 mod collection;
 mod credentials;
@@ -26,6 +27,7 @@ pub mod probe;
 mod sparing;
 mod throttling;
 
+pub use apply_patch::apply_patch;
 pub use client::{client, multiplexed_client, unchecked_client};
 pub use collection::Collection;
 pub use deadline::ListTooLarge;

@@ -191,6 +191,14 @@ async fn a_custom_resource_waits(bed: &Bed) -> Result<()> {
         &format!("/apis/{group}/v1/namespaces/{}/widgets", app.name),
         "a",
     );
+    let mut pod = workload("Pod", "missing:1");
+    pod = json!({"metadata": {"name": "operated", "labels": {"widget": "a"}},
+        "spec": pod["spec"]["template"]["spec"].take()});
+    bed.live(&app.path("pods"), "operated").create(&pod).await?;
+    let down =
+        json!({"selector": "widget=a", "conditions": [{"type": "Ready", "status": "False"}]});
+    widget.set_status(down).await?;
+    app.waits("in pod operated").await?;
     let stalled =
         json!({"conditions": [{"type": "Stalled", "status": "True", "reason": "Invalid"}]});
     widget.set_status(stalled).await?;

@@ -20,6 +20,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_custom_hook_is_deleted_only_once_it_has_succeeded,
         a_dropped_service_account_leaves_its_workload,
         a_node_that_was_down_is_named_and_fails_no_daemon_set,
+        characters_that_yaml_treats_specially_arrive,
     ]
 }
 
@@ -178,9 +179,37 @@ async fn a_node_that_was_down_is_named_and_fails_no_daemon_set(
     let mut logs = deployment("logs", "logs:1");
     logs["kind"] = json!("DaemonSet");
     logs["spec"]["template"]["spec"]["tolerations"] = json!([{"operator": "Exists"}]);
-    let released = site.apply(0, &format!("logs {WAIT}"), &[logs]).await;
-    let named = format!("down before the release: {name}");
-    let named = site.says("logs", &named).await;
+    let named = async {
+        site.apply(0, &format!("logs {WAIT}"), &[logs.clone()])
+            .await?;
+        let before = format!("down before the release: {name}");
+        site.says("logs", &before).await?;
+
+        // The release may be what has taken a node down afterwards.
+        let later = json!({"conditions": [{"type": "Ready", "status": "Unknown",
+            "lastTransitionTime": "2999-01-01T00:00:00Z"}]});
+        node.set_status(later).await?;
+        logs["metadata"]["name"] = json!("later");
+        logs["spec"]["selector"]["matchLabels"] = json!({"later": "true"});
+        logs["spec"]["template"]["metadata"]["labels"] = json!({"later": "true"});
+        site.apply(0, "later", &[logs]).await?;
+        let since = format!("nodes that are down: {name}");
+        site.says("later", &since).await.map(drop)
+    };
+    let named = Box::pin(named).await;
     node.delete().await?;
-    released.and(named.map(drop))
+    named
+}
+
+async fn characters_that_yaml_treats_specially_arrive(servers: Arc<Servers>) -> Result<()> {
+    let (site, line) = (Site::new(&servers, "").await?, format!("text {WAIT}"));
+    for text in ["a \u{2028} b \u{2029} c", "a \u{85} b\u{7f}\u{9f}\u{feff}"] {
+        let mut map = object("v1", "ConfigMap", "text");
+        map["data"] = json!({"text": text});
+        site.apply(0, &line, &[map]).await?;
+        let maps = site.collection("configmaps");
+        let live = site.bed.live(&maps, "text").get().await?;
+        ensure!(live["data"]["text"] == text, "{live}");
+    }
+    Ok(())
 }

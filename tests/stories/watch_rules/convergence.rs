@@ -9,8 +9,10 @@ use serde_json::{Value, json};
 
 use super::fixtures::{RuleFixture, config_map, rule};
 use super::repository::Repository;
+use super::restarts::flags;
 use crate::support::knobs::number;
 use crate::support::live::LIMIT;
+use crate::support::own_process::OwnProcess;
 use crate::support::{Story, World, eventually, unique_name};
 
 pub(crate) fn stories() -> Vec<Story> {
@@ -90,6 +92,16 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
         }
         if seed % 2 == 1 {
             std::fs::remove_dir_all(&state)?;
+        }
+        if seed % 4 == 2 {
+            // Another leader takes over, with a state of its own. The next round finds the old state.
+            let file = dir.join("successor.toml");
+            std::fs::write(&file, repository.settings())?;
+            let mut successor = OwnProcess::agent(&[], &flags(&ruled, &file), |it| it)?;
+            successor.says("acquired the lease").await?;
+            agrees(&repository, &folder, &cluster).await?;
+            successor.terminate().await?;
+            successor.ended().await?;
         }
         ruled.agent.run().await?;
         agrees(&repository, &folder, &cluster).await?;

@@ -13,6 +13,7 @@ use muster_contract::manifest::Gvk;
 use tokio::time::Instant;
 
 use crate::client::calls::{ApiError, Calls, within_limit};
+use crate::client::served;
 
 /// Minimum time between two discoveries of one group version.
 const REFRESH_AFTER: Duration = Duration::from_secs(1);
@@ -105,6 +106,20 @@ impl RestMapper {
                 kind: gvk.kind.to_owned(),
             }),
         }
+    }
+
+    /// Returns another version of its group that has this kind.
+    pub(crate) async fn other_version(&self, gvk: Gvk<'_>) -> Option<String> {
+        for version in served::versions(&self.calls, gvk.group).await.ok()? {
+            let other = Gvk {
+                version: &version,
+                ..gvk
+            };
+            if self.find(other).await.is_ok() {
+                return Some(group_version(other));
+            }
+        }
+        None
     }
 
     /// Evicts a kind whose cached path returned a 404.

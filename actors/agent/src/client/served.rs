@@ -152,7 +152,7 @@ pub(crate) async fn served(calls: &Calls, group: &str, resource: &str) -> Result
     }
 }
 
-async fn versions(calls: &Calls, group: &str) -> Result<Vec<String>, ApiError> {
+pub(crate) async fn versions(calls: &Calls, group: &str) -> Result<Vec<String>, ApiError> {
     if group.is_empty() {
         return Ok(vec!["v1".to_owned()]);
     }

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use muster_api::constants::DEFAULT_FIELD_MANAGER;
 use muster_contract::secrets;
+use muster_kubeclient::apply_patch;
 use muster_work::apply::refusal::shorten;
 use muster_work::plan::step::Write;
 use serde::Serialize;
@@ -116,7 +117,8 @@ impl Writer {
                     dry_run,
                     ..PatchParams::apply(manager)
                 };
-                requests.patch(target.name, &params, &Patch::Apply(object))
+                let patch = apply_patch(object).map_err(|it| ApiError::Malformed(it.to_string()));
+                requests.patch(target.name, &params, &patch?)
             }
         };
         let answer = self.noted(self.calls.send_for_warnings(request).await);

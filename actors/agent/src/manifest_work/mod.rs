@@ -5,7 +5,8 @@
 //! exactly one more. Failures are retried. A work is polled, unless the [`ChangeDetector`] finds that
 //! its objects are as the last pass has left them.
 //!
-//! Observations go into the status without a pass. If they indicate drift, a pass follows.
+//! Observations go into the status without a pass. An edited object is compared with its
+//! manifest, and a pass follows only if it has drifted.
 //!
 //! The actor of the first work of a large set applies all its parts. The others only wait for it.
 //!
@@ -312,7 +313,11 @@ impl ManifestWork {
     }
 
     fn start_report(&mut self, ctx: &mut Context<Self>) {
-        let changes = self.observations.take(&mut self.memory.subscriptions);
+        let mut changes = self.observations.take(&mut self.memory.subscriptions);
+        // After a failure, any edit may be the remedy.
+        if changes.needs_pass || self.last_result != Some(ReconcileResult::Ok) {
+            changes.needs_pass |= !std::mem::take(&mut changes.edited).is_empty();
+        }
         let change = if changes.any_gone {
             Change::Deletion
         } else {
@@ -325,17 +330,21 @@ impl ManifestWork {
             }
         } else if !self.memory.is_of(&self.work) {
             self.dispatch(Event::PassRequested, ctx);
-        } else if !changes.reportable.is_empty() {
+        } else if !changes.reportable.is_empty() || !changes.edited.is_empty() {
             let (env, work) = (Arc::clone(&self.env), self.work.clone());
-            let version = Arc::clone(&work.resource_version);
+            // A report that only reads is not free either.
+            let is_free = changes.edited.is_empty();
+            let version = is_free.then(|| Arc::clone(&work.resource_version));
             let memory = std::mem::take(&mut self.memory);
-            let task = async move { report(&env, work, memory, &changes.reportable).await };
+            let task = async move {
+                report(&env, work, memory, &changes.reportable, &changes.edited).await
+            };
             let task = wrap_future::<_, Self>(self.io.run(task));
             ctx.spawn(task.map(move |outcome, actor, ctx| {
                 if changes.needs_pass || outcome.as_ref().is_ok_and(|outcome| outcome.again) {
                     actor.schedule_repair(change, ctx);
                 }
-                actor.report_finished(outcome, &version, ctx);
+                actor.report_finished(outcome, version.as_deref(), ctx);
             }));
             return;
         } else if changes.needs_pass {
@@ -347,7 +356,7 @@ impl ManifestWork {
     fn report_finished(
         &mut self,
         outcome: Result<Outcome, IoError>,
-        version_before: &str,
+        version_before: Option<&str>,
         ctx: &mut Context<Self>,
     ) {
         let error = match outcome {
@@ -355,7 +364,7 @@ impl ManifestWork {
                 self.memory = outcome.memory;
                 let version = outcome.work.as_ref().map(|work| &*work.resource_version);
                 if outcome.error.is_none() {
-                    if version == Some(version_before) {
+                    if version_before.is_some() && version == version_before {
                         self.pace.refund();
                     }
                     self.take_written(outcome.work);

@@ -1,5 +1,7 @@
 //! The observations that a work has received but not yet acted on.
 
+use std::sync::Arc;
+
 use muster_informers::{
     Coverage, CoverageChanged, ObjectState, Observation, Observed, SubscriptionId,
 };
@@ -12,7 +14,9 @@ use super::subscriptions::Subscriptions;
 pub(crate) struct Changes {
     /// The observations to write to the status.
     pub(crate) reportable: Vec<(SubscriptionId, Observation)>,
-    /// An object may have drifted, or its reason for being polled has changed.
+    /// The keys of the objects that have changed outside their status.
+    pub(crate) edited: Vec<Arc<str>>,
+    /// An object has gone, or its reason for being polled has changed.
     pub(crate) needs_pass: bool,
     /// An object was deleted or is missing.
     pub(crate) any_gone: bool,
@@ -76,10 +80,14 @@ impl PendingObservations {
             ..Changes::default()
         };
         for (id, observation) in self.accepted.drain() {
-            changes.any_gone |= !matches!(observation.state, ObjectState::Present(_));
+            let is_gone = !matches!(observation.state, ObjectState::Present(_));
+            changes.any_gone |= is_gone;
             let object = subscriptions.by_id(&id);
             if object.is_some_and(|object| object.is_behind(&observation)) {
-                changes.needs_pass |= observation.change.drifted;
+                changes.needs_pass |= observation.change.drifted && is_gone;
+                if observation.change.drifted && !is_gone {
+                    changes.edited.push(Arc::clone(id.key()));
+                }
                 if observation.change.reportable {
                     changes.reportable.push((id, observation));
                 }

@@ -6,9 +6,7 @@ use muster_api::work::ManifestResourceMeta;
 use muster_contract::dry_run::DryRun;
 use muster_contract::manifest::{Gvk, ManifestError, ParsedManifest, defined_types};
 use muster_watchdog::working_on;
-use muster_work::autoscalers::Autoscalers;
 use muster_work::conditions::{ApplyFailure, describe};
-use muster_work::keys::Keys;
 use muster_work::plan::sequence::{Role, Sequence, Turn};
 
 use crate::apply_error::ApplyError;
@@ -32,12 +30,7 @@ pub(super) async fn apply_all(
     places: &[Place],
     is_assembled: bool,
 ) -> Vec<Object> {
-    if pass.limits.policy.set.is_some() {
-        pass.tally.autoscalers = Autoscalers::of(parsed.iter().flatten());
-    }
-    if parsed.iter().flatten().any(|it| it.gvk().kind == "Secret") {
-        pass.tally.keys = Keys::of(parsed.iter().flatten().map(|it| &it.object));
-    }
+    pass.tally.survey(pass.limits, &parsed);
     let mut sequence = Sequence::new(parsed, pass.memory.ledger.release.as_ref());
     let mut objects: Vec<Option<Object>> = places.iter().map(|_| None).collect();
     while let Some(turn) = sequence.next(pass.memory.ledger.release.as_mut()) {
@@ -196,7 +189,7 @@ async fn identify(
                     let message = format!("waiting for the CRD of {} to be established", meta.kind);
                     Unread::waiting(ApplyFailure::WaitingForCluster, message)
                 }
-                _ => unidentified(&error, Tracked::Unresolved),
+                _ => not_served(pass, parsed, &error).await,
             };
             pass.tally.requeue.types = true;
             return Err(unread);
@@ -221,6 +214,17 @@ async fn identify(
         ));
     }
     Ok(())
+}
+
+/// Reports a kind that the cluster lacks. If only the version is missing, the text names another.
+async fn not_served(pass: &Pass<'_>, parsed: &ParsedManifest, error: &MapError) -> Unread {
+    let other = Box::pin(pass.env.spoke.mapper.other_version(parsed.gvk())).await;
+    let remedy = other.map(|other| {
+        let own = parsed.api_version();
+        format!(" in {own}; change the manifest's apiVersion to {other}")
+    });
+    let text = format!("{error}{}", remedy.unwrap_or_default());
+    Unread::failed(&text, ReadOutcome::Unidentified, Tracked::Unresolved)
 }
 
 /// Returns whether the work, or another of its set, defines a type that the cluster lacks.

@@ -4,6 +4,7 @@
 //! [gate](crate::gate).
 
 mod ancestry;
+mod check;
 mod contents;
 pub(crate) mod deletion;
 mod dependents;

@@ -151,7 +151,7 @@ pub(super) async fn object<'a>(
 }
 
 /// An apply without force would reset a count that leaves the manifest.
-fn leave_replicas(
+pub(super) fn leave_replicas(
     pass: &Pass<'_>,
     subject: &Subject<'_>,
     parsed: &mut ParsedManifest,

@@ -419,7 +419,7 @@ impl Job<'_> {
     }
 }
 
-fn limits<'a>(
+pub(super) fn limits<'a>(
     env: &Env,
     parts: &'a [Part<'a>],
     rights: &'a Rights,

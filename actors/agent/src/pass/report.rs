@@ -16,6 +16,7 @@ use crate::application::Application;
 use crate::env::Env;
 use crate::metrics::{self, ReconcileResult};
 use crate::object_key::key_of;
+use crate::pass::check::are_harmless;
 use crate::pass::health::{awaits_pods, conditions};
 use crate::pass::memory::Memory;
 use crate::pass::outcome::Outcome;
@@ -23,11 +24,13 @@ use crate::pass::work_status::{self, ObservedManifest};
 use crate::work::Work;
 
 /// Patches the statuses of an application that has had a pass. Skips subscriptions that have ended.
+/// Asks for a pass if one of the `edited` objects needs it.
 pub(crate) async fn report(
     env: &Env,
     work: Work,
     memory: Memory,
     observations: &[(SubscriptionId, Observation)],
+    edited: &[Arc<str>],
 ) -> Outcome {
     let application = Application::of(env, work.clone());
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Ok);
@@ -56,6 +59,10 @@ pub(crate) async fn report(
     }
     for (_, observation) in observations.iter().filter(|_| outcome.error.is_none()) {
         metrics::feedback_latency(observation.since.elapsed());
+    }
+    if !edited.is_empty() && !outcome.again {
+        let are_harmless = are_harmless(env, &application, &mut outcome.memory, edited);
+        outcome.again = !Box::pin(are_harmless).await;
     }
     outcome
 }

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use muster_api::work::AppliedManifestResourceMeta;
 use muster_contract::dry_run::{self, DryRun};
-use muster_contract::manifest::ManifestObjects;
+use muster_contract::manifest::{ManifestError, ManifestObjects, ParsedManifest};
 use muster_informers::ObjectRead;
 use muster_work::autoscalers::Autoscalers;
 use muster_work::keys::Keys;
@@ -56,6 +56,20 @@ pub(super) struct Tally {
 }
 
 impl Tally {
+    /// Takes note of what the manifests say about each other.
+    pub(super) fn survey(
+        &mut self,
+        limits: Limits<'_>,
+        parsed: &[Result<ParsedManifest, ManifestError>],
+    ) {
+        if limits.policy.set.is_some() {
+            self.autoscalers = Autoscalers::of(parsed.iter().flatten());
+        }
+        if parsed.iter().flatten().any(|it| it.gvk().kind == "Secret") {
+            self.keys = Keys::of(parsed.iter().flatten().map(|it| &it.object));
+        }
+    }
+
     /// Requeues after a failed request, and stops using an unreachable cluster.
     pub(super) fn failed(&mut self, error: &ApiError) {
         self.requeue.retry(error);

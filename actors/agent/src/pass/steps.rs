@@ -32,7 +32,7 @@ use crate::pass::peers::peers;
 use crate::pass::state::Pass;
 
 /// Asks a plan, on a blocking thread if that may be slow.
-async fn ask<T: Send + 'static>(
+pub(super) async fn ask<T: Send + 'static>(
     mut plan: Box<ObjectPlan>,
     question: fn(&mut ObjectPlan) -> T,
 ) -> (Box<ObjectPlan>, T) {

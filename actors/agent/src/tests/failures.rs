@@ -49,9 +49,14 @@ async fn invalid_manifests_are_reported_and_the_rest_are_applied() {
             r#"the server doesn't have a resource type "Widget""#,
         ),
         (
+            json!({"apiVersion": "apps/v1beta1", "kind": "Deployment", "metadata": metadata}),
+            "the server doesn't have a resource type \"Deployment\" in apps/v1beta1; change the \
+             manifest's apiVersion to apps/v1",
+        ),
+        (
             config_map("good", json!({"a": "other"})),
             "duplicate manifest for resource ns1/good with resource type v1.ConfigMap: manifests 0 \
-             and 8 are for the same object",
+             and 9 are for the same object",
         ),
     ];
     let count = cases.len();

@@ -268,3 +268,27 @@ async fn a_freeze_lasts_its_length_whatever_the_clock_of_the_hub_says() {
     )
     .await;
 }
+
+#[actix::test]
+async fn a_generation_that_a_webhook_has_made_is_not_reported_unseen() {
+    let world = AgentFixture::start().await;
+    let with_new_spec = |work: &mut Value| work["metadata"]["generation"] = json!(2);
+    world.hub_gate.fail(move |method, path| {
+        let is_finalizer = method == http::Method::PATCH && path.ends_with("/manifestworks/w");
+        is_finalizer.then_some(Fault::Rewritten(with_new_spec))
+    });
+    world
+        .create_work("w", workload([config_map("cm1", json!({"a": "b"}))]))
+        .await;
+    let work = world
+        .work("w", |it| has_condition(it, WORK_APPLIED, "True"))
+        .await;
+    let conditions = &status(&work).conditions;
+    assert!(
+        conditions
+            .iter()
+            .all(|it| it.observed_generation == Some(1)),
+        "{conditions:?}"
+    );
+    world.end().await;
+}

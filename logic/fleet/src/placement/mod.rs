@@ -121,6 +121,11 @@ pub fn select_among(
     expressions.finish()?;
     let barred = chosen.extract_if(.., |it| !is_allowed(it.cluster)).count();
     if let Some(policy) = &spec.prioritizer_policy {
+        // The CRD gives every placement the default.
+        if !["", "1m"].contains(&&*spec.score_rate_limit) {
+            let field = "spec.scoreRateLimit".to_owned();
+            return Err(PlacementError::NotSupported { field });
+        }
         scores::score(policy, &mut chosen, decided)?;
     }
     chosen.sort_by_key(|it| (-it.score, it.deprioritized));
@@ -519,6 +524,10 @@ mod tests {
             "{list}.all(a, {list}.all(b, {list}.all(c, true)))"
         ));
         assert!(costly.contains("cost limit exceeded"), "{costly}");
+        assert_eq!(
+            error(json!({"prioritizerPolicy": {}, "scoreRateLimit": "5m"})),
+            "spec.scoreRateLimit: not evaluated by the embedded hub"
+        );
         let add_on = json!({"scoreCoordinate": {"type": "AddOn", "addOn": {"resourceName": "a", "scoreName": "b"}}});
         assert_eq!(
             error(json!({"prioritizerPolicy": {"configurations": [add_on]}})),

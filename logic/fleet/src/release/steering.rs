@@ -15,6 +15,8 @@ pub enum Refusal {
     NotStarted,
     #[error("release {0} is an undo; name another release with muster rollout undo --to-revision")]
     IsUndo(u32),
+    #[error("release {0} has failed or was aborted already")]
+    GoesBack(u32),
     #[error("the template is not marked as failed")]
     NotFailed,
     #[error("there are no revisions")]
@@ -171,6 +173,9 @@ impl Steering<'_> {
             State::Complete if self.is_refused => Err(Refusal::NotStarted),
             State::Complete => Err(Refusal::Finished),
             _ if current.is_return() => Err(Refusal::IsUndo(current.number)),
+            State::Failed if current.goes_back && self.is_marked() => {
+                Err(Refusal::GoesBack(current.number))
+            }
             _ => Ok((current.revision, Some(current.number))),
         }
     }

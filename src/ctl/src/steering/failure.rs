@@ -38,8 +38,14 @@ pub(super) async fn abort(target: &Target) -> Result<String, CommandError> {
     let user = user(target).await;
     let message = update_set(target, async |set: &ManifestWorkReplicaSet| {
         let standing = Standing::of(target, set, None)?;
-        let aborted = standing.steering().abort();
-        let (revision, release) = aborted.map_err(|error| target.refused(error))?;
+        let (revision, release) = match standing.steering().abort() {
+            // A pipeline aborts after any failure, so this is no error.
+            Err(done @ Refusal::GoesBack(_)) => {
+                let (patch, message) = (None, format!("{target}: {done}"));
+                return Ok(Change { patch, message });
+            }
+            aborted => aborted.map_err(|error| target.refused(error))?,
+        };
         if Progress::from_set(set) == Progress::Ready {
             return Err(target.refused(Refusal::Finished));
         }

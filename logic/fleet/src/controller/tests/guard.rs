@@ -221,9 +221,9 @@ fn a_paused_canary_holds_back_the_rest() {
 }
 
 #[test]
-fn a_rollback_that_a_cluster_does_not_apply_is_incomplete() {
-    // A hook has failed, or the agent does not answer.
-    for letters in ["aPD", ""] {
+fn a_rollback_is_incomplete_until_its_clusters_are_healthy() {
+    // A hook has failed, the agent does not answer, or the objects stay down.
+    for letters in ["aPD", "", "APD", "AP"] {
         let mut hub = with_canary();
         let canary = hub.write();
         hub.report(&canary, "APD");

@@ -290,7 +290,9 @@ impl ReplicaSet {
             (_, Some(Leg::Postponed)) => Some(self.new_deadline(cluster)),
             _ => judged.until.max(known.and_then(|it| it.until)),
         };
-        (self.moving(until)).or_else(|| (!is_applied(work)).then(|| Leg::Stuck.into()))
+        // A rollback has not reached its end in a cluster that stays down.
+        let is_stuck = !is_applied(work) || matches!(self.course(), Course::Back { .. });
+        (self.moving(until)).or_else(|| is_stuck.then(|| Leg::Stuck.into()))
     }
 
     fn moving(&self, until: Option<Timestamp>) -> Option<Standing> {

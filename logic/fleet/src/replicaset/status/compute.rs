@@ -394,15 +394,20 @@ impl ReplicaSet {
                 format!("{}: {cause}", self.rollback_result(status, revision)),
             ),
             (Verdict::RollbackIncomplete, Course::Back { revision }) => {
-                let mut kinds = [ProblemKind::Failed, ProblemKind::Degraded].into_iter();
+                let mut kinds = [
+                    ProblemKind::Failed,
+                    ProblemKind::Degraded,
+                    ProblemKind::Waiting,
+                ]
+                .into_iter();
                 let first = kinds.find_map(|kind| self.problems.first(kind));
                 let first = first.map(|(name, it)| format!(": {}, on cluster {name}", it.text));
                 let mut stuck = self.transit.at(Leg::Stuck);
                 let count = clusters(stuck.len());
                 let first = first.or_else(|| stuck.next().map(|it| format!(", first {it}")));
                 let text = format!(
-                    "the rollback to revision {revision} is incomplete in {count}{}; the release \
-                     had failed: {cause}",
+                    "the rollback to revision {revision} is incomplete in {count}{}; repair that \
+                     in the cluster, or apply a fix; the release had failed: {cause}",
                     first.unwrap_or_default()
                 );
                 // Earlier clients would wait forever on a new reason, so `Settled` has that.

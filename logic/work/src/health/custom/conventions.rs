@@ -265,11 +265,13 @@ fn counters(object: Object<'_>) -> impl Iterator<Item = Counter> {
         .iter()
         .any(|it| strategy.contains(it));
     let updated = first(&["/status/updatedReplicas", "/status/updatedNumberScheduled"]);
+    // `spec.replicas` may be that of one shard, while the status counts all.
+    let present = wanted.max(object.integer("/status/replicas"));
     let all = [
-        ("ready", ready),
-        ("updated", updated.filter(|_| !keeps_old)),
+        ("ready", ready, wanted),
+        ("updated", updated.filter(|_| !keeps_old), present),
     ];
-    all.into_iter().filter_map(move |(state, have)| {
+    all.into_iter().filter_map(move |(state, have, wanted)| {
         Some(Counter {
             state,
             have: have?,

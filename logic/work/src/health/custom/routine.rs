@@ -22,7 +22,13 @@ pub(in crate::health) fn is_suspended(object: Object<'_>) -> bool {
     };
     let by_flag = |name: &&str| object.0["spec"][name] == true && is_in_manifest(&["spec", name]);
     let annotations = object.0["metadata"]["annotations"].as_object();
-    PAUSES.iter().any(by_flag)
+    // Strimzi names no generation for an object that was created paused.
+    let is_born_paused = object.integer("/metadata/generation") == Some(1)
+        && object
+            .condition_at("ReconciliationPaused", "True")
+            .is_some();
+    is_born_paused
+        || PAUSES.iter().any(by_flag)
         || annotations.into_iter().flatten().any(|(key, value)| {
             let name = key.split_once('/').map(|it| it.1);
             value == "true"

@@ -58,6 +58,7 @@ readyReplicas=1 spec.replicas=2 | Progressing("1 of 2 replicas are ready
 readyReplicas=2 updatedReplicas=1 spec.replicas=2 | Progressing("1 of 2 replicas are updated
 readyReplicas=2 updatedReplicas=1 spec.replicas=2 spec.updateStrategy.partition=1 | Succeeded
 Available:True updatedReplicas=1 spec.replicas=2 | Progressing("1 of 2 replicas are updated
+Available:True updatedReplicas=2 replicas=4 spec.replicas=2 | Progressing("2 of 4 replicas are updated
 observedGeneration=1 conditions=[{"type":"Ready","status":"False","reason":"ArtifactFailed","observedGeneration":2}] | Progressing("ArtifactFailed
 desiredNumberScheduled=3 numberReady=2 | Progressing("2 of 3 replicas are ready
 errors=["bad"] | Progressing("errors is set
@@ -223,6 +224,7 @@ kafka.strimzi.io Kafka
 NotReady:True:Creating | Progressing("Creating
 Ready:True Warning:True | Succeeded
 ReconciliationPaused:True | Succeeded
+metadata.generation=1 observedGeneration=0 ReconciliationPaused:True | Succeeded
 observedGeneration=1 metadata.annotations={"strimzi.io/pause-reconciliation":"true"} | Succeeded
 rabbitmq.com RabbitmqCluster
 | Progressing
