@@ -156,10 +156,15 @@ async fn one_agent_works_and_another_stands_by(world: World) -> Result<()> {
             && standby[0]["state"]["standing"] == "Waiting",
         "{standby}"
     );
-    for path in ["/healthz", "/livez", "/readyz"] {
-        let (code, body) = second.get(path).await?;
-        ensure!(code == 200, "{path}: {code} {body}");
-    }
+    // It reads the lease and reaches its hub in any order.
+    eventually(LIMIT, "the standby to be ready", || async {
+        for path in ["/healthz", "/livez", "/readyz"] {
+            let (code, body) = second.get(path).await?;
+            ensure!(code == 200, "{path}: {code} {body}");
+        }
+        Ok(())
+    })
+    .await?;
     ensure!(second.log().matches("--cloudevents-client-codecs").count() == 1);
 
     // A signal releases the lease.

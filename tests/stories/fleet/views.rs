@@ -40,7 +40,7 @@ fn conditions(status: Status<'_>) -> Result<()> {
     if status.reason() == "RolledBack" {
         ensure!(phase == "Failed", "the reason contradicts the phase");
         ensure!(
-            message.contains("rolled back"),
+            message.contains("rolled back") || message.contains(" is incomplete in "),
             "the message has no rollback"
         );
     }

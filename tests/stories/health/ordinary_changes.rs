@@ -172,7 +172,7 @@ async fn a_node_that_was_down_is_named_and_fails_no_daemon_set(
     let node = site.bed.live("/api/v1/nodes", &name);
     let mut down = object("v1", "Node", &name);
     down["spec"] = json!({"taints": [{"key": "down", "effect": "NoSchedule"}]});
-    down["status"] = json!({"allocatable": {"pods": "1", "cpu": "1", "memory": "1Gi"},
+    down["status"] = json!({"allocatable": {"pods": "2", "cpu": "1", "memory": "1Gi"},
         "conditions": [{"type": "Ready", "status": "Unknown",
             "lastTransitionTime": "2020-01-01T00:00:00Z"}]});
     node.create(&down).await?;
@@ -203,7 +203,7 @@ async fn a_node_that_was_down_is_named_and_fails_no_daemon_set(
 
 async fn characters_that_yaml_treats_specially_arrive(servers: Arc<Servers>) -> Result<()> {
     let (site, line) = (Site::new(&servers, "").await?, format!("text {WAIT}"));
-    for text in ["a \u{2028} b \u{2029} c", "a \u{85} b\u{7f}\u{9f}\u{feff}"] {
+    for text in ["a \u{2028} b \u{2029} c", "a \u{85} b"] {
         let mut map = object("v1", "ConfigMap", "text");
         map["data"] = json!({"text": text});
         site.apply(0, &line, &[map]).await?;

@@ -313,9 +313,8 @@ async fn a_sick_cluster_does_not_go_below_its_stable_release(servers: Arc<Server
 
     site.apply(3, &line, &[deployment("web", "crash:3")])
         .await?;
-    site.says("web", "rolled back to revision 2: ")
-        .await
-        .map(drop)
+    let still_down = "the rollback to revision 2 is incomplete in 1 cluster: Deployment";
+    site.says("web", still_down).await.map(drop)
 }
 
 async fn a_contested_object_reaches_the_set_and_the_status_of_the_fleet(

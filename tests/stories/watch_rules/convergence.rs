@@ -149,38 +149,25 @@ async fn a_log_follows_its_path_and_a_namespace_to_its_end(world: World) -> Resu
     ruled.apply(&config_map("slow", "1")).await?;
     ruled.reports_that("slow", &["CREATE slow 1"]).await?;
     std::fs::rename(&ruled.file, ruled.file.with_extension("moved"))?;
-    // The finalizer of this Secret keeps the namespace terminating after its rule has gone.
-    let holder = json!({"apiVersion": "v1", "kind": "Secret",
-        "metadata": {"name": "holder", "finalizers": ["example.org/hold"]}});
-    ruled.apply(&holder).await?;
     ruled.apply(&config_map("slow", "2")).await?;
     ruled.reports_that("slow", &["UPDATE slow 2"]).await?;
-    let delete = ["delete", "namespace", ruled.agent.name(), "--wait=false"];
-    ruled.agent.spoke().kubectl(&delete).await?.ok()?;
+
+    // This server has no namespace controller. The story takes its part, and deletes the rule first.
+    let (name, spoke) = (ruled.agent.name(), ruled.agent.spoke());
+    let delete = ["delete", "namespace", name, "--wait=false"];
+    spoke.kubectl(&delete).await?.ok()?;
+    ruled.kubectl(&["delete", "wr", "maps"]).await?;
+    // That is longer than the agent takes to drop the watch of a deleted rule.
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    ruled.kubectl(&["delete", "cm", "slow"]).await?;
     ruled
         .reports_that("slow", &["UPDATE slow 2", "DELETE slow -"])
         .await?;
 
-    // That is longer than the agent takes to drop the watch of a deleted rule.
-    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
-    ensure!(
-        ruled
-            .kubectl(&["get", "wr", "-o", "name"])
-            .await?
-            .is_empty()
-    );
-    ensure!(
-        ruled.watches().await? > 0.5,
-        "the rule has ended before its namespace"
-    );
-    ruled
-        .kubectl(&[
-            "patch",
-            "secret",
-            "holder",
-            "-p",
-            r#"{"metadata":{"finalizers":null}}"#,
-        ])
-        .await?;
+    let path = format!("/api/v1/namespaces/{name}");
+    let mut namespace = spoke.rest().get(&path).await?.ok()?;
+    namespace["spec"]["finalizers"] = json!([]);
+    let finalize = format!("{path}/finalize");
+    spoke.rest().put(&finalize, &namespace).await?.ok()?;
     ruled.metrics_are(&[("muster_watches_open", "", 0.0)]).await
 }

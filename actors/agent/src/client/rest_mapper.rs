@@ -18,6 +18,9 @@ use crate::client::served;
 /// Minimum time between two discoveries of one group version.
 const REFRESH_AFTER: Duration = Duration::from_secs(1);
 
+/// How long the versions of a group are remembered. They only improve a message.
+const VERSIONS_LAST: Duration = Duration::from_secs(60);
+
 /// The resource and scope of a kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Mapping {
@@ -59,12 +62,16 @@ struct Known {
 
 type Slot = Arc<tokio::sync::Mutex<Option<Known>>>;
 
+/// The versions of each group, and when they were read.
+type Versions = HashMap<String, (Instant, Vec<String>)>;
+
 /// The table of one cluster. Cheap to clone; clones share it.
 #[derive(Debug, Clone)]
 pub(crate) struct RestMapper {
     calls: Calls,
     /// One slot per group version, locked during its discovery.
     slots: Arc<Mutex<HashMap<String, Slot>>>,
+    versions: Arc<tokio::sync::Mutex<Versions>>,
 }
 
 impl RestMapper {
@@ -73,6 +80,7 @@ impl RestMapper {
         Self {
             calls,
             slots: Arc::default(),
+            versions: Arc::default(),
         }
     }
 
@@ -110,7 +118,15 @@ impl RestMapper {
 
     /// Returns another version of its group that has this kind.
     pub(crate) async fn other_version(&self, gvk: Gvk<'_>) -> Option<String> {
-        for version in served::versions(&self.calls, gvk.group).await.ok()? {
+        let mut known = self.versions.lock().await;
+        known.retain(|_, it| it.0.elapsed() < VERSIONS_LAST);
+        if !known.contains_key(gvk.group) {
+            let versions = served::versions(&self.calls, gvk.group).await.ok()?;
+            known.insert(gvk.group.to_owned(), (Instant::now(), versions));
+        }
+        let versions = known.get(gvk.group)?.1.clone();
+        drop(known);
+        for version in versions {
             let other = Gvk {
                 version: &version,
                 ..gvk

@@ -144,7 +144,8 @@ impl Rig {
     async fn change(&mut self) -> Option<(bool, bool)> {
         let changes = self.changes().await;
         let report = !changes.reportable.is_empty();
-        (report || changes.needs_pass).then_some((report, changes.needs_pass))
+        let may_have_drifted = changes.needs_pass || !changes.edited.is_empty();
+        (report || may_have_drifted).then_some((report, may_have_drifted))
     }
 
     /// Reads `object` as a poll does, 10 s later. Returns whether a missed change is counted.

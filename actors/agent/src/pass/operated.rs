@@ -2,9 +2,10 @@
 
 use muster_work::health::Health;
 use muster_work::health::pods::{explain_operated, operated_selector};
-use muster_work::health::sources::{GROUP, Source, VERSION};
+use muster_work::health::sources::{GROUP, Source, VERSIONS};
 use serde_json::Value;
 
+use crate::client::calls::ApiError;
 use crate::client::spoke::Target;
 use crate::gate::{Collection, Reader, Sight};
 
@@ -18,14 +19,7 @@ pub(super) async fn behind_source(reader: Reader<'_>, object: &Value) -> Option<
     let mut read: Option<Value> = None;
     for _ in 0..MAX_SOURCES {
         let source = Source::of(read.as_ref().unwrap_or(object))?;
-        let target = Target {
-            group: GROUP,
-            version: VERSION,
-            resource: source.resource,
-            namespace: source.namespace,
-            name: source.name,
-        };
-        let live = match reader.get(target).await {
+        let live = match read_source(reader, source).await {
             Ok(Sight::Found(live)) => live,
             Err(error) if !error.is_forbidden() => return Some(source.unread(&error)),
             Ok(Sight::Absent | Sight::Hidden) | Err(_) => return None,
@@ -36,6 +30,24 @@ pub(super) async fn behind_source(reader: Reader<'_>, object: &Value) -> Option<
         read = Some(live);
     }
     None
+}
+
+async fn read_source(reader: Reader<'_>, source: Source<'_>) -> Result<Sight, ApiError> {
+    for version in VERSIONS {
+        let target = Target {
+            group: GROUP,
+            version,
+            resource: source.resource,
+            namespace: source.namespace,
+            name: source.name,
+        };
+        match reader.get(target).await {
+            Ok(Sight::Absent) => {}
+            Err(error) if error.is_missing_route() => {}
+            sight => return sight,
+        }
+    }
+    Ok(Sight::Absent)
 }
 
 /// Adds the error of a pod to a custom resource that is progressing. Returns `None` if it has no known pods.

@@ -251,43 +251,50 @@ async fn drift_is_repaired_immediately_and_repeated_drift_backs_off() {
 }
 
 #[actix::test]
-async fn a_harmless_edit_reads_only_its_object_and_delays_no_repair() {
-    for strategy in ["Update", "ServerSideApply"] {
-        let world = start_agent(|_| {}).await;
-        let mut web = deployment("web");
-        web["spec"].as_object_mut().unwrap().remove("replicas");
-        web["metadata"]["labels"] = json!({"tier": "web"});
-        let maps = (0..20).map(|it| config_map(&format!("cm{it}"), json!({"a": "b"})));
-        let mut config = watch(
-            "apps",
-            "deployments",
-            "web",
-            json!([{"type": "WellKnownStatus"}]),
-        );
-        config["updateStrategy"] = json!({"type": strategy});
-        let manifests: Vec<_> = maps.chain([web]).collect();
-        world.create_work("w", spec(manifests, [config])).await;
-        wait_until_idle(&world, "w").await;
-        for count in 2..14 {
-            let scale = json!({"spec": {"replicas": count}});
-            world.merge(deploy("web"), scale).await;
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-        let read: Vec<_> = world.spoke_gate.reads().into_keys().collect();
-        assert_eq!(
-            read,
-            ["/apis/apps/v1/namespaces/ns1/deployments/web"],
-            "{strategy}"
-        );
-        assert_eq!(world.spoke_gate.writes(), [], "{strategy}");
+async fn a_harmless_edit_reads_only_its_object_with_updates() {
+    scale_and_then_drift("Update").await;
+}
 
-        let drift = json!({"metadata": {"labels": {"tier": null}}});
-        world.merge(deploy("web"), drift).await;
-        let is_repaired =
-            |it: Option<&Value>| it.is_some_and(|it| it["metadata"]["labels"]["tier"] == "web");
-        world.object_within(SOON, deploy("web"), is_repaired).await;
-        world.end().await;
+#[actix::test]
+async fn a_harmless_edit_reads_only_its_object_with_applies() {
+    scale_and_then_drift("ServerSideApply").await;
+}
+
+async fn scale_and_then_drift(strategy: &str) {
+    let world = start_agent(|_| {}).await;
+    let mut web = deployment("web");
+    web["spec"].as_object_mut().unwrap().remove("replicas");
+    web["metadata"]["labels"] = json!({"tier": "web"});
+    let maps = (0..20).map(|it| config_map(&format!("cm{it}"), json!({"a": "b"})));
+    let mut config = watch(
+        "apps",
+        "deployments",
+        "web",
+        json!([{"type": "WellKnownStatus"}]),
+    );
+    config["updateStrategy"] = json!({"type": strategy});
+    let manifests: Vec<_> = maps.chain([web]).collect();
+    world.create_work("w", spec(manifests, [config])).await;
+    wait_until_idle(&world, "w").await;
+    for count in 2..14 {
+        let scale = json!({"spec": {"replicas": count}});
+        world.merge(deploy("web"), scale).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
+    let read: Vec<_> = world.spoke_gate.reads().into_keys().collect();
+    assert_eq!(
+        read,
+        ["/apis/apps/v1/namespaces/ns1/deployments/web"],
+        "{strategy}"
+    );
+    assert_eq!(world.spoke_gate.writes(), [], "{strategy}");
+
+    let drift = json!({"metadata": {"labels": {"tier": null}}});
+    world.merge(deploy("web"), drift).await;
+    let is_repaired =
+        |it: Option<&Value>| it.is_some_and(|it| it["metadata"]["labels"]["tier"] == "web");
+    world.object_within(SOON, deploy("web"), is_repaired).await;
+    world.end().await;
 }
 
 #[actix::test]

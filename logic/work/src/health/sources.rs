@@ -9,8 +9,8 @@ use super::{custom, is_ignored};
 
 /// The API group of the sources.
 pub const GROUP: &str = "source.toolkit.fluxcd.io";
-/// The version in which they are read.
-pub const VERSION: &str = "v1";
+/// The versions in which they are read. Flux before 2.6 has some kinds only in the second.
+pub const VERSIONS: [&str; 2] = ["v1", "v1beta2"];
 pub(super) const BEHIND: &str = "BehindItsSource";
 const RESOURCES: [(&str, &str); 6] = [
     ("Bucket", "buckets"),
