@@ -41,7 +41,7 @@ pub struct Entry {
     pub clock_difference: Option<String>,
     /// The version of its API server.
     pub kubernetes_version: Option<String>,
-    /// The last heartbeat, by the agent's clock.
+    /// The last heartbeat, by the agent's clock. A clock that is out of sync gives none.
     pub last_seen: Option<Timestamp>,
     /// The agent's version.
     pub agent_version: Option<String>,
@@ -79,7 +79,8 @@ impl Entry {
 
     fn add_lease(&mut self, lease: &Lease) {
         let annotation = |key| names::annotation(&lease.metadata, key);
-        self.last_seen = liveness::renewed(lease).filter(|_| self.joined);
+        self.last_seen =
+            liveness::renewed(lease).filter(|_| self.joined && !self.clock_out_of_sync);
         self.agent_version = annotation(names::AGENT_VERSION).map(str::to_owned);
         let release = annotation(names::AGENT_RELEASE).and_then(|it| it.parse().ok());
         self.behind = self.agent_version.is_some() && release < Some(names::RELEASE);

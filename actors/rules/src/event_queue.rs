@@ -47,6 +47,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 /// Minimum time between two [`SinkStatusChanged`] messages.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a sink that keeps objects is compared with them, because others can change it.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(300);
 const RELIST_BACKOFF: BackoffPolicy = BackoffPolicy {
     first: Duration::from_secs(5),
     max: Duration::from_secs(60),
@@ -135,6 +137,8 @@ pub(crate) struct EventQueue {
     stalled: Arc<AtomicBool>,
     catch_up: CatchUp,
     relist_backoff: Backoff,
+    /// Whether the timer of the next comparison runs.
+    is_comparison_due: bool,
     task: SinkTask,
     task_busy: bool,
     window: Duration,
@@ -170,6 +174,7 @@ impl EventQueue {
             stalled: Arc::default(),
             catch_up: CatchUp::default(),
             relist_backoff: Backoff::new(RELIST_BACKOFF),
+            is_comparison_due: false,
             window: sink.window(),
             delivery: Delivery::Idle,
             delivery_backoff: Backoff::new(RETRY_BACKOFF),
@@ -299,6 +304,7 @@ impl EventQueue {
                     for route in areas.iter().filter_map(|it| actor.routes.active().get(it)) {
                         actor.buffer.compare(route, &stored);
                     }
+                    actor.schedule_comparison(ctx);
                 }
                 Err(error) if error.lost => actor.delivery_failed(error, ctx),
                 Err(error) => {
@@ -311,6 +317,16 @@ impl EventQueue {
             }
             actor.advance(ctx);
         }));
+    }
+
+    fn schedule_comparison(&mut self, ctx: &mut Context<Self>) {
+        if !std::mem::replace(&mut self.is_comparison_due, true) {
+            ctx.run_later(COMPARE_INTERVAL, |actor, ctx| {
+                actor.is_comparison_due = false;
+                actor.buffer.compare_all();
+                actor.advance(ctx);
+            });
+        }
     }
 
     fn clear_failure(&mut self) {
@@ -450,6 +466,7 @@ impl Supervised for EventQueue {
         self.task_busy = false;
         self.delivery = Delivery::Idle;
         self.report_throttled = false;
+        self.is_comparison_due = false;
         self.stopping = None;
     }
 }

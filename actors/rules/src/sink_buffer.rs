@@ -269,6 +269,11 @@ impl SinkBuffer {
         std::mem::take(&mut self.uncompared).into_iter().collect()
     }
 
+    /// Makes all areas due.
+    pub(crate) fn compare_all(&mut self) {
+        self.uncompared.extend(self.mirrors.keys().cloned());
+    }
+
     /// Makes areas due again, because the sink could not be read.
     pub(crate) fn compare_again(&mut self, areas: Vec<Area>) {
         self.uncompared.extend(areas);

@@ -38,6 +38,7 @@ static TURNS: Semaphore = Semaphore::const_new(2);
 /// A set, or a work without one, on one cluster.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Cell {
     state: ClusterState,
     message: String,
@@ -45,6 +46,8 @@ struct Cell {
     since: Option<Timestamp>,
     /// The release in its work.
     runs: Option<u64>,
+    /// Whether its agent is offline, and has not reported on that work.
+    is_unconfirmed: bool,
     /// Why it lacks a release.
     wait: Value,
     /// Whether the set has a newer release.
@@ -110,7 +113,8 @@ fn viewed(sets: &Sets<'_>, notes: &mut Notes) -> BTreeMap<String, Cluster> {
         for cluster in items(&set["clusters"]) {
             let mut cell = Cell::deserialize(cluster).unwrap_or_default();
             let own = items(&set["view"]["running"]).find(|it| it["release"] == cluster["runs"]);
-            cell.is_behind = own.map_or(cell.runs.is_none(), |it| it["isBehind"] == true);
+            cell.is_behind =
+                cell.is_unconfirmed || own.map_or(cell.runs.is_none(), |it| it["isBehind"] == true);
             let name = cluster["name"].as_str().unwrap_or_default().to_owned();
             all.entry(name)
                 .or_default()
@@ -201,7 +205,14 @@ pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) 
         }
         if !image.is_empty() {
             let found = with_image(&hub, &sets, &image).await?;
-            all.retain(|name, _| found.contains(name));
+            // A cluster with an unconfirmed work may still run that image.
+            let may_have = |it: &Cluster| it.sets.values().any(|it| it.is_unconfirmed);
+            all.retain(|name, it| found.contains(name) || may_have(it));
+            if all.values().any(may_have) {
+                notes.push(
+                    "this includes the offline clusters whose images are unconfirmed".to_owned(),
+                );
+            }
         }
         let mut all: Vec<_> = all
             .into_iter()

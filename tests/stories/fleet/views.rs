@@ -121,7 +121,9 @@ async fn releases(status: Status<'_>, site: &Site) -> Result<()> {
         .map_or(&[][..], Vec::as_slice);
     for count in counts {
         let all = clusters.as_array().into_iter().flatten();
-        let listed = all.filter(|it| it["runs"] == count["release"]).count();
+        let listed = all
+            .filter(|it| it["runs"] == count["release"] && it["isUnconfirmed"] != true)
+            .count();
         ensure!(
             count["clusters"] == listed,
             "the dashboard has {clusters}, and the status {count}"

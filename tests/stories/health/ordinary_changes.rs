@@ -208,8 +208,8 @@ async fn characters_that_yaml_treats_specially_arrive(servers: Arc<Servers>) -> 
         map["data"] = json!({"text": text});
         site.apply(0, &line, &[map]).await?;
         let maps = site.collection("configmaps");
-        let live = site.bed.live(&maps, "text").get().await?;
-        ensure!(live["data"]["text"] == text, "{live}");
+        let stored = site.bed.live(&maps, "text").get().await?;
+        ensure!(stored["data"]["text"] == text, "{stored}");
     }
     Ok(())
 }

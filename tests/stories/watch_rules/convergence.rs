@@ -49,6 +49,7 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
         "README.md".to_owned(),
         "clusters/other/v1/configmaps/a/b.yaml".to_owned(),
         format!("{folder}notes.txt"),
+        format!("{folder}kustomization.yaml"),
     ];
     for file in &foreign {
         repository.push(file, Some("theirs"))?;
@@ -126,6 +127,7 @@ async fn agrees(
                 if let Some(name) = file
                     .strip_prefix(folder)
                     .and_then(|it| it.strip_suffix(".yaml"))
+                    .filter(|it| *it != "kustomization")
                 {
                     let object: Value = serde_saphyr::from_str(
                         &repository.git(&["show", &format!("main:{file}")])?,

@@ -4,11 +4,12 @@
 //! structs would drop the fields they do not know.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use http::HeaderValue;
 use http_body_util::{BodyExt, Limited};
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::authorization::v1::SubjectAccessReview;
 use kube::api::{GetParams, ListParams, LogParams, PostParams};
 use kube::client::Body;
@@ -204,6 +205,8 @@ pub(crate) struct Spoke {
     pub(crate) failures: Arc<Failures>,
     reachability: Arc<Reachability>,
     anchor: Arc<OnceLock<Option<String>>>,
+    /// How many seconds its clock is ahead of the agent's.
+    clock_lead: Arc<AtomicI64>,
 }
 
 /// Whether the cluster responds. It appears in [`Health`] only while failing, because an idle
@@ -244,6 +247,7 @@ impl Spoke {
             mapper: RestMapper::new(calls.clone()),
             calls,
             anchor: Arc::default(),
+            clock_lead: Arc::default(),
             failures: Arc::default(),
             reachability: Arc::new(Reachability {
                 cluster: cluster.into(),
@@ -252,6 +256,21 @@ impl Spoke {
                 reported: AtomicBool::new(false),
             }),
         }
+    }
+
+    /// Reads the cluster's clock off an object that it has just created.
+    pub(crate) fn read_clock(&self, created: &Value) {
+        let time = created["metadata"]["creationTimestamp"].as_str();
+        if let Some(time) = time.and_then(|it| it.parse::<Timestamp>().ok()) {
+            let lead = time.duration_since(Timestamp::now()).as_secs();
+            self.clock_lead.store(lead, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the time by the cluster's clock, as far as that is known.
+    pub(crate) fn now(&self) -> Timestamp {
+        let (now, lead) = (Timestamp::now(), self.clock_lead.load(Ordering::Relaxed));
+        (now.checked_add(SignedDuration::from_secs(lead))).unwrap_or(now)
     }
 
     /// Clears the failure once no work needs the cluster.

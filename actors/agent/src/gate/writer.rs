@@ -122,6 +122,9 @@ impl Writer {
             }
         };
         let answer = self.noted(self.calls.send_for_warnings(request).await);
+        if let (Ok((created, _)), true) = (&answer, is_new) {
+            self.read_clock(created);
+        }
         if (target.group, target.resource) != ("", "secrets") {
             return answer.map(|(stored, warnings)| (stored, shorten(&warnings.join("; "))));
         }

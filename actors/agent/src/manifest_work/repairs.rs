@@ -11,6 +11,12 @@ const POLICY: BackoffPolicy = BackoffPolicy {
     reset_after: Duration::from_secs(180),
 };
 
+/// Harmless edits may delay the repair of a harmful one only a little.
+const NEEDLESS_POLICY: BackoffPolicy = BackoffPolicy {
+    max: Duration::from_secs(4),
+    ..POLICY
+};
+
 /// What a change of an object means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Change {
@@ -30,10 +36,10 @@ pub(super) struct RepairPace {
 
 impl RepairPace {
     pub(super) fn new() -> Self {
-        let fresh = || (Backoff::new(POLICY), Instant::now());
+        let fresh = |policy| (Backoff::new(policy), Instant::now());
         Self {
-            needed: fresh(),
-            needless: fresh(),
+            needed: fresh(POLICY),
+            needless: fresh(NEEDLESS_POLICY),
         }
     }
 
@@ -63,11 +69,14 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_needed_repair_delays_that_of_a_deletion() {
+    async fn only_a_needed_repair_delays_another_for_long() {
         let mut pace = RepairPace::new();
         for (has_repaired, is_at_once) in [(false, true), (true, false)] {
             (0..12).for_each(|_| pace.passed(Change::Edit, has_repaired));
-            assert!(pace.delay(Change::Edit) > Duration::from_secs(10));
+            assert_eq!(
+                pace.delay(Change::Edit) > Duration::from_secs(10),
+                has_repaired
+            );
             assert_eq!(pace.delay(Change::Deletion) == POLICY.first, is_at_once);
         }
     }

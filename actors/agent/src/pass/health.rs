@@ -142,7 +142,7 @@ pub(super) async fn judge(
             .map_or(is_pod(object), CurrentPods::must_stay_up);
     if own == Health::Succeeded && !(must_stay_up && (are_new || matches!(past, Past::Known(_)))) {
         spoke.failures.forget(uid, work.template.as_ref());
-        return match Health::before_first_status(gvk, object, Timestamp::now()) {
+        return match Health::before_first_status(gvk, object, spoke.now()) {
             Some(waiting) if spoke.mapper.find(gvk).await.is_ok_and(|it| it.has_status) => waiting,
             _ => own,
         }

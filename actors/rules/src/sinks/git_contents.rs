@@ -12,7 +12,8 @@ use crate::observation::object_key;
 
 /// Returns the objects of these areas, blocking the thread. Other files are not the sink's.
 pub(super) fn read(branch: &Branch, areas: &[Area]) -> Result<Vec<Stored>, GitError> {
-    branch.read_each(|path| key_of(path, areas), stored)
+    let all = branch.read_each(|path| key_of(path, areas), stored)?;
+    Ok(all.into_iter().flatten().collect())
 }
 
 fn key_of(path: &FilePath, areas: &[Area]) -> Option<ObjectKey> {
@@ -26,14 +27,14 @@ fn key_of(path: &FilePath, areas: &[Area]) -> Option<ObjectKey> {
     Some(object_key(area, namespace, file.name))
 }
 
-fn stored(key: ObjectKey, file: &[u8]) -> Stored {
-    // A file that is no YAML differs from every object.
+/// Returns `None` unless the file has the object of its path. It may be a user's `kustomization.yaml`.
+fn stored(key: ObjectKey, file: &[u8]) -> Option<Stored> {
     let documents = muster_yaml::documents::values("", file).unwrap_or_default();
     let object = documents.into_iter().next().unwrap_or_default().1;
     let is_secret = (key.resource.group(), key.resource.resource()) == SECRETS;
-    Stored {
+    (object["metadata"]["name"] == *key.name).then(|| Stored {
         labels: Deserialize::deserialize(&object["metadata"]["labels"]).unwrap_or_default(),
         hash: (!is_secret).then(|| content_hash(&object)),
         key,
-    }
+    })
 }

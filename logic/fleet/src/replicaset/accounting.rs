@@ -258,6 +258,7 @@ impl ReplicaSet {
             && known.placement == facts.placement
             && known.failure == facts.failure
             && known.mark == facts.mark
+            && (known.is_seen == facts.is_seen || !self.offline.contains_key(&key.cluster))
             && known.needed_safeguard == facts.needed_safeguard
             && known.labels == facts.labels;
         let placement = self.placements.get_mut(&facts.placement).filter(|_| same);
@@ -425,7 +426,10 @@ impl ReplicaSet {
                 placement.count.subtract(work.contribution.unpack());
                 placement.count.add(counts);
                 work.contribution = PackedCounts::pack(counts);
-                let health = (included && !has_release).then(|| counts.is_healthy(&work.facts));
+                // Nobody knows whether such a work has arrived.
+                let is_unconfirmed = !work.facts.is_seen && self.offline.contains_key(cluster);
+                let health = (included && !has_release && !is_unconfirmed)
+                    .then(|| counts.is_healthy(&work.facts));
                 has_release |= included;
                 (self.running).update(work.facts.pin(), &mut work.is_healthy, health);
                 let reports = current && !has_feedback;
@@ -552,6 +556,9 @@ impl ReplicaSet {
         }
         let before = std::mem::replace(&mut self.offline, offline);
         for cluster in differences(&before, &self.offline) {
+            if self.first_work(&cluster).is_some_and(|it| !it.is_seen) {
+                self.count_works(&cluster);
+            }
             self.note_return(&cluster);
             self.update_absence(&cluster);
         }

@@ -71,15 +71,19 @@ impl Rollout {
             .min(self.stages.len().saturating_sub(MAX_WAVES));
         let count = |clusters: usize| u32::try_from(clusters).unwrap_or(u32::MAX);
         let stages = self.stages[first..].iter().take(MAX_WAVES);
-        stages
-            .filter(|stage| stage.clusters > 0)
-            .map(move |stage| Wave {
+        stages.filter(|stage| stage.clusters > 0).map(move |stage| {
+            let succeeded = count(stage.succeeded.len());
+            let failed = count(stage.failing.len()) + stage.rolled_back;
+            let under_way = (stage.started + stage.active).saturating_sub(stage.recoverable);
+            Wave {
                 placement: placement.to_owned(),
                 group: stage.label(),
                 clusters: stage.clusters,
-                waiting: count(stage.waiting.len()) + stage.deferred,
-                succeeded: count(stage.succeeded.len()),
-                failed: count(stage.failing.len()) + stage.rolled_back,
-            })
+                // That includes the deferred and the paused ones.
+                waiting: (stage.clusters).saturating_sub(succeeded + failed + under_way),
+                succeeded,
+                failed,
+            }
+        })
     }
 }

@@ -34,6 +34,8 @@ pub struct WorkLine {
     pub owner: String,
     /// The release of its set that it has, or 0.
     pub release: u32,
+    /// The release that its cluster ran before, if its agent has not reported on this one.
+    pub before_unreported: Option<u32>,
     /// Its state, and the reason for it.
     pub verdict: NodeState,
     /// Whether its current generation is applied.
@@ -60,19 +62,25 @@ impl WorkLine {
             labels.get(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY)
         });
         let owner = owner.cloned().unwrap_or_default();
-        let release = meta
+        let mark = meta
             .annotations
             .as_ref()
-            .map_or(0, |it| Mark::read(it).release);
+            .map(Mark::read)
+            .unwrap_or_default();
+        let release = mark.release;
         match status.transpose() {
             Ok(status) => {
                 let all = status.flatten().unwrap_or_default().conditions;
                 let all = all.unwrap_or_default();
                 let generation = meta.generation.unwrap_or_default();
+                let is_seen = all
+                    .iter()
+                    .any(|it| it.observed_generation == Some(generation));
                 let is_true = |type_| conditions::is_true_for(&all, type_, generation);
                 Self {
                     owner,
                     release,
+                    before_unreported: mark.before.filter(|_| !is_seen).map(|it| it.release),
                     verdict: work_verdict(meta, &all),
                     applied: is_true(names::WORK_APPLIED),
                     available: is_true(names::WORK_AVAILABLE),
@@ -84,6 +92,7 @@ impl WorkLine {
                 Self {
                     owner,
                     release,
+                    before_unreported: None,
                     verdict: NodeState::new(State::Unknown, reasons::NOT_READ, message),
                     applied: false,
                     available: false,
@@ -310,7 +319,7 @@ pub struct SetRow {
 /// How far a cluster is behind in one set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Lag {
-    /// The release in its work, if it has a work.
+    /// The release in its work, if it has a work, or the one before that an offline agent has reported.
     pub release: Option<u32>,
     /// The release that it has yet to get.
     pub newest: u32,
@@ -487,7 +496,12 @@ impl Fleet {
                 .entry(cluster)
                 .or_insert_with(|| ClusterRow::new(cluster, self.clusters.get(cluster)));
             if let Some(id) = owner {
-                self.sets[id].compare(id, Some(work.release), row);
+                let is_away = self
+                    .clusters
+                    .get(cluster)
+                    .is_some_and(|it| !it.agent.is_ok());
+                let last_known = work.before_unreported.filter(|_| is_away);
+                self.sets[id].compare(id, last_known.or(Some(work.release)), row);
             }
             row.works += 1;
             row.applied += usize::from(work.applied);

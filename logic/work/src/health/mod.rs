@@ -226,6 +226,13 @@ fn generic(object: Object<'_>) -> Option<Health> {
     }
     let mut true_ones = object.conditions().filter(|it| it.is_true());
     true_ones.find_map(|it| match it.text("/type") {
+        // Flux names the step here, and its error in `Ready`.
+        "Reconciling" if it.text("/reason") == "ProgressingWithRetry" => Some(
+            object
+                .condition_at("Ready", "False")
+                .unwrap_or(it)
+                .progressing(),
+        ),
         "Reconciling" => Some(it.progressing()),
         "Stalled" => Some(it.failed()),
         _ => None,

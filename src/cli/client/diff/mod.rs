@@ -16,6 +16,8 @@ use std::time::Duration;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use muster_fleet::application::Objects;
+use muster_fleet::blueprint::template_id;
+use muster_fleet::release::Failure;
 use muster_work::preview::Preview;
 
 use self::dry_runs::Scope;
@@ -99,6 +101,22 @@ impl FromArgMatches for DiffCommand {
     }
 }
 
+/// Says so if the hub would not release these manifests, because they have failed.
+async fn note_failure(target: &Target, objects: &Objects) {
+    let stored = target.get().await.ok();
+    let failure = stored.and_then(|it| Failure::read(it.metadata.annotations.as_ref()));
+    let revision = target.revision(&objects.set).map(|it| template_id(&it));
+    if failure
+        .zip(revision.ok())
+        .is_some_and(|(it, revision)| it.template == revision)
+    {
+        print::note(format_args!(
+            "{target}: these manifests have failed or were aborted, so an apply changes no cluster; \
+             the diff is that of muster rollout retry"
+        ));
+    }
+}
+
 impl DiffCommand {
     /// Runs the command.
     pub fn run(self) -> ExitCode {
@@ -114,6 +132,7 @@ impl DiffCommand {
         let target = self.args.set.open().await?;
         let is_previewer = Box::pin(blind::is_previewer(&target)).await;
         let objects = Box::pin(self.objects(&target, !is_previewer)).await?;
+        note_failure(&target, &objects).await;
         let plan = if is_previewer {
             Box::pin(blind::plan(&target, &objects, &self.args.clusters)).await?
         } else {

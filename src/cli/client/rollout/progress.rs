@@ -20,6 +20,7 @@ use muster_ctl::target::Target;
 use muster_fleet::release::{Failure, Releases};
 use muster_fleet::replicaset::{Progress, Verdict, progress_line};
 use serde::Serialize;
+use serde_json::json;
 
 use super::args::StatusArgs;
 use super::own_release::OwnRelease;
@@ -57,6 +58,17 @@ pub(super) async fn show(
             )))
         })
     };
+    // A pipeline reads the document also if the hub has not answered.
+    if let (
+        Err(CommandError::Incomplete(message)),
+        None,
+        Some(output @ (Output::Json | Output::Yaml)),
+    ) = (&result, &printer.printed, printer.output)
+    {
+        let unseen = json!({"namespace": target.access.namespace, "name": target.name,
+            "progress": Progress::Unseen.as_str(), "message": message, "failure": null});
+        print_line(output::document(&unseen, "the status", output)?)?;
+    }
     let progress = printer
         .set
         .as_ref()

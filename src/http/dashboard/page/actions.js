@@ -8,7 +8,7 @@ import { Dialog, closeButton, command, submitted } from "./parts.js";
 /**
  * @typedef {import("./model.js").ReplicaSet} ReplicaSet
  * @typedef {{action: string, group?: string, to?: number, revision?: number, cluster?: string}} Choice
- *   An undo goes `to` a release, and names it only as `revision`.
+ *   An undo or a retry ships the manifests of the release `to`. An undo names it only as `revision`.
  * @typedef {{template?: string, release?: number, removal?: string, clusters?: string[]}} Subject
  */
 
@@ -66,6 +66,20 @@ function subjectOf(set, { action }) {
 }
 
 /**
+ * Returns the clusters that an abort, a retry or an undo would change now. A rollout that goes on
+ * must not keep a user from stopping it, so an open dialog follows this list.
+ * @type {(set: ReplicaSet, choice: Choice) => string[] | undefined}
+ */
+function movedBy(set, { action, to }) {
+  const moved = set.clusters.filter((it) => (action === "abort" ? it.runs === set.view?.release?.[0] : it.runs !== to));
+  return ["abort", "retry", "undo"].includes(action) ? moved.map((it) => it.name).sort() : undefined;
+}
+
+/** @type {(set: ReplicaSet, choice: Choice) => string} */
+const effectOf = (set, { action }) => (action === "abort" && set.view?.stages.every((it) => it.stable === null)
+  ? "The rollout stops. No release is stable yet, so its clusters keep this one." : ACTIONS[action][1]);
+
+/**
  * Buttons that ask for confirmation. A dialog acts on what it has shown, or not at all.
  * @param {{set: ReplicaSet, choices: Choice[], user?: string}} props
  */
@@ -86,18 +100,18 @@ export function Actions({ set, choices, user }) {
   const isPrimary = (/** @type {Choice} */ it) => it.action.startsWith("approve") && set.status.waitsFor === "Approval";
   return html`<div class="actions" tabindex="-1" ref=${element}>
     ${choices.map((choice) => html`<button key=${SHARED_KEYS[choice.action] ?? choice.action} data-action=${choice.action} class=${isPrimary(choice) ? "primary" : undefined}
-      onClick=${() => setOpen({ name: set.actor, choice, subject: subjectOf(set, choice) })}>${ACTIONS[choice.action][0]}${choice.to && ` to ${choice.to}`}</button>`)}
+      onClick=${() => setOpen({ name: set.actor, choice, subject: subjectOf(set, choice) })}>${ACTIONS[choice.action][0]}${choice.action === "undo" && ` to ${choice.to}`}</button>`)}
     <span role="status" class="faint">${done}</span>
-    ${open && html`<${Confirmation} ...${open} isCurrent=${isCurrent} user=${user} onDone=${setDone} onClose=${() => setOpen(undefined)} />`}
+    ${open && html`<${Confirmation} ...${open} moved=${movedBy(set, open.choice)} effect=${effectOf(set, open.choice)} isCurrent=${isCurrent} user=${user} onDone=${setDone} onClose=${() => setOpen(undefined)} />`}
   </div>`;
 }
 
-/** @param {{name: string, choice: Choice, subject: Subject, isCurrent: boolean, user?: string, onDone: (message: string) => void, onClose: () => void}} props */
-function Confirmation({ name: set, choice: { to, ...choice }, subject: { clusters = [], ...shown }, isCurrent, user, onDone, onClose }) {
+/** @param {{name: string, choice: Choice, subject: Subject, moved?: string[], effect: string, isCurrent: boolean, user?: string, onDone: (message: string) => void, onClose: () => void}} props */
+function Confirmation({ name: set, choice: { to, ...choice }, moved, effect, subject: { clusters = moved ?? [], ...shown }, isCurrent, user, onDone, onClose }) {
   const [length, setLength] = useState("2h");
   const [error, setError] = useState("");
   const [isSent, setSent] = useState(false);
-  const [[namespace, name], [label, effect]] = [set.split("/"), ACTIONS[choice.action]];
+  const [[namespace, name], [label]] = [set.split("/"), ACTIONS[choice.action]];
   const [verb, flag] = choice.action.split("-");
   const words = ["rollout", verb, name, "-n", namespace];
   if (flag) words.push(`--${flag}`);
@@ -117,7 +131,8 @@ function Confirmation({ name: set, choice: { to, ...choice }, subject: { cluster
         setSent(false);
       });
   };
-  const where = [shown.release && `, release ${shown.release}`, choice.group && `, group ${choice.group}`, choice.cluster && `, on ${choice.cluster}`, to && `, to release ${to}`];
+  const release = verb === "retry" ? to : shown.release;
+  const where = [release && `, release ${release}`, choice.group && `, group ${choice.group}`, choice.cluster && `, on ${choice.cluster}`, verb === "undo" && `, to release ${to}`];
   const problem = isCurrent || isSent ? error : "The set has changed since you opened this dialog. Close it, and look again.";
   return html`<${Dialog} title="${label}: ${set}${where.filter(Boolean).join("")}" onClose=${onClose}><form onSubmit=${submitted(confirm)}>
     <p>${effect}</p>

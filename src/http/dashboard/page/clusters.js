@@ -9,7 +9,7 @@ import { Tree } from "./tree.js";
 
 /**
  * @typedef {import("./model.js").Overview} Overview
- * @typedef {{state: string, message: string, since?: string, runs: number | null, wait: import("./model.js").Wait, isBehind: boolean, isPending: boolean, hasDrifted: boolean, images: string[]}} Cell
+ * @typedef {{state: string, message: string, since?: string, runs: number | null, isUnconfirmed: boolean, wait: import("./model.js").Wait, isBehind: boolean, isPending: boolean, hasDrifted: boolean, images: string[]}} Cell
  * @typedef {{name: string, state: string, labels: Record<string, string>, own: Cell, sets: Record<string, Cell>, works: Record<string, Cell>}} Cluster
  * @typedef {{data?: {total: number, pageSize: number, clusters: Cluster[], notes: string[]}, error?: string}} Read
  */
@@ -21,7 +21,7 @@ const MAX_COMMON_IMAGES = 2;
 /** @param {Cell} cell */
 function release(cell) {
   const [kind, word] = CLUSTER_STATES[cell.state];
-  const notes = [cell.runs && `r${cell.runs}`, cell.state !== "ok" && word, cell.isPending && "not applied", cell.hasDrifted && "drifted", cell.isBehind && "behind"];
+  const notes = [cell.runs && `r${cell.runs}`, cell.state !== "ok" && word, cell.isUnconfirmed ? "unconfirmed" : cell.isPending && "not applied", cell.hasDrifted && "drifted", cell.isBehind && "behind"];
   return chip(cell.state === "ok" && cell.hasDrifted ? "held" : kind, [...new Set(notes.filter(Boolean))].join(", ") || "ok");
 }
 
@@ -100,9 +100,14 @@ function matrixCell(cell, stands) {
 export function Matrix({ overview }) {
   const show = (/** @type {Cluster[]} */ clusters, /** @type {Record<string, string>} */ { set: part = "", image }) => {
     const all = setsOf(overview).filter((set) => set.actor.includes(part.toLowerCase()));
-    const columns = all.slice(0, MAX_COLUMNS).map((set) => {
+    const isSought = (/** @type {string} */ it) => Boolean(image && it.toLowerCase().includes(image.toLowerCase()));
+    // If not all sets fit, those stay that explain why these clusters are listed.
+    const weight = (/** @type {import("./model.js").ReplicaSet} */ set) => Math.max(0, ...clusters.map(({ sets: { [set.actor]: cell } }) =>
+      (!cell ? 0 : cell.images.some(isSought) ? 3 : cell.isBehind || cell.state !== "ok" ? 2 : 1)));
+    const fitting = [...all].sort((one, other) => weight(other) - weight(one)).slice(0, MAX_COLUMNS);
+    const columns = all.filter((set) => fitting.includes(set)).map((set) => {
       const lists = clusters.map((it) => it.sets[set.actor]?.images).filter((it) => it?.length);
-      const stands = (/** @type {string} */ it) => Boolean(image && it.toLowerCase().includes(image.toLowerCase())) || lists.some((list) => !list.includes(it));
+      const stands = (/** @type {string} */ it) => isSought(it) || lists.some((list) => !list.includes(it));
       return { set, stands };
     });
     return html`<div class="scroll tall" tabindex="0"><table class="matrix">

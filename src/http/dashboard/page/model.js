@@ -6,11 +6,11 @@
  * @typedef {{waves: Wave[], nextCluster?: string, nextTime?: string, gate?: {type: string, group: string, since: string}}} Rollout
  * @typedef {{name: string, clusters: number, sum?: number, min: number, max: number, counts?: {value: string, count: number}[]}} Value
  * @typedef {{resource: string, namespace?: string, name: string, values: Value[]}} Feedback
- * @typedef {{phase?: string, message?: string, conditions?: Condition[], rollout?: Rollout, feedback?: Feedback[], waitsFor?: string}} Status
+ * @typedef {{phase?: string, message?: string, conditions?: Condition[], rollout?: Rollout, feedback?: Feedback[], waitsFor?: string, summary?: {total: number, desiredTotal: number}}} Status
  * @typedef {{time: string, clusters: number[], sums: Record<string, number>}} Sample
  * @typedef {{template: string, reason: string, time: string, cluster?: string | null, waves?: Wave[]}} Failure
  * @typedef {string | {Gate: string} | null} Wait
- * @typedef {{name: string, stage: string | null, state: string, phase: string, runs: number | null, wait: Wait, since?: string, values: Record<string, string>}} ClusterView
+ * @typedef {{name: string, stage: string | null, state: string, phase: string, runs: number | null, isUnconfirmed: boolean, wait: Wait, since?: string, values: Record<string, string>}} ClusterView
  *
  * @typedef {object} SetView What runs where, as the hub sees it.
  * @property {string} state

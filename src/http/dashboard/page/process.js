@@ -2,8 +2,8 @@
 
 import { call, textOf, useFilter } from "./api.js";
 import { html, useState } from "./libraries.js";
-import { actors, byName } from "./model.js";
-import { Age, card, chip, count, nameFilter, number, sum, table, tile } from "./parts.js";
+import { actors, byName, setsOf, standing } from "./model.js";
+import { Age, card, chip, count, nameFilter, number, setLink, sum, table, tile } from "./parts.js";
 
 /**
  * @typedef {import("./model.js").Overview} Overview
@@ -56,7 +56,9 @@ function sections(overview, isShown) {
   const isFine = (/** @type {unknown[]} */ row) => Number(!row.slice(4).some(Boolean));
   rows.sort((one, other) => isFine(one) - isFine(other) || byName(one[0], other[0]));
   const refusals = [...watches.values()].flatMap((it) => Object.entries(it.refused).map((entry) => [it.actor, ...entry]));
+  const failing = setsOf(overview).filter((set) => standing(set)[0] === "failed" && isShown(set.actor));
   return [
+    listed("Failing sets", "failing-sets", ["Set", "Reason"], failing.map((set) => [setLink(set.actor), set.status.message])),
     listed("Failing works", "troubled", ["Work", "Reason"], Object.entries(overview.works.troubled).filter(([name]) => isShown(name))),
     listed("Refused watches, whose objects are polled", "refusals", ["Cluster", "Watch", "Reason"], refusals.filter(([name]) => isShown(name))),
     rules(overview, isShown),

@@ -31,9 +31,9 @@ function feedback(set) {
 
 /** @param {ReplicaSet} set */
 function clusters(set) {
-  const rows = set.clusters.slice(0, MAX_CLUSTERS).map(({ name, state, runs, wait, since, values }) => {
+  const rows = set.clusters.slice(0, MAX_CLUSTERS).map(({ name, state, runs, isUnconfirmed, wait, since, values }) => {
     const texts = Object.entries(values).map(([key, value]) => `${key} ${value}`).join(", ");
-    return [clusterLink(name), clusterChip(state), runs ?? "none", html`<${Age} time=${since} />`, html`<div class="line" title=${texts}>${waitText(wait) || texts}</div>`];
+    return [clusterLink(name), clusterChip(state), isUnconfirmed ? `${runs}, unconfirmed` : runs ?? "none", html`<${Age} time=${since} />`, html`<div class="line" title=${texts}>${waitText(wait) || texts}</div>`];
   });
   const more = sum(Object.values(set.stands)) - rows.length;
   return rows.length > 0 && card("Clusters", html`${table("clusters", ["Cluster", "State", "#Release", "Since", "Wait, or values"], rows)}
@@ -50,8 +50,9 @@ function running(set, revisions) {
     const images = revisions?.find((it) => it.number === release)?.images;
     return `release ${release}${images?.length === 1 ? ` (${images[0]})` : ""} in ${count(amount, "cluster")}`;
   });
-  const without = sum(Object.values(set.stands)) - sum((set.view?.running ?? []).map((it) => it.clusters));
-  if (parts.length > 0 && without > 0) parts.push(`none in ${count(without, "cluster")}`);
+  const { total = 0, desiredTotal = 0 } = set.status.summary ?? {};
+  const others = { unconfirmed: total - sum((set.view?.running ?? []).map((it) => it.clusters)), none: desiredTotal - total, "waiting for removal": set.view?.leaving.length ?? 0 };
+  for (const [what, amount] of Object.entries(others)) if (parts.length > 0 && amount > 0) parts.push(`${what} in ${count(amount, "cluster")}`);
   return parts.length > 0 && html`<p class="message running">${parts.join(", ")}</p>`;
 }
 

@@ -15,12 +15,13 @@ export function Sets({ overview }) {
   const dead = overview.streams.filter((stream) => stream.state !== "alive").length;
   const rows = sets.filter((set) => set.actor.includes((filter.name ?? "").toLowerCase()) && [undefined, standing(set)[1]].includes(filter.state)).map((set) => {
     const [phases, [kind, words]] = [set.stands, standing(set)];
-    const detail = kind === "succeeded" && Object.keys(phases).length === 1 ? describe(phases) : set.status.message;
+    const frozen = words === "frozen" && `frozen in ${Object.keys(set.frozen).join(", ").replace("*", "all clusters")}`;
+    const detail = kind === "succeeded" && Object.keys(phases).length === 1 ? describe(phases) : [frozen, set.status.message].filter(Boolean).join("; ");
     return [setLink(set.actor), chip(kind, words), html`<${Age} time=${sinceOf(set)} />`, bar(phases), html`<div class="detail ${kind === "failed" ? "" : "faint"}">${detail}</div>`];
   });
   return html`<div class="tiles">
       ${tile("Sets", number(sets.length), `${number(having("succeeded"))} ready`)}
-      ${tile("Failing", number(having("failed")), "sets", having("failed") ? "failed" : "")}
+      ${tile("Failing", number(having("failed")), having("failed") === 1 ? "set" : "sets", having("failed") ? "failed" : "")}
       ${tile("Waiting for you", number(yours), "to approve or to resume", yours ? "held" : "")}
       ${router && tile("Clusters", number(router.clusters), router.away ? `${number(router.away)} away` : "with works", router.away ? "away" : "")}
     </div>

@@ -66,6 +66,28 @@ fn an_offline_cluster_takes_no_slot_and_no_deadline_and_catches_up() {
     );
 }
 
+#[test]
+fn a_release_does_not_count_in_an_offline_cluster_that_has_not_reported_it() {
+    let mut hub = catching_up(all(), "");
+    hub.write();
+    hub.report("b1 b2 c1 c2", "AVp");
+    hub.set_offline("a1");
+    let message = hub.set().status().message;
+    let lead = "release 2 in 4 clusters, unconfirmed in 1; ";
+    assert!(message.starts_with(lead), "{message}");
+    hub.report("a1", "AVp");
+    assert_eq!(hub.set().status().releases[0].clusters, 5);
+}
+
+#[test]
+fn a_paused_cluster_waits_in_its_wave() {
+    let mut hub = catching_up(per_group(), "");
+    hub.pause("b1");
+    assert_eq!([(); 2].map(|()| hub.succeed()), ["a1", "b2"]);
+    let waves = hub.set().status().rollout.unwrap().waves;
+    assert_eq!((waves[1].succeeded, waves[1].waiting), (1, 1));
+}
+
 /// An agent outside its cluster reports that it cannot reach it, before the hub misses the cluster.
 #[test]
 fn an_offline_cluster_is_deferred_unless_its_failed_apply_was_final() {

@@ -267,6 +267,12 @@ impl ReplicaSet {
         if let Some(undecided) = self.undecided_blocker() {
             return Some(undecided.message);
         }
+        if self.removal.lacks_yes() && self.removal.pending().is_none() {
+            let count = clusters(self.removal.waiting());
+            return Some(format!(
+                "it is no longer selected for {count}, and still runs there"
+            ));
+        }
         let cluster = self.removal.released().first()?;
         if let Some(window) = self.closed_window(cluster) {
             return Some(format!("the removal from {cluster} waits: {window}"));

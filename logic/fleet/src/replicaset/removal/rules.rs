@@ -307,7 +307,7 @@ impl Removal {
         (self.out_of, self.leaving.len(), self.lost) == (Some(1), 1, 0) && self.wanted > 0
     }
 
-    fn lacks_yes(&self) -> bool {
+    pub(crate) fn lacks_yes(&self) -> bool {
         self.is_unconfirmed && !self.replaced.is_empty()
     }
 

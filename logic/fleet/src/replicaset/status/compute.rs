@@ -385,6 +385,12 @@ impl ReplicaSet {
                     format!("rollout failed: {cause}{end}"),
                 )
             }
+            (Verdict::RollingBack, Course::Back { revision }) if self.pause.all => (
+                names::REASON_ROLLING_BACK,
+                format!(
+                    "rolling back to revision {revision} once the set is resumed or unfrozen: {cause}"
+                ),
+            ),
             (Verdict::RollingBack, Course::Back { revision }) => (
                 names::REASON_ROLLING_BACK,
                 format!("rolling back to revision {revision}: {cause}"),

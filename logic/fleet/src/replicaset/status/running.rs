@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use muster_api::replicaset::{
-    ManifestWorkReplicaSetStatus, ManifestWorkReplicaSetSummary, ReleaseCount,
+    ManifestWorkReplicaSetStatus, ManifestWorkReplicaSetSummary, ReleaseCount, RolloutStatus,
 };
 
 use super::draft::StatusDraft;
@@ -58,16 +58,25 @@ fn leads(
     releases: &[ReleaseCount],
     summary: &ManifestWorkReplicaSetSummary,
     verdict: Verdict,
+    rollout: Option<&RolloutStatus>,
 ) -> bool {
+    let is_at_gate = rollout.is_some_and(|it| it.gate.is_some());
     match verdict {
         Verdict::Deleting | Verdict::Unplaced => false,
-        Verdict::Rolling if summary.updated < summary.total => !releases.is_empty(),
-        _ => releases.len() > 1,
+        Verdict::Rolling if summary.updated < summary.total || is_at_gate => !releases.is_empty(),
+        _ => releases.len() + usize::from(unconfirmed(releases, summary) > 0) > 1,
     }
 }
 
+/// Counts the clusters that have a work, and of which nobody knows which release they run.
+fn unconfirmed(releases: &[ReleaseCount], summary: &ManifestWorkReplicaSetSummary) -> u32 {
+    let known: i64 = releases.iter().map(|it| i64::from(it.clusters)).sum();
+    u32::try_from(summary.total - known).unwrap_or(0)
+}
+
 /// Returns a phrase such as `release 3 in 8 clusters, release 2 in 16`.
-fn describe(releases: &[ReleaseCount], without_work: u32) -> String {
+fn describe(releases: &[ReleaseCount], summary: &ManifestWorkReplicaSetSummary) -> String {
+    let without_work = u32::try_from(summary.desired_total - summary.total).unwrap_or(0);
     let (named, older) = releases.split_at(releases.len().min(MAX_NAMED));
     let mut parts = Vec::new();
     for ReleaseCount {
@@ -84,7 +93,11 @@ fn describe(releases: &[ReleaseCount], without_work: u32) -> String {
         parts.push(format!("release {release} in {count}"));
     }
     let older = older.iter().map(|it| it.clusters).sum();
-    for (what, count) in [("older ones", older), ("none", without_work)] {
+    for (what, count) in [
+        ("older ones", older),
+        ("unconfirmed", unconfirmed(releases, summary)),
+        ("none", without_work),
+    ] {
         parts.extend((count > 0).then(|| format!("{what} in {count}")));
     }
     parts.join(", ")
@@ -93,15 +106,25 @@ fn describe(releases: &[ReleaseCount], without_work: u32) -> String {
 /// Says what runs where, if the message of this status starts with that.
 pub fn what_runs(status: &ManifestWorkReplicaSetStatus) -> Option<String> {
     let (releases, summary) = (&status.releases, &status.summary);
-    let without_work = u32::try_from(summary.desired_total - summary.total).unwrap_or(0);
-    leads(releases, summary, Verdict::read(status)?).then(|| describe(releases, without_work))
+    leads(
+        releases,
+        summary,
+        Verdict::read(status)?,
+        status.rollout.as_ref(),
+    )
+    .then(|| describe(releases, summary))
 }
 
 impl ReplicaSet {
     /// Starts the message with what runs where, if the clusters differ.
     pub(super) fn report_releases(&self, status: &mut StatusDraft) {
         let summary = status.summary;
-        if !leads(&status.releases, &summary.into(), status.verdict) {
+        if !leads(
+            &status.releases,
+            &summary.into(),
+            status.verdict,
+            status.rollout.as_ref(),
+        ) {
             return;
         }
         let healthy: u32 = status.releases.iter().map(|it| it.healthy).sum();
@@ -111,10 +134,9 @@ impl ReplicaSet {
             _ => format!("{healthy} healthy at their last report"),
         };
         let counts = availability(summary.available.into(), summary.desired_total.into());
-        let without_work = summary.desired_total.saturating_sub(summary.total);
         status.message = format!(
             "{}; {}",
-            describe(&status.releases, without_work),
+            describe(&status.releases, &summary.into()),
             status.message.replacen(&counts, &health, 1)
         );
     }
@@ -145,9 +167,21 @@ mod tests {
             clusters: release,
             healthy: 0,
         };
-        assert_eq!(describe(&[count(1)], 0), "release 1 in 1 cluster");
+        let summary = |total, desired_total| ManifestWorkReplicaSetSummary {
+            total,
+            desired_total,
+            ..ManifestWorkReplicaSetSummary::default()
+        };
         assert_eq!(
-            describe(&[6, 5, 4, 3, 2, 1].map(count), 7),
+            describe(&[count(1)], &summary(1, 1)),
+            "release 1 in 1 cluster"
+        );
+        assert_eq!(
+            describe(&[count(1)], &summary(3, 3)),
+            "release 1 in 1 cluster, unconfirmed in 2"
+        );
+        assert_eq!(
+            describe(&[6, 5, 4, 3, 2, 1].map(count), &summary(21, 28)),
             "release 6 in 6 clusters, release 5 in 5, release 4 in 4, release 3 in 3, older ones in 3, none in 7"
         );
     }

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::cluster_phase::{ClusterPhase, ClusterStatus};
 use super::states::{ClusterState, SetState};
-use crate::release::{RevisionId, State, Steering, Target, UndoFacts, Way};
+use crate::release::{Releases, RevisionId, State, Steering, Target, UndoFacts, Way};
 use crate::replicaset::delivery::transit::Leg;
 use crate::replicaset::former_placements;
 use crate::replicaset::inputs::is_paused;
@@ -76,6 +76,8 @@ pub struct ClusterView {
     pub phase: ClusterPhase,
     /// The release in its work.
     pub runs: Option<u32>,
+    /// Whether its agent is offline, and has not reported on that work.
+    pub is_unconfirmed: bool,
     /// The release that its work should have now.
     pub should_run: Option<u32>,
     /// Why it lacks that release or the current one.
@@ -123,8 +125,8 @@ pub enum Offer {
     Unfreeze,
     /// An abort of the release.
     Abort,
-    /// Another release of the manifests that have failed or were undone.
-    Retry,
+    /// Another release of the manifests of this one, which has failed or was undone.
+    Retry(u32),
     /// An undo, to this release.
     Undo(u32),
 }
@@ -184,8 +186,12 @@ impl ReplicaSet {
             state,
             phase: status.phase,
             runs: own.map(|it| it.number),
+            is_unconfirmed: work.is_some_and(|it| !it.is_seen) && self.offline.contains_key(&name),
             should_run: due.map(|it| it.1).or(own.map(|it| it.number)),
-            since: since.or(wait.as_ref().and_then(|it| it.1)).or(status.since),
+            // The hub does not know when a pause has begun.
+            since: since
+                .or(wait.as_ref().and_then(|it| it.1))
+                .or(status.since.filter(|_| state != ClusterState::Paused)),
             wait: wait.map(|it| it.0),
         }
     }
@@ -215,6 +221,14 @@ impl ReplicaSet {
             Ok(Way::Restore(to, _)) => Some(Offer::Undo(to.number)),
             _ => None,
         };
+        let retry = steering.retry().ok().map(|way| {
+            if let Way::Restore(to, _) = way {
+                return to.number;
+            }
+            let mut all = steering.releases.into_iter().flat_map(Releases::all);
+            let own = all.find(|it| it.revision == steering.revision);
+            own.map_or(0, |it| it.number)
+        });
         let is_rolling = self.policy.is(State::Rolling) || self.course() == Course::Stopped;
         let is_frozen = !self.pause.frozen.is_empty();
         let offers = [
@@ -232,7 +246,7 @@ impl ReplicaSet {
                 Offer::Freeze
             }),
             (is_rolling && steering.abort().is_ok()).then_some(Offer::Abort),
-            steering.retry().is_ok().then_some(Offer::Retry),
+            retry.map(Offer::Retry),
             undo,
         ];
         offers.into_iter().flatten().collect()

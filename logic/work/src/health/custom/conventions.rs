@@ -261,6 +261,14 @@ fn counters(object: Object<'_>) -> impl Iterator<Item = Counter> {
     ]);
     // A partition, a pause or `OnDelete` may keep old pods permanently.
     let strategy = object.0["spec"]["updateStrategy"].to_string();
+    let no_partitions = [
+        "\"partition\":0",
+        "\"partition\":\"0%\"",
+        "\"partition\":\"0\"",
+    ];
+    let strategy = no_partitions
+        .iter()
+        .fold(strategy, |text, it| text.replace(it, ""));
     let keeps_old = ["\"partition\"", "\"paused\":true", "OnDelete"]
         .iter()
         .any(|it| strategy.contains(it));

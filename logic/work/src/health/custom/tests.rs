@@ -57,6 +57,8 @@ error="" ready=true | Succeeded
 readyReplicas=1 spec.replicas=2 | Progressing("1 of 2 replicas are ready
 readyReplicas=2 updatedReplicas=1 spec.replicas=2 | Progressing("1 of 2 replicas are updated
 readyReplicas=2 updatedReplicas=1 spec.replicas=2 spec.updateStrategy.partition=1 | Succeeded
+readyReplicas=2 updatedReplicas=1 spec.replicas=2 spec.updateStrategy.partition=0 | Progressing
+Reconciling:True:ProgressingWithRetry Ready:False:BuildFailed | Progressing("BuildFailed
 Available:True updatedReplicas=1 spec.replicas=2 | Progressing("1 of 2 replicas are updated
 Available:True updatedReplicas=2 replicas=4 spec.replicas=2 | Progressing("2 of 4 replicas are updated
 observedGeneration=1 conditions=[{"type":"Ready","status":"False","reason":"ArtifactFailed","observedGeneration":2}] | Progressing("ArtifactFailed
