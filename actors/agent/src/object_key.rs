@@ -27,6 +27,16 @@ pub(crate) fn key_of_id(id: ObjectId<'_>) -> String {
     format!("{group}/{resource}/{namespace}/{name}")
 }
 
+/// Like [`key_of`].
+pub(crate) fn key_of_path(path: &ObjectPath) -> String {
+    key_of_id(ObjectId {
+        group: path.resource.group(),
+        resource: path.resource.resource(),
+        namespace: &path.namespace,
+        name: &path.name,
+    })
+}
+
 /// Returns the path of a manifest's object.
 pub(crate) fn path_of(meta: &ManifestResourceMeta) -> ObjectPath {
     ObjectPath {

@@ -52,14 +52,19 @@ impl Handler<PartChanged> for ManifestWork {
 impl Handler<Judged> for ManifestWork {
     type Result = ();
 
-    fn handle(&mut self, Judged { serial, verdict }: Judged, ctx: &mut Self::Context) {
-        match verdict {
-            _ if serial != self.polling.serial() => {}
+    fn handle(&mut self, judged: Judged, ctx: &mut Self::Context) {
+        match judged.verdict {
+            _ if judged.serial != self.polling.serial() => {}
             Staleness::Unknown => {}
             Staleness::Unchanged if self.polling.is_needed() => {}
             Staleness::Unchanged => self.timers.cancel(TimerKind::Poll, ctx),
             Staleness::Changed => self.require_poll(ctx),
             Staleness::Moved => self.poll_early(ctx),
+            Staleness::Drifted if !judged.edited.is_empty() => {
+                self.observations.receive_edits(&judged.edited);
+                self.poll_early(ctx);
+                self.schedule_report(ctx);
+            }
             Staleness::Drifted => {
                 self.change = self.change.max(Some(Change::Edit));
                 self.arm(TimerKind::Drift, self.repairs.delay(Change::Edit), ctx);

@@ -190,6 +190,7 @@ impl ManifestWork {
         self.timers.cancel(TimerKind::Requeue, ctx);
         self.timers.cancel(TimerKind::Repair, ctx);
         self.timers.cancel(TimerKind::Drift, ctx);
+        self.observations.forget_edits();
         let purpose = std::mem::replace(&mut self.purpose, Purpose::Reconcile);
         self.polling.pass_started(purpose == Purpose::Reconcile);
         self.resume_polling(ctx);

@@ -1,13 +1,15 @@
 //! The observations that a work has received but not yet acted on.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use muster_informers::{
-    Coverage, CoverageChanged, ObjectState, Observation, Observed, SubscriptionId,
+    Coverage, CoverageChanged, ObjectPath, ObjectState, Observation, Observed, SubscriptionId,
 };
 use muster_workqueue::Coalescer;
 
 use super::subscriptions::Subscriptions;
+use crate::object_key::key_of_path;
 
 /// What a work has to do about its observations.
 #[derive(Debug, Default)]
@@ -31,6 +33,8 @@ pub(crate) struct PendingObservations {
     /// Real changes, waiting for the next report.
     accepted: Coalescer<SubscriptionId, Observation>,
     poll_reason_changed: bool,
+    /// The keys of the polled objects that have been edited.
+    edited: BTreeSet<Arc<str>>,
 }
 
 impl PendingObservations {
@@ -48,6 +52,15 @@ impl PendingObservations {
         for (id, coverage) in changed.coverage.drain() {
             self.received_coverage.push(id, coverage);
         }
+    }
+
+    pub(crate) fn receive_edits(&mut self, paths: &[ObjectPath]) {
+        (self.edited).extend(paths.iter().map(|it| key_of_path(it).into()));
+    }
+
+    /// Drops those edits, because a pass is about to read every object.
+    pub(crate) fn forget_edits(&mut self) {
+        self.edited.clear();
     }
 
     /// Applies everything received to `subscriptions`. Drops late and unchanged states, such as
@@ -69,7 +82,7 @@ impl PendingObservations {
 
     /// Returns whether any accepted change is waiting.
     pub(crate) fn has_changes(&self) -> bool {
-        self.poll_reason_changed || !self.accepted.is_empty()
+        self.poll_reason_changed || !self.accepted.is_empty() || !self.edited.is_empty()
     }
 
     /// Empties the queues. Skips states that a pass has already read.
@@ -86,13 +99,14 @@ impl PendingObservations {
             if object.is_some_and(|object| object.is_behind(&observation)) {
                 changes.needs_pass |= observation.change.drifted && is_gone;
                 if observation.change.drifted && !is_gone {
-                    changes.edited.push(Arc::clone(id.key()));
+                    self.edited.insert(Arc::clone(id.key()));
                 }
                 if observation.change.reportable {
                     changes.reportable.push((id, observation));
                 }
             }
         }
+        changes.edited.extend(std::mem::take(&mut self.edited));
         changes
     }
 }

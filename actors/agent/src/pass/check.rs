@@ -1,4 +1,4 @@
-//! Finds out whether edits of watched objects need a pass. Reads only those objects, and writes none.
+//! Finds out whether edits of objects need a pass. Reads only those objects, and writes none.
 
 use std::sync::Arc;
 

@@ -106,6 +106,22 @@ async fn drift_is_repaired_at_once_and_only_its_work_is_read() {
 }
 
 #[actix::test]
+async fn harmless_edits_read_their_object_and_delay_no_repair() {
+    let world = idle_agent(1, |_| {}).await;
+    for count in 0..100 {
+        let note = json!({"metadata": {"annotations": {"count": count.to_string()}}});
+        world.merge(cm("w0"), note).await;
+        sleep(AT_ONCE).await;
+    }
+    // Only the polls that were saved up or are due read the rest of the work.
+    let reads = world.spoke_gate.reads();
+    let others = reads["/apis/apps/v1/namespaces/ns1/deployments/w0"];
+    assert!(others <= 6, "{reads:?}");
+    drift_is_repaired_within(AT_ONCE, &world, "w0").await;
+    world.end().await;
+}
+
+#[actix::test]
 async fn polled_feedback_is_early_and_averages_one_report_per_interval() {
     let world = idle_agent(2, |_| {}).await;
     status_is_reported_within(AT_ONCE, &world, "w0", 1).await;

@@ -63,15 +63,17 @@ pub(super) struct Track {
 #[rtype(result = "()")]
 pub(super) struct Untrack(pub(super) u64);
 
-/// The verdict on a reader's reads. For the same reads, only more urgent ones follow, and
-/// `Unchanged` after `Unknown`.
-#[derive(Debug, Clone, Copy, Message)]
+/// The verdict on a reader's reads. For the same reads, only more urgent ones follow,
+/// `Unchanged` after `Unknown`, and the same one again for each further edit.
+#[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub struct Judged {
     /// See [`Reads::serial`].
     pub serial: u64,
     /// The verdict.
     pub verdict: Staleness,
+    /// The objects that have drifted, if events have shown which.
+    pub edited: Vec<ObjectPath>,
 }
 
 /// A snapshot of a [`ChangeDetector`].
@@ -276,9 +278,15 @@ impl ChangeDetector {
         if self.is_resend_due {
             return;
         }
+        let mut edited = self.index.take_edited();
         for (id, (serial, verdict)) in self.index.take_verdicts().drain() {
+            let judged = Judged {
+                serial,
+                verdict,
+                edited: edited.remove(&id).unwrap_or_default(),
+            };
             if let Some(recipient) = self.recipients.get(&id)
-                && let Err(Refused::Full(_)) = tell(&**recipient, Judged { serial, verdict })
+                && let Err(Refused::Full(_)) = tell(&**recipient, judged)
             {
                 self.index.requeue_verdict(id, (serial, verdict));
                 self.is_resend_due = true;

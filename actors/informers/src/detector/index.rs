@@ -159,6 +159,8 @@ struct Readers {
     by_id: HashMap<u64, Reader>,
     /// The serial and the verdict to send to each reader.
     unsent: Coalescer<u64, (u64, Staleness)>,
+    /// The objects whose events have led to those verdicts.
+    edited: HashMap<u64, Vec<ObjectPath>>,
 }
 
 impl Readers {
@@ -319,7 +321,31 @@ impl Index {
         let group = group.and_then(|namespaces| namespaces.get_mut(namespace));
         if let Some(object) = group.and_then(|group| group.objects.get_mut(name)) {
             object.observe(stamp, &mut self.readers, false);
+            let is_edit = |seen: &Seen| stamp.is_none_or(|it| it.version == seen.drifted_in);
+            let Some(seen) = object.seen.filter(is_edit) else {
+                return;
+            };
+            for reading in &object.readings {
+                // A reader that has found an earlier edit harmless must hear of this one too.
+                if let Some(reader) = self.readers.by_id.get(&reading.reader)
+                    && reading.verdict(seen, reader.started) == Staleness::Drifted
+                {
+                    let verdict = (reader.serial, reader.verdict);
+                    self.readers.unsent.push(reading.reader, verdict);
+                    let edited = self.readers.edited.entry(reading.reader).or_default();
+                    edited.push(ObjectPath {
+                        resource: resource.clone(),
+                        namespace: namespace.into(),
+                        name: name.into(),
+                    });
+                }
+            }
         }
+    }
+
+    /// Takes the objects whose events have led to the verdicts, by reader.
+    pub(super) fn take_edited(&mut self) -> HashMap<u64, Vec<ObjectPath>> {
+        std::mem::take(&mut self.readers.edited)
     }
 
     /// Handles the list of a scope. `find` looks up a namespace and a name in it.
