@@ -165,6 +165,12 @@ pub fn shipped(release: &Release, (revision, object): &StoredRevision) -> Option
     noted.or(release.time).or_else(|| created(&object.metadata))
 }
 
+/// Returns the history of a set for a script, or `None` if the user may not read it.
+pub async fn readable_history(target: &Target, set: &ManifestWorkReplicaSet) -> Option<Vec<Value>> {
+    let found = revisions(target, set).await.ok()?;
+    Some(Box::pin(describe(target, set, &releases(set, &found))).await)
+}
+
 /// Describes each release, oldest first, for scripts and the dashboard.
 pub async fn describe(
     target: &Target,

@@ -32,6 +32,7 @@ use muster_ctl::error::CommandError;
 use muster_ctl::exit::fail;
 use muster_ctl::names::cluster_name;
 use muster_ctl::output::{Format, document, print_line};
+use muster_ctl::revisions::readable_history;
 use muster_ctl::target::Target;
 use muster_ctl::value_parsers::duration;
 use muster_ctl::{print, process};
@@ -183,7 +184,13 @@ async fn print(
 ) -> Result<Report, CommandError> {
     let report = Report::new(preview(target, plan, Scope::All, timeout).await?);
     let printed = match format {
-        Some(format) => print_line(document(&report.as_json(), "the diff", format.into())?),
+        Some(format) => {
+            let mut diff = report.as_json();
+            if let Ok(set) = target.get().await {
+                diff["history"] = Box::pin(readable_history(target, &set)).await.into();
+            }
+            print_line(document(&diff, "the diff", format.into())?)
+        }
         None => print_line(&report),
     };
     if plan.is_protected && report.has_unprotected_data() {

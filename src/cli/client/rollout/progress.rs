@@ -15,12 +15,13 @@ use muster_api::set_options::GateType;
 use muster_ctl::error::{CommandError, permanent_watch_error, watch_message};
 use muster_ctl::output::{self, Output, print_line};
 use muster_ctl::print;
+use muster_ctl::revisions::readable_history;
 use muster_ctl::table::table;
 use muster_ctl::target::Target;
 use muster_fleet::release::{Failure, Releases};
 use muster_fleet::replicaset::{Progress, Verdict, progress_line};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::args::StatusArgs;
 use super::own_release::OwnRelease;
@@ -100,6 +101,9 @@ fn keep_verdict(error: CommandError, progress: Progress, watch: bool) -> Command
 async fn follow(target: &Target, watch: bool, printer: &mut Printer) -> Result<(), CommandError> {
     // Start with a GET to fail fast. A watch would retry forever.
     let set = target.get().await?;
+    if !watch && matches!(printer.output, Some(Output::Json | Output::Yaml)) {
+        printer.history = Box::pin(readable_history(target, &set)).await;
+    }
     let (now, progress) = (Progress::right_now(&set), printer.show(set)?);
     if !watch {
         return outcome(now, printer).unwrap_or(Ok(()));
@@ -175,6 +179,8 @@ pub(super) struct Printer {
     /// The previous output.
     printed: Option<String>,
     set: Option<ManifestWorkReplicaSet>,
+    /// Only for a single document, because a watch of the set would not keep it current.
+    history: Option<Vec<Value>>,
 }
 
 /// The document of `-o json` and `-o yaml`.
@@ -196,6 +202,8 @@ struct Document<'a> {
     placements: &'a [PlacementSummary],
     #[serde(skip_serializing_if = "Option::is_none")]
     rollout: Option<&'a RolloutStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<&'a [Value]>,
 }
 
 impl Printer {
@@ -212,6 +220,7 @@ impl Printer {
             line: None,
             printed: None,
             set: None,
+            history: None,
         }
     }
 
@@ -249,7 +258,7 @@ impl Printer {
                 Some(waves) if std::io::stdout().is_terminal() => format!("{line}\n{waves}\n"),
                 _ => line.clone(),
             },
-            Some(output) => document(&set, output)?,
+            Some(output) => document(&set, self.history.as_deref(), output)?,
         };
         self.line = Some(line);
         self.set = Some(set);
@@ -278,7 +287,11 @@ impl Printer {
     }
 }
 
-fn document(set: &ManifestWorkReplicaSet, output: Output) -> Result<String, CommandError> {
+fn document(
+    set: &ManifestWorkReplicaSet,
+    history: Option<&[Value]>,
+    output: Output,
+) -> Result<String, CommandError> {
     let status = set.status.clone().unwrap_or_default();
     let meta = &set.metadata;
     let document = Document {
@@ -295,6 +308,7 @@ fn document(set: &ManifestWorkReplicaSet, output: Output) -> Result<String, Comm
         summary: status.summary,
         placements: &status.placements_summary,
         rollout: status.rollout.as_ref(),
+        history,
     };
     output::document(&document, "the status", output)
 }
@@ -335,7 +349,6 @@ mod tests {
     use super::*;
     use muster_ctl::error::finish;
     use muster_ctl::exit::INCOMPLETE;
-    use serde_json::{Value, json};
 
     fn set() -> ManifestWorkReplicaSet {
         let summary = json!({"total": 3, "desiredTotal": 4, "updated": 3, "available": 2,
@@ -390,11 +403,12 @@ mod tests {
 
     #[test]
     fn json_and_yaml_have_the_same_content() {
-        let json: Value = serde_json::from_str(&document(&set(), Output::Json).unwrap()).unwrap();
+        let json: Value =
+            serde_json::from_str(&document(&set(), None, Output::Json).unwrap()).unwrap();
         assert_eq!(json["progress"], "Unseen");
         assert_eq!(json["summary"]["desiredTotal"], 4);
         assert_eq!(json["placements"][0]["name"], "all");
-        let yaml = document(&set(), Output::Yaml).unwrap();
+        let yaml = document(&set(), None, Output::Yaml).unwrap();
         assert_eq!(serde_saphyr::from_str::<Value>(&yaml).unwrap(), json);
     }
 }

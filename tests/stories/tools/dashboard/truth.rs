@@ -102,6 +102,7 @@ async fn scripts_get_the_same_facts(bed: &Bed) -> Result<()> {
     );
 
     let history = json_of(bed, "rollout history web").await?;
+    ensure!(status["history"] == history["releases"], "{status}");
     let first = &history["releases"][0];
     ensure!(
         first["images"] == json!(["web:1"]) && first["clusters"] == 2,
