@@ -412,7 +412,7 @@ impl Oracle {
             let listed = view
                 .clusters
                 .iter()
-                .filter(|it| it.runs == Some(count.release));
+                .filter(|it| it.runs == Some(count.release) && !it.is_unconfirmed);
             require!(
                 listed.count() == count.clusters as usize,
                 "view: the status has {count:?}"
