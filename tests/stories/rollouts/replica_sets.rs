@@ -189,7 +189,7 @@ async fn a_paused_set_and_a_paused_cluster_get_nothing(world: World) -> Result<(
         .await?;
     fleet.change("c").await?;
     line(
-        "web AsExpected True Processing False Progressing ManifestWorks available in 0/2 clusters; \
+        "web AsExpected True Processing False Progressing release 1 in 2 clusters; all healthy; \
          paused by annotation muster.dev/paused",
     )
     .await?;
@@ -210,8 +210,8 @@ async fn a_paused_set_and_a_paused_cluster_get_nothing(world: World) -> Result<(
         .kubectl(&["annotate", "mwrs", "web", "muster.dev/paused-"])
         .await?;
     line(
-        "web AsExpected True Processing False Progressing ManifestWorks available in 1/2 clusters; \
-         paused in 1 cluster, first west",
+        "web AsExpected True Processing False Progressing release 2 in 1 cluster, release 1 in 1; \
+         all healthy; paused in 1 cluster, first west",
     )
     .await?;
     ensure!(

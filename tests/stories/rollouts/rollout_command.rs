@@ -418,7 +418,7 @@ async fn a_paused_set_is_neither_updated_nor_rolled_back(world: World) -> Result
         .await?;
     fleet.roll_out("three", "third").await?;
     let annotated = "; paused by annotation muster.dev/paused";
-    let paused = format!("mwrs default/web: 0 of 1 clusters updated, 0 available{annotated}");
+    let paused = format!("mwrs default/web: release 2 in 1 cluster; all healthy{annotated}");
     eventually(LIMIT, "the hub to see the change", || async {
         let line = fleet.does(&["status", "web", "--watch=false"]).await?;
         ensure!(line.trim_end() == paused, "{line}");
@@ -482,8 +482,8 @@ async fn a_paused_cluster_waits_until_it_is_resumed(world: World) -> Result<()> 
         )
         .await?;
     fleet.change("two").await?;
-    let line = "mwrs default/web: 1 of 2 clusters updated, 1 available; paused in 1 cluster, \
-                first west";
+    let line = "mwrs default/web: release 2 in 1 cluster, release 1 in 1; all healthy; \
+                paused in 1 cluster, first west";
     eventually(LIMIT, "the other cluster to be there", || async {
         let seen = fleet.does(&["status", "web", "-w=false"]).await?;
         ensure!(seen.trim_end() == line, "{seen}");

@@ -326,7 +326,7 @@ impl Index {
                 return;
             };
             for reading in &object.readings {
-                // A reader that has found an earlier edit harmless must hear of this one too.
+                // A reader that has found an earlier edit harmless needs this one too.
                 if let Some(reader) = self.readers.by_id.get(&reading.reader)
                     && reading.verdict(seen, reader.started) == Staleness::Drifted
                 {
