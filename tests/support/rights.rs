@@ -87,7 +87,10 @@ impl Right {
 
     /// A request that needs this, of those an account has made.
     pub(crate) fn needed_by<'a>(&self, requests: &'a [Request]) -> Option<&'a Request> {
-        requests.iter().find(|request| self.gives(request))
+        // The agent has a right of its own for its anchor.
+        let is_anchor = |it: &Request| it.name.as_deref() == Some("kube-system");
+        let given = requests.iter().filter(|request| self.gives(request));
+        given.min_by_key(|it| is_anchor(it))
     }
 }
 

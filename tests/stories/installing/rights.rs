@@ -615,6 +615,11 @@ impl Site {
         // Repeated Events of a rule are patched.
         let rest = self.server.cluster().rest();
         let maps = format!("{group}/namespaces/default/watchrules/maps");
+        // The deletion of a rule makes the agent read its namespace.
+        let brief = json!({"apiVersion": "rules.muster.dev/v1alpha1", "kind": "WatchRule",
+            "metadata": {"name": "brief"}, "spec": rules});
+        let all = format!("{group}/namespaces/default/watchrules");
+        self.create(&all, &brief).await?;
         for (destination, status) in [("nowhere", "False"), ("file", "True")].repeat(2) {
             let change = json!({"spec": {"destination": destination}});
             rest.merge_patch(&maps, &change).await?.ok()?;
@@ -632,7 +637,7 @@ impl Site {
             })
             .await?;
         }
-        Ok(())
+        rest.delete(&format!("{all}/brief")).await?.ok().map(drop)
     }
 
     /// Nobody was refused anything.
@@ -688,7 +693,6 @@ async fn the_rights_are_enough_and_each_is_needed(servers: Arc<Servers>) -> Resu
         (
             AGENT,
             &[
-                "clusterroles/muster-agent",
                 "clusterroles/muster-agent-crds",
                 "clusterroles/muster-agent-watch-rules",
                 "clusterroles/muster-agent-executors",
@@ -699,6 +703,10 @@ async fn the_rights_are_enough_and_each_is_needed(servers: Arc<Servers>) -> Resu
     ] {
         site.needs(account, roles).await?;
     }
+    // That optional role may read every namespace, and the basic one only kube-system.
+    let optional = format!("{ROLES}/clusterroles/muster-agent-watch-rules");
+    site.server.cluster().rest().delete(&optional).await?.ok()?;
+    site.needs(AGENT, &["clusterroles/muster-agent"]).await?;
     site.needs_finalizers("clusterroles/muster-hub-placements")
         .await?;
     site.says_that_it_may_not_list_pods().await?;

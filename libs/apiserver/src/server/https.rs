@@ -421,8 +421,9 @@ impl Service<Request<Incoming>> for ConnectionService {
         } = &*self.shared;
         // Tokens and roles are in the store. A 401 would make agents give up their certificates.
         if !server.is_ready() {
-            self.visitor.dismiss();
-            return Box::pin(std::future::ready(Ok(not_ready(&request))));
+            let mut response = not_ready(&request);
+            self.visitor.dismiss(request.version(), &mut response);
+            return Box::pin(std::future::ready(Ok(response)));
         }
         let mut remote = Remote {
             address: self.peer.ip(),
@@ -463,14 +464,15 @@ impl Service<Request<Incoming>> for ConnectionService {
             counted: true,
             user,
         };
+        let version = request.version();
         let (response, visitor) = (service.call(request), self.visitor.clone());
         Box::pin(async move {
-            let Ok(response) = response.await;
+            let Ok(mut response) = response.await;
             // A balancer can then give the client to a replica that has the database.
             if response.status() == StatusCode::SERVICE_UNAVAILABLE
                 && Box::pin(service.server.store.is_cut_off()).await
             {
-                visitor.dismiss();
+                visitor.dismiss(version, &mut response);
             }
             Ok(response)
         })

@@ -9,7 +9,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::header::CONNECTION;
+use http::{HeaderValue, Request, Response, Version};
 use http_body::Body;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -132,8 +133,12 @@ impl Visitor {
         self.slot.state().mark_authenticated();
     }
 
-    /// Ends the connection once its requests have had a moment to finish.
-    pub fn dismiss(&self) {
+    /// Ends the connection once its requests have had a moment to finish. `version` is that of the request.
+    pub fn dismiss<B>(&self, version: Version, last: &mut Response<B>) {
+        // Otherwise the client would lose its next request. HTTP/2 has a frame for that.
+        if version < Version::HTTP_2 {
+            (last.headers_mut()).insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         self.client.dismissed.notify_one();
     }
 
