@@ -25,7 +25,7 @@ impl ReplicaSet {
         self.barred.iter().chain(self.removal.unwanted()).cloned()
     }
 
-    /// Returns the barred clusters. The caller must also [pause](Self::set_pause) them.
+    /// Returns the barred clusters. The caller must also pause them.
     pub const fn barred(&self) -> &BTreeSet<ClusterName> {
         &self.barred
     }

@@ -124,7 +124,7 @@ impl ReplicaSet {
         }
     }
 
-    /// Returns when [`ReplicaSet::tick`] is next due.
+    /// Returns when the next tick is due.
     pub fn wake_at(&self) -> Option<Timestamp> {
         let timers = [self.rollout_wake_at(), self.transit.wake_at()]
             .into_iter()

@@ -77,7 +77,7 @@ impl ReplicaSet {
         fresh.status()
     }
 
-    /// Returns the status as of the last [`ReplicaSet::take_actions`], plus later work updates.
+    /// Returns the status as of the last actions that were taken, plus later work updates.
     /// Costs O(placements + distinct feedback values).
     pub fn status(&self) -> StatusDraft {
         let (mut blockers, mut placements) = (self.blockers(), Vec::new());
