@@ -160,8 +160,18 @@ impl Releases {
             } else {
                 Move::BackAtOnce
             };
-            // For an agent that has not begun the release, nothing changes.
-            (before.filter(|_| has_missed).or(stable), cause)
+            // For an agent that has not begun the release, nothing changes. An undo to the same
+            // manifests has the present values of their Secrets, though.
+            let current = &self.current;
+            let is_renewed = |it: &Release| {
+                current.is_return()
+                    && it.manifests == current.manifests
+                    && it.revision != current.revision
+            };
+            (
+                before.filter(|it| has_missed && !is_renewed(it)).or(stable),
+                cause,
+            )
         } else if cluster.has_failed && position.is_late && !is_unproven {
             (Some(before?), Move::Alone)
         } else if cluster.has_failed && is_unproven && !self.is_inherited {

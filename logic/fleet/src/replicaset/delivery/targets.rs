@@ -178,7 +178,9 @@ impl ReplicaSet {
             has_turn: !self.is_halted()
                 && phase.is_some_and(|it| it.has_started() && it != RolloutPhase::RolledBack),
             follows: policy.is_guarded() && policy.invalid.is_none() && place.is_some() && !is_held,
-            is_stopped: policy.rolls_back && place.is_some_and(|it| it.placement.is_stopped),
+            // A stop keeps a cluster on what it has, and never without the application.
+            is_stopped: (policy.rolls_back || work.is_none())
+                && place.is_some_and(|it| it.placement.is_stopped),
             has_failed,
             is_guarded: policy.is_guarded(),
         }

@@ -43,6 +43,8 @@ struct Stay {
     is_return: bool,
     agent: Agent,
     written: Timestamp,
+    /// Since when its agent has been silent on this spec and on those before.
+    awaited: Timestamp,
     /// When the agent has said that.
     since: Timestamp,
 }
@@ -159,7 +161,9 @@ impl Oracle {
             let left = cluster.stay.filter(|it| is_overdue(hub, it) || is_lost(it));
             cluster.failed.extend(left.map(|it| it.revision));
             cluster.written.extend(work.map(|it| it.pin().revision));
+            let silent = cluster.stay.filter(|it| it.agent == Agent::Silent);
             cluster.stay = work.map(|it| Stay {
+                awaited: silent.map_or(hub.now, |it| it.awaited),
                 revision: it.pin().revision,
                 generation: it.generation,
                 is_return: it.is_rollback,
@@ -188,7 +192,12 @@ impl Oracle {
             "rest"
         };
         let mut sound = self.record.all().filter(|it| it.state != State::Failed);
-        sound.find(|it| it.state == State::Complete || it.is_return() || it.stages.contains(stage))
+        // Nobody has approved a release that was complete while the gated stage had no cluster.
+        let is_gated = self.kind == Kind::Manual && !cluster.is_canary;
+        sound.find(|it| {
+            let is_proven = it.state == State::Complete || it.is_return();
+            it.stages.contains(stage) || is_proven && (!is_gated || it.stages.is_empty())
+        })
     }
 
     /// Returns whether a revision is that of a cluster's stable release, or of a newer one.
@@ -282,9 +291,11 @@ impl Oracle {
         same.any(|it| {
             let has_failed = |own: &Cluster| {
                 own.failed.contains(&it.revision)
-                    || own
-                        .stay
-                        .is_some_and(|own| own.revision == it.revision && is_overdue(hub, &own))
+                    || own.stay.is_some_and(|own| {
+                        // A newer release stops no deadline.
+                        let written = own.awaited;
+                        own.revision == it.revision && is_overdue(hub, &Stay { written, ..own })
+                    })
             };
             self.aborted.contains(&it.revision) || self.clusters.iter().any(has_failed)
         })
@@ -332,8 +343,12 @@ impl Oracle {
         let is_at_rest = cluster.stay.is_none_or(|it| it.agent == Agent::Healthy);
         let has_missed =
             cluster.agent() == Some(Agent::Silent) && cluster.begun.contains(&revision);
+        let has_timed_out = cluster.stay.is_some_and(|it| is_overdue(hub, &it));
         require!(
-            self.is_stable_or_newer(cluster, revision) || self.is_excused(cluster) || has_missed,
+            self.is_stable_or_newer(cluster, revision)
+                || self.is_excused(cluster)
+                || has_missed
+                || has_timed_out,
             "3: {name} goes below its stable release"
         );
         require!(
@@ -437,10 +452,16 @@ impl Oracle {
             else {
                 continue;
             };
+            // An agent that begins late gets the whole deadline for its objects.
+            let start = if stay.agent == Agent::Hanging {
+                stay.since
+            } else {
+                stay.written
+            };
             let is_broken = stay.agent != Agent::Healthy
                 && !stay.is_return
                 && !cluster.succeeded.contains(&stay.revision)
-                && age(hub, stay.written.max(self.calm_since)) > DEADLINE;
+                && age(hub, start.max(self.calm_since)) > DEADLINE;
             let stable = self.stable(cluster).map_or(0, |it| it.number);
             let is_unfinished = (self.releases_of(stay.revision)).all(|it| it.number > stable);
             require!(
@@ -462,6 +483,9 @@ impl Oracle {
             current.state != State::Rolling || has_given_up,
             "the release waits for nothing"
         );
+        // Rule 6 holds for new values too.
+        let lacks_canary = self.kind == Kind::Tolerant
+            && (self.selected()).all(|(_, it)| !it.is_canary || self.is_excused(it));
         for (name, cluster) in self.selected().filter(|it| !self.is_excused(it.1)) {
             let Some((stay, content)) = cluster.stay.zip(hub.content(name)) else {
                 return Err(format!("3: {name} has no work"));
@@ -470,7 +494,10 @@ impl Oracle {
                 self.is_stable_or_newer(cluster, stay.revision),
                 "3: {name} ends below its stable release"
             );
-            require!(content.region == cluster.region, "3: {name} has old values");
+            require!(
+                content.region == cluster.region || lacks_canary,
+                "3: {name} has old values"
+            );
             require!(
                 current.state == State::Failed || content.password == hub.api.password,
                 "4: {name} has an old password"
