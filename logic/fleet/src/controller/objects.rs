@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use k8s_openapi::NamespaceResourceScope;
-use kube::api::ObjectMeta;
+use kube::core::ObjectMeta;
 use muster_api::metadata::without_managed_fields;
 use muster_api::replicaset::{
     CascadeDeletionPolicy, LocalPlacementReference, ManifestWorkReplicaSetStatus,

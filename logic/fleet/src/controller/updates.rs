@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use kube::api::ObjectMeta;
+use kube::core::ObjectMeta;
 use muster_api::ClusterName;
 use muster_api::constants::REASON_OBJECTS_DROPPED;
 

@@ -8,7 +8,7 @@ use std::fmt;
 use std::mem::take;
 
 use jiff::Timestamp;
-use kube::api::ObjectMeta;
+use kube::core::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
 use super::annotations::{Approval, Failure, shrinkage_approval};

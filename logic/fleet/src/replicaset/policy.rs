@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kube::api::ObjectMeta;
+use kube::core::ObjectMeta;
 use muster_api::set_options::{OfflinePolicy, OnFailure, RollbackOrder};
 
 use super::config::SetConfig;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
-use kube::api::ObjectMeta;
+use kube::core::ObjectMeta;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_api::work::ManifestWorkStatus;
 use muster_contract::annotations::HOOK_EVENT_ANNOTATION;

@@ -106,7 +106,7 @@ impl SetConsent {
 
     /// Reads the consent of a set, unless its spec has changed since. The deletion of a set counts as
     /// a generation, too.
-    pub fn read(set: &kube::api::ObjectMeta) -> Option<Self> {
+    pub fn read(set: &kube::core::ObjectMeta) -> Option<Self> {
         let text = set.annotations.as_ref()?.get(CONSENT_ANNOTATION)?;
         let consent: Self = serde_json::from_str(text).ok()?;
         let later = set.generation?.checked_sub(consent.generation)?;

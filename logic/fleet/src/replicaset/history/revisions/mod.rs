@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use kube::api::ObjectMeta;
+use kube::core::ObjectMeta;
 use muster_api::constants as names;
 use muster_contract::secrets::mask;
 use muster_work::apply::canonical_spec_hash;
