@@ -272,11 +272,6 @@ impl Daemon {
         self.telemetry.as_ref().map(TelemetryServer::address)
     }
 
-    /// Returns a client for a cluster whose agent runs in this process.
-    pub fn cluster_client(&self, name: &str) -> Option<Client> {
-        self.agents.spoke_client(name)
-    }
-
     /// Returns the reasons why this process is not ready.
     pub fn not_ready(&self) -> Vec<String> {
         self.context.not_ready()

@@ -9,8 +9,6 @@
 
 /// API group of works and replica sets. Go: `work/v1.GroupName`.
 pub const WORK_GROUP_NAME: &str = "work.open-cluster-management.io";
-/// API group of clusters and placements. Go: `cluster/v1.GroupName`.
-pub const CLUSTER_GROUP_NAME: &str = "cluster.open-cluster-management.io";
 /// API group of watch rules. Not in upstream.
 pub const RULES_GROUP_NAME: &str = "rules.muster.dev";
 
@@ -64,14 +62,6 @@ pub const RESOURCES_STATUS_UNKNOWN: &str = "ResourcesStatusUnknown";
 pub const CONDITION_RULES_AGGREGATED: &str = "ConditionRulesAggregated";
 /// Deleting is True. A bare string in Go.
 pub const WORK_DELETING_REASON: &str = "WorkDeleting";
-/// Complete is True. Go: `WorkManifestsComplete`; no agent of OCM writes it.
-pub const WORK_MANIFESTS_COMPLETE: &str = "ManifestsComplete";
-/// Progressing is True. Go: `WorkProgressingReasonApplying`; no agent of OCM writes it.
-pub const WORK_PROGRESSING_REASON_APPLYING: &str = "Applying";
-/// Progressing is False. Go: `WorkProgressingReasonCompleted`; no agent of OCM writes it.
-pub const WORK_PROGRESSING_REASON_COMPLETED: &str = "Completed";
-/// Progressing is False. Go: `WorkProgressingReasonFailed`; no agent of OCM writes it.
-pub const WORK_PROGRESSING_REASON_FAILED: &str = "Failed";
 
 // --- Reasons of manifest conditions -----------------------------------------------------------
 
@@ -209,8 +199,6 @@ pub const REASON_NOT_AS_EXPECTED: &str = "NotAsExpected";
 pub const REASON_PROGRESSING: &str = "Progressing";
 /// The rollout has finished. Go: `ReasonComplete`.
 pub const REASON_COMPLETE: &str = "Complete";
-/// The name of the set is not a valid label value. A bare string in Go.
-pub const REASON_INVALID_MANIFEST_WORK_NAME: &str = "InvalidManifestWorkName";
 
 /// Label on a work: `<namespace>.<name>` of its replica set. Go:
 /// `ManifestWorkReplicaSetControllerNameLabelKey`.
@@ -236,15 +224,8 @@ pub const APPLIED_MANIFEST_WORK_FINALIZER: &str =
 /// `ManifestConfigSpecHashAnnotationKey`.
 pub const MANIFEST_CONFIG_SPEC_HASH_ANNOTATION_KEY: &str =
     "open-cluster-management.io/config-spec-hash";
-/// Annotation for the hash of a manifest. Go: `ObjectSpecHash`; no agent of OCM writes it.
-pub const OBJECT_SPEC_HASH: &str = "open-cluster-management.io/object-hash";
-/// Annotation that the Update strategy puts on Service objects. Go: `specHashAnnotation` of
-/// `openshift/library-go`.
-pub const SPEC_HASH_ANNOTATION: &str = "operator.openshift.io/spec-hash";
 /// Field manager of the agent. Go: `DefaultFieldManager`.
 pub const DEFAULT_FIELD_MANAGER: &str = "work-agent";
-/// RBAC verb on works that lets a user name an executor. A bare string in Go.
-pub const EXECUTE_AS_VERB: &str = "execute-as";
 
 // --- Applications (not in upstream) -----------------------------------------------------------
 
@@ -317,9 +298,6 @@ pub const DECISION_GROUP_NAME_LABEL: &str =
 pub const PLACEMENT_CONDITION_SATISFIED: &str = "PlacementSatisfied";
 /// Condition: the placement is invalid. Go: `PlacementConditionMisconfigured`.
 pub const PLACEMENT_CONDITION_MISCONFIGURED: &str = "PlacementMisconfigured";
-/// Annotation on a placement that switches scheduling off. Go: `PlacementDisableAnnotation`.
-pub const PLACEMENT_DISABLE_ANNOTATION: &str =
-    "cluster.open-cluster-management.io/experimental-scheduling-disable";
 
 // --- Clusters ---------------------------------------------------------------------------------
 
@@ -327,14 +305,10 @@ pub const PLACEMENT_DISABLE_ANNOTATION: &str =
 pub const MANAGED_CLUSTER_CONDITION_JOINED: &str = "ManagedClusterJoined";
 /// Condition: the hub accepts the cluster. Go: `ManagedClusterConditionHubAccepted`.
 pub const MANAGED_CLUSTER_CONDITION_HUB_ACCEPTED: &str = "HubAcceptedManagedCluster";
-/// Condition: the hub rejects the cluster. Go: `ManagedClusterConditionHubDenied`.
-pub const MANAGED_CLUSTER_CONDITION_HUB_DENIED: &str = "HubDeniedManagedCluster";
 /// Condition: the cluster is reachable. Go: `ManagedClusterConditionAvailable`.
 pub const MANAGED_CLUSTER_CONDITION_AVAILABLE: &str = "ManagedClusterConditionAvailable";
 /// Condition: the clocks of hub and cluster agree. Go: `ManagedClusterConditionClockSynced`.
 pub const MANAGED_CLUSTER_CONDITION_CLOCK_SYNCED: &str = "ManagedClusterConditionClockSynced";
-/// Condition: deletion is under way. Go: `ManagedClusterConditionDeleting`.
-pub const MANAGED_CLUSTER_CONDITION_DELETING: &str = "Deleting";
 /// Taint on a cluster that is not available. Go: `ManagedClusterTaintUnavailable`.
 pub const MANAGED_CLUSTER_TAINT_UNAVAILABLE: &str =
     "cluster.open-cluster-management.io/unavailable";

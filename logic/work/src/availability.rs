@@ -6,7 +6,6 @@ use muster_api::constants::{
     FETCHING_RESOURCE_FAILED, INCOMPLETE_RESOURCE_META, MANIFEST_AVAILABLE, RESOURCE_AVAILABLE,
     RESOURCE_NOT_AVAILABLE,
 };
-use muster_api::work::ManifestResourceMeta;
 
 use crate::conditions::{self, Status};
 
@@ -23,12 +22,6 @@ pub enum FetchOutcome<'a> {
     Failed(&'a str),
     /// No request was made, because the manifest does not identify an object.
     Unidentified,
-}
-
-/// Returns whether `meta` is complete enough to fetch the object. It is not if the manifest failed
-/// to parse or the server does not know its kind.
-pub fn is_identified(meta: &ManifestResourceMeta) -> bool {
-    !(meta.resource.is_empty() || meta.version.is_empty() || meta.name.is_empty())
 }
 
 /// Returns the manifest's `Available` condition. As in upstream, it has no observed generation.
@@ -96,20 +89,5 @@ mod tests {
             assert_eq!((text, condition.observed_generation), (expected, None));
             assert_eq!(condition.type_, "Available");
         }
-    }
-
-    #[test]
-    fn an_unknown_kind_is_not_identified() {
-        let known = ManifestResourceMeta {
-            version: "v1".into(),
-            resource: "configmaps".into(),
-            name: "a".into(),
-            ..Default::default()
-        };
-        assert!(is_identified(&known));
-        assert!(!is_identified(&ManifestResourceMeta {
-            resource: String::new(),
-            ..known
-        }));
     }
 }

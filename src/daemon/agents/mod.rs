@@ -140,12 +140,6 @@ impl Agents {
         Ok(())
     }
 
-    /// Returns a client of the named spoke.
-    pub(super) fn spoke_client(&self, name: &str) -> Option<Client> {
-        let spoke = self.spokes.iter().find(|spoke| spoke.name() == name);
-        spoke.map(Cluster::client)
-    }
-
     /// Forwards every change of the settings to all agents.
     pub(super) async fn follow(&self, mut settings: watch::Receiver<Settings>) -> Infallible {
         let mut changed = settings.changed().await;

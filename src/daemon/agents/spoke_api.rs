@@ -54,19 +54,13 @@ fn required_crds(settings: &Settings) -> Vec<CustomResourceDefinition> {
 }
 
 /// A cluster whose agent runs in this process.
-#[derive(Debug)]
-pub(super) struct Cluster {
-    name: String,
-    api: Api,
-}
-
-enum Api {
+pub(super) enum Cluster {
     Simulated(SimulatedCluster),
     /// The client under the rate limit, and without it.
     Real(Client, Client),
 }
 
-impl std::fmt::Debug for Api {
+impl std::fmt::Debug for Cluster {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Simulated(_) => "Simulated",
@@ -88,10 +82,7 @@ impl Cluster {
                 required_crds(settings),
             )
             .await?;
-            return Ok(Self {
-                name: cluster.name.clone(),
-                api: Api::Simulated(simulated),
-            });
+            return Ok(Self::Simulated(simulated));
         };
         let client = if settings.clusters.len() > 1 {
             // The bad credentials of one cluster must not stop the others.
@@ -121,32 +112,25 @@ impl Cluster {
                     crate::daemon::policies::protect_records(&own, &name).await;
                 })),
         );
-        Ok(Self {
-            name: cluster.name.clone(),
-            api: Api::Real(client, unthrottled),
-        })
-    }
-
-    pub(super) fn name(&self) -> &str {
-        &self.name
+        Ok(Self::Real(client, unthrottled))
     }
 
     pub(super) fn client(&self) -> Client {
-        match &self.api {
-            Api::Simulated(simulated) => simulated.client(),
-            Api::Real(client, _) => client.clone(),
+        match self {
+            Self::Simulated(simulated) => simulated.client(),
+            Self::Real(client, _) => client.clone(),
         }
     }
 
     pub(super) fn unthrottled_client(&self) -> Client {
-        match &self.api {
-            Api::Simulated(simulated) => simulated.client(),
-            Api::Real(_, client) => client.clone(),
+        match self {
+            Self::Simulated(simulated) => simulated.client(),
+            Self::Real(_, client) => client.clone(),
         }
     }
 
     pub(super) async fn stop(self) {
-        if let Api::Simulated(simulated) = self.api {
+        if let Self::Simulated(simulated) = self {
             simulated.stop().await;
         }
     }

@@ -31,11 +31,6 @@ use serde_json::value::RawValue;
 pub struct Manifest(Box<RawValue>);
 
 impl Manifest {
-    /// Wraps JSON text that serde has already checked.
-    pub fn from_raw(raw: Box<RawValue>) -> Self {
-        Self(raw)
-    }
-
     /// Encodes a value as compact JSON.
     ///
     /// # Errors
