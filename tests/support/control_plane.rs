@@ -32,7 +32,7 @@ impl ControlPlane {
             .with(Part::Etcd, bin.join("etcd"))
             .with(Part::KubeApiServer, bin.join("kube-apiserver"));
         std::fs::create_dir_all(dir)?;
-        let etcd = Etcd::start(parts, dir, false).await?;
+        let etcd = Etcd::start(parts, dir).await?;
         let api_server = RealApiServer::start(parts, dir, &etcd, "api", Flavor::Controlled).await?;
         let cluster = api_server.cluster();
         // The garbage collector looks for new kinds only every 30 s.

@@ -23,7 +23,7 @@ pub(crate) struct Etcd {
 
 impl Etcd {
     /// Starts an empty etcd with its data under `dir`.
-    pub(crate) async fn start(parts: &Parts, dir: &Path, fsync: bool) -> Result<Self> {
+    pub(crate) async fn start(parts: &Parts, dir: &Path) -> Result<Self> {
         let program = parts.path(Part::Etcd)?;
         on_free_ports(|[client, peer]| async move {
             let url = format!("http://127.0.0.1:{client}");
@@ -36,7 +36,7 @@ impl Etcd {
                 format!("--listen-peer-urls={peer_url}").into(),
                 format!("--initial-advertise-peer-urls={peer_url}").into(),
                 format!("--initial-cluster=tests={peer_url}").into(),
-                format!("--unsafe-no-fsync={}", !fsync).into(),
+                "--unsafe-no-fsync=true".into(),
             ];
             Ok(Self {
                 process: spawn(program, &args, dir, &url).await?,

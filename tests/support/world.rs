@@ -207,7 +207,7 @@ impl Servers {
     /// Like [`Self::own_api_server`], with an etcd of its own.
     pub(crate) async fn own_etcd_and_api_server(&self) -> Result<(Etcd, RealApiServer)> {
         let dir = &self.new_dir(&unique_name("own"))?;
-        let etcd = Etcd::start(&self.parts, dir, false).await?;
+        let etcd = Etcd::start(&self.parts, dir).await?;
         let server = RealApiServer::start(&self.parts, dir, &etcd, "api", Flavor::Plain).await?;
         Ok((etcd, server))
     }
@@ -216,16 +216,6 @@ impl Servers {
     pub(crate) async fn audited_api_server(&self) -> Result<RealApiServer> {
         self.start_real_with(&unique_name("audited"), Flavor::Audited)
             .await
-    }
-
-    /// Like [`Self::own_api_server`], with an etcd that syncs its writes. It must be the first
-    /// server.
-    #[allow(dead_code, reason = "for benches")]
-    pub(crate) async fn durable_api_server(&self) -> Result<RealApiServer> {
-        self.etcd
-            .get(Etcd::start(&self.parts, self.dir.path(), true))
-            .await?;
-        self.own_api_server().await
     }
 
     /// A PostgreSQL server dedicated to one story.
@@ -247,7 +237,7 @@ impl Servers {
     async fn start_real_with(&self, prefix: &str, flavor: Flavor) -> Result<RealApiServer> {
         let etcd = self
             .etcd
-            .get(Etcd::start(&self.parts, self.dir.path(), false))
+            .get(Etcd::start(&self.parts, self.dir.path()))
             .await?;
         RealApiServer::start(&self.parts, self.dir.path(), etcd, prefix, flavor).await
     }
