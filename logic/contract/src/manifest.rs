@@ -435,6 +435,27 @@ pub fn size_bytes(manifests: &[Manifest]) -> usize {
         .sum()
 }
 
+/// Removes null creation timestamps at any depth.
+pub fn strip_null_timestamps(value: &mut Value) {
+    match value {
+        Value::Object(entries) => {
+            for (key, value) in entries {
+                if key == "metadata"
+                    && let Value::Object(metadata) = value
+                    && metadata
+                        .get("creationTimestamp")
+                        .is_some_and(Value::is_null)
+                {
+                    metadata.remove("creationTimestamp");
+                }
+                strip_null_timestamps(value);
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(strip_null_timestamps),
+        _ => {}
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use muster_api::cluster_set::{ClusterSetSelector, ManagedClusterSet, SelectorType};
 use muster_api::{Condition, LabelSelector};
 use muster_apimachinery::labels::{Selector, SelectorError};
-use muster_work::conditions::{self, Status};
+use muster_contract::conditions::{self, Status};
 
 /// Label that assigns a cluster to a cluster set.
 pub const CLUSTER_SET_LABEL: &str = "cluster.open-cluster-management.io/clusterset";

@@ -13,7 +13,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::conditions as read;
 use muster_api::constants as names;
-use muster_work::conditions::{Status, new};
+use muster_contract::conditions::{Status, new};
 
 use crate::replicaset::OFFLINE_SINCE;
 

@@ -10,8 +10,8 @@ use muster_api::replicaset::{
     AggregatedValue, ManifestWorkReplicaSetSummary, PlacementSummary, ReleaseCount,
     ReplicaSetPhase, ResourceFeedback, RolloutStatus, ValueCount, WaitsFor,
 };
+use muster_contract::conditions::truncate_message;
 use muster_fleet::replicaset::{ResourceSum, StatusDraft, SummaryDraft, ValueSum};
-use muster_work::conditions::truncate_message;
 use serde::Serialize;
 
 fn value(sum: ValueSum) -> AggregatedValue {

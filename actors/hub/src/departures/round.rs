@@ -11,12 +11,12 @@ use muster_api::ClusterName;
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
 use muster_api::work::ManifestWork;
+use muster_contract::conditions::set;
 use muster_contract::event_draft::EventDraft;
 use muster_fleet::departures::{AbandonReason, Departure, DepartureAction, decide};
 use muster_inspect::events::reasons;
 use muster_kubeclient::api_text::text;
 use muster_runtime::events::{Recorder, reference};
-use muster_work::conditions::set;
 use serde_json::json;
 use tracing::{info, warn};
 

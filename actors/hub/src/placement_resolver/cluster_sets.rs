@@ -9,12 +9,12 @@ use muster_api::Condition;
 use muster_api::cluster_set::{
     ClusterSetStatus, ManagedClusterSet, ManagedClusterSetBinding, ManagedClusterSetSpec,
 };
+use muster_contract::conditions::set;
 use muster_fleet::cluster_sets::{
     DEFAULT, GLOBAL, Membership, binding_condition, built_in_selector,
 };
 use muster_fleet::placement::ClusterFacts;
 use muster_runtime::watching::WatchEvent;
-use muster_work::conditions::set;
 use serde_json::{Value, json};
 
 use crate::views::ObjectName;

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_work::apply::value_hash;
+use muster_contract::hash::value_hash;
 use muster_work::keys::configs_of;
 use muster_work::protection::has_kept_values;
 use serde::{Deserialize, Serialize};

@@ -28,8 +28,9 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use muster_api::work::{ServerSideApplyConfig, UpdateStrategy, UpdateStrategyType};
+use muster_contract::hash::value_hash;
 use muster_contract::safeguard::Safeguard;
-use muster_work::apply::{raw_spec_hash, value_hash};
+use muster_work::apply::raw_spec_hash;
 use muster_work::health::hub_rules;
 use muster_work::kind_rules::KindRules;
 use serde_json::value::RawValue;

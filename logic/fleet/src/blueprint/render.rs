@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use muster_api::work::{UpdateStrategy, UpdateStrategyType};
+use muster_contract::hash::value_hash;
 use muster_contract::parts::Header;
 use muster_contract::safeguard::Safeguard;
-use muster_work::apply::value_hash;
 use muster_work::stand_ins;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use muster_api::set_options::{Override, SecretRef};
 use muster_api::work::UpdateStrategy;
-use muster_work::apply::value_hash;
+use muster_contract::hash::value_hash;
 use serde::{Deserialize, Serialize};
 
 /// What belongs to a revision besides its template.

@@ -19,8 +19,7 @@
 //! like an assigned one and is removed.
 
 use muster_contract::hash::sha256;
-use muster_contract::manifest::Gvk;
-use muster_work::apply::strip_null_timestamps;
+use muster_contract::manifest::{Gvk, strip_null_timestamps};
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 use serde_json::{Map, Value};

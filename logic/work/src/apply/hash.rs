@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use muster_api::work::ManifestWorkSpec;
 use muster_contract::hash::sha256;
 pub use muster_contract::hash::{Digest, value_hash};
+use muster_contract::manifest::strip_null_timestamps;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -75,27 +76,6 @@ pub fn strip_creation_timestamps(manifest: &mut Value) {
         }
     }
     strip_null_timestamps(manifest);
-}
-
-/// Removes null creation timestamps at any depth.
-pub fn strip_null_timestamps(value: &mut Value) {
-    match value {
-        Value::Object(entries) => {
-            for (key, value) in entries {
-                if key == "metadata"
-                    && let Value::Object(metadata) = value
-                    && metadata
-                        .get("creationTimestamp")
-                        .is_some_and(Value::is_null)
-                {
-                    metadata.remove("creationTimestamp");
-                }
-                strip_null_timestamps(value);
-            }
-        }
-        Value::Array(items) => items.iter_mut().for_each(strip_null_timestamps),
-        _ => {}
-    }
 }
 
 #[cfg(test)]

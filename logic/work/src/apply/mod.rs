@@ -30,7 +30,7 @@ mod tests;
 mod update;
 
 pub use error::ApplyError;
+pub(crate) use hash::value_hash;
 pub use hash::{Digest, canonical_spec_hash, raw_spec_hash, spec_hash, strip_creation_timestamps};
-pub use hash::{strip_null_timestamps, value_hash};
 pub use order::{apply_order, kind_rank};
 pub use update::{Desired, History, LastApplied, UpdatePlan, plan_update};

@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::{Resource, ResourceExt};
 use muster_api::constants::SNAPSHOT_OF_LABEL;
 use muster_api::set::ManifestWorkReplicaSet;
-use muster_work::apply::value_hash;
+use muster_contract::hash::value_hash;
 use serde_json::{Value, json};
 
 use crate::replicaset::naming::{owner_label, revision_name};

@@ -3,12 +3,12 @@
 use md5::{Digest, Md5};
 use muster_api::work::{IgnoreField, IgnoreFieldsCondition, ServerSideApplyConfig};
 use muster_apimachinery::go_format::write_value;
+use muster_contract::manifest::strip_null_timestamps;
 use serde_json::Value;
 use thiserror::Error;
 
 use super::jq::{JqError, JqPath};
 use super::removal::{PathToKey, PointerError, remove_pointer, round_trip_doubles};
-use crate::apply::hash::strip_null_timestamps;
 
 /// Maximum number of jq expressions per strategy. Each has its own step budget.
 pub const MAX_JQ_EXPRESSIONS: usize = 20;
