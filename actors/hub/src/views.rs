@@ -1,12 +1,10 @@
 //! Partial views of hub objects. They decode and keep only what the actors need.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::constants as names;
 use muster_api::null_as_default;
@@ -33,36 +31,13 @@ use tracing::warn;
 type SpecHash = [u8; 32];
 
 /// A ManifestWork with its spec left as JSON text.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Deserialize, kube::Resource)]
+#[resource(inherit = "ManifestWork")]
 #[serde(from = "RawManifestWork")]
 pub(super) struct WorkView {
     pub(super) metadata: ObjectMeta,
     spec: Option<Box<RawValue>>,
     pub(super) status: StatusView,
-}
-
-impl kube::Resource for WorkView {
-    type DynamicType = ();
-    type Scope = NamespaceResourceScope;
-
-    fn kind(dt: &()) -> Cow<'_, str> {
-        ManifestWork::kind(dt)
-    }
-    fn group(dt: &()) -> Cow<'_, str> {
-        ManifestWork::group(dt)
-    }
-    fn version(dt: &()) -> Cow<'_, str> {
-        ManifestWork::version(dt)
-    }
-    fn plural(dt: &()) -> Cow<'_, str> {
-        ManifestWork::plural(dt)
-    }
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-    fn meta_mut(&mut self) -> &mut ObjectMeta {
-        &mut self.metadata
-    }
 }
 
 impl From<RawManifestWork> for WorkView {

@@ -1,11 +1,9 @@
 //! A ManifestWork with spec and status undecoded.
 
-use std::borrow::Cow;
 use std::fmt;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
-use kube::core::NamespaceResourceScope;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -15,7 +13,8 @@ use super::ManifestWork;
 ///
 /// Use it to watch many works cheaply. An invalid spec then affects only its own work, not the
 /// whole list.
-#[derive(Clone, Deserialize, Serialize)]
+#[derive(Clone, Deserialize, Serialize, Resource)]
+#[resource(inherit = "ManifestWork")]
 pub struct RawManifestWork {
     /// Standard object metadata, without managed fields.
     #[serde(default, deserialize_with = "crate::metadata::without_managed_fields")]
@@ -26,30 +25,6 @@ pub struct RawManifestWork {
     /// The status.
     #[serde(default)]
     pub status: Option<Box<RawValue>>,
-}
-
-impl Resource for RawManifestWork {
-    type DynamicType = ();
-    type Scope = NamespaceResourceScope;
-
-    fn kind(dt: &()) -> Cow<'_, str> {
-        ManifestWork::kind(dt)
-    }
-    fn group(dt: &()) -> Cow<'_, str> {
-        ManifestWork::group(dt)
-    }
-    fn version(dt: &()) -> Cow<'_, str> {
-        ManifestWork::version(dt)
-    }
-    fn plural(dt: &()) -> Cow<'_, str> {
-        ManifestWork::plural(dt)
-    }
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-    fn meta_mut(&mut self) -> &mut ObjectMeta {
-        &mut self.metadata
-    }
 }
 
 /// Omits spec and status, which can contain Secrets.
