@@ -28,8 +28,8 @@ pub(crate) struct Application {
     pub(crate) is_complete: bool,
 }
 
-/// Returns whether the actor of another work applies this one. Not so if an earlier hub has written
-/// both.
+/// Returns whether the actor of the application's first work applies this work. Stored works of which
+/// neither has a header are applied one by one.
 pub(crate) fn is_follower(env: &Env, work: &Work) -> bool {
     work.place().is_some_and(|(first, _)| {
         work.header.is_some() || env.claims.work(first).is_some_and(|it| it.header.is_some())

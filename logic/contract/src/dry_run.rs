@@ -59,7 +59,7 @@ pub struct Removals {
 }
 
 impl Removals {
-    /// Adds the question to a spec from [`DryRun::wrap`]. Earlier agents ignore it.
+    /// Adds the question to a spec from [`DryRun::wrap`].
     pub fn add_to(&self, wrapped: &mut Value) {
         if let Some(dry_run) = wrapped.pointer_mut("/workload/manifests/0")
             && !self.objects.is_empty()

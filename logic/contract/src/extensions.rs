@@ -1,4 +1,4 @@
-//! Annotations in manifests that OCM's agent and earlier releases ignore.
+//! Annotations in manifests that OCM's agent ignores. An older agent of muster may ignore some.
 //!
 //! An agent names those that it has followed in a condition of the work. That reaches the hub over
 //! every driver, and does not depend on who has registered the cluster.
@@ -33,11 +33,11 @@ pub const FLUX_PRUNE: &str = "kustomize.toolkit.fluxcd.io/prune";
 const SEPARATOR: &str = ", ";
 /// An agent that treats each work of a large set by itself runs the wrong hooks.
 const PARTS: &str = "the order of hooks across parts";
-/// An agent that does not know them judges by its own.
+/// An agent that does not know the hub's rules judges health by its own rules.
 const HEALTH_RULES: &str = "the hub's health rules";
-/// An agent that says so stops at the marker of the stand-ins.
+/// An agent that names this extension stops at the marker of the stand-ins.
 pub(crate) const STAND_INS: &str = "stand-ins";
-/// Those for which there are stand-ins.
+/// The extensions for which the hub adds stand-ins.
 const KEEPING: [&str; 6] = [
     PROTECT_DATA_LABEL,
     KEEP_ANNOTATION,

@@ -212,7 +212,7 @@ pub fn answer(status: &Value) -> Option<Answer> {
         let applied = find("Applied")?;
         let why = match applied["reason"].as_str() {
             Some("NotSendable") => message(applied),
-            _ => "its agent knows no queries; it is OCM's, or an earlier muster",
+            _ => "its agent knows no queries; it is OCM's",
         };
         return Some(Answer::empty(State::Failed, why));
     };

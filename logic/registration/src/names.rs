@@ -31,9 +31,9 @@ pub const AUTO_ACCEPTED_ON: &str = "open-cluster-management.io/automatically-acc
 pub const AUTO_ACCEPTED_FOR: &str = "muster.dev/accepted-request";
 /// Annotation on a Lease: the agent's version.
 pub const AGENT_VERSION: &str = "muster.dev/agent-version";
-/// Annotation on a Lease: the agent's [`RELEASE`]. The first two releases write none.
+/// Annotation on a Lease: the agent's [`RELEASE`].
 pub const AGENT_RELEASE: &str = "muster.dev/agent-release";
-/// Counts muster's releases. The first three all report the version 0.1.0.
+/// Counts muster's releases, so that a hub can tell which agents are behind.
 pub const RELEASE: u32 = 6;
 /// Annotation on a Lease: the key ID of the CA that signed the agent's certificate.
 pub const CERTIFICATE_ISSUER: &str = "muster.dev/certificate-issuer";

@@ -53,7 +53,7 @@ pub struct Preview {
     pub unmanaged: BTreeMap<String, Vec<String>>,
     /// The objects that leave the set and do not ask to be kept. Empty unless `unmanaged` has entries.
     pub leaving: BTreeSet<String>,
-    /// Whether the agent deletes data without a consent, as OCM's and earlier releases do.
+    /// Whether the agent deletes data without a consent, as OCM's agent does.
     pub ignores_protection: bool,
 }
 

@@ -230,7 +230,7 @@ impl Sweep<'_> {
                 {
                     return Ok(ObjectRemoval::Done);
                 }
-                // It has changed, so the next pass decides again.
+                // The object has changed, so the next pass decides again.
                 Err(ApplyError::Api(error)) if error.is_conflict() => {
                     return Ok(ObjectRemoval::Pending(None));
                 }

@@ -114,7 +114,8 @@ impl Policy {
         let shrinkage = self.essentials.as_ref().zip(self.releases.as_ref());
         let shrinkage = shrinkage.and_then(|(after, record)| {
             let unknown = record.cannot_judge(RevisionId::of(&loaded.hash()));
-            // Other defaults start with the next release, so they let no held one go.
+            // A change of `hub.defaults` applies from the next release on, so it does not lift the
+            // brake from a release that already waits.
             let has_brake = config.choices.has_brake || Choices::of_release(record).has_brake;
             let found = record
                 .shrinkage(after)

@@ -453,7 +453,7 @@ impl Removal {
 
     fn announce(&mut self, now: Timestamp) {
         if self.announced.is_none() && self.is_mass_removal() {
-            // The condition that announces it has whole seconds.
+            // The condition that announces the removal has whole seconds.
             self.announced = Timestamp::from_second(now.as_second()).ok();
         }
     }
