@@ -32,10 +32,10 @@ pub struct Claims(BTreeSet<String>);
 
 impl Claims {
     /// Reads the [`KEY_ANNOTATION`] of a Secret.
-    pub fn marked(secret: &Value) -> Self {
-        let mark = secret["metadata"]["annotations"][KEY_ANNOTATION].as_str();
+    pub fn annotated(secret: &Value) -> Self {
+        let names = secret["metadata"]["annotations"][KEY_ANNOTATION].as_str();
         let mut claims = Self::default();
-        for name in mark.unwrap_or_default().split(',') {
+        for name in names.unwrap_or_default().split(',') {
             claims.insert(name);
         }
         claims
@@ -74,24 +74,24 @@ impl Claims {
 
     /// Returns the Secret's `key-to` value with these claims added, or `None` if it has them all.
     pub fn annotation_for(&self, secret: &Value) -> Option<String> {
-        let marked = Self::marked(secret);
-        let all = marked.clone().and(self);
-        (all != marked).then(|| all.to_string())
+        let annotated = Self::annotated(secret);
+        let all = annotated.clone().and(self);
+        (all != annotated).then(|| all.to_string())
     }
 
     /// Returns the annotations that a Secret lacks as the key to these claims.
-    pub fn marks(&self, policy: Policy<'_>, secret: &Value) -> Map<String, Value> {
-        let mut marks = Map::new();
+    pub fn missing_annotations(&self, policy: Policy<'_>, secret: &Value) -> Map<String, Value> {
+        let mut annotations = Map::new();
         if self.is_empty() || !policy.is_on() && !policy.is_plain() {
-            return marks;
+            return annotations;
         }
-        if let Some(mark) = self.annotation_for(secret) {
-            marks.insert(KEY_ANNOTATION.into(), mark.into());
+        if let Some(names) = self.annotation_for(secret) {
+            annotations.insert(KEY_ANNOTATION.into(), names.into());
         }
         if policy.is_on() && secret["metadata"]["annotations"][PROTECTED_ANNOTATION].is_null() {
-            marks.insert(PROTECTED_ANNOTATION.into(), policy.mark().into());
+            annotations.insert(PROTECTED_ANNOTATION.into(), policy.protector().into());
         }
-        marks
+        annotations
     }
 }
 
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_only_grows_and_has_a_limit() {
+    fn the_annotation_only_grows_and_has_a_limit() {
         let secret = json!({"metadata": {"annotations": {KEY_ANNOTATION: "data-db-*"}}});
         let mut claims = Claims::default();
         claims.insert("data-db-12");

@@ -331,16 +331,16 @@ mod tests {
 
     #[test]
     fn a_cluster_is_held_through_the_writes_of_a_restored_hub_until_the_next_release() {
-        for mark in [restored, std::convert::identity] {
+        for transform in [restored, std::convert::identity] {
             let mut rollback = of_set(5, 1);
             rollback.author = Author::Rollback;
-            let offers = [of_set(1, 1), of_set(4, 2), rollback, of_set(6, 60)].map(mark);
+            let offers = [of_set(1, 1), of_set(4, 2), rollback, of_set(6, 60)].map(transform);
             assert_eq!(decisions(&of_set(3, 3), offers), [Hold, Hold, Hold, Apply]);
         }
     }
 
     #[test]
-    fn an_agent_that_has_missed_the_restore_learns_of_it_from_the_mark() {
+    fn an_agent_that_has_missed_the_restore_learns_of_it_from_the_work() {
         let offers = [of_set(7, 2), of_set(8, 60), of_set(9, 2)].map(restored);
         assert_eq!(decisions(&of_set(3, 3), offers), [Hold, Apply, Apply]);
         let edited = restored(by_user(2, 9));

@@ -96,7 +96,7 @@ impl Origin {
     }
 
     /// Reads the origin annotation of an object. An unknown value counts as adopted, which is safest.
-    pub fn marked(live: &Value) -> Option<Self> {
+    pub fn annotated(live: &Value) -> Option<Self> {
         annotation(live, ORIGIN_ANNOTATION).map(Self::parse)
     }
 
@@ -111,8 +111,8 @@ impl Origin {
     /// annotation, as from OCM or an earlier release, its age and its writers decide.
     pub fn of(id: ObjectId<'_>, live: &Value, recorded_at: Option<Timestamp>) -> Self {
         let is_older = created_at(live).zip(recorded_at);
-        match Self::marked(live) {
-            Some(marked) => marked,
+        match Self::annotated(live) {
+            Some(annotated) => annotated,
             None if is_older.is_none_or(|(own, its)| own >= its) => Self::Created,
             None if holds_data(id) || is_foreign(live) => Self::Adopted,
             None => Self::TakenOver,
@@ -187,52 +187,59 @@ impl<'a> Policy<'a> {
 
     /// Returns whether an object's `protected-by` annotation names another set.
     pub fn is_of_another_set(self, live: &Value) -> bool {
-        annotation(live, PROTECTED_ANNOTATION).is_some_and(|it| it != self.mark())
+        annotation(live, PROTECTED_ANNOTATION).is_some_and(|it| it != self.protector())
     }
 
-    /// Returns the origin that an existing object will have once it has its [annotations](Self::marks).
+    /// Returns the origin that an existing object will have once it has its [annotations](Self::missing_annotations).
     pub fn origin(self, id: ObjectId<'_>, live: &Value) -> Option<Origin> {
-        let marks = self.marks(id, live, false);
-        let new = marks.get(ORIGIN_ANNOTATION).and_then(Value::as_str);
-        new.map(Origin::parse).or(Origin::marked(live))
+        let annotations = self.missing_annotations(id, live, false);
+        let new = annotations.get(ORIGIN_ANNOTATION).and_then(Value::as_str);
+        new.map(Origin::parse).or(Origin::annotated(live))
     }
 
-    pub(crate) fn mark(self) -> &'a str {
+    pub(crate) fn protector(self) -> &'a str {
         self.set.unwrap_or_default()
     }
 
     /// Returns whether a `protected-by` value names a set in another namespace of the hub.
-    fn is_of_another_team(self, mark: Option<&str>) -> bool {
-        let [own, other] = [self.set, mark].map(|it| Some(it?.split_once('.')?.0));
+    fn is_of_another_team(self, protector: Option<&str>) -> bool {
+        let [own, other] = [self.set, protector].map(|it| Some(it?.split_once('.')?.0));
         own.zip(other).is_some_and(|it| it.0 != it.1)
     }
 
-    fn revokes(self, mark: Option<&str>) -> bool {
-        self.protects_data == Some(false) && mark == Some(self.mark())
+    fn revokes(self, protector: Option<&str>) -> bool {
+        self.protects_data == Some(false) && protector == Some(self.protector())
     }
 
     /// Returns the annotations that an object lacks, or must lose. One that a work has not just
     /// created needs them before it gets an owner, which would make it look like the work's own.
-    pub fn marks(self, id: ObjectId<'_>, live: &Value, is_new: bool) -> Map<String, Value> {
+    pub fn missing_annotations(
+        self,
+        id: ObjectId<'_>,
+        live: &Value,
+        is_new: bool,
+    ) -> Map<String, Value> {
         let is_owned = is_new || has_work(live);
-        let mark = annotation(live, PROTECTED_ANNOTATION);
-        let origin = match Origin::marked(live) {
+        let protector = annotation(live, PROTECTED_ANNOTATION);
+        let origin = match Origin::annotated(live) {
             _ if is_new => {
                 (holds_data(id) || self.is_on() && may_hold_data(id)).then_some(Origin::Created)
             }
             None if is_owned => (self.takes_over && is_foreign(live)).then_some(Origin::Adopted),
-            marked if is_owned => marked,
-            _ if holds_data(id) && (!self.protects(live) || self.revokes(mark)) => {
+            annotated if is_owned => annotated,
+            _ if holds_data(id) && (!self.protects(live) || self.revokes(protector)) => {
                 Some(Origin::Adopted)
             }
-            _ if has_new_deployer(live) || self.is_of_another_team(mark) => Some(Origin::Adopted),
+            _ if has_new_deployer(live) || self.is_of_another_team(protector) => {
+                Some(Origin::Adopted)
+            }
             // A copy of an object has the origin annotation, but not the field manager that wrote it.
-            Some(marked) if writers(live).any(|it| it["manager"] == ANNOTATION_MANAGER) => {
-                Some(marked)
+            Some(annotated) if writers(live).any(|it| it["manager"] == ANNOTATION_MANAGER) => {
+                Some(annotated)
             }
             _ if is_foreign(live) => Some(Origin::Adopted),
             // A work without a set does not annotate an object from an earlier work, just as in OCM.
-            marked if self.is_plain() => marked,
+            annotated if self.is_plain() => annotated,
             _ => Some(Origin::TakenOver),
         };
         let origin = origin.map(|it| match it {
@@ -240,19 +247,19 @@ impl<'a> Policy<'a> {
             Origin::Adopted if self.takes_over && !is_namespace(id) => Origin::TakenOver,
             other => other,
         });
-        let mut marks = Map::new();
-        if let Some(origin) = origin.filter(|it| Some(*it) != Origin::marked(live)) {
-            marks.insert(ORIGIN_ANNOTATION.into(), origin.as_str().into());
+        let mut annotations = Map::new();
+        if let Some(origin) = origin.filter(|it| Some(*it) != Origin::annotated(live)) {
+            annotations.insert(ORIGIN_ANNOTATION.into(), origin.as_str().into());
         }
-        if self.revokes(mark) {
-            marks.insert(PROTECTED_ANNOTATION.into(), Value::Null);
+        if self.revokes(protector) {
+            annotations.insert(PROTECTED_ANNOTATION.into(), Value::Null);
         } else if self.is_on()
             && (may_hold_data(id) || has_kept_values(live) || origin == Some(Origin::Adopted))
-            && mark.is_none_or(|mark| !is_owned && mark != self.mark())
+            && protector.is_none_or(|protector| !is_owned && protector != self.protector())
         {
-            marks.insert(PROTECTED_ANNOTATION.into(), self.mark().into());
+            annotations.insert(PROTECTED_ANNOTATION.into(), self.protector().into());
         }
-        marks
+        annotations
     }
 }
 
@@ -314,7 +321,7 @@ fn is_released(live: &Value) -> bool {
 /// already released, or belongs to another work.
 pub fn annotations_on_leaving(live: &Value, record_uid: &str) -> Option<Value> {
     let is_shared = (references_of(live).iter()).any(|it| is_record(it) && it.uid != record_uid);
-    let has_been_ours = writers(live).any(is_of_a_work) || Origin::marked(live).is_some();
+    let has_been_ours = writers(live).any(is_of_a_work) || Origin::annotated(live).is_some();
     (has_been_ours && !is_shared && !is_released(live))
         .then(|| serde_json::json!({ORIGIN_ANNOTATION: RELEASED}))
 }
@@ -322,7 +329,7 @@ pub fn annotations_on_leaving(live: &Value, record_uid: &str) -> Option<Value> {
 /// Returns whether the fields that a work applies to this object can still be withdrawn: it was
 /// adopted, and has lost no value of another writer.
 pub fn is_intact(live: &Value) -> bool {
-    Origin::marked(live) == Some(Origin::Adopted)
+    Origin::annotated(live) == Some(Origin::Adopted)
         && annotation(live, OVERWRITTEN_ANNOTATION).is_none()
         && !is_released(live)
 }
@@ -478,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_mark_counts_until_the_object_is_let_go_or_another_tool_deploys_it() {
+    fn an_old_annotation_counts_until_the_object_is_let_go_or_another_tool_deploys_it() {
         let ours = [DEFAULT_FIELD_MANAGER, ANNOTATION_MANAGER];
         let created = json!({ORIGIN_ANNOTATION: "created"});
         let origin = |live: &Value| POLICY.origin(MAP, live).unwrap();
@@ -486,8 +493,8 @@ mod tests {
         assert_eq!(after("kube-controller-manager"), Origin::Created);
         assert_eq!(after("helm"), Origin::Adopted);
 
-        let marks = annotations_on_leaving(&written(&ours, &created), "1").unwrap();
-        let released = written(&ours, &marks);
+        let annotations = annotations_on_leaving(&written(&ours, &created), "1").unwrap();
+        let released = written(&ours, &annotations);
         assert_eq!(origin(&released), Origin::Adopted);
         assert!(!is_intact(&released), "all its fields would be withdrawn");
         let taking = Policy {

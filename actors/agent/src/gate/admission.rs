@@ -140,8 +140,8 @@ impl<'a> Gate<'a> {
             | Step::Own(patch)
             | Step::LetGo(patch)
             | Step::Release { patch, .. } => {
-                let is_mark = matches!(step, Step::Annotate(_));
-                let manager = if is_mark {
+                let only_annotates = matches!(step, Step::Annotate(_));
+                let manager = if only_annotates {
                     ANNOTATION_MANAGER
                 } else {
                     DEFAULT_FIELD_MANAGER

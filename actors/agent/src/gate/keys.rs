@@ -62,8 +62,8 @@ impl Gate<'_> {
             let patch = metadata_patch(&secret, "ownerReferences", &references);
             steps.push(Step::Own(patch));
         }
-        let mark = key.claims.annotation_for(&secret);
-        steps.extend(mark.map(|it| Step::annotate(&secret, &json!({KEY_ANNOTATION: it}))));
+        let names = key.claims.annotation_for(&secret);
+        steps.extend(names.map(|it| Step::annotate(&secret, &json!({KEY_ANNOTATION: it}))));
         for step in steps {
             gate.admit(&step, Some(&secret)).await?;
             gate.send(&step, Some(&secret), false).await?;

@@ -86,7 +86,7 @@ impl Gate<'_> {
             cause: CAUSE.to_owned(),
             reason: Keep::NoConsent.to_string(),
             since: Timestamp::now(),
-            adopted: Origin::marked(set) == Some(Origin::Adopted),
+            adopted: Origin::annotated(set) == Some(Origin::Adopted),
         };
         let mut gate = Gate::new(env, self.limits, Target::from(&entry.object));
         match gate.admit(&step, Some(&claim)).await {

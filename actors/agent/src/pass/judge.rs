@@ -483,7 +483,7 @@ impl<'a> Judge<'a> {
     fn guarded(&self, found: &Found, is_protected: bool) -> Option<Occupant> {
         let is_guarded = |object: &Value| {
             keep_annotation(object).is_some()
-                || Origin::marked(object) == Some(Origin::Adopted)
+                || Origin::annotated(object) == Some(Origin::Adopted)
                 || !is_protected && self.terms.limits.policy.protects(object)
         };
         let (resource, object) = found.all().find(|it| is_guarded(it.1))?;

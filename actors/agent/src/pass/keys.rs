@@ -86,7 +86,7 @@ impl KeySearch {
         going: &HashSet<String>,
     ) -> Result<Locked, ApiError> {
         let (namespace, mut locked) = (namespace_of(secret), Locked::default());
-        let known = Claims::marked(secret).and(known);
+        let known = Claims::annotated(secret).and(known);
         // The removal may have deleted claims and their owners since it last read them.
         let claims = list(spoke, Target::core(CLAIMS, namespace), Detail::Metadata).await?;
         if claims.as_ref().is_some_and(Vec::is_empty) {

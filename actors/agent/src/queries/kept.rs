@@ -111,11 +111,11 @@ fn is_still_kept(kept: &Kept, live: &Value, holders: &Holders) -> bool {
 async fn abandon(env: &Env, rights: &Rights, kept: &Kept) -> Result<(), ApplyError> {
     if let Located::At(served, Some(live)) = locate(&env.spoke, &kept.object).await?
         && is_still_kept(kept, &live, &Holders::new())
-        && let Some(marks) = annotations_on_leaving(&live, "").filter(|_| !kept.adopted)
+        && let Some(annotations) = annotations_on_leaving(&live, "").filter(|_| !kept.adopted)
     {
         let limits = Limits::new(rights, Policy::default());
         let mut gate = Gate::new(env, limits, Target::from(&served));
-        gate.pass(&Step::annotate(&live, &marks), Some(&live))
+        gate.pass(&Step::annotate(&live, &annotations), Some(&live))
             .await?;
     }
     Ok(())

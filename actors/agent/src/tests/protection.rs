@@ -260,7 +260,7 @@ async fn a_work_that_is_deleted_by_hand_takes_nothing_with_it() {
 }
 
 #[actix::test]
-async fn the_mark_protects_a_claim_from_the_work_that_has_it_last() {
+async fn the_annotation_protects_a_claim_from_the_work_that_has_it_last() {
     let world = AgentFixture::with_garbage_collector().await;
     world.protected("w", &[claim("data")]).await;
     world.create_work("plain", applied(&[claim("data")])).await;

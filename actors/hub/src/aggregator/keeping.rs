@@ -13,7 +13,7 @@ use super::lookup::{RETRY_DELAY, Wake};
 use super::state::{Reconcile, ReplicaSetAggregator, StoredKeeping};
 
 impl ReplicaSetAggregator {
-    /// Takes the marks of the set's template, and starts the write unless the set has the list as it is.
+    /// Notes which objects the set's template asks to keep, and writes that list to the set if it has changed.
     pub(super) fn store_keeping(&mut self, ctx: &mut Context<Self>) {
         let Some(view) = self.controller.object().cloned() else {
             return;

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_outlasts_its_manifest_until_another_manifest_lacks_it() {
+    fn a_keep_annotation_outlasts_its_manifest_until_another_manifest_lacks_it() {
         let (mut keeping, name) = (Keeping::default(), "a-${cluster.name}");
         let object = ObjectHash::of_manifest(&manifest("a-edge", true))[0];
         for (release, expected) in [(Some(true), true), (None, true), (Some(false), false)] {

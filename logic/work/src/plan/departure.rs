@@ -114,8 +114,8 @@ impl Departure<'_> {
         let is_due = matches!(self.removal, Removal::Release(Keep::Orphaned, _))
             && policy.protects_data.is_some()
             && live["metadata"]["annotations"][BORROWED_ANNOTATION] != "true";
-        let marks = annotations_on_leaving(live, &self.owner.uid).filter(|_| is_due)?;
-        Some(Step::annotate(live, &marks))
+        let annotations = annotations_on_leaving(live, &self.owner.uid).filter(|_| is_due)?;
+        Some(Step::annotate(live, &annotations))
     }
 
     /// Returns the step that removes the record's reference from an object that stays, and the

@@ -59,8 +59,10 @@ pub enum Step {
 
 impl Step {
     /// Returns the step that sets these annotations.
-    pub fn annotate(live: &Value, marks: &Value) -> Self {
-        Self::Annotate(json!({"metadata": {"uid": live["metadata"]["uid"], "annotations": marks}}))
+    pub fn annotate(live: &Value, annotations: &Value) -> Self {
+        Self::Annotate(
+            json!({"metadata": {"uid": live["metadata"]["uid"], "annotations": annotations}}),
+        )
     }
 
     /// Returns the step that removes muster's finalizer from a Job, if the Job has it.

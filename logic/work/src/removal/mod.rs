@@ -358,19 +358,19 @@ impl Facts<'_> {
 }
 
 fn protection(facts: &Facts<'_>, cause: Cause) -> Option<Keep> {
-    let mark = if cause.is_in_place() {
+    let keep_key = if cause.is_in_place() {
         annotation_against_deletion(facts.live)
     } else {
         keep_annotation(facts.live)
     };
-    if let Some(key) = mark.or(facts.kept_by) {
+    if let Some(key) = keep_key.or(facts.kept_by) {
         return Some(Keep::Annotated(key));
     }
     let (id, live) = (facts.id, facts.live);
     // An object that the work does not own yet may still lack its origin annotation.
     let is_unowned = cause == Cause::Recreated && !facts.owner.owns(live);
-    let unmarked = is_unowned.then(|| facts.policy.origin(id, live)).flatten();
-    let origin = unmarked.unwrap_or_else(|| Origin::of(id, live, facts.recorded_at));
+    let expected = is_unowned.then(|| facts.policy.origin(id, live)).flatten();
+    let origin = expected.unwrap_or_else(|| Origin::of(id, live, facts.recorded_at));
     match cause {
         Cause::KeptDeleted => None,
         Cause::Recreated if holds_data(id) => Some(Keep::HoldsData),

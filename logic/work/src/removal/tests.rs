@@ -203,14 +203,14 @@ fn a_container_waits_for_what_is_leaving_and_stays_for_the_rest() {
 }
 
 #[test]
-fn an_object_that_leaves_with_its_mark_is_protected_whatever_the_set_says() {
-    let marked = json!({"annotations": {PROTECTED_ANNOTATION: "default.shop"}});
+fn an_object_that_leaves_with_its_annotation_is_protected_whatever_the_set_says() {
+    let annotated = json!({"annotations": {PROTECTED_ANNOTATION: "default.shop"}});
     for (set, protects_data) in [
         ("default.shop", Some(false)),
         ("default.shop", None),
         ("default.preview", Some(false)),
     ] {
-        let plan = decided(3, &marked, |it| {
+        let plan = decided(3, &annotated, |it| {
             it.policy.set = Some(set);
             it.policy.protects_data = protects_data;
         });

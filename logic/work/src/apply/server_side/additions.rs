@@ -20,7 +20,7 @@ pub(super) fn describe(manifest: &Value, live: &Value, manager: &str) -> Option<
     let ours = entries
         .iter()
         .find(|it| entry_matches(it, manager, "Apply"))?;
-    let was_there = Origin::marked(live).is_some_and(|it| it != Origin::Created);
+    let was_there = Origin::annotated(live).is_some_and(|it| it != Origin::Created);
     let is_by_hand = |entry: &&Value| match (Writer::of(entry), entry["manager"].as_str()) {
         (Writer::Person, _) => true,
         // kubectl counts only after our apply, and only on an object that muster has created. Times in

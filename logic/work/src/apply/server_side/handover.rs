@@ -77,7 +77,7 @@ impl<'a> Handover<'a> {
     /// Ends the share of deploy tools in the fields that we apply.
     pub(super) fn end_sharing(&mut self) {
         // Without an origin annotation, only the earlier field managers show that an object was adopted.
-        if Origin::marked(self.live).is_some_and(|it| it != Origin::Created) {
+        if Origin::annotated(self.live).is_some_and(|it| it != Origin::Created) {
             let ours = with_parents(&self.ours);
             self.release(|entry, theirs| match Writer::of(entry) {
                 Writer::DeployTool => theirs.difference(&ours),
@@ -94,7 +94,7 @@ impl<'a> Handover<'a> {
         }
         let is_built_in = !is_custom(Gvk::of(self.desired).group);
         let indivisible = named(&dropped, &|name| is_built_in && is_indivisible(name));
-        let is_taken_over = Origin::marked(self.live) == Some(Origin::TakenOver);
+        let is_taken_over = Origin::annotated(self.live) == Some(Origin::TakenOver);
         self.release(|entry, theirs| {
             let is_update = entry_matches(entry, entry["manager"].as_str().unwrap_or(""), "Update");
             let left = theirs.recursive_difference(&indivisible);

@@ -42,7 +42,7 @@ impl ObjectPlan {
                 next => next.map(Some).map_err(|why| Failure::Kept { why, change }),
             };
         }
-        if let Some(step) = self.marks(live, false) {
+        if let Some(step) = self.annotation_step(live, false) {
             return Ok(Some(Next::Step(step)));
         }
         if let Some(next) = self.count_sharers(content, live) {

@@ -216,7 +216,7 @@ impl ObjectPlan {
                 Want::Content(Content::ServerSide(it)) => self.free_owner(it, live),
                 _ => None,
             })
-            .or_else(|| self.marks(live, true).filter(|_| is_new))
+            .or_else(|| self.annotation_step(live, true).filter(|_| is_new))
             .or_else(|| self.patch(Step::let_go(live).filter(|_| !is_held)?));
         let has_failed = self.ended.as_ref().is_some_and(|it| it.failure().is_some());
         let goes = match want {

@@ -21,21 +21,22 @@ impl ObjectPlan {
         content
             .manager()
             .filter(|it| *it == DEFAULT_FIELD_MANAGER)?;
-        let marked = live["metadata"]["annotations"][SHARERS_ANNOTATION].as_str();
-        let marked = marked.and_then(|it| it.parse().ok()).unwrap_or(1_usize);
+        let annotated = live["metadata"]["annotations"][SHARERS_ANNOTATION].as_str();
+        let annotated = annotated.and_then(|it| it.parse().ok()).unwrap_or(1_usize);
         let Some(peers) = &self.answers.peers else {
-            return (marked > 1).then_some(Next::Peers);
+            return (annotated > 1).then_some(Next::Peers);
         };
         let sets = 1 + usize::from(self.has_lasting_fields(live)) * self.joint_manifests().len();
-        if sets == marked || peers.rivals.iter().any(|it| it.1.is_superior) {
+        if sets == annotated || peers.rivals.iter().any(|it| it.1.is_superior) {
             return None;
         }
-        let retired = (sets < marked).then(|| retire(live, DEFAULT_FIELD_MANAGER));
+        let retired = (sets < annotated).then(|| retire(live, DEFAULT_FIELD_MANAGER));
         let retired = (retired.flatten()).map(|it| metadata_patch(live, "managedFields", &it));
-        let mark = json!({SHARERS_ANNOTATION: (sets > 1).then(|| sets.to_string())});
+        let annotation = json!({SHARERS_ANNOTATION: (sets > 1).then(|| sets.to_string())});
         // Become an owner before raising the count, because the other sets count the owner references.
-        let step = (self.own(live).filter(|_| sets > marked))
-            .or_else(|| self.patch(retired.map_or_else(|| Step::annotate(live, &mark), Step::Own)));
+        let step = (self.own(live).filter(|_| sets > annotated)).or_else(|| {
+            self.patch(retired.map_or_else(|| Step::annotate(live, &annotation), Step::Own))
+        });
         step.map(Next::Step)
     }
 

@@ -189,15 +189,15 @@ impl ObjectPlan {
     }
 
     /// Returns the step that sets the annotations that an object lacks. An orphan gets them only at creation.
-    pub(super) fn marks(&self, live: &Value, is_new: bool) -> Option<Step> {
+    pub(super) fn annotation_step(&self, live: &Value, is_new: bool) -> Option<Step> {
         if !is_new && matches!(self.goal.owner, OwnerChange::Disown(_)) {
             return None;
         }
         let policy = Policy::of(&self.goal.labels);
-        let mut marks = policy.marks(self.goal.id(), live, is_new);
-        marks.extend(self.goal.key.claims.marks(policy, live));
+        let mut annotations = policy.missing_annotations(self.goal.id(), live, is_new);
+        annotations.extend(self.goal.key.claims.missing_annotations(policy, live));
         self.patch(
-            Some(marks)
+            Some(annotations)
                 .filter(|it| !it.is_empty())
                 .map(|it| Step::annotate(live, &it.into()))?,
         )
