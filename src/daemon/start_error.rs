@@ -129,7 +129,7 @@ pub enum HubError {
     Kubeconfig(#[from] Box<kube::config::KubeconfigError>),
     /// Neither a kubeconfig nor a service account was found.
     #[error("hub.api is \"kubeconfig\", but no kubeconfig was found: {0}")]
-    Infer(#[from] kube::config::InferConfigError),
+    Infer(#[from] muster_kubeclient::InferError),
     /// The client could not be created.
     #[error("failed to create a client for the hub: {0}")]
     Client(#[from] kube::Error),

@@ -16,6 +16,33 @@ struct Origin {
     context: Option<String>,
 }
 
+/// Neither the default kubeconfig nor a service account is usable.
+#[derive(Debug, thiserror::Error)]
+pub enum InferError {
+    /// The default kubeconfig is malformed.
+    #[error(transparent)]
+    Malformed(Box<KubeconfigError>),
+    /// It is missing or incomplete, and this process does not run in a pod.
+    #[error(transparent)]
+    Missing(#[from] InferConfigError),
+}
+
+/// Reads a file, or else `KUBECONFIG` or `~/.kube/config`.
+///
+/// # Errors
+///
+/// Fails if the file is missing or malformed. Unlike kube's error, this one does not quote the lines
+/// around a mistake, which may hold a token or a key.
+pub fn read_kubeconfig(file: Option<&Path>) -> Result<Kubeconfig, KubeconfigError> {
+    match file.map_or_else(Kubeconfig::read, Kubeconfig::read_from) {
+        Err(KubeconfigError::Parse(error)) => Err(KubeconfigError::Parse(match *error {
+            serde_saphyr::Error::WithSnippet { error, .. } => error,
+            other => Box::new(other),
+        })),
+        other => other,
+    }
+}
+
 /// Returns the settings of a context, or of the current one. Unlike kube's, they name a proxy only
 /// if the kubeconfig does: the connector decides about that of the environment.
 ///
@@ -57,7 +84,7 @@ pub fn config(mut all: Kubeconfig, context: Option<&str>) -> Result<Config, Kube
 ///
 /// Also fails if the file cannot be read.
 pub fn read_config(file: Option<&Path>, context: Option<&str>) -> Result<Config, KubeconfigError> {
-    let all = file.map_or_else(Kubeconfig::read, Kubeconfig::read_from)?;
+    let all = read_kubeconfig(file)?;
     // Switching the context for kubectl must not change the user of a running client.
     let context = context.map(str::to_owned).or(all.current_context.clone());
     let mut config = config(all, context.as_deref())?;
@@ -72,10 +99,14 @@ pub fn read_config(file: Option<&Path>, context: Option<&str>) -> Result<Config,
 ///
 /// # Errors
 ///
-/// Fails if neither is usable.
-pub async fn infer_config() -> Result<Config, InferConfigError> {
-    let Ok(mut config) = read_config(None, None) else {
-        return Config::infer().await;
+/// Fails if neither is usable. Like kubectl, it also fails in a pod if the kubeconfig is malformed.
+pub async fn infer_config() -> Result<Config, InferError> {
+    let mut config = match read_config(None, None) {
+        Ok(config) => config,
+        Err(error @ KubeconfigError::Parse(_)) => {
+            return Err(InferError::Malformed(Box::new(error)));
+        }
+        Err(_) => return Ok(Config::infer().await?),
     };
     config.apply_debug_overrides();
     Ok(config)
@@ -89,5 +120,26 @@ pub(crate) fn reread(config: &mut Config) {
         && new.cluster_url == config.cluster_url
     {
         (config.auth_info, config.root_cert) = (new.auth_info, new.root_cert);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_of_a_malformed_file_names_the_line_and_quotes_no_token() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("kubeconfig");
+        std::fs::write(
+            &file,
+            "users:\n- name: a\n  user:\n    token: \"s3cret\ncontexts: []\n",
+        )
+        .unwrap();
+        let text = read_kubeconfig(Some(&file)).unwrap_err().to_string();
+        assert!(
+            text.contains("line 4") && !text.contains("s3cret"),
+            "{text}"
+        );
     }
 }

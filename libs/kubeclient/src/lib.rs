@@ -32,7 +32,7 @@ pub use client::{client, multiplexed_client, unchecked_client};
 pub use collection::Collection;
 pub use deadline::ListTooLarge;
 pub use go_escapes::with_go_escapes;
-pub use kubeconfig::{config, infer_config, read_config};
+pub use kubeconfig::{InferError, config, infer_config, read_config, read_kubeconfig};
 pub use list_watch::{Events, Step, Steps, answer_of, list_watch, watcher};
 pub use listing::{PAGE_SIZE, bounded_page, list_each};
 pub use object::{AnyObject, Versioned};

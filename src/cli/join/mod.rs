@@ -325,10 +325,7 @@ impl JoinArgs {
         } else if self.in_cluster {
             return Ok(ClusterAccess::InCluster);
         }
-        let read = self
-            .kubeconfig
-            .as_ref()
-            .map_or_else(Kubeconfig::read, Kubeconfig::read_from);
+        let read = muster_kubeclient::read_kubeconfig(self.kubeconfig.as_deref());
         let kubeconfig = read.map_err(|error| AccessError::Context(Box::new(error)))?;
         let context = self.context.clone().or(kubeconfig.current_context);
         if !kubeconfig

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use kube::config::{InferConfigError, KubeconfigError};
+use kube::config::KubeconfigError;
 use kube::runtime::watcher;
 
 use crate::exit::{FAILED, INCOMPLETE, USAGE_ERROR, fail, print_failed, print_unfinished};
@@ -37,7 +37,7 @@ pub enum AccessError {
     Context(Box<KubeconfigError>),
     /// No kubeconfig and no service account.
     #[error("no hub found: {0}; set --kubeconfig or --config")]
-    Infer(#[from] InferConfigError),
+    Infer(#[from] muster_kubeclient::InferError),
     /// The client could not be created.
     #[error("failed to create a client for the hub: {0}")]
     Client(#[from] kube::Error),

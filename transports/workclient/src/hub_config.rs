@@ -87,11 +87,7 @@ fn from_kubeconfig(
         path: shown.clone(),
         source: Box::new(source),
     };
-    let kubeconfig = match path {
-        Some(path) => Kubeconfig::read_from(path),
-        None => Kubeconfig::read(),
-    }
-    .map_err(wrong)?;
+    let kubeconfig = muster_kubeclient::read_kubeconfig(path).map_err(wrong)?;
     // Use the text from the file: even a trailing slash changes the hub id.
     let hub_id = server_of(&kubeconfig, context).ok_or_else(|| BuildError::NoServer {
         path: shown.clone(),

@@ -153,7 +153,7 @@ impl Enrollment {
         Ok(match &self.bootstrap {
             Some(Bootstrap::Files(files)) => {
                 let file = files.get(self.store.hub_index()?).or(files.first());
-                file.map(Kubeconfig::read_from)
+                file.map(|it| muster_kubeclient::read_kubeconfig(Some(it.as_path())))
                     .transpose()
                     .map_err(Box::new)?
             }
@@ -163,7 +163,8 @@ impl Enrollment {
     }
 
     fn own_kubeconfig(&self) -> Result<Kubeconfig, EnrollmentError> {
-        Ok(Kubeconfig::read_from(self.store.kubeconfig()).map_err(Box::new)?)
+        let file = self.store.kubeconfig();
+        Ok(muster_kubeclient::read_kubeconfig(Some(file.as_path())).map_err(Box::new)?)
     }
 
     /// Returns a connection with the stored certificate. Returns `None` if there is none, or if the

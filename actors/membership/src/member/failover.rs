@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kube::Api;
-use kube::config::Kubeconfig;
 use muster_api::cluster::ManagedCluster;
+use muster_kubeclient::read_kubeconfig;
 use muster_registration::cluster::is_denied;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -90,7 +90,7 @@ async fn ask(
     file: Option<&PathBuf>,
 ) -> Result<Answer, EnrollmentError> {
     let client = if let Some(file) = file {
-        quick_client(Kubeconfig::read_from(file).map_err(Box::new)?)?
+        quick_client(read_kubeconfig(Some(file.as_path())).map_err(Box::new)?)?
     } else if let Some(connection) = enrollment.reconnect(current)? {
         connection.client
     } else {
