@@ -61,9 +61,26 @@ pub fn effective(sources: &Sources) -> Result<Vec<Effective>, SettingsError> {
 
 fn listed(key: String, value: &Value) -> Effective {
     Effective {
-        value: Some(shown(&key, value.to_string())),
+        value: Some(shown(&key, text(value))),
         key,
         origin: value.origin().unwrap_or_default().to_owned(),
+    }
+}
+
+/// Returns a list as `a, b` and a table as `{a=b, c=d}`. The library ends both with a comma, and
+/// does not sort tables.
+fn text(value: &Value) -> String {
+    match &value.kind {
+        ValueKind::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(", "),
+        ValueKind::Table(fields) => {
+            let mut fields: Vec<_> = fields
+                .iter()
+                .map(|(name, value)| format!("{name}={}", text(value)))
+                .collect();
+            fields.sort_unstable();
+            format!("{{{}}}", fields.join(", "))
+        }
+        other => other.to_string(),
     }
 }
 

@@ -871,6 +871,18 @@ fn default_connection_limits_follow_the_machine_unless_they_are_set() {
 }
 
 #[test]
+fn the_listing_shows_lists_and_tables_without_a_last_comma() {
+    let (_directory, sources) = file(
+        "hub.names = ['a', 'b']\n[[clusters]]\nname = 'a'\nsimulated = true\nlabels = { y = '2', x = '1' }\n",
+    );
+    let listing = effective(&sources).unwrap();
+    for (key, expected) in [("hub.names", "a, b"), ("clusters[0].labels", "{x=1, y=2}")] {
+        let found = listing.iter().find(|setting| setting.key == key).unwrap();
+        assert_eq!(found.value.as_deref(), Some(expected));
+    }
+}
+
+#[test]
 fn the_listing_hides_what_may_be_secret_in_urls() {
     let sources = Sources::default()
         .with_flag("proxy.url", "ann:s3cret@proxy:3128")
