@@ -22,6 +22,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_release_after_a_restore_is_compared_with_the_cluster,
         the_way_back_to_a_backup_replaces_no_password,
         a_variable_in_a_key_does_not_follow_its_label,
+        a_label_renames_no_workload_without_a_release,
         a_key_stays_until_its_claim_goes,
         a_generated_key_outlives_its_owner,
     ]
@@ -322,6 +323,30 @@ async fn a_variable_in_a_key_does_not_follow_its_label(servers: Arc<Servers>) ->
     label("two").await?;
     is_protected(&site).await?;
     has_password(&site, ONE).await
+}
+
+async fn a_label_renames_no_workload_without_a_release(servers: Arc<Servers>) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    let label = async |value| {
+        let line = format!("label managedcluster {EDGE} app={value} --overwrite");
+        site.bed.kubectl(&line, "").await
+    };
+    label("db").await?;
+    let mut named = database();
+    named["metadata"]["name"] = "${cluster.labels['app']}".into();
+    let input = joined(&[MAP, &named.to_string()]);
+    site.exits(0, &format!("{APPLY} --substitute"), &input)
+        .await?;
+    label("other").await?;
+    eventually(LIMIT, "the hub's refusal", || async {
+        let status = site.exits(3, "rollout status SET --watch=false", "");
+        has(&status.await?, &["would replace Deployment"])
+    })
+    .await?;
+    let first = workload(&site, "deployments");
+    uid(&first).await?;
+    site.exits(0, "rollout restart SET", "").await?;
+    first.disappears().await
 }
 
 async fn the_way_back_to_a_backup_replaces_no_password(servers: Arc<Servers>) -> Result<()> {

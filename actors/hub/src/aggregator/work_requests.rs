@@ -199,16 +199,21 @@ pub(super) async fn send(
             }
         }
         WorkRequest::Patch(changes) => {
-            let mut status = None;
-            if changes.hands_over {
+            let (mut status, template) = (None, changes.template.as_ref());
+            if changes.hands_over || changes.only_values {
                 let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &key.cluster);
                 let Some(work) = works.get_opt(&key.name).await? else {
                     return Ok(WriteOutcome::Absent);
                 };
-                let json = work.status.as_deref().map_or("{}", RawValue::get);
-                status = Some(serde_json::from_str(json).unwrap_or_default());
+                let old = work.spec.as_deref().filter(|_| changes.only_values);
+                if let Some((template, old)) = template.zip(old) {
+                    template.check_names(&key.cluster, old, PATCHER)?;
+                }
+                if changes.hands_over {
+                    let json = work.status.as_deref().map_or("{}", RawValue::get);
+                    status = Some(serde_json::from_str(json).unwrap_or_default());
+                }
             }
-            let template = changes.template.as_ref();
             let rendered = template
                 .map(|it| it.render(&key.cluster, status.as_ref(), PATCHER, Timestamp::now()));
             let rendered = match rendered.transpose()? {

@@ -73,6 +73,12 @@ pub enum RenderError {
     /// The override at this position copies too much.
     #[error("overrides[{0}]: the manifest grows beyond {MAX_PATCHED_BYTES} bytes")]
     TooLarge(usize),
+    /// Other values would drop most of the workloads or the data of a work, such as this one.
+    #[error(
+        "the cluster's labels or claims have changed, and would replace {0}; change them back, or \
+         start a new release, as with muster rollout restart"
+    )]
+    Renamed(String),
     /// The result is not a work spec.
     #[error("the rendered template is invalid: {0}")]
     Invalid(#[from] serde_json::Error),

@@ -160,6 +160,8 @@ pub struct WorkPatch {
     pub hands_over: bool,
     /// Whether the new spec differs in nothing but health rules or orphaning rules.
     pub only_rules: bool,
+    /// Whether the work keeps its revision, and may get other values. The brake has not seen those.
+    pub only_values: bool,
     /// Whether the agent would take over any object with the name of a manifest.
     pub needs_survey: bool,
     /// The work's resource version, if it has no annotations.

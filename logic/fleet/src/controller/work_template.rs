@@ -15,9 +15,12 @@ use muster_contract::annotations::{
 use muster_contract::consent::Consent;
 use muster_contract::safeguard::SAFEGUARD_ANNOTATION;
 use muster_contract::wanted::Wanted;
+use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::blueprint::{Agent, Blueprint, ClusterValues, Patcher, RenderError, template_id};
+use crate::blueprint::{
+    Agent, Blueprint, ClusterValues, Essentials, Patcher, RenderError, Shrinkage, template_id,
+};
 use crate::release::{Failure, Mark, RELEASE_ANNOTATION};
 use crate::replicaset::Departing;
 
@@ -63,7 +66,32 @@ pub struct Rendered {
     pub annotations: BTreeMap<&'static str, String>,
 }
 
+fn essentials(spec: &RawValue) -> Result<Essentials, RenderError> {
+    let spec: Value = serde_json::from_str(spec.get())?;
+    let manifests = spec["workload"]["manifests"].as_array();
+    Ok(Essentials::of(manifests.into_iter().flatten().cloned()))
+}
+
 impl WorkTemplate {
+    /// Compares a spec of the same revision with what the present values make of it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the brake would hold a release that makes this change.
+    pub fn check_names(
+        &self,
+        cluster: &str,
+        old: &RawValue,
+        patcher: Patcher,
+    ) -> Result<(), RenderError> {
+        let (blueprint, values) = (&self.blueprint, self.values.as_deref());
+        let (new, _) = blueprint.render_work(self.part, cluster, values, patcher, self.agent)?;
+        match essentials(old)?.shrinkage(&essentials(&new)?) {
+            Some(Shrinkage::Drops { first, .. }) => Err(RenderError::Renamed(first)),
+            Some(Shrinkage::Unknown) | None => Ok(()),
+        }
+    }
+
     /// Renders the spec. With the work's `status`, the spec holds on to the objects that leave it.
     /// Returns `None` for a surplus part that has nothing to hold.
     ///

@@ -177,8 +177,16 @@ impl Controller {
                 && (differ_in_rules_only(facts.inputs, inputs())
                     || facts.inputs == inputs() && facts.safeguard != facts.needed_safeguard)
         });
+        // In a handover, the work has stubs of objects that its revision lacks.
+        let only_values = template.as_ref().is_some_and(|it| {
+            it.blueprint.uses_values()
+                && facts.spec_hash == it.blueprint.hash()
+                && facts.inputs != it.blueprint.inputs(it.values.as_deref())
+                && !facts.labels.contains_key(HANDOVER_LABEL)
+        });
         Some(WorkRequest::Patch(WorkPatch {
             only_rules,
+            only_values: only_values && set.policy().is_safe,
             needs_survey: facts.has_other_agent && set.is_guarded(),
             stale_labels,
             labels,
