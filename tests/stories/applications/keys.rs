@@ -16,6 +16,7 @@ pub(super) fn stories() -> Vec<Story> {
     once![
         a_new_password_needs_its_own_flag,
         a_takeover_replaces_no_password_even_if_the_cluster_was_not_asked,
+        an_undo_brings_no_password_from_before_the_claim,
         a_referenced_key_rotates,
         a_password_that_was_changed_in_the_cluster_is_no_drift,
         a_printed_set_replaces_no_password,
@@ -166,6 +167,23 @@ async fn a_password_that_was_changed_in_the_cluster_is_no_drift(
         has_password(&site, TWO).await?;
     }
     Ok(())
+}
+
+async fn an_undo_brings_no_password_from_before_the_claim(servers: Arc<Servers>) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    // Only the Secrets of a set's first release lack the annotation that refuses a replacement.
+    let apply = "apply early -f - --all-clusters --target-namespace SET --wait --timeout 2m";
+    for input in [
+        secret("db", "one").to_string(),
+        secret("db", "two").to_string(),
+        documents(&[secret("db", "two"), claim("data"), database()]),
+    ] {
+        site.exits(0, apply, &input).await?;
+    }
+    site.exits(0, "rollout undo early --to-revision 1", "")
+        .await?;
+    is_protected(&site).await?;
+    has_password(&site, TWO).await
 }
 
 async fn a_referenced_key_rotates(servers: Arc<Servers>) -> Result<()> {

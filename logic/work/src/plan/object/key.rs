@@ -82,7 +82,10 @@ impl ObjectPlan {
             Replacement::Any => !is_spent || !is_of_the_cluster(live, name),
             // Kept values may never have been in a manifest, so nothing could restore them.
             _ if !is_ours || has_kept_values(live) || is_of_the_cluster(live, name) => false,
-            Replacement::Own => true,
+            // The values that are there came without a request, so before the Secret was a key.
+            Replacement::Own => {
+                !self.goal.disposal.to_restore || Replacement::of(live) != Replacement::Nothing
+            }
             Replacement::Nothing => is_return,
         }
     }
