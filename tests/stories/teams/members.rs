@@ -113,6 +113,12 @@ async fn a_member_explains_and_compares_only_the_sets_of_the_team(
         ensure!(!all.contains("muster-relay"), "{all}");
     }
 
+    let narrower = "apply web -f - -l nothing=here";
+    let left = site.member(0, narrower, &web("one", "1")).await?;
+    says(&left, &["leaves 1 cluster: edge"])?;
+    site.member(0, "apply web -f - --all-clusters --wait", &web("one", "1"))
+        .await?;
+
     a_repeat_adds_and_keeps(&site).await?;
     let revoke = format!(
         "-n muster-teams delete serviceaccount {}.ann",

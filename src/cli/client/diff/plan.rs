@@ -195,8 +195,13 @@ impl Plan {
         if let Some(new) = new {
             after = unrendered(target, new).await?;
             stays = match selected(target, new, None).await {
-                // Whatever a new selector takes away is then not listed, and so it stays.
-                Err(error) if error.is_forbidden() => had.clone(),
+                Err(error) if error.is_forbidden() => {
+                    match target.relay(false).view(false, &[]).await {
+                        Ok(Some(view)) => Box::pin(selected(target, new, Some(&view))).await?,
+                        // Whatever a new selector takes away is then not listed, and its data stays.
+                        Ok(None) | Err(_) => had.clone(),
+                    }
+                }
                 selected => selected?,
             };
         }
