@@ -85,7 +85,7 @@ impl DeleteArgs {
             };
             refuse_with_dependents(&target).await?;
             if self.dry_run {
-                let mut plan = Plan::of_deletion(&target).await?;
+                let mut plan = Box::pin(Plan::of_change(&target, &set, None)).await?;
                 if self.no_hooks {
                     plan.skip_hooks();
                 }

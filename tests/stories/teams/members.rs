@@ -113,6 +113,8 @@ async fn a_member_explains_and_compares_only_the_sets_of_the_team(
         ensure!(!all.contains("muster-relay"), "{all}");
     }
 
+    let preview = site.member(0, "delete web --dry-run", "").await?;
+    says(&preview, &["/web: delete"])?;
     let narrower = "apply web -f - -l nothing=here";
     let left = site.member(0, narrower, &web("one", "1")).await?;
     says(&left, &["leaves 1 cluster: edge"])?;

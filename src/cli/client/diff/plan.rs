@@ -244,7 +244,7 @@ impl Plan {
     }
 
     /// Returns the plan in which the set leaves every cluster.
-    pub(crate) async fn of_deletion(target: &Target) -> Result<Self, CommandError> {
+    async fn of_deletion(target: &Target) -> Result<Self, CommandError> {
         let known = known(target, None).await.unwrap_or_default();
         Ok(Self::new(existing(target, None).await?, &known))
     }
