@@ -133,8 +133,10 @@ pub fn guard_values(
             (earlier.are_doubtful && !is_referenced || has_variable) && keys.has(secret);
         let (exposure, annotation) = match earlier.of(&name) {
             None => {
-                // A cluster may have missed the release that dropped it.
-                let is_added = circumstances.is_update && values.is_some_and(|it| !it.is_empty());
+                // A cluster may have missed the release that dropped it. An old copy of a new set
+                // may be written again after its key was replaced.
+                let is_added = (circumstances.is_update || keys.has(secret))
+                    && values.is_some_and(|it| !it.is_empty());
                 (Exposure::New, is_added.then_some(REFUSED))
             }
             Some(old)

@@ -277,7 +277,7 @@ fn a_request_to_replace_a_key_lasts_until_its_values_change_again() {
     let mut earlier = EarlierValues::default();
     // The values, whether they are requested or taken over, the annotation, and whether that is refused.
     for (values, [is_requested, takes_over], expected, is_refused) in [
-        (json!({"a": "1"}), [false, false], None, false),
+        (json!({"a": "1"}), [false, false], Some("false"), false),
         (json!({"a": "2"}), [false, false], Some("false"), true),
         (json!({"b": "1"}), [false, false], Some("false"), true),
         (json!({"a": "2"}), [true, false], Some("requested"), false),
