@@ -121,14 +121,17 @@ export function useRoute(route, parameters, { once, key } = {}) {
   const path = `${route}?${new URLSearchParams(parameters)}`;
   const [read, setRead] = useState(/** @type {{path?: string, data?: T, error?: string}} */ ({}));
   useEffect(() => {
-    let [isCurrent, timer] = [true, 0];
+    let [isCurrent, timer, before] = [true, 0, 0];
     const load = async (/** @type {boolean} */ isWanted) => {
       const began = Date.now();
       if (isWanted) {
         const next = await call(path).then((data) => ({ path, data }), (error) => ({ path, error: textOf(error) }));
         if (isCurrent) setRead(next);
       }
-      const delay = Math.max(MIN_REFRESH_MS, IDLE_RATIO * (Date.now() - began));
+      // One slow answer may come from a hub that has hung for a moment, and must not leave the page old.
+      const took = Date.now() - began;
+      const delay = Math.max(MIN_REFRESH_MS, IDLE_RATIO * Math.min(before, took));
+      before = took;
       if (isCurrent && !once) timer = window.setTimeout(() => load(!document.hidden), delay);
     };
     load(true);

@@ -69,6 +69,7 @@ async fn releases_at_a_gate_show_in_every_view(servers: Arc<Servers>) -> Result<
     the_fleet_is_searched(&bed, &browser).await?;
     a_dialog_is_about_one_release(&bed, &browser).await?;
     a_removal_is_cancelled_as_shown(&bed, &browser).await?;
+    a_short_hang_leaves_no_old_data(&bed, &browser).await?;
     has_no_complaints(&browser).await?;
 
     let silence = is(&browser, "#connection.lost", &["disconnected"]);
@@ -236,4 +237,13 @@ async fn a_removal_is_cancelled_as_shown(bed: &Bed, browser: &Browser) -> Result
     .await?;
     ensure!(browser.run(&count("[data-action$=-removal]")).await? == "0");
     Ok(())
+}
+
+/// The page reads again after ten times as long as a slow hub takes, which would outlast this wait.
+async fn a_short_hang_leaves_no_old_data(bed: &Bed, browser: &Browser) -> Result<()> {
+    click(browser, "a[href='#/matrix']").await?;
+    is(browser, ".matrix", &["web:3"]).await?;
+    bed.hub()?.freeze(Duration::from_secs(9)).await?;
+    ship(bed, "", "web:5").await?;
+    is(browser, ".matrix", &["web:5"]).await.map(drop)
 }
