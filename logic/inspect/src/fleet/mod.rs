@@ -16,7 +16,7 @@ use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_contract::conditions::notes::PRUNING_DEFERRED;
 use muster_contract::freeze::Freeze;
-use muster_fleet::release::{Mark, Releases};
+use muster_fleet::release::{Mark, Pin, Releases};
 use muster_fleet::replicaset::{
     self, ClusterState, Pause, Progress, is_paused, owner_label, pending_removal,
 };
@@ -201,6 +201,12 @@ impl SetLine {
         let name = format!("{namespace}/{name}");
         // The works of another hub have other numbers.
         let record = self.record.as_ref().filter(|it| !it.is_inherited);
+        // An undo gives the manifests that a cluster has a new number, and leaves its work as it is.
+        let shown = release.and_then(|release| {
+            let revision = record?.get(release)?.revision;
+            record?.shown_for(Pin { revision, release })
+        });
+        let release = shown.map(|it| it.number).or(release);
         let ahead = record.and_then(|it| match release {
             Some(release) => it.ahead_of(Some(it.get(release)?)),
             None => Some(&it.current),

@@ -164,6 +164,31 @@ fn an_offline_agent_makes_its_cluster_unknown() {
 }
 
 #[test]
+fn a_cluster_that_an_undo_has_left_alone_has_the_number_of_the_undo() {
+    let release = |number: u32, revision: &str, state: &str| json!({"number": number, "revision": revision, "manifests": revision, "state": state});
+    let mut record = release(4, "c", "Rolling");
+    record["log"] = json!([
+        release(1, "a", "Complete"),
+        release(2, "b", "Failed"),
+        release(3, "a", "Complete")
+    ]);
+    let mut fleet = fleet();
+    let web = fleet.sets.values_mut().next().unwrap();
+    web.record = Releases::read(Some(&BTreeMap::from([(
+        "muster.dev/release".to_owned(),
+        record.to_string(),
+    )])))
+    .map(Box::new);
+    for work in fleet.works.values_mut() {
+        work.release = 1;
+    }
+    let rows = fleet.report(None).clusters;
+    let row = rows.iter().find(|it| it.name == "c1").unwrap();
+    assert_eq!(row.message, "set default/web has release 3 of 4");
+    assert_eq!(row.behind["default/web"].release, Some(3));
+}
+
+#[test]
 fn an_invalid_status_is_unknown() {
     let (id, line) = work("c1", "odd", None, &json!(5));
     let fleet = Fleet {

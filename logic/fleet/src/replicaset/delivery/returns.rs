@@ -75,7 +75,7 @@ impl ReplicaSet {
         };
         let most = releases.restored.and_then(|it| releases.get(it));
         let last = last.filter(|it| most.is_some_and(|most| most.revision != it.revision));
-        match last.and_then(|it| releases.release_of(it)) {
+        match last.and_then(|it| releases.shown_for(it)) {
             Some(other) => (self.transit.exceptions).insert(cluster.clone(), other.number),
             None => self.transit.exceptions.remove(cluster),
         };
