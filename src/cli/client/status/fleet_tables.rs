@@ -4,6 +4,7 @@ use std::io::IsTerminal as _;
 
 use jiff::Timestamp;
 use muster_apimachinery::age::age;
+use muster_fleet::replicaset::ClusterState;
 use muster_inspect::explain::State;
 use muster_inspect::fleet::{ClusterRow, FleetReport, SetRow, SurplusRow, WorkRow};
 
@@ -45,7 +46,10 @@ impl Printer {
     ) -> Result<(), CommandError> {
         let mut report = report.clone();
         if let Some(state) = &self.state {
-            (report.clusters).retain(|it| state.eq_ignore_ascii_case(&it.state.to_string()));
+            let is = |wanted: ClusterState| state.eq_ignore_ascii_case(&wanted.to_string());
+            // A paused or an offline cluster can be behind too.
+            (report.clusters)
+                .retain(|it| is(it.state) || is(ClusterState::Behind) && !it.behind.is_empty());
         }
         let (now, report) = ((report.clone(), notes.to_vec()), &report);
         if self.shown.as_ref() == Some(&now) {

@@ -102,6 +102,13 @@ async fn scripts_get_the_same_facts(bed: &Bed) -> Result<()> {
         "{fleet}"
     );
 
+    bed.exits(0, "rollout pause web --cluster west", "").await?;
+    let fleet = json_of(bed, "status --state behind").await?;
+    ensure!(fleet["clusters"][0]["state"] == "paused", "{fleet}");
+    bed.exits(0, "rollout resume web --cluster west", "")
+        .await?;
+    bed.exits(0, "rollout status web --until-gate", "").await?;
+
     let history = json_of(bed, "rollout history web").await?;
     ensure!(status["history"] == history["releases"], "{status}");
     let first = &history["releases"][0];
