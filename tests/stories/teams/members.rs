@@ -45,6 +45,8 @@ async fn a_member_explains_and_compares_only_the_sets_of_the_team(
         &["showing only namespace", "web", "cannot list ManifestWorks"],
     )?;
     ensure!(!status.contains("theirs"), "{status}");
+    let status = site.member(0, "status -o json", "").await?;
+    says(&status, &["cannot list ManifestWorks"])?;
     for line in ["status -A", "status -n blue"] {
         says(&site.member(1, line, "").await?, &["forbidden"])?;
     }

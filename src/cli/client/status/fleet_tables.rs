@@ -58,6 +58,9 @@ impl Printer {
         let is_update = self.shown.replace(now).is_some();
         let text = match self.output {
             Some(output @ (Output::Json | Output::Yaml)) => {
+                if !is_update {
+                    notes.iter().for_each(print::note);
+                }
                 if is_update && output == Output::Yaml {
                     print_line("---")?;
                 }
