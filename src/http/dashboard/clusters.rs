@@ -164,6 +164,23 @@ async fn with_image(
     Ok(found)
 }
 
+/// No snapshot has these works, and the order and the filter need their states.
+async fn add_works_without_a_set(
+    hub: &Client,
+    all: &mut BTreeMap<String, Cluster>,
+) -> Result<(), Refusal> {
+    let params = ListParams::default().labels(&format!("!{OWNER_LABEL},{OTHER_WORKS}"));
+    let listed = list_each(&Api::all(hub.clone()), &params, |work: RawManifestWork| {
+        let (name, work) = (work.name_any(), FetchedWork::read(work));
+        let verdict = work_verdict(&work.metadata, &work.status.conditions);
+        let cluster = all.entry(work.cluster().to_owned()).or_default();
+        cluster.works.entry(name).or_default().state = verdict.state.into();
+    })
+    .await;
+    listed.map_err(failed_to("list the works"))?;
+    Ok(())
+}
+
 pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) -> Answer {
     let asked = Parameters::of(&uri);
     let selector = Selector::parse(asked.get("labels"));
@@ -197,6 +214,9 @@ pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) 
             )
             .await;
             optional(listed, "ManagedClusters", &mut notes)?;
+            if set.is_empty() {
+                add_works_without_a_set(&hub, &mut all).await?;
+            }
         } else {
             notes.push(
                 "you see the clusters of your sets, without their labels and their other works"

@@ -70,6 +70,7 @@ async fn releases_at_a_gate_show_in_every_view(servers: Arc<Servers>) -> Result<
     a_dialog_is_about_one_release(&bed, &browser).await?;
     a_removal_is_cancelled_as_shown(&bed, &browser).await?;
     a_short_hang_leaves_no_old_data(&bed, &browser).await?;
+    a_failing_work_without_a_set_is_found(&bed, &browser).await?;
     has_no_complaints(&browser).await?;
 
     let silence = is(&browser, "#connection.lost", &["disconnected"]);
@@ -253,4 +254,17 @@ async fn a_short_hang_leaves_no_old_data(bed: &Bed, browser: &Browser) -> Result
     bed.hub()?.freeze(Duration::from_secs(9)).await?;
     ship(bed, "", "web:5").await?;
     is(browser, ".matrix", &["web:5"]).await.map(drop)
+}
+
+async fn a_failing_work_without_a_set_is_found(bed: &Bed, browser: &Browser) -> Result<()> {
+    let map = json!({"apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": "menu", "namespace": "missing"}});
+    let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
+        "metadata": {"name": "menu", "namespace": "west"},
+        "spec": {"workload": {"manifests": [map]}}});
+    bed.kubectl("apply -f -", &work.to_string()).await?;
+    click(browser, "a[href='#/clusters']").await?;
+    submit(browser, "[data-key=Clusters] form", &[("state", "failed")]).await?;
+    let row = ["west", "failed", "menu"];
+    is(browser, ".fleet tbody tr", &row).await.map(drop)
 }
