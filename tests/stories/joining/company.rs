@@ -225,6 +225,8 @@ async fn a_member_approves(
                 .contains("list manifestworkreplicasets"),
         "{refused:?}"
     );
+    click(&browser, "a[href='#/process']").await?;
+    is(&browser, "main", &["needs the right to list all sets"]).await?;
     click(&browser, "a[href='#/matrix']").await?;
     is(
         &browser,

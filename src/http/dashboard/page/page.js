@@ -16,7 +16,7 @@ const RECONNECT_MS = 3000;
 
 /** @type {(overview: Overview, tab: string, name: string, user?: string) => unknown} */
 function page(overview, tab, name, user) {
-  if (tab === "process") return html`<${Process} overview=${overview} />`;
+  if (tab === "process") return overview.narrowed ? html`<p class="message">This page needs the right to list all sets and works.</p>` : html`<${Process} overview=${overview} />`;
   const [lease] = actors(overview, "LeaseHolder");
   if (lease && lease.standing !== "Leading") return html`<p class="message">This hub is on standby, and knows no sets. The leader is ${lease.holder ?? "unknown"}.</p>`;
   if (tab === "matrix") return html`<${Matrix} overview=${overview} />`;
