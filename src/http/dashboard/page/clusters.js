@@ -17,6 +17,16 @@ import { Tree } from "./tree.js";
 /** The most sets in the matrix, and the most images in a cell that all its clusters have. */
 const MAX_COLUMNS = 30;
 const MAX_COMMON_IMAGES = 2;
+/**
+ * The cause of each state, for a cluster that has no message and waits for nothing.
+ * @type {Record<string, string>}
+ */
+const CAUSES = {
+  failed: "a release has failed here",
+  unknown: waitText("Offline"),
+  paused: waitText("Pause"),
+  behind: "lacks the newest release",
+};
 
 /** @param {Cell} cell */
 function release(cell) {
@@ -26,7 +36,7 @@ function release(cell) {
 }
 
 /** @param {Cell} cell */
-const cause = (cell) => cell.message || (cell.state === "failed" ? "a release has failed here" : waitText(cell.wait));
+const cause = (cell) => cell.message || (cell.state !== "failed" && waitText(cell.wait)) || (CAUSES[cell.state] ?? "");
 
 /** @param {Cluster} cluster */
 const labels = (cluster) => Object.entries(cluster.labels).map((it) => it.join("=")).join(", ");

@@ -214,6 +214,10 @@ async fn a_dialog_is_about_one_release(bed: &Bed, browser: &Browser) -> Result<(
     let status = json_of(bed, "rollout status web --watch=false").await?;
     ensure!(status["failure"]["cluster"] == "edge", "{status}");
     is(browser, ".set .actions", &["Undo to 1"]).await?;
+    click(browser, "a[href='#/clusters']").await?;
+    is(browser, ".fleet", &["lacks the newest release"]).await?;
+    browser.run("history.back(); return ''").await?;
+    is(browser, ".set .actions", &["Undo to 1"]).await?;
     bed.exits(0, "rollout pause web", "").await?;
     bed.exits(1, "rollout undo web", "").await?;
     eventually(LIMIT, "no undo to be offered", || async {
