@@ -87,7 +87,7 @@ function consequence(set) {
     case "rollback-incomplete": return "Some clusters could not go back.";
     case "rolling-back": return isHeld ? "The clusters go back once the set is neither paused nor frozen." : "The clusters are going back.";
     case "rolled-back": return "The clusters have gone back.";
-    default: return "The rollout has stopped. The clusters that got this release still have it.";
+    default: return "The rollout has stopped.";
   }
 }
 
