@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use axum::extract::FromRequestParts;
+use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
@@ -28,6 +28,7 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use super::api::{Answer, Refusal, offload, set_name};
+use super::feed::Feed;
 use super::viewer::Hub;
 use crate::http::login::token;
 
@@ -107,6 +108,8 @@ pub(super) struct Steering {
     template: String,
     release: Option<u32>,
     removal: String,
+    /// The clusters of that removal. Its announcement only counts them.
+    leaving: Vec<String>,
     cluster: Option<String>,
     group: Option<String>,
     revision: Option<u32>,
@@ -143,7 +146,11 @@ impl Steering {
     }
 }
 
-pub(super) async fn steer(AsUser(client): AsUser, Json(asked): Json<Steering>) -> Answer {
+pub(super) async fn steer(
+    State(feed): State<Feed>,
+    AsUser(client): AsUser,
+    Json(asked): Json<Steering>,
+) -> Answer {
     offload(&ACTIONS, async move || {
         let ((namespace, name), action) = (set_name(&asked.set)?, asked.action()?);
         let (namespace, name) = (namespace.to_owned(), name.to_owned());
@@ -162,6 +169,21 @@ pub(super) async fn steer(AsUser(client): AsUser, Json(asked): Json<Steering>) -
                 || record.map(|it| it.current.number) != asked.release
             {
                 let why = "the release has changed since you looked; nothing was done";
+                return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
+            }
+        }
+        if matches!(action, Action::ApproveRemoval(_)) {
+            // Only a user who may read the set learns whether the list is right.
+            target.get().await?;
+            let overview = feed.fresh().await;
+            let sets = overview["actors"]["ReplicaSetAggregator"].as_array();
+            let own = sets
+                .into_iter()
+                .flatten()
+                .find(|it| it["name"] == asked.set);
+            if own.is_none_or(|it| it["state"]["view"]["leaving"] != json!(asked.leaving)) {
+                let why =
+                    "the clusters of the removal have changed since you looked; nothing was done";
                 return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
             }
         }

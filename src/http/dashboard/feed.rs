@@ -92,6 +92,11 @@ impl Feed {
             .with_state(self)
     }
 
+    /// Takes a new snapshot.
+    pub(super) async fn fresh(&self) -> serde_json::Value {
+        (self.snapshot)().await
+    }
+
     /// Returns the snapshot that viewers have, or a new one if there are none.
     pub(super) async fn current(&self) -> Arc<str> {
         let latest = Arc::clone(&self.latest.borrow());

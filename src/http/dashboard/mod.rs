@@ -64,7 +64,10 @@ pub(crate) fn router(
         )
         .route("/dashboard/explain", get(explain::get))
         .route("/dashboard/revisions", get(revisions::get))
-        .route("/dashboard/steer", post(actions::steer))
+        .route(
+            "/dashboard/steer",
+            post(actions::steer).with_state(feed.clone()),
+        )
         .route("/dashboard/look", post(actions::look))
         .route("/dashboard/failure-log", post(actions::failure_log))
         .merge(feed.routes())

@@ -121,7 +121,7 @@ function Confirmation({ name: set, choice: { to, ...choice }, moved, effect, sub
   if (verb === "freeze") words.push("--for", length);
   const confirm = () => {
     setSent(true);
-    call("steer", { set, ...choice, ...shown, length }).then(
+    call("steer", { set, ...choice, ...shown, ...(shown.removal && { leaving: clusters }), length }).then(
       ({ message }) => {
         onDone(message);
         document.querySelector("dialog")?.close();

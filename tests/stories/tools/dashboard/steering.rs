@@ -139,6 +139,18 @@ async fn an_incident_is_handled_in_the_browser(servers: Arc<Servers>) -> Result<
     all["spec"]["predicates"] =
         json!([{"requiredClusterSelector": {"labelSelector": {"matchLabels": {"a": "b"}}}}]);
     bed.kubectl("apply -f -", &all.to_string()).await?;
+    is(browser, ".set", &["Approve removal", "3 of 3 clusters"]).await?;
+    let token = bed.kubectl("create token oncall", "").await?;
+    let headers = format!(
+        "x-muster-dashboard: 1\r\nauthorization: Bearer {}\r\n",
+        token.trim()
+    );
+    let stale = json!({"set": "default/web", "action": "approve-removal", "leaving": ["other"]});
+    let response = desk.post("steer", &headers, &stale).await?;
+    ensure!(
+        response.contains("the clusters of the removal"),
+        "{response}"
+    );
     desk.act("approve-removal", "").await?;
     let deployments = format!("/apis/apps/v1/namespaces/{}/deployments", desk.namespace);
     bed.live(&deployments, "web").disappears().await?;
