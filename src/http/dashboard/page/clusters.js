@@ -109,15 +109,15 @@ function matrixCell(cell, stands) {
 /** @param {{overview: Overview}} props */
 export function Matrix({ overview }) {
   const show = (/** @type {Cluster[]} */ clusters, /** @type {Record<string, string>} */ { set: part = "", image }) => {
-    const all = setsOf(overview).filter((set) => set.actor.includes(part.toLowerCase()));
+    const all = setsOf(overview).filter((set) => set.actor.includes(part.toLowerCase()) && clusters.some((it) => it.sets[set.actor]));
     const isSought = (/** @type {string} */ it) => Boolean(image && it.toLowerCase().includes(image.toLowerCase()));
-    // If not all sets fit, those stay that explain why these clusters are listed.
+    // Those sets come first that explain why these clusters are listed.
     const weight = (/** @type {import("./model.js").ReplicaSet} */ set) => Math.max(0, ...clusters.map(({ sets: { [set.actor]: cell } }) =>
       (!cell ? 0 : cell.images.some(isSought) ? 3 : cell.isBehind || cell.state !== "ok" ? 2 : 1)));
-    const fitting = [...all].sort((one, other) => weight(other) - weight(one)).slice(0, MAX_COLUMNS);
-    const columns = all.filter((set) => fitting.includes(set)).map((set) => {
-      const lists = clusters.map((it) => it.sets[set.actor]?.images).filter((it) => it?.length);
-      const stands = (/** @type {string} */ it) => isSought(it) || lists.some((list) => !list.includes(it));
+    const columns = [...all].sort((one, other) => weight(other) - weight(one)).slice(0, MAX_COLUMNS).map((set) => {
+      const cells = clusters.map((it) => it.sets[set.actor]).filter((it) => it?.images.length);
+      // If every cluster on this page is behind, any image may be the one that differs.
+      const stands = (/** @type {string} */ image) => isSought(image) || cells.every((it) => it.isBehind) || cells.some((it) => !it.images.includes(image));
       return { set, stands };
     });
     return html`<div class="scroll tall" tabindex="0"><table class="matrix">

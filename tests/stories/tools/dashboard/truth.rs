@@ -144,6 +144,14 @@ async fn scripts_get_the_same_facts(bed: &Bed) -> Result<()> {
 
 async fn the_fleet_is_searched(bed: &Bed, browser: &Browser) -> Result<()> {
     let form = "[data-key=Matrix] form";
+    let other = json!({"apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": "menu", "namespace": bed.cluster().namespace().await?}});
+    bed.exits(
+        0,
+        "apply aside -f - -l name=edge --wait",
+        &other.to_string(),
+    )
+    .await?;
     browser.open(&bed.hub()?.url("/#/matrix")).await?;
     submit(browser, form, &[("image", "WEB:2")]).await?;
     is(browser, ".pages", &["1 cluster"]).await?;
@@ -151,7 +159,9 @@ async fn the_fleet_is_searched(bed: &Bed, browser: &Browser) -> Result<()> {
     let fields = [("image", ""), ("state", "behind"), ("name", "WEST")];
     submit(browser, form, &fields).await?;
     is(browser, ".matrix tbody tr", &["west", "r1, behind"]).await?;
+    ensure!(browser.run(&count(".matrix thead th")).await? == "2");
     look_at(browser, "behind").await?;
+    bed.exits(0, "delete aside", "").await?;
 
     click(browser, ".matrix tbody a").await?;
     is(
