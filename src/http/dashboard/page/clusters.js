@@ -54,7 +54,9 @@ function Paged({ title, show }) {
   /** @type {Read} */
   const read = useRoute("clusters", filter);
   const [offset, { total = 0, pageSize = 0, clusters = [], notes = [] } = {}] = [Number(filter.offset ?? 0), read.data];
-  const turn = (/** @type {number} */ by) => () => setFilter({ offset: String(Math.max(0, offset + by)) });
+  // A button that went away or were disabled would lose the focus.
+  const turn = (/** @type {string} */ label, /** @type {number} */ by, /** @type {boolean} */ isPossible) => html`<button id=${label.toLowerCase()}
+    aria-disabled=${String(!isPossible)} onClick=${() => isPossible && setFilter({ offset: String(Math.max(0, offset + by)) })}>${label}</button>`;
   const field = (/** @type {string} */ name, /** @type {string} */ label, example = label) =>
     html`<input name=${name} type="search" size="14" placeholder=${example} aria-label=${label} defaultValue=${filter[name]} />`;
   return html`<section class="card" data-key=${title}>
@@ -64,10 +66,9 @@ function Paged({ title, show }) {
       ${field("name", "Cluster name")}${field("labels", "Labels of the clusters", "region=eu")}${field("set", "Set name")}${field("image", "Image")}
       <button>Filter</button></form></div>
     ${read.data ? clusters.length > 0 && show(clusters, filter) : pending(read)}
-    <div class="row pages">
+    <div key="pages" class="row pages">
       <span class="faint">${read.data && [total > pageSize ? `${number(offset + 1)} to ${number(offset + clusters.length)} of ${count(total, "cluster")}, worst first` : count(total, "cluster"), ...notes].join(". ")}</span>
-      ${offset > 0 && html`<button key="previous" onClick=${turn(-pageSize)}>Previous</button>`}
-      ${(!read.data && offset > 0 || offset + pageSize < total) && html`<button key="next" id="next" onClick=${turn(pageSize)}>Next</button>`}</div>
+      ${(filter.offset || total > pageSize) && [turn("Previous", -pageSize, offset > 0), turn("Next", pageSize, offset + pageSize < total)]}</div>
   </section>`;
 }
 

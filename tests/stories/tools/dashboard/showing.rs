@@ -167,6 +167,12 @@ async fn waves_and_failures_are_found_among_many_clusters(servers: Arc<Servers>)
         click(&browser, "a[href='#/clusters']").await?;
         is(&browser, ".fleet tbody tr", &["west", "failed"]).await?;
         look_at(&browser, &format!("clusters-{clusters}")).await?;
+        if clusters > 3 {
+            click(&browser, "#next").await?;
+            is(&browser, ".pages", &["51 to 100"]).await?;
+            let focused = browser.run("return document.activeElement.id").await?;
+            ensure!(focused == "next", "{focused}");
+        }
         submit(&browser, "[data-key=Clusters] form", &[("labels", &rack)]).await?;
         click(&browser, &format!("a[href='#/clusters/{last}']")).await?;
         is(&browser, ".cluster", &[&last, &rack]).await?;
