@@ -158,20 +158,6 @@ pub(super) async fn steer(
             access: Access { client, namespace },
             name,
         };
-        let is_about_template = matches!(
-            action,
-            Action::Approve { .. } | Action::Abort | Action::Retry { .. } | Action::Undo(_)
-        );
-        if is_about_template {
-            let set = target.get().await?;
-            let record = Releases::read(set.metadata.annotations.as_ref());
-            if template_id(&target.revision(&set)?) != asked.template
-                || record.map(|it| it.current.number) != asked.release
-            {
-                let why = "the release has changed since you looked; nothing was done";
-                return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
-            }
-        }
         if matches!(action, Action::ApproveRemoval(_)) {
             // Only a user who may read the set learns whether the list is right.
             target.get().await?;
@@ -184,6 +170,24 @@ pub(super) async fn steer(
             if own.is_none_or(|it| it["state"]["view"]["leaving"] != json!(asked.leaving)) {
                 let why =
                     "the clusters of the removal have changed since you looked; nothing was done";
+                return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
+            }
+        }
+        let is_about_template = matches!(
+            action,
+            Action::Approve { .. }
+                | Action::ApproveRemoval(_)
+                | Action::Abort
+                | Action::Retry { .. }
+                | Action::Undo(_)
+        );
+        if is_about_template {
+            let set = target.get().await?;
+            let record = Releases::read(set.metadata.annotations.as_ref());
+            if template_id(&target.revision(&set)?) != asked.template
+                || record.map(|it| it.current.number) != asked.release
+            {
+                let why = "the release has changed since you looked; nothing was done";
                 return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
             }
         }

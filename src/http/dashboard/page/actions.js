@@ -55,7 +55,7 @@ function subjectOf(set, { action }) {
   const [template, release] = [set.view?.template, set.view?.release?.[0]];
   const names = (/** @type {(cluster: import("./model.js").ClusterView) => unknown} */ wanted) => set.clusters.filter(wanted).map((it) => it.name).sort();
   switch (action) {
-    case "approve-removal": case "abort-removal": return { removal: condition(set, "RemovalPending")?.message, clusters: set.view?.leaving };
+    case "approve-removal": case "abort-removal": return { template, release, removal: condition(set, "RemovalPending")?.message, clusters: set.view?.leaving };
     case "approve": {
       const stage = set.view?.stages.find((it) => it.wait)?.name;
       return { template, release, clusters: names((it) => it.stage === stage && it.runs !== release) };
@@ -131,7 +131,7 @@ function Confirmation({ name: set, choice: { to, ...choice }, moved, effect, sub
         setSent(false);
       });
   };
-  const release = verb === "retry" ? to : shown.release;
+  const release = verb === "retry" ? to : !flag && shown.release;
   const where = [release && `, release ${release}`, choice.group && `, group ${choice.group}`, choice.cluster && `, on ${choice.cluster}`, verb === "undo" && `, to release ${to}`];
   const problem = isCurrent || isSent ? error : "The set has changed since you opened this dialog. Close it, and look again.";
   return html`<${Dialog} title="${label}: ${set}${where.filter(Boolean).join("")}" onClose=${onClose}><form onSubmit=${submitted(confirm)}>

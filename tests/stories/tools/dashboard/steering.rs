@@ -151,6 +151,10 @@ async fn an_incident_is_handled_in_the_browser(servers: Arc<Servers>) -> Result<
         response.contains("the clusters of the removal"),
         "{response}"
     );
+    let stale = json!({"set": "default/web", "action": "approve-removal", "template": "0",
+        "leaving": ["east", "edge", "west"]});
+    let response = desk.post("steer", &headers, &stale).await?;
+    ensure!(response.contains("the release has changed"), "{response}");
     desk.act("approve-removal", "").await?;
     let deployments = format!("/apis/apps/v1/namespaces/{}/deployments", desk.namespace);
     bed.live(&deployments, "web").disappears().await?;
