@@ -17,7 +17,7 @@ import { Dialog, closeButton, command, submitted } from "./parts.js";
  * @type {Record<string, [string, string]>}
  */
 const ACTIONS = {
-  approve: ["Approve", "The gate opens, and the next clusters get this release."],
+  approve: ["Approve", "The gate opens, and these clusters get this release. The stages after theirs follow, up to the next gate."],
   "approve-removal": ["Approve removal", "The objects are deleted from the clusters. This cannot be undone."],
   "abort-removal": ["Cancel removal", "Nothing is deleted. The set gets its former selection or its former manifests back. A set that is being deleted goes, and leaves its works."],
   pause: ["Pause", "The hub writes no work until you resume. Agents still repair drift."],
