@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use muster_api::constants::REVISION_HISTORY_LIMIT_ANNOTATION;
+use muster_api::replicaset::WaitsFor;
 use serde_json::json;
 
 use super::api::WRONG_FOLDER;
@@ -239,6 +240,15 @@ fn the_view_says_what_runs_where_why_it_waits_and_what_can_be_done() {
             Offer::Undo(1)
         ]
     );
+}
+
+#[test]
+fn a_set_whose_clusters_are_all_paused_waits_for_a_pause() {
+    let options = json!({"onFailure": "Rollback"});
+    let mut hub = Hub::new(json!({"type": "All"}), &options, GROUPS);
+    hub.pause("a b c");
+    assert_eq!(hub.write(), "");
+    assert_eq!(hub.store_status().waits_for, Some(WaitsFor::Pause));
 }
 
 #[test]

@@ -216,7 +216,9 @@ impl RolloutSummary<'_> {
             Some(_) => WaitsFor::Condition,
             None if !self.is_idle() || self.stopped.is_some() => return None,
             None if is_absence && has_offline_agents => WaitsFor::Agents,
-            None if is_absence && self.losses.is_none() => WaitsFor::Window,
+            None if is_absence && self.losses.is_none() => {
+                self.held.map_or(WaitsFor::Window, |_| WaitsFor::Pause)
+            }
             None if self.dependency.is_some() => WaitsFor::Dependency,
             None if self.soak_end.is_some() => WaitsFor::Soak,
             None if self.tally.held > 0 => WaitsFor::Pause,
