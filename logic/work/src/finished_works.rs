@@ -8,7 +8,7 @@
 //! | otherwise | TTL seconds after `Complete` became True |
 //!
 //! The TTL counts from `lastTransitionTime`, which the agent sets from its own clock in whole
-//! seconds.
+//! seconds. The hub corrects the result if that clock is wrong.
 
 use std::time::Duration;
 

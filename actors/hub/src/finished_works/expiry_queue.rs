@@ -3,10 +3,13 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 
 use crate::views::ObjectName;
+
+/// How far the time in a new status may be from the hub's before it counts as another clock's.
+const MAX_SKEW: SignedDuration = SignedDuration::from_secs(15);
 
 /// The expiry of one version of a work.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +20,10 @@ pub(super) struct Expiry {
     pub(super) resource_version: String,
     /// The time to delete the work.
     pub(super) due: Timestamp,
+    /// When it has finished, by the agent's clock.
+    pub(super) finished: Timestamp,
+    /// How far that clock is behind the hub's. `due` includes it.
+    pub(super) lag: SignedDuration,
 }
 
 #[derive(Debug)]
@@ -47,6 +54,27 @@ impl ExpiryQueue {
     /// Returns the time of the next attempt.
     pub(super) fn next(&self) -> Option<Timestamp> {
         self.order.first().map(|(at, _)| *at)
+    }
+
+    /// Moves an expiry to the hub's clock. A work whose status `has_just_arrived` has finished `now`.
+    /// One from a list may have finished at any earlier time.
+    pub(super) fn by_own_clock(
+        &self,
+        name: &ObjectName,
+        expiry: Expiry,
+        has_just_arrived: bool,
+        now: Timestamp,
+    ) -> Expiry {
+        let known = self.entries.get(name).map(|it| &it.expiry);
+        let known = known.filter(|it| it.uid == expiry.uid && it.finished == expiry.finished);
+        let age = now.duration_since(expiry.finished);
+        let lag = match known {
+            Some(known) => known.lag,
+            None if age.abs() > MAX_SKEW && (has_just_arrived || age.is_negative()) => age,
+            None => SignedDuration::ZERO,
+        };
+        let due = expiry.due.checked_add(lag).unwrap_or(expiry.due);
+        Expiry { due, lag, ..expiry }
     }
 
     /// Sets the expiry of a work. Keeps its backoff if the UID and time are unchanged.
@@ -155,6 +183,28 @@ mod tests {
             uid: uid.to_owned(),
             resource_version: "1".to_owned(),
             due: at(due),
+            finished: at(0),
+            lag: SignedDuration::ZERO,
+        }
+    }
+
+    #[test]
+    fn a_ttl_lasts_as_long_whatever_the_clock_of_the_agent_says() {
+        for (now, has_just_arrived, due) in [
+            (2, true, 30),
+            (7200, true, 7230),
+            (-7200, true, -7170),
+            (7200, false, 30),
+            (-7200, false, -7170),
+        ] {
+            let mut queue = ExpiryQueue::default();
+            // A later change of the work does not start the time again.
+            for (now, has_just_arrived) in [(now, has_just_arrived), (now + 20, true)] {
+                let own =
+                    queue.by_own_clock(&name("a"), expiry("a", 30), has_just_arrived, at(now));
+                queue.set(name("a"), own);
+                assert_eq!(queue.next(), Some(at(due)), "{now}");
+            }
         }
     }
 

@@ -7,8 +7,8 @@
 //!
 //! Only works with an expiry time are queued, and the watch excludes the works of replica sets.
 //! Each deletion has the work's UID and resource version as preconditions. If the work changed or
-//! was recreated, the server rejects the request and the watch delivers the new state. All state
-//! comes from the works, so a restart loses nothing.
+//! was recreated, the server rejects the request and the watch delivers the new state. A restart
+//! loses only how far the clocks of the agents were off.
 
 mod expiry_queue;
 
@@ -23,7 +23,7 @@ use jiff::{SignedDuration, Timestamp};
 use kube::api::{DeleteParams, Preconditions};
 use kube::runtime::watcher;
 use kube::{Api, Client};
-use muster_api::constants as names;
+use muster_api::{conditions, constants as names};
 use muster_fleet::departures::is_unanswered;
 use muster_query::carrier::OTHER_WORKS;
 use muster_runtime::supervision::{IoError, Snapshot, Stop, Timer};
@@ -196,10 +196,14 @@ fn reduce_work(work: WorkView) -> StandaloneWork {
     let deletion_pending = is_unanswered(&work.metadata, work.conditions());
     let name = ObjectName::from_meta(&work.metadata);
     let due = expires_at(&work.metadata, work.ttl_seconds(), work.conditions());
-    let expiry = due.map(|due| Expiry {
+    let complete = conditions::find(work.conditions(), names::WORK_COMPLETE);
+    let finished = complete.map(|it| it.last_transition_time.0);
+    let expiry = due.zip(finished).map(|(due, finished)| Expiry {
         uid: work.metadata.uid.unwrap_or_default(),
         resource_version: work.metadata.resource_version.unwrap_or_default(),
         due,
+        finished,
+        lag: SignedDuration::ZERO,
     });
     StandaloneWork {
         name,
@@ -248,6 +252,7 @@ impl Supervised for FinishedWorks {
 
 impl StreamHandler<Event> for FinishedWorks {
     fn handle(&mut self, event: Event, ctx: &mut Self::Context) {
+        let (is_change, now) = (matches!(event, WatchEvent::Changed(_)), Timestamp::now());
         match event {
             WatchEvent::Listing => {
                 self.queue.begin_list();
@@ -258,7 +263,10 @@ impl StreamHandler<Event> for FinishedWorks {
                 self.deletions
                     .update(namespace, name, work.deletion_pending);
                 match work.expiry {
-                    Some(expiry) => self.queue.set(work.name, expiry),
+                    Some(expiry) => {
+                        let expiry = self.queue.by_own_clock(&work.name, expiry, is_change, now);
+                        self.queue.set(work.name, expiry);
+                    }
                     None => self.queue.remove(&work.name),
                 }
             }
