@@ -181,6 +181,12 @@ impl Mirror {
 
     /// Records that a watch has started to list the area.
     pub fn listing(&mut self, watch: u64) {
+        // A watch lists again after a restore of the cluster, whose versions have then gone back.
+        if watch == self.watch {
+            for known in self.known.values_mut() {
+                known.state.version = 0;
+            }
+        }
         self.lists.insert(watch, self.count);
         while self.lists.len() > MAX_LISTS {
             self.lists.pop_first();

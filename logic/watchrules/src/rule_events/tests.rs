@@ -132,6 +132,19 @@ fn a_list_reveals_exactly_the_missed_deletions() {
     assert_eq!(one.0.len(), 2);
 }
 
+#[test]
+fn a_restored_cluster_replaces_states_with_higher_versions() {
+    let mut one = One::default();
+    one.0.listing(1);
+    assert_eq!(one.sees("a", state(200, 2)), CREATE);
+    one.lists(1, &["a"]);
+    one.0.listing(1);
+    assert_eq!(one.sees("a", state(30, 1)), UPDATE);
+    one.lists(1, &["a"]);
+    assert_eq!(one.sees("a", state(29, 3)), SinkEffect::Known);
+    assert_eq!(one.loses("a", 31), DELETE);
+}
+
 /// While a watch is replaced, the new list can be older than the old watch's events.
 #[test]
 fn what_another_watch_has_shown_since_a_list_began_is_doubtful() {
