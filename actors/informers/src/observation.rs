@@ -90,6 +90,8 @@ pub struct Observation {
     pub change: Change,
     /// When the oldest of the coalesced states arrived.
     pub since: Instant,
+    /// Whether the cluster was restored from a backup, so that higher versions no longer count.
+    pub is_restored: bool,
 }
 
 impl Observation {
@@ -101,6 +103,7 @@ impl Observation {
             feedback: None,
             change: Change::default(),
             since: Instant::now(),
+            is_restored: false,
         }
     }
 
@@ -108,13 +111,14 @@ impl Observation {
     /// still counts, because the subscriber may have read the object in between.
     pub fn coalesce(&mut self, mut next: Self) {
         let mut last = LastSeen {
-            version: self.version,
+            version: if next.is_restored { 0 } else { self.version },
             state: Some(self.state),
         };
         if let Some(change) = last.advance(next.version, next.state) {
             next.version = last.version;
             next.change |= change;
             next.change |= self.change;
+            next.is_restored |= self.is_restored;
             next.since = next.since.min(self.since);
             *self = next;
         }

@@ -109,6 +109,9 @@ impl SubscribedObject {
 
     /// Compares an observation with the previous one. Returns it unless it is stale or unchanged.
     pub(crate) fn accept(&mut self, mut observation: Observation) -> Option<Observation> {
+        if observation.is_restored {
+            (self.last, self.reading) = (LastSeen::default(), None);
+        }
         observation.change |= self.last.advance(observation.version, observation.state)?;
         // The polled version itself never arrives if its change was irrelevant. Its values do.
         let values = self.last.fingerprint().map(|it| it.reported);

@@ -249,6 +249,17 @@ async fn late_and_repeated_states_are_dropped() {
 }
 
 #[actix::test]
+async fn the_states_of_a_restored_cluster_get_through() {
+    let mut rig = Rig::new(plans(&phase())).await;
+    rig.informer.applied(&failed(200));
+    rig.change().await;
+    rig.list(&[at(10, |_| {})]);
+    assert_eq!(rig.change().await, Some((true, true)));
+    rig.informer.applied(&failed(11));
+    assert_eq!(rig.change().await, Some((true, false)));
+}
+
+#[actix::test]
 async fn deletion_and_recreation_are_each_delivered_once() {
     let mut rig = Rig::new(plans(&phase())).await;
     rig.informer.applied(&at(10, |_| {}));

@@ -97,6 +97,11 @@ impl ObjectRouter {
             if let Some(listed) = &mut self.listed {
                 listed.insert(route.subscription.id.clone());
             }
+            // Only after a restore is a list behind the earlier events of the same informer.
+            let is_restored = self.listed.is_some() && (1..route.last.version()).contains(&version);
+            if is_restored {
+                route.last = LastSeen::default();
+            }
             if route.last.is_stale(version) {
                 continue;
             }
@@ -109,6 +114,7 @@ impl ObjectRouter {
                 let observation = Observation {
                     object: Some(Arc::clone(object)),
                     feedback,
+                    is_restored,
                     ..Observation::new(version, state)
                 };
                 route.queue(observation, &mut self.batches);
