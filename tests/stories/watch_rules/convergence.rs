@@ -54,6 +54,9 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
     for file in &foreign {
         repository.push(file, Some("theirs"))?;
     }
+    let first = format!("{folder}first.yaml");
+    let own = repository.file_is(&first, |_| true).await?;
+    repository.push(&first, Some(&format!("{own}\n---\nkind: Extra\n")))?;
     for seed in 0..number("MUSTER_SINK_ROUNDS", 4) {
         let mut rng = StdRng::seed_from_u64(seed);
         let killed_at = rng.random_range(0..STEPS);
@@ -110,6 +113,7 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
     for file in &foreign {
         repository.file_is(file, |it| it == "theirs").await?;
     }
+    repository.file_is(&first, |it| it == own).await?;
     Ok(())
 }
 

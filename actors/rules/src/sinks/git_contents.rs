@@ -30,11 +30,19 @@ fn key_of(path: &FilePath, areas: &[Area]) -> Option<ObjectKey> {
 /// Returns `None` unless the file has the object of its path. It may be a user's `kustomization.yaml`.
 fn stored(key: ObjectKey, file: &[u8]) -> Option<Stored> {
     let documents = muster_yaml::documents::values("", file).unwrap_or_default();
+    // No object has a hash of zeros, so a file with further documents is written again.
+    let is_alone = documents.len() == 1;
     let object = documents.into_iter().next().unwrap_or_default().1;
     let is_secret = (key.resource.group(), key.resource.resource()) == SECRETS;
     (object["metadata"]["name"] == *key.name).then(|| Stored {
         labels: Deserialize::deserialize(&object["metadata"]["labels"]).unwrap_or_default(),
-        hash: (!is_secret).then(|| content_hash(&object)),
+        hash: (!is_secret).then(|| {
+            if is_alone {
+                content_hash(&object)
+            } else {
+                [0; 32]
+            }
+        }),
         key,
     })
 }
