@@ -300,12 +300,36 @@ impl SinkBuffer {
             )
         });
         let own = own.collect();
-        if (self.mirrors.get_mut(area))
-            .is_some_and(|it| it.correct(own, |key| pending.contains(key)))
-        {
+        let differs = (self.mirrors.get_mut(area))
+            .is_some_and(|it| it.correct(own, |key| pending.contains(key)));
+        if self.release_other_versions(route, stored) || differs {
             self.repairing.insert(area.clone());
             self.request_relist(area);
         }
+    }
+
+    /// Lets the next list replace what the sink has in API versions that are not watched. Returns
+    /// whether there is any.
+    fn release_other_versions(&mut self, route: &Route, stored: &[Stored]) -> bool {
+        let (area, mut has_any) = (&route.area, false);
+        let own = &area.resource;
+        for Stored { key, labels, .. } in stored {
+            let is_replaced = key.resource.group() == own.group()
+                && key.resource.resource() == own.resource()
+                && key.resource.version() != own.version()
+                && area.has(&key.namespace)
+                && !self.mirrors.keys().any(|it| contains(it, key));
+            let namespace = Some(&*key.namespace).filter(|it| !it.is_empty());
+            if is_replaced
+                && let Some(interest) = route.audience.of(namespace, labels)
+                && !interest.of(Operation::Delete).is_empty()
+            {
+                let on_delete = Arc::clone(interest.of(Operation::Delete));
+                self.release(key.clone(), on_delete, Some(area));
+                has_any = true;
+            }
+        }
+        has_any
     }
 
     /// Ends an incomplete relist without deleting anything.

@@ -57,6 +57,16 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
     let first = format!("{folder}first.yaml");
     let own = repository.file_is(&first, |_| true).await?;
     repository.push(&first, Some(&format!("{own}\n---\nkind: Extra\n")))?;
+    let moved = folder.replace("v1/configmaps", "apps/v1beta2/deployments") + "web.yaml";
+    repository.push(&moved, Some("metadata: {name: web}"))?;
+    let mut workloads = to_git("workloads");
+    workloads["spec"]["rules"] = json!([{"apiGroups": ["apps"], "resources": ["deployments"]}]);
+    ruled.create_rule(&workloads).await?;
+    eventually(LIMIT, "the file of an earlier version to go", || async {
+        ensure!(!repository.files()?.contains(&moved), "{moved} is there");
+        Ok(())
+    })
+    .await?;
     for seed in 0..number("MUSTER_SINK_ROUNDS", 4) {
         let mut rng = StdRng::seed_from_u64(seed);
         let killed_at = rng.random_range(0..STEPS);

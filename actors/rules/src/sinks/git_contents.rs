@@ -3,14 +3,15 @@
 use muster_gitfiles::{Branch, FilePath, GitError, ObjectName};
 use muster_informers::Area;
 use muster_watchrules::rule_events::ObjectKey;
+use muster_watchrules::watch_plan::Resource;
 use muster_watchrules::watch_rules::content_hash;
 use serde::Deserialize;
 
 use super::secrets::SECRETS;
 use super::sink::Stored;
-use crate::observation::object_key;
 
-/// Returns the objects of these areas, blocking the thread. Other files are not the sink's.
+/// Returns the objects of these areas in any API version, blocking the thread. Other files are not
+/// the sink's.
 pub(super) fn read(branch: &Branch, areas: &[Area]) -> Result<Vec<Stored>, GitError> {
     let all = branch.read_each(|path| key_of(path, areas), stored)?;
     Ok(all.into_iter().flatten().collect())
@@ -19,12 +20,15 @@ pub(super) fn read(branch: &Branch, areas: &[Area]) -> Result<Vec<Stored>, GitEr
 fn key_of(path: &FilePath, areas: &[Area]) -> Option<ObjectKey> {
     let file = ObjectName::parse(path)?;
     let namespace = file.namespace.unwrap_or_default();
-    let area = areas.iter().find(|area| {
+    let is_wanted = areas.iter().any(|area| {
         let of = &area.resource;
-        [of.group(), of.version(), of.resource()] == [&file.group, &file.version, &file.resource]
-            && area.has(&namespace)
-    })?;
-    Some(object_key(area, namespace, file.name))
+        [of.group(), of.resource()] == [&file.group, &file.resource] && area.has(&namespace)
+    });
+    is_wanted.then(|| ObjectKey {
+        resource: Resource::new(file.group, file.version, file.resource),
+        namespace: namespace.into(),
+        name: file.name.into(),
+    })
 }
 
 /// Returns `None` unless the file has the object of its path. It may be a user's `kustomization.yaml`.

@@ -34,7 +34,8 @@ pub trait Sink: Send + 'static {
         Duration::ZERO
     }
 
-    /// Returns the objects that it has in these areas. A sink that keeps only events returns `None`.
+    /// Returns the objects that it has in these areas, in any API version. A sink that keeps only events
+    /// returns `None`.
     ///
     /// # Errors
     ///
