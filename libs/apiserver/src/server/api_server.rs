@@ -376,6 +376,11 @@ impl ApiServer {
         self.inner.store.failure()
     }
 
+    /// Returns whether its storage fails, and it cannot learn of what other servers write either.
+    pub async fn is_cut_off(&self) -> bool {
+        self.inner.store.is_cut_off().await
+    }
+
     /// Follows why the temporary file for the bodies of objects is slow or failing. New objects
     /// stay in memory meanwhile. Returns `None` if the storage has no such file.
     pub fn page_file_failure(&self) -> Option<watch::Receiver<Option<String>>> {

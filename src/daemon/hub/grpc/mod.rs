@@ -6,11 +6,12 @@ mod tls;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures::FutureExt;
 use kube::Client;
 use muster_apiserver::Serving;
 use muster_cloudevents::bus::Bus;
 use muster_cloudevents::work::Form;
-use muster_grpc::server::{Agents, IsAllowed, IsRevoked, Server, ServerOptions};
+use muster_grpc::server::{Agents, IsAllowed, IsCutOff, IsRevoked, Server, ServerOptions};
 use muster_net::http::{ConnectionLimits, Connections};
 use muster_runtime::lease::LeaseSettings;
 use tokio::task::JoinHandle;
@@ -59,6 +60,13 @@ impl GrpcPort {
             let api = own.api.clone();
             Arc::new(move |review: &_| api.review(review).allowed) as IsAllowed
         });
+        let is_cut_off = api.own.as_ref().map(|own| {
+            let api = own.api.clone();
+            Arc::new(move || {
+                let api = api.clone();
+                async move { api.is_cut_off().await }.boxed()
+            }) as IsCutOff
+        });
         let embedded = embedded.map(|own| &*own.serving);
         let tls = tls::follow(settings, embedded.map(Serving::identity), context)?;
         let failed = |source| HubError::GrpcListen { listen, source };
@@ -77,6 +85,7 @@ impl GrpcPort {
             agents: agents.clone(),
             is_revoked: embedded.map(|_| is_revoked),
             is_allowed,
+            is_cut_off,
             fallback: embedded.map(|it| join_api::fallback(it.handler())),
             ..ServerOptions::default()
         };

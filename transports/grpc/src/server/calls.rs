@@ -30,7 +30,7 @@ use super::reviews::{Reviews, User};
 use super::role::{Role, Term};
 use super::route::{self, Route};
 use super::sources::{Sources, rest};
-use super::subscription::{Responses, Subscription};
+use super::subscription::{Responses, Subscription, check_store};
 use crate::codec::Codec;
 use crate::packing::{self, hub::Specs, hub::unpack_status};
 use crate::proto::{
@@ -244,6 +244,7 @@ impl Peer {
         } = &*self.services;
         let (route, right) = route::subscription(options.agents.as_ref(), request.get_ref())?;
         caller.authorize(user, &right).await?;
+        check_store(options.is_cut_off.as_ref()).await?;
         let announced = request.metadata().get(header::MAX_BYTES);
         let announced = announced.and_then(|value| value.to_str().ok()?.parse().ok());
         let max_bytes = announced.unwrap_or(DEFAULT_MAX_BYTES);
@@ -268,6 +269,7 @@ impl Peer {
             max_bytes,
             specs: packs.then(|| Specs::new(Arc::clone(&self.services.packer))),
             closing: self.term.ended.clone(),
+            is_cut_off: options.is_cut_off.clone(),
             checked: Instant::now(),
         };
         let mut response = Response::new(subscription.into_stream());

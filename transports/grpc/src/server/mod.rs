@@ -39,7 +39,7 @@ pub use tonic::body::Body;
 pub use self::agents::Agents;
 use self::calls::{Peer, Services};
 pub use self::metrics::METRICS;
-pub use self::options::{Fallback, IsRevoked, ServerOptions};
+pub use self::options::{Fallback, IsCutOff, IsRevoked, ServerOptions};
 pub use self::reviews::IsAllowed;
 use self::role::{Role, Term};
 pub use self::sources::SOURCE_LABEL;

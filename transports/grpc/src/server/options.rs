@@ -17,6 +17,9 @@ use crate::proto::DEFAULT_MAX_BYTES;
 
 /// Returns whether a client certificate is revoked. It runs for every event, so it must be fast.
 pub type IsRevoked = Arc<dyn Fn(&Certificate) -> bool + Send + Sync>;
+/// Returns whether the hub cannot read its store. It runs for every heartbeat, so it must be fast unless
+/// the store fails.
+pub type IsCutOff = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 /// Answers a request that is neither gRPC nor Maestro's.
 pub type Fallback = Arc<
     dyn Fn(SocketAddr, Visitor, http::Request<Incoming>) -> BoxFuture<'static, http::Response<Body>>
@@ -40,6 +43,8 @@ pub struct ServerOptions {
     /// Decides on rights in place of requests to the hub's API. In a busy hub those would time out,
     /// which ends subscriptions, and the agents' reconnects would keep the hub busy.
     pub is_allowed: Option<IsAllowed>,
+    /// Ends and refuses subscriptions while the hub would not learn of changes.
+    pub is_cut_off: Option<IsCutOff>,
     /// Without it, other requests get a 404.
     pub fallback: Option<Fallback>,
 }
@@ -54,6 +59,7 @@ impl Default for ServerOptions {
             agents: None,
             is_revoked: None,
             is_allowed: None,
+            is_cut_off: None,
             fallback: None,
         }
     }

@@ -12,6 +12,7 @@ use tracing::warn;
 
 use super::caller::Caller;
 use super::metrics::OpenSubscription;
+use super::options::IsCutOff;
 use super::reviews::Right;
 use crate::packing::hub::Specs;
 use crate::proto::CloudEvent;
@@ -21,6 +22,16 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(40);
 
 /// The response stream of `Subscribe`.
 pub(super) type Responses = BoxStream<'static, Result<CloudEvent, Status>>;
+
+/// Fails while the hub cannot read its store. Silence must not pass for the absence of changes.
+pub(super) async fn check_store(is_cut_off: Option<&IsCutOff>) -> Result<(), Status> {
+    if let Some(is_cut_off) = is_cut_off
+        && is_cut_off().await
+    {
+        return Err(Status::unavailable("the hub cannot read its database"));
+    }
+    Ok(())
+}
 
 pub(super) struct Subscription {
     pub(super) events: BoxStream<'static, CloudEvent>,
@@ -33,6 +44,7 @@ pub(super) struct Subscription {
     /// Set if the client reads packed events.
     pub(super) specs: Option<Specs>,
     pub(super) closing: CancellationToken,
+    pub(super) is_cut_off: Option<IsCutOff>,
     /// When the login was last found valid.
     pub(super) checked: Instant,
 }
@@ -66,10 +78,12 @@ impl Subscription {
                 () = sleep_until(due), if self.heartbeat.is_some() => {
                     *last_heartbeat = Instant::now();
                     self.caller.check_certificate()?;
+                    check_store(self.is_cut_off.as_ref()).await?;
                     return Ok(CloudEvent::heartbeat());
                 }
                 () = sleep_until(self.checked + RECHECK_INTERVAL) => {
                     self.checked = Instant::now();
+                    check_store(self.is_cut_off.as_ref()).await?;
                     match self.caller.recheck(&self.right).await {
                         Err(status) if matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied) => return Err(status),
                         _ => continue,

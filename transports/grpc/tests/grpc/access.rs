@@ -143,6 +143,25 @@ async fn a_subscription_gets_no_event_after_it_has_lost_its_right() {
 }
 
 #[tokio::test]
+async fn a_hub_that_cannot_read_its_store_has_no_subscriptions() {
+    let lost = Arc::new(AtomicBool::new(false));
+    let is_lost = Arc::clone(&lost);
+    let site = Site::with(ServerOptions {
+        is_cut_off: Some(Arc::new(move || {
+            Box::pin(std::future::ready(is_lost.load(Ordering::SeqCst)))
+        })),
+        ..with_fast_heartbeat()
+    })
+    .await;
+    let (_source, peer) = (Source::open(&site), site.peer("edge-a").await);
+    let mut agent = peer.subscribe(BUNDLES, "edge-a").await.unwrap();
+    lost.store(true, Ordering::SeqCst);
+    agent.ends(Code::Unavailable, "its database").await;
+    let again = peer.subscribe(BUNDLES, "edge-a").await;
+    fails(again.map(drop), Code::Unavailable, "its database");
+}
+
+#[tokio::test]
 async fn an_idle_subscription_ends_with_its_certificate() {
     let revoked = Arc::new(AtomicBool::new(false));
     let is_revoked = Arc::clone(&revoked);
