@@ -439,6 +439,13 @@ mod tests {
     }
 
     #[test]
+    fn an_unknown_mode_of_the_prioritizers_is_refused() {
+        let spec = json!({"prioritizerPolicy": {"mode": "exact"}});
+        let error = select_from(&clusters(), spec, &[]).unwrap_err();
+        assert!(error.contains("prioritizerPolicy.mode"), "{error}");
+    }
+
+    #[test]
     fn a_bounded_selection_is_stable() {
         let all = clusters();
         let two = json!({"numberOfClusters": 2});

@@ -17,8 +17,13 @@ const MEMORY: &str = "ResourceAllocatableMemory";
 
 fn weights(policy: &PrioritizerPolicy) -> Result<BTreeMap<&str, i64>, PlacementError> {
     let mut weights = BTreeMap::new();
-    if policy.mode != PrioritizerPolicyModeType::Exact {
-        weights.extend([(STEADY, 1), (BALANCE, 1)]);
+    match policy.mode {
+        PrioritizerPolicyModeType::Exact => {}
+        PrioritizerPolicyModeType::Unrecognized(ref mode) if !mode.is_empty() => {
+            let field = "spec.prioritizerPolicy.mode".to_owned();
+            return Err(PlacementError::NotSupported { field });
+        }
+        _ => weights.extend([(STEADY, 1), (BALANCE, 1)]),
     }
     for (index, entry) in policy.configurations.iter().enumerate() {
         let built_in = entry
