@@ -27,6 +27,8 @@ pub const CONFIG_DIGEST_ANNOTATION: &str = "muster.dev/config-digest";
 
 /// Stands for a configuration that is not known, and so differs from every other.
 const UNKNOWN: u32 = 0;
+/// The most workloads that a record remembers although its release lacks them. Each takes 22 bytes.
+const MAX_FORMER: usize = 100;
 
 fn digest(value: &impl Serialize) -> u32 {
     u32::try_from(short(&value_hash(value)) >> u32::BITS).map_or(1, |it| it.max(1))
@@ -38,13 +40,17 @@ pub struct ConfigDigests(BTreeMap<String, u32>);
 
 impl ConfigDigests {
     /// Returns the digests with which these workloads have come, given those of the earlier ones.
+    /// Those stay known, because clusters may still run them or go back to them.
     #[must_use]
     pub fn continuing(&self, first: Option<&Self>) -> Self {
         let kept = |(key, own): (&String, &u32)| {
             let known = first.map_or(UNKNOWN, |it| *it.0.get(key).unwrap_or(own));
             (key.clone(), known)
         };
-        Self(self.0.iter().map(kept).collect())
+        let earlier = first.into_iter().flat_map(|it| it.0.clone());
+        let former = earlier.filter(|it| !self.0.contains_key(&it.0));
+        let own = self.0.iter().map(kept);
+        Self(own.chain(former.take(MAX_FORMER)).collect())
     }
 }
 
@@ -173,5 +179,24 @@ impl Configs {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_workload_keeps_its_first_digest_across_a_release_that_lacks_it() {
+        let web = |digest: u32| ConfigDigests([("web".to_owned(), digest)].into());
+        let without = ConfigDigests::default().continuing(Some(&web(1)));
+        assert_eq!(web(2).continuing(Some(&without)), web(1));
+    }
+
+    #[test]
+    fn the_former_workloads_are_limited() {
+        let many = ConfigDigests((0..=MAX_FORMER).map(|it| (it.to_string(), 1)).collect());
+        let next = ConfigDigests::default().continuing(Some(&many));
+        assert_eq!(next.0.len(), MAX_FORMER);
     }
 }
