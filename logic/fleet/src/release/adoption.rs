@@ -75,8 +75,9 @@ pub(super) fn adopt(
     for release in log.iter_mut().filter(|it| it.state == State::Failed) {
         release.goes_back = seen.number > 0 && request.rolls_back;
     }
-    // A revision that has failed right before the last one may have been undone.
-    let undone = (log.last()).filter(|it| it.state == State::Failed && failed.is_none());
+    // Manifests that have failed right before the last ones may have been undone.
+    let other = log.iter().rfind(|it| it.manifests != current.manifests);
+    let undone = other.filter(|it| it.state == State::Failed && failed.is_none());
     let releases = Releases {
         barred: undone.iter().map(|it| it.manifests).collect(),
         current,

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::api::WRONG_FOLDER;
 use super::hub::{Groups, Hub, NEW, NEWER, OLD};
 use crate::controller::Input;
-use crate::release::{Refusal, State};
+use crate::release::{RELEASE_ANNOTATION, Refusal, State};
 use crate::replicaset::tests::basics::{in_groups, key};
 use crate::replicaset::{Choices, DeclaredGroup, Offer, PlacementFacts, Wait, history};
 
@@ -209,6 +209,20 @@ fn an_abort_outlasts_a_replacement_of_the_set_while_the_hub_is_down() {
     hub.abort(true);
     *hub.api.annotations() = copy;
     hub.restart();
+    hub.finish();
+    assert_eq!(hub.images(), [OLD; 3]);
+}
+
+#[test]
+fn an_undo_outlasts_a_rotated_secret_and_the_loss_of_the_record() {
+    let mut hub = gated();
+    hub.complete();
+    hub.undo(None);
+    hub.finish();
+    hub.rotate();
+    hub.complete();
+    hub.api.annotations().remove(RELEASE_ANNOTATION);
+    hub.roll_out(NEW);
     hub.finish();
     assert_eq!(hub.images(), [OLD; 3]);
 }
