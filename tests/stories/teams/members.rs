@@ -115,14 +115,7 @@ async fn a_member_explains_and_compares_only_the_sets_of_the_team(
         ensure!(!all.contains("muster-relay"), "{all}");
     }
 
-    let preview = site.member(0, "delete web --dry-run", "").await?;
-    says(&preview, &["/web: delete"])?;
-    let narrower = "apply web -f - -l nothing=here";
-    let left = site.member(0, narrower, &web("one", "1")).await?;
-    says(&left, &["leaves 1 cluster: edge"])?;
-    site.member(0, "apply web -f - --all-clusters --wait", &web("one", "1"))
-        .await?;
-
+    a_member_sees_what_a_change_removes(&site).await?;
     a_repeat_adds_and_keeps(&site).await?;
     let revoke = format!(
         "-n muster-teams delete serviceaccount {}.ann",
@@ -176,5 +169,17 @@ async fn a_repeat_adds_and_keeps(site: &Site) -> Result<()> {
         says(&bed.run("check hub", "").await?.stdout, &[text])?;
     }
     ensure!(level().await? == "baseline");
+    Ok(())
+}
+
+async fn a_member_sees_what_a_change_removes(site: &Site) -> Result<()> {
+    let web = |text, version| format!("{}\n---\n{}", map("web", text), secret(version));
+    let preview = site.member(0, "delete web --dry-run", "").await?;
+    says(&preview, &["/web: delete"])?;
+    let narrower = "apply web -f - -l nothing=here";
+    let left = site.member(0, narrower, &web("one", "1")).await?;
+    says(&left, &["leaves 1 cluster: edge"])?;
+    site.member(0, "apply web -f - --all-clusters --wait", &web("one", "1"))
+        .await?;
     Ok(())
 }

@@ -3,8 +3,9 @@
 use std::cell::RefCell;
 
 use muster_api::work::ManifestWorkSpec;
+pub use muster_contract::hash::Digest;
 use muster_contract::hash::sha256;
-pub use muster_contract::hash::{Digest, value_hash};
+pub(crate) use muster_contract::hash::value_hash;
 use muster_contract::manifest::strip_null_timestamps;
 use serde_json::Value;
 use serde_json::value::RawValue;
