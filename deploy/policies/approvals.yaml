@@ -47,7 +47,10 @@ spec:
       message: the user cannot remove or change a gate of this set without the verb approve on it
     - expression: >-
         size(variables.oldGates) == 0 && !variables.hadAnnotatedGates
-        || object.?spec.?placementRefs == oldObject.?spec.?placementRefs || variables.mayApprove
+        || object.?spec.?placementRefs == oldObject.?spec.?placementRefs
+        && object.?spec.?sizedStages == oldObject.?spec.?sizedStages
+        && variables.notes[?'muster.dev/sizedStages'] == variables.oldNotes[?'muster.dev/sizedStages']
+        || variables.mayApprove
       reason: Forbidden
       message: >-
         the user cannot change the placements or the strategy that have the gates of this set

@@ -30,7 +30,7 @@ use crate::replicaset::{
 };
 use crate::set_options::{
     AdoptionPolicy, AnnotationError, Gate, HealthCheck, Hooks, MassRemoval, OfflinePolicy,
-    OnFailure, Override, RollbackOrder, SecretRef, or_annotation,
+    OnFailure, Override, RollbackOrder, SecretRef, SizedStage, or_annotation,
 };
 use crate::work::ManifestWorkSpec;
 use crate::work::UpdateStrategy;
@@ -125,6 +125,16 @@ pub struct SetOptions {
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
     pub gates: Option<Vec<Gate>>,
 
+    /// With the strategy All, whether an update goes to one cluster, then to a tenth of them, and
+    /// then to the rest. `muster apply` turns it on. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub growing_waves: Option<bool>,
+
+    /// Stages that have a number or a share of the clusters, in order. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
+    pub sized_stages: Option<Vec<SizedStage>>,
+
     /// Whether variables such as `${cluster.name}` in the template are replaced. Not in upstream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub substitute: Option<bool>,
@@ -150,8 +160,8 @@ pub struct SetOptions {
     #[schemars(length(max = 160), extend("x-kubernetes-list-type" = "atomic"))]
     pub parts: Option<Vec<String>>,
 
-    /// Names of sets in this namespace that must be healthy in a cluster before this set is
-    /// written there. Not in upstream.
+    /// The sets that must be healthy in a cluster before this set is written there: NAME in this
+    /// namespace, or NAMESPACE/NAME. Not in upstream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
     pub depends_on: Option<Vec<String>>,
@@ -201,6 +211,8 @@ impl SetOptions {
             offline_policy: or_annotation(self.offline_policy, "offlinePolicy", all)?,
             adoption_policy: or_annotation(self.adoption_policy, "adoptionPolicy", all)?,
             gates: or_annotation(self.gates, "gates", all)?,
+            growing_waves: or_annotation(self.growing_waves, "growingWaves", all)?,
+            sized_stages: or_annotation(self.sized_stages, "sizedStages", all)?,
             substitute: or_annotation(self.substitute, "substitute", all)?,
             overrides: or_annotation(self.overrides, "overrides", all)?,
             update_strategy: or_annotation(self.update_strategy, "updateStrategy", all)?,

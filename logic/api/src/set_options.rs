@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -163,6 +164,23 @@ string_enum! {
     default Always
 }
 
+/// Some clusters of a decision group that go before the others, as a group of their own.
+#[derive(JsonSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct SizedStage {
+    /// The name by which gates and approvals know it.
+    #[schemars(length(max = 63))]
+    pub name: String,
+
+    /// How many clusters it has, as a number or as a percentage of that decision group.
+    #[schemars(schema_with = "schema::count_or_percent")]
+    pub clusters: IntOrString,
+
+    /// The name of the decision group. Defaults to the clusters that no named group has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63))]
+    pub group: Option<String>,
+}
+
 /// Holds back the clusters behind it. It has either `before` or `after`.
 #[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -224,11 +242,18 @@ pub struct TimeWindow {
     #[schemars(length(max = 7), extend("x-kubernetes-list-type" = "atomic"))]
     pub days: Vec<String>,
 
-    /// When it opens, such as `22:00`.
-    pub start: String,
+    /// When it opens, such as `22:00`. A window with `except` and no times is open all day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start: Option<String>,
 
     /// When it closes. A time that is not after the start is on the next day.
-    pub end: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub end: Option<String>,
+
+    /// The dates on which it stays closed, such as `2027-01-01` or `2027-12-20..2027-12-27`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
+    pub except: Vec<String>,
 
     /// A name such as `Europe/Berlin`. Defaults to UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -298,6 +323,7 @@ mod tests {
             "adoptionPolicy": "Never", "gates": [{"type": "Manual", "after": "canary"}],
             "substitute": true, "updateStrategy": {"type": "ServerSideApply"}, "hooks": "Helm",
             "secretRefs": [{"name": "a", "target": {"name": "b"}}],
+            "growingWaves": true, "sizedStages": [{"name": "first", "clusters": "10%"}],
             "protectData": true, "takeOver": true, "offlinePolicy": "CatchUp",
             "parts": ["a"], "dependsOn": ["b"], "massRemoval": {"requireApproval": true},
             "overrides": [{"target": {"kind": "K", "name": "n"}, "strategicMerge": {"a": 1}}]});

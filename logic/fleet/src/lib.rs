@@ -8,6 +8,7 @@ pub mod cluster_sets;
 pub mod controller;
 pub mod departures;
 pub mod placement;
+pub mod rehearsal;
 pub mod release;
 pub mod replicaset;
 pub mod rollout;

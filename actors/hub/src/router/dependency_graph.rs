@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use muster_fleet::replicaset::{Dependencies, Neighbour, Presence, find_cycle};
+use muster_fleet::replicaset::{Dependencies, Neighbour, Presence, find_cycle, qualified};
 
 use crate::views::ObjectName;
 
@@ -10,7 +10,9 @@ use crate::views::ObjectName;
 struct Node {
     /// `None` if the set is only named by others.
     generation: Option<i64>,
+    /// Each as `NAMESPACE/NAME`.
     needs: Vec<String>,
+    /// Likewise.
     dependents: BTreeSet<String>,
     /// What its aggregator has reported for that generation.
     presence: Option<Presence>,
@@ -20,9 +22,11 @@ struct Node {
 #[derive(Debug, Default)]
 pub(super) struct DependencyGraph(HashMap<ObjectName, Node>);
 
-fn sibling(id: &ObjectName, name: &str) -> ObjectName {
+/// Returns the set that an entry in the `dependsOn` of `id` means.
+pub(super) fn neighbour(id: &ObjectName, entry: &str) -> ObjectName {
+    let (namespace, name) = qualified(&id.namespace, entry);
     ObjectName {
-        namespace: id.namespace.clone(),
+        namespace: namespace.to_owned(),
         name: name.to_owned(),
     }
 }
@@ -36,37 +40,45 @@ impl DependencyGraph {
         generation: Option<i64>,
         needs: &[String],
     ) -> BTreeSet<ObjectName> {
+        let needs = &needs
+            .iter()
+            .map(|it| neighbour(id, it).to_string())
+            .collect::<Vec<_>>();
         let node = self.0.entry(id.clone()).or_default();
-        if (node.generation, &*node.needs) == (generation, needs) {
+        if (node.generation, &node.needs) == (generation, needs) {
             return BTreeSet::new();
         }
         (node.generation, node.presence) = (generation, None);
-        let before = std::mem::replace(&mut node.needs, needs.to_vec());
+        let before = std::mem::replace(&mut node.needs, needs.clone());
         // Reports lag, and the new generation may delete works that a dependent has just followed.
         for name in node.dependents.clone() {
-            self.0.entry(sibling(id, &name)).or_default().presence = None;
+            self.0.entry(neighbour(id, &name)).or_default().presence = None;
         }
         for name in &before {
-            let needed = self.0.entry(sibling(id, name)).or_default();
-            needed.dependents.remove(&id.name);
+            let needed = self.0.entry(neighbour(id, name)).or_default();
+            needed.dependents.remove(&id.to_string());
         }
         for name in needs {
-            let needed = self.0.entry(sibling(id, name)).or_default();
-            needed.dependents.insert(id.name.clone());
+            let needed = self.0.entry(neighbour(id, name)).or_default();
+            needed.dependents.insert(id.to_string());
         }
         // Any set that the old or the new edges lead to may have joined or left a cycle.
         let mut affected = BTreeSet::new();
         let mut next: Vec<_> = before.iter().chain(needs).collect();
         while let Some(name) = next.pop() {
-            if affected.insert(sibling(id, name)) {
-                next.extend(self.needs(&sibling(id, name)));
+            if affected.insert(neighbour(id, name)) {
+                next.extend(self.needs(&neighbour(id, name)));
             }
         }
         affected.extend(self.neighbours(id));
         if !affected.is_empty() {
             affected.insert(id.clone());
         }
-        for id in before.iter().map(|it| sibling(id, it)).chain([id.clone()]) {
+        for id in before
+            .iter()
+            .map(|it| neighbour(id, it))
+            .chain([id.clone()])
+        {
             let is_unused = |it: &Node| it.generation.is_none() && it.dependents.is_empty();
             if self.0.get(&id).is_some_and(is_unused) {
                 self.0.remove(&id);
@@ -98,21 +110,28 @@ impl DependencyGraph {
         let Some(node) = self.0.get(id) else {
             return Dependencies::default();
         };
-        let neighbour = |name: &String| {
-            let node = self.0.get(&sibling(id, name));
-            let state = match node.filter(|it| it.generation.is_some()) {
+        let prefix = format!("{}/", id.namespace);
+        let shown = |name: &String| name.strip_prefix(&prefix).unwrap_or(name).to_owned();
+        let state = |name: &String| {
+            let node = self.0.get(&neighbour(id, name));
+            match node.filter(|it| it.generation.is_some()) {
                 Some(node) => node
                     .presence
                     .clone()
                     .map_or(Neighbour::Unknown, Neighbour::Known),
                 None => Neighbour::Missing,
-            };
-            (name.clone(), state)
+            }
         };
+        // Otherwise a team could keep the set of another from ever leaving a cluster.
+        let dependent = |name: &String| {
+            let own = name.starts_with(&prefix).then(|| state(name));
+            (shown(name), own.unwrap_or(Neighbour::Missing))
+        };
+        let cycle = find_cycle(&id.to_string(), |name| self.needs(&neighbour(id, name)));
         Dependencies {
-            needs: node.needs.iter().map(neighbour).collect(),
-            dependents: node.dependents.iter().map(neighbour).collect(),
-            cycle: find_cycle(&id.name, |name| self.needs(&sibling(id, name))),
+            needs: node.needs.iter().map(|it| (shown(it), state(it))).collect(),
+            dependents: node.dependents.iter().map(dependent).collect(),
+            cycle: cycle.map(|all| all.iter().map(shown).collect()),
         }
     }
 
@@ -124,6 +143,6 @@ impl DependencyGraph {
     fn neighbours(&self, id: &ObjectName) -> Vec<ObjectName> {
         let nodes = self.0.get(id).into_iter();
         let names = nodes.flat_map(|node| node.needs.iter().chain(&node.dependents));
-        names.map(|name| sibling(id, name)).collect()
+        names.map(|name| neighbour(id, name)).collect()
     }
 }

@@ -6,6 +6,7 @@ use muster_contract::wanted::Wanted;
 use muster_fleet::blueprint::Objects;
 use muster_fleet::replicaset::Successor;
 
+use super::dependency_graph::neighbour;
 use super::state::{ReplicaSets, SetEntry};
 use crate::set_messages::{FindSuccessors, FindWanted, IsSuccessor, Wants};
 use crate::views::ObjectName;
@@ -37,9 +38,8 @@ impl Handler<FindSuccessors> for ReplicaSets {
             |own: &Objects<'_>| names.vary() || own.shared(&names.as_written(), None).is_some();
         let candidates = self.arriving(&asked.set).filter(|(id, set, _)| {
             // A set that depends on the leaving one could never arrive.
-            let is_dependent = id.namespace == asked.set.namespace
-                && set.compiled.config.depends_on.contains(&asked.set.name);
-            !is_dependent && set.may_have(shares)
+            let mut needs = set.compiled.config.depends_on.iter();
+            !needs.any(|it| neighbour(id, it) == asked.set) && set.may_have(shares)
         });
         let answers =
             candidates.map(|(_, set, within)| set.addr.send(IsSuccessor(asked.clone(), within)));

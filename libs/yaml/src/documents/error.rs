@@ -36,6 +36,9 @@ pub enum Problem {
     /// JSON has no such key.
     #[error("a key must be a string, a number or a boolean (is this an unrendered template?)")]
     Key,
+    /// A mapping has this key in an earlier line too.
+    #[error("the key {0} is also in line {1}")]
+    RepeatedKey(String, usize),
     /// `<<` has another value.
     #[error("<< expects a mapping or a list of mappings")]
     Merge,

@@ -5,6 +5,7 @@
 //! ```
 
 mod error;
+mod keys;
 mod scalar;
 #[cfg(test)]
 mod tests;
@@ -12,6 +13,7 @@ mod text;
 mod tree;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde_json::{Map, Value};
@@ -113,6 +115,15 @@ fn located(file: &str, (line, problem): (usize, Problem)) -> ReadError {
 /// Fails on the first document that is malformed or exceeds a limit.
 pub fn values(file: &str, bytes: &[u8]) -> Result<Vec<(usize, Value)>, ReadError> {
     tree::parse(&decode(file, bytes)?).map_err(|at| located(file, at))
+}
+
+/// Returns the line of each outermost key, in contents that [`values`] has accepted.
+///
+/// # Errors
+///
+/// Fails if a mapping at any depth has a key twice.
+pub fn unique_keys(file: &str, bytes: &[u8]) -> Result<BTreeMap<String, usize>, ReadError> {
+    keys::lines(&decode(file, bytes)?).map_err(|at| located(file, at))
 }
 
 fn flatten(mut document: Document, out: &mut Vec<Document>) -> Result<(), ReadError> {

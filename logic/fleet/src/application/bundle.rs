@@ -114,6 +114,22 @@ impl Bundle {
         }
     }
 
+    /// Returns the first object with text that reads like a variable.
+    pub fn first_with_variable(&self) -> Option<&Document> {
+        fn has_variable(value: &Value) -> bool {
+            match value {
+                Value::String(text) => ["${cluster.", "${int(cluster.", "${bool(cluster."]
+                    .iter()
+                    .any(|it| text.contains(it)),
+                Value::Array(all) => all.iter().any(has_variable),
+                Value::Object(all) => all.values().any(has_variable),
+                _ => false,
+            }
+        }
+        let mut all = self.manifests.iter().map(|it| &it.1);
+        all.find(|it| has_variable(&it.object))
+    }
+
     /// Returns the number of its objects.
     pub const fn objects(&self) -> usize {
         self.manifests.len()

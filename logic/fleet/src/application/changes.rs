@@ -1,4 +1,4 @@
-//! What the flags of one `muster apply` change in a set. The rest stays as it is.
+//! What the flags of one `muster apply` change in a set.
 
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use muster_api::LabelSelector;
@@ -49,12 +49,32 @@ pub struct Stage {
     /// The name of its decision group.
     pub name: String,
     /// Its clusters, except those of an earlier stage.
-    pub selector: LabelSelector,
+    pub members: Members,
+}
+
+/// Which clusters a stage has.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Members {
+    /// Those with these labels.
+    Selector(LabelSelector),
+    /// A number or a percentage of those of the next stage with a selector, or else of the rest.
+    Size(IntOrString),
+}
+
+/// How the clusters take turns.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Turns {
+    /// One cluster, then a tenth, and then the rest.
+    Growing,
+    /// By one of OCM's strategies.
+    Of(RolloutType),
 }
 
 /// The flags that were given.
 #[derive(Debug, Clone, Default)]
 pub struct Changes {
+    /// Whether a flag that is absent has its default. Otherwise its field stays as it is.
+    pub is_complete: bool,
     /// The most objects in one work, if that is to be fewer than fit.
     pub part_objects: Option<usize>,
     /// The clusters.
@@ -67,8 +87,8 @@ pub struct Changes {
     pub substitute: Option<bool>,
     /// Its `overrides`.
     pub overrides: Edit<Vec<Override>>,
-    /// The type of the rollout strategy.
-    pub strategy: Option<RolloutType>,
+    /// The rollout strategy.
+    pub strategy: Option<Turns>,
     /// Its `maxConcurrency`.
     pub max_concurrency: Option<IntOrString>,
     /// Its `maxFailures`.
@@ -94,6 +114,16 @@ pub struct Changes {
 }
 
 impl Changes {
+    /// Returns whether they say which clusters a new set has.
+    pub(super) fn has_own_selection(&self) -> bool {
+        let is_selector = |it: &Stage| matches!(it.members, Members::Selector(_));
+        match (&self.clusters, &self.stages) {
+            (Some(clusters), _) => matches!(clusters, Clusters::Selector(_)),
+            (None, Edit::Set(stages)) => stages.last().is_some_and(is_selector),
+            (None, _) => false,
+        }
+    }
+
     /// Returns `old` with these changes. Settings that two types share survive a change of type.
     /// `groups` are known only for the set's own placement.
     pub(super) fn strategy(
@@ -124,7 +154,8 @@ impl Changes {
         let before = old.type_.clone();
         let mut new = RolloutStrategy {
             type_: match (&self.strategy, old.type_) {
-                (Some(type_), _) => type_.clone(),
+                (Some(Turns::Of(type_)), _) => type_.clone(),
+                (Some(Turns::Growing), _) => RolloutType::All,
                 _ if self.max_concurrency.is_some() => RolloutType::Progressive,
                 (_, RolloutType::All) if adds_groups => RolloutType::ProgressivePerGroup,
                 (_, type_) => type_,

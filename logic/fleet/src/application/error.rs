@@ -2,7 +2,8 @@
 
 use muster_api::set_options::AnnotationError;
 
-use crate::rollout::{GateError, StrategyError};
+use crate::replicaset::NameTooLong;
+use crate::rollout::{GateError, SizedStageError, StrategyError};
 
 /// The most bytes of JSON in the manifests of one set.
 pub const MAX_APPLICATION_BYTES: usize = 32 << 20;
@@ -59,6 +60,23 @@ pub enum ApplicationError {
     /// A promotion would copy values unasked.
     #[error("{0}: it contains the values of a Secret; copy them with --copy-secrets")]
     SecretInside(String),
+    /// A promotion would point the other set at the namespace of its source.
+    #[error(
+        "{object}: it has the address {address} in the namespace of the source; leave the \
+         namespace out of the address, or apply this set from files"
+    )]
+    SourceAddress {
+        /// Its place and name.
+        object: String,
+        /// The name of a Service with that namespace.
+        address: String,
+    },
+    /// Nothing says which clusters a set has.
+    #[error(
+        "a new set needs --placement, -l, --stage or --all-clusters, and so does every muster.yaml; \
+         a stage with a number selects no clusters"
+    )]
+    NoClusters,
     /// Two stages have one name.
     #[error("--stage {0}: that name is given twice")]
     RepeatedStage(String),
@@ -101,6 +119,12 @@ pub enum ApplicationError {
     /// A gate is invalid.
     #[error(transparent)]
     Gate(#[from] GateError),
+    /// A sized stage is invalid.
+    #[error(transparent)]
+    Stage(#[from] SizedStageError),
+    /// The name of the set is too long for its parts.
+    #[error(transparent)]
+    Name(#[from] NameTooLong),
     /// An object could not be converted.
     #[error("failed to encode the set: {0}")]
     Json(#[from] serde_json::Error),

@@ -140,7 +140,7 @@ pub fn guard_values(
                 (Exposure::New, is_added.then_some(REFUSED))
             }
             Some(old)
-                if values.is_some_and(|it| it != old.values)
+                if values.is_some_and(|it| it != old.values && !earlier.are_unread)
                     || circumstances.changes_patches_of(secret) =>
             {
                 (Exposure::Changed, Some(REFUSED))

@@ -16,6 +16,7 @@ mod list_maps;
 mod objects;
 mod order;
 mod promotion;
+mod rules;
 mod secret_values;
 mod secrets;
 mod split;
@@ -23,7 +24,7 @@ mod split;
 mod tests;
 
 pub use self::bundle::Bundle;
-pub use self::changes::{Changes, Clusters, Edit, Stage};
+pub use self::changes::{Changes, Clusters, Edit, Members, Stage, Turns};
 pub use self::concealed_parts::{
     WrongPartSecret, conceal_part, is_part_concealed, masked_part, part_in, reveal_part,
 };
@@ -32,5 +33,6 @@ pub use self::groups::group_names;
 pub use self::key_values::{Circumstances, Exposure, guard_values, request_replacement};
 pub use self::objects::{Objects, PLACEMENT_OF_LABEL, STAGED_LABEL, runs_hooks, target_namespace};
 pub use self::promotion::Promotion;
+pub use self::rules::{RuleChange, changed_rules};
 pub use self::secret_values::{ChangedSecret, EarlierValues, full_name, mark_kept_values};
 pub use self::secrets::{secret_name, secret_prefix};

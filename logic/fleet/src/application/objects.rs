@@ -20,17 +20,17 @@ use muster_contract::extensions::ARGO_OPTIONS;
 use serde_json::{Value, from_value, json};
 
 use super::bundle::Bundle;
-use super::changes::{Changes, Clusters, Edit};
+use super::changes::{Changes, Clusters, Edit, Turns};
 use super::error::ApplicationError;
-use super::groups::{self, group_names};
+use super::groups::{self, stage_names};
 use super::secrets::{Extraction, digest};
 use super::split::split;
 use crate::blueprint::{Essentials, forced_apply};
 use crate::replicaset::{
-    Choices, TAKE_OVER_OF_ANNOTATION, TARGET_NAMESPACE_ANNOTATION, owner_label, placement_label,
-    takeover_scope,
+    Choices, TAKE_OVER_OF_ANNOTATION, TARGET_NAMESPACE_ANNOTATION, check_part_names, owner_label,
+    placement_label, qualified, takeover_scope,
 };
-use crate::rollout::{Gates, Strategy};
+use crate::rollout::{Gates, SizedStages, Strategy};
 
 /// Label on the Placement that a set owns: the set, in the format of the owner label of works.
 pub const PLACEMENT_OF_LABEL: &str = "muster.dev/placement-of";
@@ -135,30 +135,17 @@ impl Objects {
             options.mass_removal = brake.or(from_value(json!({"requireApproval": true}))?);
             set.spec.cascade_deletion_policy = CascadeDeletionPolicy::Foreground;
         }
-        options.protect_data = changes.protect_data.or(options.protect_data).or(Some(true));
+        if changes.is_complete {
+            reset(&mut options);
+        }
         // The flag is the answer to a refusal, so the release that has met it gets another try.
         if changes.take_over && options.take_over.is_none() {
             set.annotations_mut().remove(FAILED_ANNOTATION);
         }
-        // A takeover is for the objects of one apply, not for those of a later slip.
-        options.take_over = changes.take_over.then_some(true);
-        if changes.adopts {
-            options
-                .adoption_policy
-                .get_or_insert(AdoptionPolicy::Always);
-        }
-        changes.on_failure.apply(&mut options.on_failure);
-        options.offline_policy = changes.offline_policy.clone().or(options.offline_policy);
-        options.substitute = (changes.substitute.or(options.substitute)).filter(|it| *it);
-        changes.overrides.apply(&mut options.overrides);
-        changes.gates.apply(&mut options.gates);
-        changes.depends_on.apply(&mut options.depends_on);
-        if options
-            .depends_on
-            .iter()
-            .flatten()
-            .any(|it| *it == set.name_any())
-        {
+        change_options(&mut options, changes)?;
+        let (namespace, name) = (set.namespace().unwrap_or_default(), set.name_any());
+        let mut needs = options.depends_on.iter().flatten();
+        if needs.any(|it| qualified(&namespace, it) == (&*namespace, &*name)) {
             return Err(ApplicationError::Flags("a set cannot depend on itself"));
         }
 
@@ -167,14 +154,14 @@ impl Objects {
         if let Some((earlier, new)) = earlier.zip(placement.as_ref()) {
             rename_placement(&mut set, &mut options, &earlier, &new.name_any());
         }
-        set.spec.placement_refs = references(&set, placement.as_ref(), changes)?;
+        set.spec.placement_refs = references(&set, &options, placement.as_ref(), changes)?;
         check_gates(&options, &set.spec.placement_refs)?;
         if let (Some(own), [reference]) = (&placement, &set.spec.placement_refs[..]) {
             check_groups(&options, own, &reference.rollout_strategy)?;
         }
 
         let owner = owner(&set);
-        let (name, namespace) = (set.name_any(), set.namespace());
+        let namespace = set.namespace();
         let template = &mut set.spec.manifest_work_template;
         template.workload.manifests.clear();
         configure(template, bundle, earlier_namespace.as_deref())?;
@@ -205,6 +192,7 @@ impl Objects {
         template.workload.manifests = works.next().unwrap_or_default();
         let parts = works.map(|manifests| part(&name, namespace.as_deref(), &owner, &manifests));
         let parts: Vec<_> = parts.collect::<Result<_, _>>()?;
+        check_part_names(&name, parts.len())?;
         options.parts =
             (!parts.is_empty()).then(|| parts.iter().map(ResourceExt::name_any).collect());
         if changes.take_over {
@@ -286,6 +274,45 @@ impl Objects {
     }
 }
 
+/// Gives the options that have a flag their defaults.
+fn reset(options: &mut SetOptions) {
+    (
+        options.protect_data,
+        options.substitute,
+        options.growing_waves,
+    ) = (None, None, None);
+    (options.overrides, options.gates) = (None, None);
+    (options.depends_on, options.sized_stages) = (None, None);
+    let mut defaults = SetOptions::default();
+    Choices::SAFE.fill(&mut defaults, None);
+    (options.on_failure, options.offline_policy) = (defaults.on_failure, defaults.offline_policy);
+}
+
+fn change_options(options: &mut SetOptions, changes: &Changes) -> Result<(), ApplicationError> {
+    options.protect_data = changes.protect_data.or(options.protect_data).or(Some(true));
+    // A takeover is for the objects of one apply, not for those of a later slip.
+    options.take_over = changes.take_over.then_some(true);
+    if changes.adopts {
+        options
+            .adoption_policy
+            .get_or_insert(AdoptionPolicy::Always);
+    }
+    changes.on_failure.apply(&mut options.on_failure);
+    options.offline_policy = (changes.offline_policy.clone()).or(options.offline_policy.take());
+    options.substitute = (changes.substitute.or(options.substitute)).filter(|it| *it);
+    options.growing_waves = match changes.strategy {
+        Some(Turns::Of(RolloutType::All)) => Some(false),
+        Some(Turns::Growing) => Some(true),
+        _ => options.growing_waves.or(Some(true)),
+    };
+    changes.overrides.apply(&mut options.overrides);
+    changes.gates.apply(&mut options.gates);
+    changes.depends_on.apply(&mut options.depends_on);
+    groups::change_sized(options, changes);
+    SizedStages::read(options.sized_stages.as_deref().unwrap_or_default())?;
+    Ok(())
+}
+
 fn owner(set: &ManifestWorkReplicaSet) -> String {
     owner_label(&set.namespace().unwrap_or_default(), &set.name_any())
 }
@@ -360,10 +387,11 @@ fn own_placement(
         let mut all = set.spec.placement_refs.iter();
         all.any(|it| it.name == own.name_any())
     };
-    let selects = match changes.clusters {
-        None => set.spec.placement_refs.is_empty() && matches!(changes.stages, Edit::Set(_)),
-        Some(ref clusters) => matches!(clusters, Clusters::Selector(_)),
-    };
+    let starts_over = changes.is_complete || set.spec.placement_refs.is_empty();
+    let selects = changes.has_own_selection() && (starts_over || changes.clusters.is_some());
+    if starts_over && !selects && changes.clusters.is_none() {
+        return Err(ApplicationError::NoClusters);
+    }
     let mut spec = match &existing {
         Some(other) if selects && !is_own(other) => {
             return Err(ApplicationError::ForeignPlacement(name));
@@ -382,6 +410,9 @@ fn own_placement(
             ));
         }
     };
+    if changes.is_complete {
+        groups::reset(&mut spec);
+    }
     if let Some(Clusters::Selector(selector)) = &changes.clusters {
         spec["predicates"] = json!([{"requiredClusterSelector": {"labelSelector": selector}}]);
     }
@@ -428,24 +459,23 @@ fn rename_placement(
 
 fn references(
     set: &ManifestWorkReplicaSet,
+    options: &SetOptions,
     own: Option<&Placement>,
     changes: &Changes,
 ) -> Result<Vec<LocalPlacementReference>, ApplicationError> {
-    let old = &set.spec.placement_refs;
+    let old = Some(&set.spec.placement_refs[..]).filter(|_| !changes.is_complete);
+    let old = old.unwrap_or_default();
     let names = match &changes.clusters {
         Some(Clusters::Placements(names)) => names.clone(),
-        Some(Clusters::Selector(_)) => Vec::from_iter(own.map(ResourceExt::name_any)),
-        None if old.is_empty() => {
-            let needs = "a new set needs --placement, -l, --stage or --all-clusters";
-            vec![own.ok_or(ApplicationError::Flags(needs))?.name_any()]
-        }
-        None => old.iter().map(|it| it.name.clone()).collect(),
+        None if !old.is_empty() => old.iter().map(|it| it.name.clone()).collect(),
+        _ => Vec::from_iter(own.map(ResourceExt::name_any)),
     };
     let reference = |name: String| {
         // Moving to another placement must not turn a careful rollout into one at once.
         let before = old.iter().find(|it| it.name == name).or(old.first());
         let before = before.map(|it| it.rollout_strategy.clone());
-        let groups = own.filter(|it| it.name_any() == name).map(group_names);
+        let groups = own.filter(|it| it.name_any() == name);
+        let groups = groups.map(|it| stage_names(it, options));
         let rollout_strategy = changes.strategy(before.unwrap_or_default(), groups.as_deref())?;
         Strategy::read(&rollout_strategy).map_err(Box::new)?;
         Ok(LocalPlacementReference {
@@ -466,11 +496,12 @@ fn check_groups(
         group == "*"
             || group.parse::<u32>().is_ok()
             || group == "rest" && strategy.type_ != RolloutType::ProgressivePerGroup
-            || group_names(own).iter().any(|it| it == group)
+            || stage_names(own, options).iter().any(|it| it == group)
     };
     let gates = options.gates.iter().flatten();
     let mut strategies = (own.spec.decision_strategy.iter()).flat_map(|it| &it.group_strategy);
     if gates.clone().any(|it| it.after.as_deref() == Some("*"))
+        && options.sized_stages.is_none()
         && strategies.all(|it| {
             it.decision_groups.is_empty() && json!(it.clusters_per_decision_group) == "100%"
         })

@@ -9,6 +9,7 @@ use muster_yaml::documents::Document;
 use serde_json::{Value, json};
 
 use super::error::ApplicationError;
+use super::secrets::values_of;
 use crate::blueprint::{Variations, fill_secret, is_target};
 
 /// A revision of the set that is promoted.
@@ -33,9 +34,13 @@ impl Promotion<'_> {
     ///
     /// # Errors
     ///
-    /// Fails if values of a Secret are inside another object, and are not to be copied.
+    /// Fails if values of a Secret are inside another object, and are not to be copied, or if an object
+    /// has an address in the namespace that it leaves.
     pub fn documents(mut self, namespace: &str) -> Result<Vec<Document>, ApplicationError> {
         let mut documents = Vec::new();
+        let services = self.manifests.iter().filter(|it| it["kind"] == "Service");
+        let services = services.filter_map(|it| it["metadata"]["name"].as_str());
+        let services: Vec<_> = services.map(str::to_owned).collect();
         for mut manifest in std::mem::take(&mut self.manifests) {
             let variants = hook_events::variants(&manifest);
             remove_annotation(&mut manifest, HOOK_VARIANTS_ANNOTATION);
@@ -54,6 +59,13 @@ impl Promotion<'_> {
                 if let Some(document) = document {
                     if self.secret_data.is_none() && mask(&mut document.object.clone()) {
                         return Err(ApplicationError::SecretInside(document.to_string()));
+                    }
+                    let left = self.namespace.filter(|it| *it != namespace);
+                    if let Some(address) =
+                        left.and_then(|it| find_address(&document.object, it, &services))
+                    {
+                        let object = document.to_string();
+                        return Err(ApplicationError::SourceAddress { object, address });
                     }
                     documents.push(document);
                 }
@@ -107,6 +119,37 @@ impl Promotion<'_> {
     }
 }
 
+/// Returns the first `NAME.NAMESPACE.svc` in an object, or `NAME.NAMESPACE` for one of the `services`.
+fn find_address(object: &Value, namespace: &str, services: &[String]) -> Option<String> {
+    let in_text = |text: &str| {
+        let hosts = text.split(|it: char| !it.is_ascii_alphanumeric() && !"-.".contains(it));
+        hosts.filter(|it| it.contains(namespace)).find_map(|host| {
+            let labels: Vec<_> = host.split('.').collect();
+            let at = 1 + labels[1..].iter().position(|it| *it == namespace)?;
+            let is_address = match labels.get(at + 1) {
+                Some(next) => *next == "svc",
+                None => services.iter().any(|it| it == labels[at - 1]),
+            };
+            is_address.then(|| format!("{}.{namespace}", labels[at - 1]))
+        })
+    };
+    match object {
+        Value::String(text) => in_text(text),
+        Value::Array(all) => all
+            .iter()
+            .find_map(|it| find_address(it, namespace, services)),
+        Value::Object(all) => {
+            let values = is_secret(Gvk::of(object)).then(|| values_of(object));
+            let mut values = values.flatten().into_iter().flatten();
+            (values.find_map(|(_, it)| in_text(&String::from_utf8_lossy(&it.0)))).or_else(|| {
+                all.values()
+                    .find_map(|it| find_address(it, namespace, services))
+            })
+        }
+        _ => None,
+    }
+}
+
 /// Keeps texts that look like variables as they are.
 fn escape(value: &mut Value) {
     match value {
@@ -120,5 +163,26 @@ fn escape(value: &mut Value) {
 fn remove_annotation(object: &mut Value, key: &str) {
     if let Some(Value::Object(all)) = object.pointer_mut("/metadata/annotations") {
         all.remove(key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_in_a_namespace_are_told_from_other_names() {
+        let find = |object: Value| find_address(&object, "test", &["db".to_owned()]);
+        for (text, expected) in [
+            ("cache.test.svc.cluster.local", Some("cache.test")),
+            ("redis://:p@db-0.db.test:6379/0", Some("db.test")),
+            ("db.test.example.org", None),
+            ("main.test", None),
+            ("cache.shop-test.svc test", None),
+        ] {
+            assert_eq!(find(json!({"a": [text]})).as_deref(), expected, "{text}");
+        }
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "data": {"url": "ZGIudGVzdA=="}});
+        assert_eq!(find(secret).as_deref(), Some("db.test"));
     }
 }

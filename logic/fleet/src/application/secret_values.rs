@@ -46,6 +46,8 @@ pub struct EarlierValues {
     secrets: BTreeMap<String, Earlier>,
     /// Whether the clusters may have other values, because the set is only printed or was restored.
     pub are_doubtful: bool,
+    /// Whether the user may not read the values, which then count as unchanged.
+    pub are_unread: bool,
 }
 
 impl fmt::Debug for EarlierValues {

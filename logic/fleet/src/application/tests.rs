@@ -421,7 +421,7 @@ fn flags_that_would_have_no_effect_are_refused() {
             it.depends_on = Edit::Set(vec!["web".to_owned()]);
         }),
         ("--max-concurrency", &|it| {
-            it.strategy = Some(RolloutType::All);
+            it.strategy = Some(Turns::Of(RolloutType::All));
             it.max_concurrency = from_value(json!(1)).unwrap();
         }),
     ];

@@ -180,6 +180,28 @@ impl Blueprint {
         }
     }
 
+    /// Returns a blueprint without manifests that passes for the revision with this hash.
+    pub(crate) fn stand_in(hash: [u8; 32]) -> Self {
+        let empty = RawValue::from_string("{}".to_owned()).expect("an empty object is JSON");
+        Self {
+            hash,
+            ..Self::plain(empty.into())
+        }
+    }
+
+    /// Returns a [stand-in](Self::stand_in) that the releases and the brake take for this blueprint.
+    pub(crate) fn hollow(&self) -> Self {
+        let summary = Summary {
+            essentials: self.essentials().map(OnceLock::from).unwrap_or_default(),
+            manifests_hash: self.manifests_hash().into(),
+            ..Summary::default()
+        };
+        Self {
+            summary: summary.into(),
+            ..Self::stand_in(self.hash)
+        }
+    }
+
     /// Returns a copy that has rendered nothing yet.
     fn copy(&self) -> Self {
         let copy = |it: &Unrendered| Arc::clone(&it.spec).into();

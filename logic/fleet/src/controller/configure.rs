@@ -8,7 +8,7 @@ use super::shelf::Finish;
 use super::state::{Controller, Surroundings};
 use crate::blueprint::{Blueprint, FirstConfigs};
 use crate::release::{Clusters, Release, Releases, RevisionId, State, approved_removal};
-use crate::replicaset::{Inputs, Pause, Policy, Template};
+use crate::replicaset::{Inputs, Pause, Policy, Template, check_part_names};
 
 impl Controller {
     fn policy(&self) -> Option<Policy> {
@@ -16,10 +16,12 @@ impl Controller {
         let cycle = self.set.dependencies().cycle.as_ref();
         let cycle = cycle.map(|sets| format!("dependsOn: a cycle: {}", sets.join(" → ")));
         let unpinned = self.pins.error.clone();
+        let names = check_part_names(&self.name, blueprint.variations().parts.len());
         let invalid = cycle
             .or(unpinned.filter(|_| !blueprint.variations().is_pinned()))
             .or_else(|| self.content_error().map(str::to_owned))
-            .or_else(|| compiled.error.as_ref().map(ToString::to_string));
+            .or_else(|| compiled.error.as_ref().map(ToString::to_string))
+            .or_else(|| names.err().map(|it| it.to_string()));
         let policy = Policy {
             default_soak: self.settings.min_success_time,
             resumed: self.resumed,

@@ -149,6 +149,7 @@ pub enum WorkRequest {
 
 /// The changes to an existing work.
 #[derive(Debug, Clone)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct WorkPatch {
     /// The labels to remove.
     pub stale_labels: Vec<String>,

@@ -263,6 +263,14 @@ impl Releases {
             .find(|it| it.is_proven() || it.stages.contains(stage))
     }
 
+    /// Returns the release that would be stable in a stage if the current one failed.
+    pub fn way_back_of(&self, stage: &str, history: &History) -> Option<&Release> {
+        let mut others = self
+            .available(history)
+            .filter(|it| it.number != self.current.number);
+        others.find(|it| it.is_proven() || it.stages.contains(stage))
+    }
+
     /// Returns the newest release that is stable in any stage.
     pub fn newest_stable(&self, history: &History) -> Option<&Release> {
         self.available(history)

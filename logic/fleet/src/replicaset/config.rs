@@ -28,7 +28,7 @@ use crate::blueprint::{
     Additions, Blueprint, BlueprintError, RESTARTED_ANNOTATION, Variations, is_name,
 };
 use crate::release::RevisionId;
-use crate::rollout::{GateError, Gates, Strategy};
+use crate::rollout::{GateError, Gates, SizedStageError, SizedStages, Strategy};
 
 /// An invalid option. The message starts with its field or annotation.
 #[derive(Debug, thiserror::Error)]
@@ -48,6 +48,9 @@ pub enum ConfigError {
     /// A gate is invalid.
     #[error(transparent)]
     Gate(#[from] GateError),
+    /// A stage is invalid.
+    #[error(transparent)]
+    Stage(#[from] SizedStageError),
     /// A variable or override is invalid.
     #[error(transparent)]
     Blueprint(#[from] BlueprintError),
@@ -64,6 +67,10 @@ pub struct SetConfig {
     pub choices: &'static Choices,
     /// Its gates.
     pub gates: Gates,
+    /// Its `growingWaves`.
+    pub has_growing_waves: bool,
+    /// Its `sizedStages`.
+    pub sized_stages: SizedStages,
     /// `None` waits for failed clusters, as OCM does.
     pub on_failure: Option<OnFailure>,
     /// The order of a rollback.
@@ -74,7 +81,7 @@ pub struct SetConfig {
     pub labels: BTreeMap<String, String>,
     /// Its `protectData`. `None` leaves that to the hub.
     pub protects_data: Option<bool>,
-    /// The names of the sets that it depends on.
+    /// The sets that it depends on, as it has written them.
     pub depends_on: Vec<String>,
     mass_removal: MassRemoval,
     removal_delay: Option<Duration>,
@@ -163,6 +170,8 @@ impl SetConfig {
             checks_health,
             choices,
             gates: Gates::read(options.gates.as_deref().unwrap_or_default(), &placements)?,
+            has_growing_waves: options.growing_waves == Some(true),
+            sized_stages: SizedStages::read(options.sized_stages.as_deref().unwrap_or_default())?,
             labels: labels
                 .into_iter()
                 .filter_map(|(key, value)| Some((key.to_owned(), value?.to_owned())))
@@ -271,6 +280,11 @@ fn options(set: &ManifestWorkReplicaSet) -> Result<SetOptions, AnnotationError> 
         .options
         .clone()
         .with_annotations(set.metadata.annotations.as_ref())
+}
+
+/// Returns the `dependsOn` of a set. Invalid annotations count as absent.
+pub fn depends_on(set: &ManifestWorkReplicaSet) -> Vec<String> {
+    (options(set).ok().and_then(|it| it.depends_on)).unwrap_or_default()
 }
 
 fn variations(options: &SetOptions, annotations: Option<&BTreeMap<String, String>>) -> Variations {

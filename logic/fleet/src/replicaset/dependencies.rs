@@ -9,6 +9,11 @@ use muster_api::ClusterName;
 /// The most names in `dependsOn`.
 pub const MAX_DEPENDENCIES: usize = 16;
 
+/// Returns the namespace and the name of the set that an entry of `dependsOn` means in a namespace.
+pub fn qualified<'a>(namespace: &'a str, entry: &'a str) -> (&'a str, &'a str) {
+    entry.split_once('/').unwrap_or((namespace, entry))
+}
+
 /// The clusters in which a set has a work, and whether it is healthy there.
 pub type Presence = Arc<BTreeMap<ClusterName, bool>>;
 
@@ -34,7 +39,7 @@ pub enum Neighbour {
     Known(Presence),
 }
 
-/// The sets on both sides of `dependsOn`, by name.
+/// The sets on both sides of `dependsOn`, by name. One of another namespace is `NAMESPACE/NAME`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Dependencies {
     /// The sets that must be healthy in a cluster first.

@@ -29,12 +29,12 @@ mod status;
 mod takeover;
 mod work_key;
 
-pub use config::{ConfigError, SetConfig, manifests_hash, revision_hash, written_hash};
+pub use config::{ConfigError, SetConfig, depends_on, manifests_hash, revision_hash, written_hash};
 pub use defaults::{Choices, Defaults, TARGET_NAMESPACE_ANNOTATION};
 pub(crate) use delivery::actions::WorkAction;
 pub(crate) use delivery::targets::Delivery;
 pub use dependencies::{
-    Dependencies, MAX_DEPENDENCIES, Neighbour, Presence, Successor, find_cycle,
+    Dependencies, MAX_DEPENDENCIES, Neighbour, Presence, Successor, find_cycle, qualified,
 };
 pub use history::concealed::{WrongSecret, conceal, reveal};
 pub use history::revisions::{
@@ -48,7 +48,10 @@ pub use inputs::{
     Decision, DeclaredGroup, Inputs, Pause, PlacementFacts, PlacementRef, PlanError, Template,
     WorkFacts, is_paused,
 };
-pub use naming::{MAX_WORK_NAME, owner_label, placement_label, revision_name, work_name};
+pub use naming::{
+    MAX_WORK_NAME, NameTooLong, check_part_names, owner_label, placement_label, revision_name,
+    work_name,
+};
 pub use policy::Policy;
 pub use removal::consent::{
     Change, ConsentTooLarge, Listed, RemovalOrder, SetConsent, UNCONFIRMED_ANNOTATION,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use muster_api::constants as names;
 use muster_apimachinery::validation::{MAX_DNS_SUBDOMAIN, MAX_LABEL_VALUE};
+use muster_contract::parts::INFIX;
 use ring::digest::{Context, SHA256};
 
 /// Hex digits of the hash in names (40 bits). Names only need to be unique within a cluster
@@ -60,6 +61,27 @@ pub fn work_name(namespace: &str, name: &str, placement: &str) -> String {
         "{}-{hash}",
         truncate_str(name, MAX_WORK_NAME - HASH_DIGITS - 1)
     )
+}
+
+/// The works of a set's parts would have names that no agent can record.
+#[derive(Debug, thiserror::Error)]
+#[error("metadata.name: a set with {parts} parts can have a name of {limit} characters")]
+pub struct NameTooLong {
+    parts: usize,
+    limit: usize,
+}
+
+/// Checks that the names of the works of a set leave room for the numbers of its parts.
+///
+/// # Errors
+///
+/// Fails if the name of the last one would exceed [`MAX_WORK_NAME`].
+pub fn check_part_names(name: &str, parts: usize) -> Result<(), NameTooLong> {
+    let limit = MAX_WORK_NAME - HASH_DIGITS - 1 - INFIX.len() - parts.to_string().len();
+    if parts > 0 && name.len() > limit {
+        return Err(NameTooLong { parts, limit });
+    }
+    Ok(())
 }
 
 /// Returns the name of the revision that stores a template.
@@ -129,6 +151,8 @@ mod tests {
         // Placements with a common prefix get different names.
         assert_ne!(work_name("a", "b", "cd"), work_name("a", "b", "c"));
         assert!(work_name("ns", &"x".repeat(253), "p").len() <= MAX_WORK_NAME);
+        let fits = |length, parts| check_part_names(&"x".repeat(length), parts).is_ok();
+        assert!(fits(253, 0) && fits(170, 9) && !fits(171, 1) && !fits(170, 10));
         assert!(work_name("ns", &format!("{}.y", "x".repeat(176)), "p").contains("x-"));
     }
 

@@ -17,7 +17,7 @@ use crate::release::{
     Failure, Releases, RevisionId, State, UndoOrder, approved_groups, are_windows_approved,
     is_shrinkage_approved, retried,
 };
-use crate::rollout::Gates;
+use crate::rollout::{Gates, SizedStages};
 
 /// The options and annotations of a set that steer its releases.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -45,6 +45,10 @@ pub struct Policy {
     pub started: Option<Timestamp>,
     /// The gates.
     pub gates: Gates,
+    /// Whether an update that would start everywhere at once goes in growing waves.
+    pub has_growing_waves: bool,
+    /// The stages that take a number of clusters.
+    pub sized_stages: SizedStages,
     /// The groups that are approved for the release.
     pub approved: BTreeSet<String>,
     /// Why nothing is written, if an option is invalid.
@@ -91,6 +95,8 @@ impl Policy {
             awaits_soak: config.on_failure.is_some() || config.checks_health,
             retried: retried(annotations),
             gates: config.gates.clone(),
+            has_growing_waves: config.has_growing_waves,
+            sized_stages: config.sized_stages.clone(),
             approved: approved_groups(annotations, &revision.to_string()),
             releases: releases.map(Arc::new),
             failure: failure.map(Arc::new),
@@ -150,6 +156,15 @@ impl Policy {
     pub(crate) fn is(&self, state: State) -> bool {
         let releases = self.releases.as_ref();
         releases.is_some_and(|it| it.current.state == state)
+    }
+
+    /// Returns whether the current release goes in growing waves. A first one has nothing to break.
+    pub(super) fn grows(&self) -> bool {
+        self.has_growing_waves
+            && self.fails
+            && self.releases.iter().any(|it| it.current.number > 1)
+            && !self.is(State::Complete)
+            && !self.is_undo()
     }
 
     /// Returns whether the current release returns to a complete one.

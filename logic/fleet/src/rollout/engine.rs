@@ -30,6 +30,8 @@ pub struct Rollout {
     pub(super) timing: Timing,
     /// The most clusters that change at a time, in all stages together.
     pub(super) limit: Option<u32>,
+    /// Whether its strategy is `All`.
+    starts_all: bool,
     /// Whether clusters start only within that limit. OCM applies it to the last stage alone.
     pub(super) keeps_limit: bool,
     /// The clusters that change outside this rollout, and so take a slot.
@@ -90,6 +92,7 @@ impl Rollout {
                 Order::Progressive(Some(count)) => Some(count.concurrency(size(members.len()))),
                 _ => None,
             },
+            starts_all: strategy.order == Order::All,
             keeps_limit: false,
             occupied: BTreeSet::new(),
             stages,
@@ -144,6 +147,13 @@ impl Rollout {
     pub const fn keeping_limit(mut self, keeps_limit: bool) -> Self {
         self.keeps_limit = keeps_limit;
         self
+    }
+
+    /// Says whether the clusters that would all start at once do so in growing waves.
+    pub fn grow(&mut self, grows: bool) {
+        if let Some(stage) = self.stages.last_mut() {
+            stage.grows = grows && self.starts_all;
+        }
     }
 
     /// Returns its soak times and its deadline.
@@ -443,7 +453,7 @@ impl Rollout {
         let (mut started, mut failed) = (0, 0);
         for &number in self.busy.range(stages.clone()) {
             let stage = &self.stages[number];
-            if let Some(concurrency) = stage.concurrency {
+            if let Some(concurrency) = stage.slots() {
                 // A stage with a concurrency limit is the only one in its range.
                 let full = stage.started + stage.active >= concurrency;
                 return if full || stage.exceeds_max_failures() || stage.next().is_none() {

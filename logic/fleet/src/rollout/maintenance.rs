@@ -12,7 +12,7 @@ use super::window::Window;
 
 /// The longest annotation. It fits a window for each day of the week, twice.
 const MAX_BYTES: usize = 2_048;
-const FIELDS: [&str; 4] = ["days", "start", "end", "timeZone"];
+const FIELDS: [&str; 5] = ["days", "start", "end", "except", "timeZone"];
 
 /// An invalid annotation. The message starts with its key, and names the field.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -87,6 +87,13 @@ fn read_windows(text: &str) -> Result<Vec<Window>, MaintenanceError> {
     let values = documents::values("its value", text.as_bytes()).map_err(MaintenanceError::new)?;
     match &values[..] {
         [(_, Value::Array(all))] if !all.is_empty() => {
+            // A cluster takes changes in any of its windows, so one without times would open them all.
+            let is_all_day = |it: &Value| it["except"].is_array() && it["start"].is_null();
+            if let Some(index) = all.iter().position(is_all_day).filter(|_| all.len() > 1) {
+                return Err(MaintenanceError::new(format_args!(
+                    "[{index}].start: it is required in a list; give except to each window"
+                )));
+            }
             let read = |(index, it)| read_window(&format!("[{index}]."), it);
             all.iter().enumerate().map(read).collect()
         }
@@ -110,15 +117,18 @@ fn read_window(path: &str, value: &Value) -> Result<Window, MaintenanceError> {
         )));
     }
     let text = |it: &Value| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
-    let days = match fields.get("days") {
-        None => Vec::new(),
-        Some(Value::Array(days)) if !days.is_empty() => days.iter().map(text).collect(),
-        Some(_) => return Err(error(&"days: expected a list such as [Sat, Sun]")),
+    let list = |field: &str, example: &str| match fields.get(field) {
+        None => Ok(Vec::new()),
+        Some(Value::Array(all)) if !all.is_empty() => Ok(all.iter().map(text).collect()),
+        Some(_) => Err(error(&format_args!(
+            "{field}: expected a list such as {example}"
+        ))),
     };
     let window = TimeWindow {
-        days,
-        start: text(&value["start"]),
-        end: text(&value["end"]),
+        days: list("days", "[Sat, Sun]")?,
+        start: fields.get("start").map(text),
+        end: fields.get("end").map(text),
+        except: list("except", "[2027-12-20..2027-12-27]")?,
         time_zone: fields.get("timeZone").map(text),
     };
     Window::read(&window).map_err(|it| error(&it))
@@ -157,6 +167,11 @@ mod tests {
             (
                 "[{start: '22:00', end: '04:00', timeZone: Mars}]",
                 "[0].timeZone: \"Mars\"",
+            ),
+            ("{except: 2027-01-01}", "except: expected a list"),
+            (
+                "[{start: '22:00', end: '04:00'}, {except: [2027-01-01]}]",
+                "[1].start: it is required",
             ),
             (&long, "longer than 2048 bytes"),
         ] {

@@ -35,6 +35,8 @@ pub(super) struct Stage {
     pub(super) counts_returns: bool,
     /// Maximum number of concurrent clusters. `None` means the whole group.
     pub(super) concurrency: Option<u32>,
+    /// Whether it starts one cluster, then a tenth of them, and then the rest.
+    pub(super) grows: bool,
     pub(super) max_failures: u32,
     /// Clusters that are neither started, held nor deferred.
     pub(super) waiting: BTreeSet<ClusterName>,
@@ -62,6 +64,7 @@ impl Stage {
             group,
             counts_returns: false,
             concurrency,
+            grows: false,
             max_failures,
             waiting: BTreeSet::new(),
             unblocked: None,
@@ -90,6 +93,15 @@ impl Stage {
     pub(super) fn index(&self) -> String {
         let group = self.group.as_ref();
         group.map_or_else(|| self.label(), |it| it.index.to_string())
+    }
+
+    /// Returns how many clusters may be under way now. A wave that grows ends with its last success, so
+    /// another cluster takes the place of one that goes offline or goes back alone.
+    pub(super) fn slots(&self) -> Option<u32> {
+        let succeeded = size(self.succeeded.len());
+        let mut wave_ends = [1, 1 + self.clusters.div_ceil(10)].into_iter();
+        let end = wave_ends.find(|it| self.grows && succeeded < *it);
+        end.map(|it| it - succeeded).or(self.concurrency)
     }
 
     /// Returns the cluster that starts next.

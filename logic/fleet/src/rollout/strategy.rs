@@ -105,7 +105,7 @@ impl Count {
         }
     }
 
-    fn is_zero_or_less(self) -> bool {
+    pub(super) fn is_zero_or_less(self) -> bool {
         self.is_negative()
             || match self {
                 Self::Clusters(clusters) => clusters == 0,

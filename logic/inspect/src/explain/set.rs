@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use muster_api::ClusterName;
@@ -11,10 +12,12 @@ use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_fleet::blueprint::Blueprint;
 use muster_fleet::controller::{
     Compiled, Controller, Input, Response, RevisionOutcome, SetView, Settings, Surroundings,
     ValuesByCluster,
 };
+use muster_fleet::rehearsal::Scene;
 use muster_fleet::replicaset::{
     self, Decision, DeclaredGroup, Defaults, Dependencies, Neighbour, Pause, PlacementFacts,
     PlacementRef, Presence, Progress, Revision, WorkFacts, WorkKey, deferred_clusters, is_paused,
@@ -59,6 +62,26 @@ pub struct FetchedSet {
     pub needs: Vec<(String, Neighbour)>,
     /// When the objects were fetched.
     pub now: Timestamp,
+}
+
+/// The clusters that may not take a change.
+#[derive(Default)]
+struct Absences {
+    offline: BTreeMap<ClusterName, Timestamp>,
+    paused: Vec<ClusterName>,
+    windows: BTreeMap<ClusterName, Maintenance>,
+}
+
+fn facts_of(work: &FetchedWork) -> (WorkKey, WorkFacts) {
+    let key = WorkKey {
+        cluster: work.cluster().into(),
+        name: work.metadata.name.clone().unwrap_or_default().into(),
+    };
+    let (metadata, origin) = (work.metadata.clone(), (work.spec_hash, 0));
+    (
+        key,
+        WorkFacts::read(metadata, origin, &work.status.conditions),
+    )
 }
 
 impl FetchedSet {
@@ -156,33 +179,63 @@ impl FetchedSet {
     }
 
     /// Returns which clusters are paused or offline, or have maintenance windows.
-    fn absences(&self) -> Vec<Input> {
-        let (mut offline, mut windows) = (BTreeMap::new(), BTreeMap::new());
+    fn absences(&self) -> Absences {
+        let mut all = Absences::default();
         // The hub treats a cluster without a binding as paused, so no other waits for it.
         let barred = BlockerReason::NotBound.find_in(&self.blockers);
-        let mut paused = Vec::from_iter(barred.map(|it| &it.name));
+        (all.paused).extend(barred.map(|it| ClusterName::from(&it.name)));
         for (name, cluster) in &self.clusters {
-            let (agent, annotations) = (
-                agent_verdict(cluster),
-                cluster.metadata.annotations.as_ref(),
-            );
+            let agent = agent_verdict(cluster);
+            let annotations = cluster.metadata.annotations.as_ref();
             if !agent.is_ok() {
-                offline.insert(ClusterName::from(name), agent.since.unwrap_or(self.now));
+                (all.offline).insert(name.into(), agent.since.unwrap_or(self.now));
             }
             if let Some(text) = Maintenance::annotation(annotations) {
-                windows.insert(
-                    ClusterName::from(name),
-                    Maintenance::read(text).state(self.now),
-                );
+                all.windows.insert(name.into(), Maintenance::read(text));
             }
-            paused.extend(is_paused(annotations).then_some(name));
+            (all.paused).extend(is_paused(annotations).then(|| name.into()));
         }
-        let paused = paused.into_iter().map(|it| Input::Paused(it.into(), true));
-        let others = [
-            Input::OfflineClusters(offline.into()),
-            Input::Windows(windows.into()),
-        ];
-        paused.chain(others).collect()
+        all
+    }
+
+    /// Returns the start of a rehearsal in which the set has this blueprint, and its placements these
+    /// selections. It assumes no new pods, and that the dependencies stay as they are.
+    pub fn scene(
+        &self,
+        blueprint: Arc<Blueprint>,
+        placements: &[(String, Arc<PlacementFacts>)],
+    ) -> Scene {
+        let timeline = |state: &Neighbour| {
+            let since = |is_healthy| if is_healthy { self.now } else { Timestamp::MAX };
+            let selected = placements.iter().flat_map(|it| &it.1.clusters);
+            match state {
+                Neighbour::Missing => None,
+                Neighbour::Unknown => Some(selected.map(|it| (it.clone(), self.now)).collect()),
+                Neighbour::Known(all) => {
+                    Some(all.iter().map(|it| (it.0.clone(), since(*it.1))).collect())
+                }
+            }
+        };
+        let Absences {
+            offline,
+            paused,
+            windows,
+        } = self.absences();
+        let first_works = self.works.iter().filter(|it| it.part() == 0);
+        Scene {
+            set: SetView::of(&self.set),
+            blueprint,
+            placements: (placements.iter().cloned().map(|it| (it.0, Some(it.1)))).collect(),
+            works: first_works.map(facts_of).collect(),
+            revisions: self.revisions.clone(),
+            offline,
+            paused,
+            windows,
+            needs: (self.needs.iter().map(|it| (it.0.clone(), timeline(&it.1)))).collect(),
+            min_success_time: Duration::ZERO,
+            replaces_pods: false,
+            now: self.now,
+        }
     }
 
     /// Runs the set's controller on the fetched objects.
@@ -202,18 +255,19 @@ impl FetchedSet {
                 Input::Placement(it.name.clone(), self.selection(&it.name).map(Arc::new))
             }),
         );
-        inputs.extend(self.absences());
-        let works = self.works.iter().map(|work| {
-            let key = WorkKey {
-                cluster: work.cluster().into(),
-                name: work.metadata.name.clone().unwrap_or_default().into(),
-            };
-            let (metadata, origin) = (work.metadata.clone(), (work.spec_hash, 0));
-            Input::Work(
-                key,
-                Some(WorkFacts::read(metadata, origin, &work.status.conditions).into()),
-            )
-        });
+        let absences = self.absences();
+        let windows = absences.windows.into_iter();
+        let windows = windows.map(|(cluster, it)| (cluster, it.state(self.now)));
+        inputs.extend(
+            absences
+                .paused
+                .into_iter()
+                .map(|it| Input::Paused(it, true)),
+        );
+        inputs.push(Input::OfflineClusters(absences.offline.into()));
+        inputs.push(Input::Windows(Arc::new(windows.collect())));
+        let works = self.works.iter().map(facts_of);
+        let works = works.map(|(key, facts)| Input::Work(key, Some(facts.into())));
         let (namespace, name) = (meta.namespace.as_deref(), meta.name.as_deref());
         let (namespace, name) = (namespace.unwrap_or_default(), name.unwrap_or_default());
         let mut controller = Controller::new(namespace, name, Settings::default());

@@ -6,4 +6,6 @@ mod guard;
 mod hub;
 mod incidents;
 mod model;
+mod rehearsals;
 mod users;
+mod waves;

@@ -56,8 +56,11 @@ impl ReplicaSet {
 
     /// Updates the clusters that have not succeeded, after the current release has become stable somewhere.
     fn follow_progress(&mut self) {
-        let is_rolling = self.policy.is(State::Rolling);
-        (self.rollouts_mut()).for_each(|it| it.count_returns(is_rolling));
+        let (is_rolling, grows) = (self.policy.is(State::Rolling), self.policy.grows());
+        for rollout in self.rollouts_mut() {
+            rollout.count_returns(is_rolling);
+            rollout.grow(grows);
+        }
         let rollouts = self.placements.values().filter_map(Placement::rollout);
         let absent = rollouts.flat_map(|it| it.deferred().iter().chain(it.held()));
         let absent: Vec<_> = absent.chain(self.transit.clusters()).cloned().collect();

@@ -20,6 +20,17 @@ use crate::rollout::{
     CANARY, Group, Groups, PlacedGates, Rollout, RolloutPhase, Surroundings, WindowState,
 };
 
+/// How soon a sized stage takes a cluster.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Started {
+        wave: Option<usize>,
+        time: Option<Timestamp>,
+    },
+    Ready,
+    Absent,
+}
+
 impl ReplicaSet {
     /// Pauses or resumes the set and individual clusters.
     pub(crate) fn set_pause(&mut self, pause: Pause) {
@@ -51,6 +62,7 @@ impl ReplicaSet {
             rollout.hold(&cluster, held, self.now);
         }
         self.observe_transit(&cluster);
+        self.refill_sized_stages();
         self.dirty.insert(cluster);
     }
 
@@ -87,6 +99,41 @@ impl ReplicaSet {
         self.rollouts_mut()
             .for_each(|it| it.set_absence(cluster, absence, now));
         self.observe_transit(cluster);
+        self.refill_sized_stages();
+    }
+
+    /// Has the sized stages choose again, among the clusters that can take the release now.
+    fn refill_sized_stages(&mut self) {
+        if !self.policy.sized_stages.is_empty() && self.policy.is(State::Rolling) {
+            self.replan.get_or_insert(Replan::Clusters);
+        }
+    }
+
+    /// Orders the clusters for the sized stages. One that has had its turn keeps its place, so that no
+    /// stage gives a release to more clusters than it has.
+    fn rank(&self, cluster: &ClusterName, before: Option<&Rollout>) -> Rank {
+        let own = self.template_id();
+        let work = self.first_work(cluster).filter(|it| {
+            let has_left = it
+                .failure
+                .iter()
+                .any(|it| own.is_some_and(|own| it.is_of(own)));
+            has_left || Some(it.pin().revision) == own
+        });
+        let phase = before.and_then(|it| it.phase_of(cluster));
+        if work.is_some() || phase.is_some_and(RolloutPhase::has_started) {
+            Rank::Started {
+                wave: before.and_then(|it| it.wave_of(cluster)),
+                time: work.and_then(|it| it.started),
+            }
+        } else if self.is_held(cluster)
+            || self.offline.contains_key(cluster)
+            || self.absence(cluster).defers_start
+        {
+            Rank::Absent
+        } else {
+            Rank::Ready
+        }
     }
 
     /// Sets the state of the sets on both sides of `dependsOn`. Costs O(clusters).
@@ -170,9 +217,11 @@ impl ReplicaSet {
                 .placements
                 .get(&reference.name)
                 .and_then(|it| it.facts.clone());
+            let before = self.placements.get(&reference.name);
+            let before = before.and_then(|it| it.rollout().filter(|_| replan == Replan::Clusters));
             let planned = facts
                 .as_ref()
-                .map(|it| self.new_rollout(reference, it, &earlier));
+                .map(|it| self.new_rollout(reference, it, &earlier, before));
             earlier.extend(facts);
             let Some(placement) = self.placements.get_mut(&reference.name) else {
                 continue;
@@ -186,7 +235,8 @@ impl ReplicaSet {
                 })
             });
             let prefix = (current.placements.len() > 1).then_some(&*reference.name);
-            let stages = placement.rollout().map(|it| Stages::of(it, prefix));
+            let sized = &self.policy.sized_stages;
+            let stages = placement.rollout().map(|it| Stages::of(it, sized, prefix));
             placement.stages = stages.unwrap_or_default();
             // After a change of clusters, it remains to say since when its gate has been closed.
             if replan == Replan::Template {
@@ -236,6 +286,7 @@ impl ReplicaSet {
         reference: &PlacementRef,
         facts: &PlacementFacts,
         earlier: &[Arc<PlacementFacts>],
+        before: Option<&Rollout>,
     ) -> Result<(Rollout, PlacedGates), PlanError> {
         let policy = &self.policy;
         let strategy =
@@ -245,7 +296,7 @@ impl ReplicaSet {
             clusters.retain(|cluster| !earlier.iter().any(|it| it.clusters.contains(cluster)));
         }
         let mut unknown = facts.unknown_groups(strategy);
-        unknown.retain(|_| policy.is_guarded());
+        unknown.retain(|it| policy.is_guarded() && policy.sized_stages.source_of(it).is_none());
         let doubtful: Groups;
         (doubtful, groups) = groups
             .into_iter()
@@ -267,11 +318,15 @@ impl ReplicaSet {
         } else {
             groups = facts.with_empty_groups(groups, &unknown);
         }
+        if !policy.sized_stages.is_empty() {
+            groups = (policy.sized_stages).divide(groups, |it| self.rank(it, before));
+        }
         let mut rollout = Rollout::new(strategy, &groups)
             .with_default_soak(policy.default_soak)
             .resumed_at(policy.resumed)
             .keeping_limit(policy.is_guarded());
         rollout.count_returns(policy.is(State::Rolling));
+        rollout.grow(policy.grows());
         if policy.tolerates_in_stages {
             rollout = rollout.tolerating(strategy, CANARY);
         }

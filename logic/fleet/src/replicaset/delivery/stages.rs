@@ -1,6 +1,7 @@
 //! The stages of a set, and those that its releases have got through.
 //!
 //! A stage is a decision group with a name. All other waves of a placement are one stage together.
+//! The members of a sized stage can change, so it shares the stable release of the group that it is from.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use super::work_progress::report_of;
 use crate::release::{Cause, Release, Releases, Review, State};
 use crate::replicaset::state::{Placement, ReplicaSet};
 use crate::replicaset::status::wording::clusters;
-use crate::rollout::{Rollout, RolloutPhase};
+use crate::rollout::{Rollout, RolloutPhase, SizedStages};
 
 /// The stage of the clusters that no named group has.
 const REST: &str = "rest";
@@ -28,9 +29,10 @@ pub(crate) struct Stages {
 impl Stages {
     /// The name of the placement is part of each name, unless it is the only one. That name changes with
     /// the selection.
-    pub(crate) fn of(rollout: &Rollout, placement: Option<&str>) -> Self {
+    pub(crate) fn of(rollout: &Rollout, sized: &SizedStages, placement: Option<&str>) -> Self {
         let mut stages = Self::default();
         for (wave, (group, size)) in rollout.groups().enumerate() {
+            let group = sized.source_of(group).unwrap_or(group);
             let group = if group.is_empty() { REST } else { group };
             let name = placement.map_or_else(|| group.into(), |it| format!("{it}/{group}").into());
             let known = stages.filled.iter_mut().rfind(|it| it.0 == name);
