@@ -19,13 +19,13 @@ use muster_ctl::target::CONCURRENT_WRITES;
 use muster_ctl::target::Target;
 use muster_ctl::value_parsers::duration;
 use muster_ctl::{fetch, print, process};
-use muster_fleet::replicaset::{Progress, find_cycle};
+use muster_fleet::replicaset::{Progress, depends_on, find_cycle, qualified};
 use muster_kubeclient::list_each;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::confirm::Question;
-use super::diff::{self, Plan};
+use super::diff::{self, Plan, Review, Scrutiny};
 use super::interrupt::interruptible;
 use super::orphan::{GoneArgs, Orphaning, orphaning_spec, some_of};
 use super::set::SetArgs;
@@ -44,8 +44,17 @@ struct Pending {
 
 #[derive(Debug, Args)]
 #[command(mut_arg("agent_gone", |it| it.requires("orphan")))]
-#[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 pub struct DeleteArgs {
+    #[command(flatten)]
+    deletion: Deletion,
+    #[command(flatten)]
+    set: SetArgs,
+}
+
+/// How a set is deleted.
+#[derive(Debug, Default, Args)]
+#[allow(clippy::struct_excessive_bools, reason = "they are flags")]
+pub(super) struct Deletion {
     /// Leave its objects running on the clusters.
     #[arg(long)]
     orphan: bool,
@@ -69,38 +78,52 @@ pub struct DeleteArgs {
     /// How long to wait for the agents before exiting with code 3.
     #[arg(long, default_value = "10m", value_parser = duration, value_name = "DURATION")]
     timeout: Duration,
-    #[command(flatten)]
-    set: SetArgs,
 }
 
 impl DeleteArgs {
     pub fn run(self) -> ExitCode {
         finish(process::block_on(Box::pin(async {
-            let target = self.set.open().await?;
-            let set = match target.get().await {
-                Err(missing @ CommandError::NotFound(_)) if self.no_hooks && !self.dry_run => {
-                    return interruptible(self.skip_hooks_of_works(&target, missing)).await;
-                }
-                set => set?,
-            };
-            refuse_with_dependents(&target).await?;
-            if self.dry_run {
-                let mut plan = Box::pin(Plan::of_change(&target, &set, None)).await?;
-                if self.no_hooks {
-                    plan.skip_hooks();
-                }
-                return diff::show(&target, &plan, None).await;
-            }
-            let is_first = set.metadata.deletion_timestamp.is_none();
-            if !self.orphan && is_first {
-                Box::pin(self.ask(&target, &set)).await?;
-            }
-            if self.no_hooks || is_first {
-                let value = self.no_hooks.then_some("true");
-                annotate(&target, &set, NO_HOOKS_ANNOTATION, value).await?;
-            }
-            interruptible(self.delete(&target, &set)).await
+            self.deletion.run(&self.set.open().await?).await
         })))
+    }
+}
+
+impl Deletion {
+    /// Returns the deletion of `muster apply --prune`, which waits only if it has a `timeout`.
+    pub(super) fn of_pruning(yes: bool, timeout: Option<Duration>) -> Self {
+        Self {
+            yes,
+            wait: timeout.is_some(),
+            timeout: timeout.unwrap_or_default(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) async fn run(&self, target: &Target) -> Result<(), CommandError> {
+        let set = match target.get().await {
+            Err(missing @ CommandError::NotFound(_)) if self.no_hooks && !self.dry_run => {
+                return interruptible(self.skip_hooks_of_works(target, missing)).await;
+            }
+            set => set?,
+        };
+        refuse_with_dependents(target).await?;
+        if self.dry_run {
+            let mut plan = Box::pin(Plan::of_change(target, &set, None)).await?;
+            if self.no_hooks {
+                plan.skip_hooks();
+            }
+            let review = Review::of_plan(target, &plan, &Scrutiny::new(None)).await?;
+            return review.print(target, None).await?.of_dry_run(target);
+        }
+        let is_first = set.metadata.deletion_timestamp.is_none();
+        if !self.orphan && is_first {
+            Box::pin(self.ask(target, &set)).await?;
+        }
+        if self.no_hooks || is_first {
+            let value = self.no_hooks.then_some("true");
+            annotate(target, &set, NO_HOOKS_ANNOTATION, value).await?;
+        }
+        interruptible(self.delete(target, &set)).await
     }
 
     /// Gives the set the consent to delete its data, or takes an earlier one away.
@@ -273,26 +296,36 @@ async fn annotate(
         .map_err(|source| target.failed("change", source))
 }
 
-/// The hub would keep the works until those sets have left, and a deletion cannot be called off.
+/// Sets that depend on this one would break, or keep its works. A deletion cannot be called off.
 async fn refuse_with_dependents(target: &Target) -> Result<(), CommandError> {
     let (mut needs, mut dependents) = (BTreeMap::new(), BTreeSet::new());
-    let each = |set: ManifestWorkReplicaSet| {
-        let (name, metadata) = (set.name_any(), set.metadata);
-        let options = set
-            .spec
-            .options
-            .with_annotations(metadata.annotations.as_ref());
-        let own = options
-            .ok()
-            .and_then(|it| it.depends_on)
-            .unwrap_or_default();
-        if own.contains(&target.name) && metadata.deletion_timestamp.is_none() {
-            dependents.insert(name.clone());
+    let home = &target.access.namespace;
+    // The sets of the same namespace go by their names.
+    let id = |(namespace, name): (&str, &str)| {
+        if namespace == home {
+            name.to_owned()
+        } else {
+            format!("{namespace}/{name}")
         }
-        needs.insert(name, own);
     };
-    let listed = list_each(&target.sets(), &ListParams::default(), each).await;
-    fetch::optional(listed, "the other sets", &mut Vec::new())?;
+    let mut each = |set: ManifestWorkReplicaSet| {
+        let (namespace, name) = (set.namespace().unwrap_or_default(), set.name_any());
+        let own = depends_on(&set).into_iter();
+        let own: Vec<_> = own.map(|it| id(qualified(&namespace, &it))).collect();
+        if own.contains(&target.name) && set.metadata.deletion_timestamp.is_none() {
+            dependents.insert(id((&namespace, &name)));
+        }
+        needs.insert(id((&namespace, &name)), own);
+    };
+    let (everywhere, all) = (
+        Api::all(target.access.client.clone()),
+        ListParams::default(),
+    );
+    let listed = list_each(&everywhere, &all, &mut each).await;
+    if fetch::optional(listed, "the other sets", &mut Vec::new())?.is_none() {
+        let listed = list_each(&target.sets(), &all, each).await;
+        fetch::optional(listed, "the other sets", &mut Vec::new())?;
+    }
     // The sets of a cycle do not wait for each other.
     let cycle = find_cycle(&target.name, |name| {
         needs.get(name).map_or(&[], Vec::as_slice)

@@ -11,7 +11,7 @@ use super::crds::CrdSet;
 use super::store::StoreCommand;
 use super::{
     apply, completion, crds, delete, diff, explain, fleet, get, init, kept, kubeconfig, live,
-    manual, rollout, status, store, uninstall, upgrade,
+    manual, rollout, status, store, tree, uninstall, upgrade,
 };
 use crate::features::Feature;
 use crate::reference;
@@ -55,7 +55,7 @@ pub(in crate::cli) enum ClientCommand {
     Backup(store::ExportArgs),
     /// Load a backup into the store of a hub. Short for `store import`.
     Restore(store::ImportArgs),
-    /// Create or update a ManifestWorkReplicaSet from rendered manifests.
+    /// Create or update a ManifestWorkReplicaSet from rendered manifests, or the sets of a tree of folders.
     Apply(Box<apply::ApplyArgs>),
     /// Show what a rollout would change in which cluster; exit code 1 if it would change something.
     Diff(Box<diff::DiffCommand>),
@@ -77,6 +77,8 @@ pub(in crate::cli) enum ClientCommand {
     Events(Box<live::EventsArgs>),
     /// Print the log of a pod in a cluster.
     Logs(Box<live::LogsArgs>),
+    /// Print the JSON schema of muster.yaml, for editors.
+    Schema,
     /// Generate shell completions.
     Completions {
         /// Shell to generate completions for.
@@ -147,6 +149,7 @@ impl ClientCommand {
             Self::Rollout(command) => command.run(),
             Self::Explain(command) => command.run(),
             Self::Status(args) => args.run(),
+            Self::Schema => output::show(format!("{:#}\n", tree::schema())),
             Self::Completions { shell } => completion::script(shell),
             Self::Man { dir } => manual::man(program(), dir.as_deref()),
             Self::Reference(Page::Metrics) => output::show(reference::metrics_page()),

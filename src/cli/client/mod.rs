@@ -27,6 +27,7 @@ pub mod rollout;
 pub mod set;
 pub mod status;
 mod store;
+mod tree;
 mod uninstall;
 pub mod upgrade;
 mod wrap;

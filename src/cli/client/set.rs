@@ -19,16 +19,32 @@ pub struct SetArgs {
 }
 
 impl SetArgs {
-    /// Returns the namespace and the name, without reading a kubeconfig.
-    pub(super) fn without_hub(&self) -> (&str, &str) {
-        let namespace = self.access.namespace.as_deref();
-        (namespace.unwrap_or("default"), &self.name)
-    }
-
     pub(super) async fn open(&self) -> Result<Target, CommandError> {
         Ok(Target {
             access: Access::open(&self.access).await?,
             name: self.name.clone(),
         })
+    }
+}
+
+/// Arguments that select a set, or leave that to the folders of a tree.
+#[derive(Debug, Args)]
+pub(super) struct SetsArgs {
+    /// Name of the ManifestWorkReplicaSet. Without it, -f is a tree in which a muster.yaml describes each
+    /// application.
+    #[arg(value_parser = set_name, add = completion::sets())]
+    pub(super) name: Option<String>,
+    #[command(flatten)]
+    access: AccessArgs,
+}
+
+impl SetsArgs {
+    /// Returns the namespace, without reading a kubeconfig.
+    pub(super) fn namespace_without_hub(&self) -> &str {
+        self.access.namespace.as_deref().unwrap_or("default")
+    }
+
+    pub(super) async fn open(&self) -> Result<Access, CommandError> {
+        Ok(Access::open(&self.access).await?)
     }
 }

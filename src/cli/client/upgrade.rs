@@ -16,10 +16,12 @@ use muster_work::health::pods::NO_RESTARTS;
 use muster_work::plan::departure::BORROWED_ANNOTATION;
 use muster_yaml::documents::Document;
 use serde_json::{Value, from_value, json};
+use tokio::time::Instant;
 
 use super::agents_set::agent_manifest;
-use super::apply::write::{self, Written};
+use super::diff::refusals::check_canary;
 use super::interrupt::interruptible;
+use super::proposal::write::{self, Written};
 use super::proposal::{Proposal, SetFlags};
 use super::rollout::{self, OwnRelease};
 use super::set::SetArgs;
@@ -59,7 +61,7 @@ pub struct AgentsArgs {
     /// Follow the rollout, with the exit codes of `muster rollout status`.
     #[arg(long)]
     wait: bool,
-    /// How long --wait waits for the new image (default: forever). A first upgrade records the old one before that.
+    /// How long the command may take (default: forever). A first upgrade also waits to record the old image.
     #[arg(long, value_parser = duration, value_name = "DURATION")]
     timeout: Option<Duration>,
     #[command(flatten)]
@@ -91,6 +93,10 @@ impl AgentsArgs {
                 self.image
             )));
         }
+        let end = self.timeout.filter(|it| !it.is_zero());
+        let end = end.and_then(|it| Instant::now().checked_add(it));
+        // It is rounded up, because a timeout of zero would mean none.
+        let time_left = || end.map(|it| Duration::from_secs((it - Instant::now()).as_secs() + 1));
         let target = self.set.open().await?;
         let existing = fetch::get(&target.sets(), &target.name).await;
         let existing = existing.map_err(|source| target.failed("read", source))?;
@@ -118,7 +124,7 @@ impl AgentsArgs {
                 Box::pin(rollout::wait(
                     &target,
                     OwnRelease::new(&written.set),
-                    BASELINE_TIMEOUT + probation,
+                    (BASELINE_TIMEOUT + probation).min(time_left().unwrap_or(Duration::MAX)),
                     false,
                 ))
                 .await
@@ -135,7 +141,7 @@ impl AgentsArgs {
         Box::pin(rollout::wait(
             &target,
             OwnRelease::new(&set),
-            self.timeout.unwrap_or_default(),
+            time_left().unwrap_or_default(),
             false,
         ))
         .await
@@ -178,6 +184,7 @@ async fn write_set(
     let orphan = from_value(json!({"propagationPolicy": "Orphan"}));
     template.delete_option = orphan.map_err(CommandError::usage)?;
     Box::pin(write::check(target, &mut proposal)).await?;
+    Box::pin(check_canary(target, &proposal.objects, false)).await?;
     Box::pin(write::write(target, &proposal)).await
 }
 

@@ -13,7 +13,8 @@ use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_fleet::release::{Releases, RevisionId};
 use muster_fleet::replicaset::{
-    Neighbour, PlacementRef, Revision, SetConfig, blockers_of, owner_label, revision_hash,
+    Neighbour, PlacementRef, Revision, SetConfig, blockers_of, owner_label, qualified,
+    revision_hash,
 };
 use muster_inspect::explain::{FetchedSet, FetchedWork, Lookup};
 use muster_kubeclient::list_each;
@@ -122,13 +123,28 @@ pub async fn set(
     client: &Client,
     set: ManifestWorkReplicaSet,
 ) -> Result<(FetchedSet, Notes), FetchError> {
-    let sets = Api::namespaced(client.clone(), &set.namespace().unwrap_or_default());
+    Box::pin(set_for(client, set, false)).await
+}
+
+/// Like [`set`]. With `is_preview`, it needs no right to Secrets.
+pub async fn set_for(
+    client: &Client,
+    set: ManifestWorkReplicaSet,
+    is_preview: bool,
+) -> Result<(FetchedSet, Notes), FetchError> {
+    let home = set.namespace().unwrap_or_default();
     let needs = SetConfig::of(&set).map(|config| config.depends_on);
-    let (mut fetched, mut notes) = own_objects(client, set).await?;
+    let (mut fetched, mut notes) = own_objects(client, set, is_preview).await?;
     for name in needs.unwrap_or_default() {
-        let found = optional(get(&sets, &name).await, &format!("mwrs {name}"), &mut notes)?;
-        let state = match found {
-            Some(Some(set)) => Neighbour::Known(own_objects(client, set).await?.0.presence()),
+        let (namespace, own) = qualified(&home, &name);
+        let found = get(&Api::namespaced(client.clone(), namespace), own).await;
+        let state = match optional(found, &format!("mwrs {name}"), &mut notes)? {
+            Some(Some(set)) => {
+                let read = own_objects(client, set, is_preview).await;
+                let what = format!("the works of mwrs {name}");
+                let read = optional(read.map_err(|it| it.source), &what, &mut notes)?;
+                read.map_or(Neighbour::Unknown, |it| Neighbour::Known(it.0.presence()))
+            }
             Some(None) => Neighbour::Missing,
             None => Neighbour::Unknown,
         };
@@ -141,6 +157,7 @@ pub async fn set(
 async fn own_objects(
     client: &Client,
     set: ManifestWorkReplicaSet,
+    is_preview: bool,
 ) -> Result<(FetchedSet, Notes), FetchError> {
     let (namespace, mut notes) = (&set.namespace().unwrap_or_default(), Notes::new());
     let blockers = blockers_of(&set);
@@ -172,8 +189,14 @@ async fn own_objects(
         placements.insert(name, found);
     }
 
-    let (all, clusters) =
-        Box::pin(fleet_side(client, namespace, &set.name_any(), &mut notes)).await?;
+    let (all, clusters) = Box::pin(fleet_side(
+        client,
+        namespace,
+        &set.name_any(),
+        is_preview,
+        &mut notes,
+    ))
+    .await?;
     let revisions = revisions(client, &set, &mut notes).await?;
     let now = Timestamp::now();
     Ok((
@@ -216,6 +239,7 @@ async fn fleet_side(
     client: &Client,
     namespace: &str,
     name: &str,
+    is_preview: bool,
     notes: &mut Notes,
 ) -> Result<(Vec<FetchedWork>, BTreeMap<String, ManagedCluster>), FetchError> {
     let mut all = Vec::new();
@@ -227,7 +251,7 @@ async fn fleet_side(
         if !matches!(&error.source, kube::Error::Api(status) if status.is_forbidden()) {
             return Err(error);
         }
-        let view = match Relay::new(client, namespace, name, false)
+        let view = match Relay::new(client, namespace, name, is_preview)
             .view(false, &[])
             .await
         {

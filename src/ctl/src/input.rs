@@ -11,6 +11,9 @@ use crate::print;
 /// The files of a directory that are read, as in kubectl.
 const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];
 
+/// The file that describes the application in its folder.
+pub const APPLICATION_FILE: &str = "muster.yaml";
+
 /// Input that cannot be used. Each message names the file.
 #[derive(Debug, thiserror::Error)]
 pub enum InputError {
@@ -20,6 +23,8 @@ pub enum InputError {
     TooLarge(String),
     #[error(transparent)]
     Document(#[from] ReadError),
+    #[error("{0}; if this file describes the application, leave out the name of the set")]
+    Application(ReadError),
     /// A renderer that fails leaves empty output, which must not read as "remove everything".
     #[error("{0}: no objects found")]
     Empty(String),
@@ -27,7 +32,17 @@ pub enum InputError {
 
 /// Returns the objects of all `paths` in order. `-` is standard input.
 pub fn read(paths: &[PathBuf], recursive: bool) -> Result<Vec<Document>, InputError> {
+    read_except(paths, recursive, &|_| false)
+}
+
+/// Like [`read`], without the files of directories that `is_skipped`.
+pub fn read_except(
+    paths: &[PathBuf],
+    recursive: bool,
+    is_skipped: &dyn Fn(&Path) -> bool,
+) -> Result<Vec<Document>, InputError> {
     let mut reader = Reader {
+        is_skipped,
         documents: Vec::new(),
         bytes_left: MAX_INPUT_BYTES,
         recursive,
@@ -46,6 +61,24 @@ pub fn read(paths: &[PathBuf], recursive: bool) -> Result<Vec<Document>, InputEr
         }
     }
     Ok(reader.documents)
+}
+
+/// Returns the objects in the output of a renderer.
+pub fn read_output(renderer: &str, output: &[u8]) -> Result<Vec<Document>, InputError> {
+    objects(
+        renderer.to_owned(),
+        &limited(renderer.to_owned(), Ok(output), MAX_INPUT_BYTES)?,
+    )
+}
+
+fn objects(file: String, bytes: &[u8]) -> Result<Vec<Document>, InputError> {
+    match documents::read(&file, bytes) {
+        Err(error) if Path::new(&file).ends_with(APPLICATION_FILE) => {
+            Err(InputError::Application(error))
+        }
+        Ok(documents) if documents.is_empty() => Err(InputError::Empty(file)),
+        documents => Ok(documents?),
+    }
 }
 
 /// Returns the content of one file.
@@ -75,21 +108,18 @@ pub fn name(path: &Path) -> String {
     }
 }
 
-struct Reader {
+struct Reader<'a> {
+    is_skipped: &'a dyn Fn(&Path) -> bool,
     documents: Vec<Document>,
     bytes_left: usize,
     recursive: bool,
 }
 
-impl Reader {
+impl Reader<'_> {
     fn file(&mut self, file: String, opened: io::Result<impl Read>) -> Result<(), InputError> {
         let bytes = limited(file.clone(), opened, self.bytes_left)?;
         self.bytes_left -= bytes.len();
-        let documents = documents::read(&file, &bytes)?;
-        if documents.is_empty() {
-            return Err(InputError::Empty(file));
-        }
-        self.documents.extend(documents);
+        self.documents.extend(objects(file, &bytes)?);
         Ok(())
     }
 
@@ -104,7 +134,7 @@ impl Reader {
         for path in entries.iter().map(std::fs::DirEntry::path) {
             let extension = path.extension().unwrap_or_default();
             if !path.is_dir() {
-                if EXTENSIONS.iter().any(|it| extension == *it) {
+                if EXTENSIONS.iter().any(|it| extension == *it) && !(self.is_skipped)(&path) {
                     self.file(name(&path), File::open(&path))?;
                 }
             } else if self.recursive && !path.is_symlink() {

@@ -37,12 +37,20 @@ impl From<Format> for Output {
 
 /// Prints objects as a YAML stream, or as a JSON list.
 pub fn print_objects(objects: Vec<Value>, format: Format) -> Result<(), CommandError> {
+    print_line(objects_text(objects, format)?)
+}
+
+/// Returns what [`print_objects`] prints, without the last newline.
+pub fn objects_text(objects: Vec<Value>, format: Format) -> Result<String, CommandError> {
     match format {
-        Format::Yaml => objects.into_iter().try_for_each(|object| {
-            let yaml = document(&object, "an object", Output::Yaml)?;
-            print_line(format_args!("---\n{yaml}"))
-        }),
-        Format::Json => print_line(json!({"apiVersion": "v1", "kind": "List", "items": objects})),
+        Format::Yaml => {
+            let yaml = |it| Ok(format!("---\n{}", document(it, "an object", Output::Yaml)?));
+            let all: Result<Vec<_>, CommandError> = objects.iter().map(yaml).collect();
+            Ok(all?.join("\n"))
+        }
+        Format::Json => Ok(
+            json!({"apiVersion": "v1", "kind": "List", "items": Value::Array(objects)}).to_string(),
+        ),
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use k8s_openapi::NamespaceResourceScope;
 use kube::api::Api;
-use kube::{Resource, ResourceExt};
+use kube::{Client, Resource, ResourceExt};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_fleet::release::OUTDATED_ANNOTATION;
@@ -35,6 +35,14 @@ impl Display for Target {
 }
 
 impl Target {
+    pub fn new(client: &Client, namespace: &str, name: &str) -> Self {
+        let (client, namespace) = (client.clone(), namespace.to_owned());
+        Self {
+            access: Access { client, namespace },
+            name: name.to_owned(),
+        }
+    }
+
     pub fn sets(&self) -> Api<ManifestWorkReplicaSet> {
         self.api()
     }

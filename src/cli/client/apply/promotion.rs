@@ -1,9 +1,10 @@
 //! `muster apply --from`: reads what another set has shipped.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use k8s_openapi::api::core::v1::Secret;
 use muster_api::set::ManifestWorkReplicaSet;
-use muster_ctl::access::Access;
 use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::names::{revision_number, set_name};
 use muster_ctl::revisions::{StoredRevision, releases, revisions, running, whole_spec};
@@ -11,17 +12,19 @@ use muster_ctl::target::Target;
 use muster_ctl::value_parsers::ValueError;
 use muster_ctl::{fetch, print};
 use muster_fleet::application::{Promotion, target_namespace};
+use muster_fleet::blueprint::Variations;
 use muster_fleet::release::State;
 use muster_fleet::replicaset::{Verdict, progress_text, stored_variations};
 use muster_yaml::documents::Document;
 use serde_json::{Value, json};
 
+use crate::cli::client::orphan::some_of;
 use crate::cli::client::proposal::SetFlags;
 
 #[derive(Debug, Args)]
 pub(super) struct PromotionArgs {
     /// Ship the last complete release of this set, instead of files: NAME or NAMESPACE/NAME.
-    #[arg(long, value_name = "SET", value_parser = source, conflicts_with_all = ["files", "output"])]
+    #[arg(long, value_name = "SET", value_parser = source, requires = "name", conflicts_with_all = ["files", "output"])]
     from: Option<Source>,
     /// Ship this revision of that set.
     #[arg(long, value_name = "N", value_parser = revision_number, requires = "from")]
@@ -62,10 +65,8 @@ impl PromotionArgs {
         let Some(Source { namespace, name }) = self.from.clone() else {
             return Ok(None);
         };
-        let client = target.access.client.clone();
-        let namespace = namespace.unwrap_or_else(|| target.access.namespace.clone());
-        let access = Access { client, namespace };
-        let source = Target { access, name };
+        let namespace = namespace.as_ref().unwrap_or(&target.access.namespace);
+        let source = Target::new(&target.access.client, namespace, &name);
         let set = source.get().await?;
         let found = revisions(&source, &set).await?;
         let (number, (_, object)) = self.choose(&source, &set, &found)?;
@@ -92,6 +93,15 @@ impl PromotionArgs {
             .or(existing.as_ref().and_then(target_namespace))
             .or(old);
         let home = home.unwrap_or("default").to_owned();
+        if let Some(existing) = existing.as_ref().filter(|_| !self.copy_secrets) {
+            let moved = (old, &*home);
+            Box::pin(refuse_missing_keys(
+                (&source, &variations),
+                (target, existing),
+                moved,
+            ))
+            .await?;
+        }
         let manifests = match spec["manifestWorkTemplate"]["workload"]["manifests"].take() {
             Value::Array(all) => all,
             _ => Vec::new(),
@@ -163,4 +173,55 @@ impl PromotionArgs {
         }
         Ok((number, stored))
     }
+}
+
+/// Fails if a Secret keeps its own values, and lacks a key that the source's has. `moved` has the target
+/// namespaces of both sets.
+async fn refuse_missing_keys(
+    (source, variations): (&Target, &Variations),
+    (target, set): (&Target, &ManifestWorkReplicaSet),
+    (old, new): (Option<&str>, &str),
+) -> Result<(), CommandError> {
+    let keys = async |owner: &Target, name: &str| {
+        let found = owner.api::<Secret>().get(name).await;
+        let found = fetch::optional(found, &format!("Secret {name}"), &mut Vec::new())?;
+        Ok::<_, CommandError>(found.map(|it| it.data.unwrap_or_default().into_keys()))
+    };
+    let options = (set.spec.options.clone()).with_annotations(set.metadata.annotations.as_ref());
+    let own = options
+        .ok()
+        .and_then(|it| it.secret_refs)
+        .unwrap_or_default();
+    for reference in &variations.secret_refs {
+        let mut wanted = reference.target.clone();
+        if wanted.namespace.as_deref() == old {
+            wanted.namespace = Some(new.to_owned());
+        }
+        let stored = (variations.secret_snapshots.get(&reference.name)).unwrap_or(&reference.name);
+        let mut holders = own.iter().filter(|it| it.target == wanted).peekable();
+        if holders.peek().is_none() {
+            continue;
+        }
+        let Some(mut missing) = keys(source, stored).await?.map(BTreeSet::from_iter) else {
+            print::note(format_args!(
+                "the keys of Secret {} are not compared, because you cannot read those of {source}",
+                wanted.name
+            ));
+            continue;
+        };
+        for holder in holders {
+            for key in keys(target, &holder.name).await?.into_iter().flatten() {
+                missing.remove(&key);
+            }
+        }
+        if !missing.is_empty() {
+            return Err(target.refused(format_args!(
+                "its Secret {} lacks the keys {}, which {source} has; give it values for those \
+                 first, or copy all values with --copy-secrets",
+                wanted.name,
+                some_of(&missing)
+            )));
+        }
+    }
+    Ok(())
 }

@@ -7,8 +7,11 @@ use muster_api::constants::PAUSED_ANNOTATION;
 use muster_api::placement::Placement;
 use muster_apiserver::{ApiServer, Storage};
 
-use super::*;
 use muster_ctl::access::Access;
+use serde_json::json;
+
+use super::*;
+use crate::cli::client::proposal::{Proposal, write};
 
 #[derive(Debug, Parser)]
 #[command(no_binary_name = true)]

@@ -20,23 +20,26 @@ use serde_json::value::{RawValue, to_raw_value};
 use super::plan::Plan;
 use super::sides::{manifests, parse};
 
+pub(super) const SETS: (&str, &str) = (WORK_GROUP_NAME, "manifestworkreplicasets");
+
+/// Returns whether the user has a right in the namespace of a set.
+pub(super) async fn may(target: &Target, verb: &str, (group, resource): (&str, &str)) -> bool {
+    let mut review = SelfSubjectAccessReview::default();
+    review.spec.resource_attributes = Some(ResourceAttributes {
+        verb: Some(verb.to_owned()),
+        group: Some(group.to_owned()),
+        resource: Some(resource.to_owned()),
+        namespace: Some(target.access.namespace.clone()),
+        ..ResourceAttributes::default()
+    });
+    let api = Api::all(target.access.client.clone());
+    let answer = api.create(&PostParams::default(), &review).await;
+    answer.is_ok_and(|it| it.status.is_some_and(|it| it.allowed))
+}
+
 /// Returns whether the user is such a one.
 pub(super) async fn is_previewer(target: &Target) -> bool {
-    let may = async |verb: &str, group: &str, resource: &str| {
-        let mut review = SelfSubjectAccessReview::default();
-        review.spec.resource_attributes = Some(ResourceAttributes {
-            verb: Some(verb.to_owned()),
-            group: Some(group.to_owned()),
-            resource: Some(resource.to_owned()),
-            namespace: Some(target.access.namespace.clone()),
-            ..ResourceAttributes::default()
-        });
-        let api = Api::all(target.access.client.clone());
-        let answer = api.create(&PostParams::default(), &review).await;
-        answer.is_ok_and(|it| it.status.is_some_and(|it| it.allowed))
-    };
-    !may("get", "", "secrets").await
-        && may("preview", WORK_GROUP_NAME, "manifestworkreplicasets").await
+    !may(target, "get", ("", "secrets")).await && may(target, "preview", SETS).await
 }
 
 fn secrets<'a>(specs: impl IntoIterator<Item = &'a Arc<RawValue>>) -> BTreeSet<String> {

@@ -32,6 +32,9 @@ use super::plan::Plan;
 use super::sides::{Contents, Sides, manifests, parse};
 use crate::cli::client::interrupt::interruptible;
 
+/// How long a change waits for dry runs, before it goes by the manifests.
+pub(super) const REMOVALS_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The hub has to store the questions. Clusters beyond this many bytes get an estimate.
 const MAX_QUESTION_BYTES: usize = 256 << 20;
 

@@ -22,7 +22,7 @@ use muster_ctl::parts;
 use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
 use muster_fleet::blueprint::FirstConfigs;
-use muster_fleet::blueprint::{ClusterValues, Patcher, Variations};
+use muster_fleet::blueprint::{Blueprint, ClusterValues, Patcher, Variations};
 use muster_fleet::release::{Releases, RevisionId};
 use muster_fleet::replicaset::{Progress, SetConfig, pending_removal};
 use muster_query::relay::View;
@@ -31,7 +31,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::selection::selected;
+use super::selection::{self, Selections, selected};
 use super::sides::{Sides, Work, parse};
 use crate::cli::client::pagination::list_each;
 
@@ -50,6 +50,10 @@ pub(crate) struct Plan {
     pub(super) is_relayed: bool,
     /// Whether it has no values of Secrets.
     pub(super) is_preview: bool,
+    /// The new blueprint, with its parts.
+    pub(super) blueprint: Option<Arc<Blueprint>>,
+    /// What the placements would select.
+    pub(super) selections: Selections,
 }
 
 /// What the hub knows of the clusters: their values, and whether they are offline.
@@ -116,8 +120,8 @@ impl Plan {
         let mut clusters = existing(target, view).await?;
         let patcher: Patcher = |object, patch| Ok(muster_apiserver::patch_object(object, patch)?);
         let is_wanted = |cluster: &String| only.is_empty() || only.contains(cluster);
-        for cluster in selected(target, objects, view)
-            .await?
+        let selections = selection::read(target, objects, view).await?;
+        for cluster in selection::clusters(&selections)
             .into_iter()
             .filter(is_wanted)
         {
@@ -144,6 +148,8 @@ impl Plan {
             labels: config.labels,
             is_relayed: view.is_some(),
             is_preview,
+            blueprint: Some(blueprint.into()),
+            selections,
             is_protected: config.protects_data == Some(true) || plan.is_protected,
             ..plan
         })
@@ -223,6 +229,12 @@ impl Plan {
             is_estimate: true,
             ..Self::default()
         })
+    }
+
+    /// Returns whether a workload would get new pods, going by one cluster.
+    pub(super) fn replaces_pods(&self) -> bool {
+        let staying = self.clusters.values().filter(|it| !it.new.is_empty());
+        (staying.min_by_key(|it| it.old.is_empty())).is_some_and(Sides::replaces_pods)
     }
 
     /// Returns whether the set would leave a cluster.

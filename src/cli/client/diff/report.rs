@@ -1,5 +1,6 @@
 //! Prints each distinct diff once, with the clusters that have it.
 
+use std::borrow::Borrow;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,6 +10,15 @@ use serde_json::{Value, json};
 
 /// The most cluster names in a heading.
 const MAX_NAMES: usize = 5;
+
+/// Returns a text such as `2 clusters (a, b)`.
+pub(super) fn counted(clusters: &[impl Borrow<str>]) -> String {
+    let count = clusters.len();
+    let names = clusters[..count.min(MAX_NAMES)].join(", ");
+    let s = if count == 1 { "" } else { "s" };
+    let more = if count > MAX_NAMES { ", …" } else { "" };
+    format!("{count} cluster{s} ({names}{more})")
+}
 
 /// The preview of each cluster.
 pub(crate) struct Report(BTreeMap<String, Preview>);
@@ -111,11 +121,8 @@ impl fmt::Display for Report {
             return f.write_str("no clusters are selected");
         }
         for (index, (body, clusters)) in self.groups().iter().enumerate() {
-            let (count, gap) = (clusters.len(), if index == 0 { "" } else { "\n\n" });
-            let names = clusters[..count.min(MAX_NAMES)].join(", ");
-            let s = if count == 1 { "" } else { "s" };
-            let more = if count > MAX_NAMES { ", …" } else { "" };
-            write!(f, "{gap}in {count} cluster{s} ({names}{more}){body}")?;
+            let gap = if index == 0 { "" } else { "\n\n" };
+            write!(f, "{gap}in {}{body}", counted(clusters))?;
         }
         Ok(())
     }

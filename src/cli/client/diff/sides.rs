@@ -7,7 +7,7 @@ use muster_api::work::ManifestWorkStatus;
 use muster_contract::conditions::notes::LEAVING;
 use muster_contract::consent::key_of;
 use muster_contract::inventory::Item;
-use muster_fleet::blueprint::RenderError;
+use muster_fleet::blueprint::{RenderError, is_restartable};
 use muster_work::preview::{Manifests, Preview};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -90,6 +90,20 @@ impl Sides {
             old: Manifests::new(old),
             new: Manifests::new(new),
         }
+    }
+
+    /// Returns whether a workload is new, or gets another pod template.
+    pub(super) fn replaces_pods(&self) -> bool {
+        let pods = |all: Vec<Value>| {
+            let workloads = all.into_iter().filter(is_restartable);
+            workloads
+                .map(|mut it| (key_of(&it), it["spec"]["template"].take()))
+                .collect::<Vec<_>>()
+        };
+        let old = pods(manifests(self.old.iter().map(|it| &it.spec)));
+        pods(manifests(&self.new))
+            .iter()
+            .any(|it| !old.contains(it))
     }
 
     /// Returns the options under which objects would leave, as a spec without manifests.

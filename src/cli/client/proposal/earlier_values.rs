@@ -10,7 +10,7 @@ use muster_ctl::parts;
 use muster_ctl::print;
 use muster_ctl::revisions::restored_revision;
 use muster_ctl::target::Target;
-use muster_fleet::application::{EarlierValues, secret_prefix};
+use muster_fleet::application::{EarlierValues, masked_part, secret_prefix};
 use muster_fleet::blueprint::Variations;
 use muster_fleet::replicaset::{Pins, stored_template, stored_variations};
 use muster_yaml::documents::Document;
@@ -20,10 +20,12 @@ pub(super) async fn earlier_values(
     target: &Target,
     set: &ManifestWorkReplicaSet,
     documents: &[Document],
+    reads_secrets: bool,
 ) -> Result<EarlierValues, CommandError> {
     let secrets = documents.iter().filter(|it| it.kind() == "Secret");
     let names: BTreeSet<_> = secrets.map(Document::name).collect();
     let mut values = EarlierValues::default();
+    values.are_unread = !reads_secrets;
     if names.is_empty() {
         return Ok(values);
     }
@@ -48,6 +50,9 @@ pub(super) async fn earlier_values(
         restarted_at: None,
     };
     Box::pin(add_stored(target, &variations, &names, &mut values)).await?;
+    if !reads_secrets {
+        return Ok(values);
+    }
 
     // After a rollback, the spec has the values of the failed release.
     match Box::pin(restored_revision(target, set)).await {
@@ -93,8 +98,12 @@ async fn add_stored(
         let Some(part) = part.map_err(failed_to(format!("read part {name}")))? else {
             continue;
         };
-        let part = Box::pin(parts::reveal(target, part, &[])).await?;
-        let manifests = part.data.0["manifests"].as_array();
+        let data = if values.are_unread {
+            masked_part(&part)
+        } else {
+            Box::pin(parts::reveal(target, part, &[])).await?.data.0
+        };
+        let manifests = data["manifests"].as_array();
         for manifest in manifests.into_iter().flatten() {
             values.add_manifest(manifest);
         }
@@ -102,7 +111,8 @@ async fn add_stored(
     let prefix = secret_prefix(&target.name);
     for reference in &variations.secret_refs {
         let own = &reference.name;
-        if own.starts_with(&prefix) && names.contains(&*reference.target.name) {
+        if !values.are_unread && own.starts_with(&prefix) && names.contains(&*reference.target.name)
+        {
             let name = variations.secret_snapshots.get(own).unwrap_or(own);
             let stored = target.api::<Secret>().get_opt(name).await;
             let stored = stored.map_err(failed_to(format!("read Secret {name}")))?;

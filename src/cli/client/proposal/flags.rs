@@ -10,11 +10,12 @@ use muster_api::rollout::RolloutType;
 use muster_api::set_options::{Gate, OfflinePolicy, OnFailure, Override};
 use muster_apimachinery::labels::{ParseError, Selector};
 use muster_apimachinery::validation::{is_dns_label, is_dns_subdomain};
-use muster_fleet::application::{Changes, Clusters, Edit, Stage};
+use muster_fleet::application::{Changes, Clusters, Edit, Members, Stage, Turns};
 use muster_yaml::documents::{self, ReadError};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::origin::Origin;
 use crate::cli::client::completion;
 use muster_ctl::input;
 use muster_ctl::value_parsers::{ValueError, duration};
@@ -27,10 +28,10 @@ pub(crate) struct FileArgs {
     pub files: Vec<PathBuf>,
     /// Read subdirectories too.
     #[arg(short = 'R', long)]
-    pub(super) recursive: bool,
+    pub recursive: bool,
 }
 
-/// What to change in the set. Whatever is absent stays as it is.
+/// What to change in the set. Whatever is absent stays as it is, unless they come from a file.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 #[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct SetFlags {
@@ -52,8 +53,9 @@ pub(crate) struct SetFlags {
     /// Start with the selected clusters that have these labels. An empty value removes the group.
     #[arg(long, value_name = "SELECTOR", value_parser = canary, conflicts_with = "placements")]
     canary: Option<Edit<LabelSelector>>,
-    /// Give the release to these clusters after those of the stage before: NAME=SELECTOR
-    /// (repeatable). A new set without -l has just these clusters. An empty value removes the stages.
+    /// Give the release to these clusters after those of the stage before: NAME=SELECTOR, or
+    /// NAME=COUNT such as early=10% (repeatable). A new set without -l has just the selected clusters.
+    /// An empty value removes the stages.
     #[arg(long = "stage", value_name = "STAGE", value_parser = stage, conflicts_with_all = ["placements", "canary"])]
     stages: Vec<Edit<Stage>>,
     /// Replace variables such as ${cluster.name} in the manifests.
@@ -62,7 +64,7 @@ pub(crate) struct SetFlags {
     /// A YAML or JSON file with patches for some clusters. An empty value removes them.
     #[arg(long, value_name = "FILE", value_parser = overrides)]
     overrides: Option<Edit<Vec<Override>>>,
-    /// How the clusters take turns. A new set has all, or per-group with --canary or --stage.
+    /// How the clusters take turns. A new set has growing, or per-group with --canary or --stage.
     #[arg(long, value_enum)]
     strategy: Option<Strategy>,
     /// How many clusters may be in progress, such as 2 or 10%. Implies --strategy progressive.
@@ -88,8 +90,8 @@ pub(crate) struct SetFlags {
     /// (repeatable). manual=STAGE waits only before that stage. An empty value removes the gates.
     #[arg(long = "gate", value_name = "GATE", value_parser = gate)]
     gates: Vec<Edit<Gate>>,
-    /// In each cluster, wait until this set is healthy there (repeatable). An empty value removes
-    /// the dependencies.
+    /// In each cluster, wait until this set is healthy there: NAME or NAMESPACE/NAME (repeatable).
+    /// An empty value removes the dependencies.
     #[arg(long, value_name = "SET", value_parser = dependency, add = completion::sets())]
     depends_on: Vec<Edit<String>>,
     /// With false, delete data without a consent, as a preview environment should. A set starts
@@ -113,10 +115,18 @@ pub(crate) struct SetFlags {
     part_objects: Option<std::num::NonZeroUsize>,
     #[arg(skip)]
     adopts: bool,
+    /// Whether they describe the whole application.
+    #[arg(skip)]
+    pub(crate) is_complete: bool,
+    /// The tree that they come from.
+    #[arg(skip)]
+    pub(crate) origin: Option<Origin>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Strategy {
+    /// An update goes to one cluster, then to a tenth, then to the rest.
+    Growing,
     /// Every cluster at once.
     #[value(alias = "All")]
     All,
@@ -184,8 +194,38 @@ impl SetFlags {
         }
     }
 
+    /// Returns the flags that hold for one change, and so have no place in a file.
+    pub(crate) fn orders(&self) -> Self {
+        Self {
+            take_over: self.take_over,
+            replace_secrets: self.replace_secrets.clone(),
+            part_objects: self.part_objects,
+            ..Self::default()
+        }
+    }
+
+    /// Adds the [orders](Self::orders) of the command line to the flags of a file.
+    pub(crate) fn add_orders(&mut self, given: &Self) {
+        self.take_over = given.take_over;
+        self.replace_secrets.clone_from(&given.replace_secrets);
+    }
+
+    pub(crate) const fn replaces_secrets(&self) -> bool {
+        !self.replace_secrets.is_empty()
+    }
+
+    /// Returns the entries of `--depends-on`.
+    pub(crate) fn needs(&self) -> Vec<String> {
+        let mut needs = None;
+        list(&self.depends_on).apply(&mut needs);
+        needs.unwrap_or_default()
+    }
+
     pub(super) fn kept_values(&self) -> Edit<Vec<String>> {
-        list(&self.keep_values)
+        match list(&self.keep_values) {
+            Edit::Keep if self.is_complete => Edit::Clear,
+            edit => edit,
+        }
     }
 
     pub(in crate::cli::client) fn changes(&self) -> Changes {
@@ -193,6 +233,7 @@ impl SetFlags {
         let selector = self.selector.clone().or(everything);
         let named = Some(self.placements.clone()).filter(|it| !it.is_empty());
         Changes {
+            is_complete: self.is_complete,
             part_objects: self.part_objects.map(Into::into),
             clusters: selector
                 .map(Clusters::Selector)
@@ -202,9 +243,10 @@ impl SetFlags {
             substitute: self.substitute,
             overrides: self.overrides.clone().unwrap_or_default(),
             strategy: self.strategy.map(|it| match it {
-                Strategy::All => RolloutType::All,
-                Strategy::Progressive => RolloutType::Progressive,
-                Strategy::PerGroup => RolloutType::ProgressivePerGroup,
+                Strategy::Growing => Turns::Growing,
+                Strategy::All => Turns::Of(RolloutType::All),
+                Strategy::Progressive => Turns::Of(RolloutType::Progressive),
+                Strategy::PerGroup => Turns::Of(RolloutType::ProgressivePerGroup),
             }),
             max_concurrency: self.max_concurrency.clone(),
             max_failures: self.max_failures.clone(),
@@ -282,7 +324,8 @@ fn dependency(text: &str) -> Result<Edit<String>, ValueError> {
     if text.is_empty() {
         return Ok(Edit::Clear);
     }
-    name(text, is_dns_subdomain, "ManifestWorkReplicaSet").map(Edit::Set)
+    let is_name = |it: &str| it.splitn(2, '/').all(is_dns_subdomain);
+    name(text, is_name, "ManifestWorkReplicaSet").map(Edit::Set)
 }
 
 fn secret(text: &str) -> Result<Edit<String>, ValueError> {
@@ -320,7 +363,9 @@ fn stage(text: &str) -> Result<Edit<Stage>, FlagError> {
     if text.is_empty() {
         return Ok(Edit::Clear);
     }
-    let example = FlagError::Expected("NAME=SELECTOR, such as staging=env=staging");
+    let example = FlagError::Expected(
+        "NAME=SELECTOR or NAME=COUNT, such as staging=env=staging or early=10%",
+    );
     let (name, selector) = text.split_once('=').ok_or(example)?;
     // Gates and approvals have other uses for these.
     let is_taken = ["rest", "mass-removal", "maintenance-windows"].contains(&name);
@@ -329,8 +374,14 @@ fn stage(text: &str) -> Result<Edit<Stage>, FlagError> {
             "a name of two or more lowercase letters, digits and dashes that is no number, and not rest",
         ));
     }
-    let (name, selector) = (name.to_owned(), required_selector(selector)?);
-    Ok(Edit::Set(Stage { name, selector }))
+    let is_size = selector.ends_with('%') || selector.parse::<i64>().is_ok();
+    let members = if is_size {
+        Members::Size(count(selector)?)
+    } else {
+        Members::Selector(required_selector(selector)?)
+    };
+    let name = name.to_owned();
+    Ok(Edit::Set(Stage { name, members }))
 }
 
 /// Reads a list of overrides, an object with `overrides`, or one override in each document.
@@ -349,6 +400,8 @@ fn overrides(path: &str) -> Result<Edit<Vec<Override>>, FlagError> {
             one => entries.push(one),
         }
     }
+    // An entry that lacks its dash would replace the one before it.
+    documents::unique_keys(path, &bytes)?;
     let read = |(at, entry): (usize, &Value)| {
         let refused = |problem: &dyn Display| refused(&format_args!("overrides[{at}]: {problem}"));
         let typed = Override::deserialize(entry).map_err(|error| refused(&error))?;
@@ -497,6 +550,8 @@ mod tests {
             ("--target-namespace=a.b", "not a namespace name"),
             ("--keep-values=a,b", "not a Secret name"),
             ("--replace-secret=", "not a Secret name"),
+            ("--stage=early=101%", "a number or a percentage"),
+            ("--depends-on=a/b/c", "not a ManifestWorkReplicaSet name"),
             ("--gate=later", "expected manual"),
             ("--gate={type: Manual, deadlin: 1h}", "no field deadlin"),
         ] {

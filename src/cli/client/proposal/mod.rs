@@ -3,7 +3,9 @@
 mod earlier_values;
 mod flags;
 mod keys;
+mod origin;
 mod secrets;
+pub(super) mod write;
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::Api;
@@ -21,6 +23,8 @@ use serde::de::DeserializeOwned;
 use self::earlier_values::earlier_values;
 pub(super) use self::flags::{FileArgs, SetFlags};
 use self::keys::KeysAtRisk;
+pub(super) use self::origin::Origin;
+use self::origin::TREE_ANNOTATION;
 use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::target::Target;
 use muster_ctl::{fetch, input, print};
@@ -33,8 +37,12 @@ pub(super) struct Proposal {
     pub(super) size: usize,
     /// The Secrets whose values data may need.
     pub(super) keys: KeysAtRisk,
+    /// Whether the command has `--take-over`.
+    pub(super) takes_over: bool,
     /// Why the set is changed.
     pub(super) message: Option<String>,
+    /// Whether the hub has it as it is. [`write::check`] finds that out.
+    pub(super) is_stored: bool,
 }
 
 impl FileArgs {
@@ -114,6 +122,33 @@ async fn own_placement(
     read(&Objects::placement_name(&target.name)).await
 }
 
+/// Returns the namespace of the executor, if the set is a team's.
+pub(super) async fn executor_namespace(target: &Target) -> Option<String> {
+    let namespaces = Api::<Namespace>::all(target.access.client.clone());
+    let own = namespaces
+        .get_metadata(&target.access.namespace)
+        .await
+        .ok()?;
+    let executor = own.labels().get(EXECUTOR_LABEL)?;
+    executor.split('.').next().map(str::to_owned)
+}
+
+/// Notes the tree of a set. Two trees would undo each other's changes, and prune each other's sets.
+fn claim(set: &mut ManifestWorkReplicaSet, origin: Option<&Origin>) -> Result<(), CommandError> {
+    let other =
+        Origin::read(&set.metadata).filter(|it| origin.is_none_or(|own| own.name != it.name));
+    if let Some(Origin { name: tree, .. }) = other {
+        let (namespace, name) = (set.namespace().unwrap_or_default(), set.name_any());
+        return Err(CommandError::Refused(format!(
+            "mwrs {namespace}/{name}: it belongs to the tree {tree}; to move it, run kubectl annotate \
+             mwrs {name} -n {namespace} {TREE_ANNOTATION}-"
+        )));
+    }
+    let annotation = origin.map(|it| (TREE_ANNOTATION.to_owned(), it.to_string()));
+    set.annotations_mut().extend(annotation);
+    Ok(())
+}
+
 impl Proposal {
     /// Says so if the hub would hold the change, because it drops workloads or data.
     pub(super) fn announce_brake(&self) {
@@ -134,31 +169,28 @@ impl Proposal {
         flags: &SetFlags,
         reads_secrets: bool,
     ) -> Result<Self, CommandError> {
-        let (client, namespace) = (&target.access.client, &target.access.namespace);
         let existing = fetch::get(&target.sets(), &target.name).await;
         let existing = existing.map_err(|source| target.failed("read", source))?;
         let placement = own_placement(target, existing.as_ref()).await?;
-        let own = Api::<Namespace>::all(client.clone())
-            .get_metadata(namespace)
-            .await
-            .ok();
-        let executor = own.as_ref().and_then(|it| it.labels().get(EXECUTOR_LABEL));
+        let home = executor_namespace(target).await;
         let mut earlier = EarlierValues::default();
-        if let Some(set) = existing.as_ref().filter(|_| reads_secrets) {
-            earlier = Box::pin(earlier_values(target, set, &documents)).await?;
-            earlier.are_doubtful = target.is_held(set).await;
+        if let Some(set) = &existing {
+            earlier = Box::pin(earlier_values(target, set, &documents, reads_secrets)).await?;
+            earlier.are_doubtful = reads_secrets && target.is_held(set).await;
         }
         let mut proposal = Self::new(
-            (namespace, &target.name),
+            (&target.access.namespace, &target.name),
             existing,
             placement,
             documents,
             flags,
-            executor.and_then(|it| it.split('.').next()),
+            home.as_deref(),
             &earlier,
         )?;
         if reads_secrets {
             proposal.name_secrets(target).await?;
+        } else {
+            proposal.assume_same_secrets();
         }
         Ok(proposal)
     }
@@ -182,9 +214,12 @@ impl Proposal {
         let mut set = existing.clone().unwrap_or_default();
         set.metadata.namespace = Some(namespace.to_owned());
         set.metadata.name = Some(name.to_owned());
+        if flags.is_complete {
+            claim(&mut set, flags.origin.as_ref())?;
+        }
         let target = flags.target_namespace.as_deref();
         let target = target
-            .or(target_namespace(&set))
+            .or(target_namespace(&set).filter(|_| !flags.is_complete))
             .or(home)
             .unwrap_or("default");
         let mut bundle = Bundle::new(documents, target).map_err(CommandError::usage)?;
@@ -200,12 +235,22 @@ impl Proposal {
         bundle.warnings.iter().for_each(print::note);
         let keys = KeysAtRisk::find(&mut bundle, &mut set, flags, earlier)?;
         let objects = Objects::new(set, placement, &bundle, &flags.changes());
+        let objects = objects.map_err(CommandError::usage)?;
+        if objects.set.spec.options.substitute.is_none()
+            && let Some(object) = bundle.first_with_variable()
+        {
+            print::note(format_args!(
+                "{object}: its ${{cluster.…}} is shipped as text; --substitute replaces variables"
+            ));
+        }
         Ok(Self {
-            objects: objects.map_err(CommandError::usage)?,
+            objects,
             existing,
             size: bundle.objects(),
             keys,
+            takes_over: flags.changes().take_over,
             message: None,
+            is_stored: false,
         })
     }
 

@@ -89,6 +89,21 @@ impl Proposal {
         Ok(())
     }
 
+    /// Gives the Secrets the names that they have in the set, for a user who cannot compare their values.
+    pub(super) fn assume_same_secrets(&mut self) {
+        let earlier = self
+            .existing
+            .iter()
+            .flat_map(own_secrets)
+            .collect::<Vec<_>>();
+        for index in 0..self.objects.secrets.len() {
+            let stem = self.objects.secrets[index].name_any();
+            if let Some(name) = earlier.iter().find(|it| it.starts_with(&stem)) {
+                self.objects.rename_secret(index, name);
+            }
+        }
+    }
+
     /// Writes the Secrets. They go with their `owner`.
     pub(crate) async fn write_secrets(
         &self,

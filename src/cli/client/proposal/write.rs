@@ -24,7 +24,7 @@ use muster_fleet::replicaset::FORMER_PLACEMENTS_ANNOTATION;
 use muster_fleet::rollout::CANARY;
 use serde_json::{Value, json};
 
-use crate::cli::client::proposal::Proposal;
+use super::Proposal;
 
 const MANAGER: &str = "muster-apply";
 const CHANGED_MEANWHILE: &str = "another client has changed it meanwhile; apply again";
@@ -77,7 +77,8 @@ pub(in crate::cli::client) async fn check(
     let is_same = |old: &ManifestWorkReplicaSet| {
         old.metadata.generation == stored.metadata.generation && lasting(old).eq(lasting(new))
     };
-    if !old.is_some_and(is_same) {
+    proposal.is_stored = old.is_some_and(is_same);
+    if !proposal.is_stored {
         let signature = signature(target, proposal.message.take()).await;
         (new.annotations_mut()).insert(PROVENANCE_ANNOTATION.to_owned(), signature);
     }
@@ -103,7 +104,7 @@ pub(in crate::cli::client) async fn write(
     for placement in &objects.placements {
         is_changed |= placement.uid().is_none();
         let staged = stage_placement(target, placement, existing).await?;
-        await_decisions(target, &staged, &objects.set).await?;
+        await_decisions(target, &staged).await;
     }
     let set = write_set(target, proposal, false).await?;
     // Meanwhile the hub may have removed what an old revision or an earlier attempt had left behind.
@@ -203,11 +204,7 @@ async fn own_placement(
 }
 
 /// Keeps the new template from starting on half of the decisions, which may lack the canary group.
-async fn await_decisions(
-    target: &Target,
-    placement: &Placement,
-    set: &ManifestWorkReplicaSet,
-) -> Result<(), CommandError> {
+async fn await_decisions(target: &Target, placement: &Placement) {
     let (api, name) = (target.api::<Placement>(), placement.name_any());
     // OCM's scheduler reports no generation.
     let is_current = |status: &PlacementStatus| {
@@ -225,40 +222,27 @@ async fn await_decisions(
     });
     let Ok(status) = decided.await else {
         print::note(format_args!("placement {name} has no decisions yet"));
-        return Ok(());
+        return;
     };
     if status.number_of_selected_clusters == 0 {
         print::note(format_args!("placement {name} selects no cluster"));
-        return Ok(());
+        return;
     }
     let is_empty = |name: &String| {
         let mut groups = status.decision_groups.iter();
         !groups.any(|it| it.decision_group_name == *name && it.clusters_count > 0)
     };
     for group in group_names(placement).into_iter().filter(is_empty) {
-        if group != CANARY {
+        if group == CANARY {
+            print::note(
+                "--canary matches none of the selected clusters, so the release waits for one, or for an approval",
+            );
+        } else {
             print::note(format_args!(
                 "stage {group} has none of the selected clusters"
             ));
-            continue;
         }
-        let problem = "--canary matches none of the selected clusters";
-        if has_gate_after_group(set) {
-            return Err(target.refused(format_args!(
-                "{problem}, so no gate would hold them back; correct it, or remove the gates with --gate="
-            )));
-        }
-        print::note(format_args!(
-            "{problem}, so the release waits for one, or for an approval"
-        ));
     }
-    Ok(())
-}
-
-fn has_gate_after_group(set: &ManifestWorkReplicaSet) -> bool {
-    let options = (set.spec.options.clone()).with_annotations(set.metadata.annotations.as_ref());
-    let gates = options.ok().and_then(|it| it.gates).unwrap_or_default();
-    gates.iter().any(|it| it.after.is_some())
 }
 
 /// Fails if the spec has changed since it was read. The hub's frequent writes of the status and of

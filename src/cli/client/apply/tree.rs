@@ -1,0 +1,122 @@
+//! Applies all applications of a tree. Nothing is written until all have passed their checks.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use kube::Client;
+use muster_ctl::error::CommandError;
+use muster_ctl::output::print_line;
+use muster_ctl::target::{CONCURRENT_WRITES, Target};
+use muster_fleet::replicaset::{Progress, progress_line};
+use tokio::sync::watch;
+
+use super::change::{Change, Manner, Shipped};
+use crate::cli::client::confirm::{CANCELLED, Terminal, print_or_refuse};
+use crate::cli::client::delete::Deletion;
+use crate::cli::client::interrupt::interruptible;
+use crate::cli::client::tree::{Loaded, Stale, all_or_errors, in_folder};
+
+/// How long `--wait` without `--timeout` waits for a deletion, as `muster delete` does.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(600);
+
+pub(super) async fn apply(
+    client: &Client,
+    loaded: Loaded,
+    manner: &Manner,
+) -> Result<(), CommandError> {
+    let Loaded {
+        applications,
+        stale,
+    } = loaded;
+    let needs: Vec<_> = applications.iter().map(|it| it.needs.clone()).collect();
+    let checks = stream::iter(applications).map(async |it| {
+        let checked = Box::pin(Change::check(it.target, it.documents, &it.flags, manner)).await;
+        checked.map_err(|error| in_folder(&it.folder, &error))
+    });
+    let mut changes = all_or_errors(checks.buffered(CONCURRENT_WRITES).collect().await)?;
+    confirm_pruning(&stale, manner).await?;
+    // A question reads the works of a set, which takes long in a large fleet.
+    for change in changes
+        .iter_mut()
+        .filter(|it| manner.yes || !it.is_stored())
+    {
+        Box::pin(change.ask(manner)).await?;
+    }
+    let (total, mut shipped) = (changes.len(), Vec::new());
+    for change in changes {
+        let left = total - shipped.len();
+        shipped.push(Box::pin(change.write()).await.map_err(|error| {
+            CommandError::Refused(format!(
+                "{error}; {left} of {total} applications are not applied"
+            ))
+        })?);
+    }
+    // A set that takes the objects of a deleted one over is there first.
+    let timeout = manner
+        .waits
+        .then(|| manner.timeout.unwrap_or(DELETION_TIMEOUT));
+    let deletion = Deletion::of_pruning(manner.yes, timeout);
+    let mut results = Vec::new();
+    for set in &stale.sets {
+        let target = Target::new(client, &set.namespace, &set.name);
+        results.push(Box::pin(deletion.run(&target)).await);
+    }
+    if manner.waits {
+        results.push(interruptible(wait(&shipped, &needs, manner)).await);
+    } else {
+        results.extend(shipped.into_iter().map(Shipped::leave));
+    }
+    all_or_errors(results).map(drop)
+}
+
+/// Lists the sets that `--prune` deletes, and asks on a terminal.
+async fn confirm_pruning(stale: &Stale, manner: &Manner) -> Result<(), CommandError> {
+    if stale.sets.is_empty() {
+        return Ok(());
+    }
+    let listed = format!("deleting these applications, whose folders are gone:\n{stale}");
+    if let Some(terminal) = Terminal::open(manner.yes) {
+        let agrees = terminal.agrees_to(&listed, "Delete them?").await?;
+        return agrees
+            .then_some(())
+            .ok_or_else(|| CommandError::Refused(CANCELLED.to_owned()));
+    } else if !manner.yes {
+        stale.refuse_majority()?;
+    }
+    print_or_refuse(listed)
+}
+
+/// Follows all rollouts, and then prints a line for each. `needs` has the positions of their dependencies.
+async fn wait(all: &[Shipped], needs: &[Vec<usize>], manner: &Manner) -> Result<(), CommandError> {
+    let failed = watch::Sender::new(BTreeSet::new());
+    let follow = async |(at, shipped): (usize, &Shipped)| {
+        // The hub gives a set to no cluster while one that it depends on has failed.
+        let blocked = async {
+            let is_failed = |it: &&usize| failed.borrow().contains(*it);
+            let mut changes = failed.subscribe();
+            while !needs[at].iter().any(|it| is_failed(&it)) && changes.changed().await.is_ok() {}
+            let set = shipped.target.get().await?;
+            match Progress::from_set(&set) {
+                Progress::Ready => Ok(()),
+                _ => Err(CommandError::Incomplete(progress_line(&set))),
+            }
+        };
+        let ended = tokio::select! {
+            ended = shipped.wait(manner) => ended,
+            ended = blocked => ended,
+        };
+        if ended.is_err() {
+            failed.send_modify(|all| all.extend([at]));
+        }
+        ended
+    };
+    let results = join_all(all.iter().enumerate().map(follow)).await;
+    let done = results.iter().filter(|it| it.is_ok()).count();
+    let printed = print_line(format_args!(
+        "{done} of {} applications are rolled out",
+        all.len()
+    ));
+    all_or_errors(results).and(printed)
+}

@@ -1,0 +1,330 @@
+//! All that a diff says about one set: its objects, its rules, its rollout, and what would refuse it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use kube::ResourceExt;
+use muster_api::placement::Placement;
+use muster_api::set::ManifestWorkReplicaSet;
+use muster_ctl::error::{CommandError, failed_to};
+use muster_ctl::output::{Format, document, print_line};
+use muster_ctl::revisions::readable_history;
+use muster_ctl::target::Target;
+use muster_ctl::{fetch, print};
+use muster_fleet::application::{Objects, RuleChange, changed_rules};
+use muster_fleet::blueprint::template_id;
+use muster_fleet::rehearsal::Timeline;
+use muster_fleet::release::Failure;
+use muster_fleet::replicaset::written_hash;
+use muster_work::preview::Preview;
+use muster_yaml::documents::Document;
+use serde_json::{Value, json};
+
+use super::dry_runs::{self, REMOVALS_TIMEOUT, Scope};
+use super::plan::Plan;
+use super::refusals::{self, Means};
+use super::rehearsal::Forecast;
+use super::report::Report;
+use super::{blind, successors};
+use crate::cli::client::proposal::{Proposal, SetFlags};
+
+/// How long a command waits for dry runs, unless the user says that.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How closely a review looks.
+#[derive(Debug)]
+pub(crate) struct Scrutiny<'a> {
+    /// The clusters to compare. Empty means all.
+    pub(super) clusters: &'a [String],
+    pub(super) timeout: Duration,
+    /// Whether it asks no cluster about a set that stays as it is.
+    pub(super) skips_unchanged: bool,
+    /// By `NAMESPACE/NAME`, the rollouts of the sets that change before this one.
+    pub(super) timelines: BTreeMap<String, Timeline>,
+}
+
+impl Scrutiny<'_> {
+    pub(crate) fn new(timeout: Option<Duration>) -> Self {
+        Self {
+            clusters: &[],
+            timeout: timeout.unwrap_or(DEFAULT_TIMEOUT),
+            skips_unchanged: false,
+            timelines: BTreeMap::new(),
+        }
+    }
+}
+
+/// What a review has found, from the best to the worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Outcome {
+    NoChanges,
+    Changes,
+    Errors,
+}
+
+impl Outcome {
+    /// Returns the result of `--dry-run`, for which changes are a success.
+    pub(crate) fn of_dry_run(self, subject: impl fmt::Display) -> Result<(), CommandError> {
+        match self {
+            Self::Errors => Err(CommandError::Refused(format!(
+                "{subject}: the dry run has errors"
+            ))),
+            Self::NoChanges | Self::Changes => Ok(()),
+        }
+    }
+}
+
+/// See the module documentation.
+#[derive(Default)]
+pub(crate) struct Review {
+    /// `None` if the set stays as it is, and no cluster was asked.
+    report: Option<Report>,
+    is_protected: bool,
+    /// Whether the set would be created, or get other manifests.
+    is_revised: bool,
+    rules: Vec<RuleChange>,
+    pub(super) forecast: Option<Forecast>,
+    /// Why an apply would be refused.
+    refusal: Option<CommandError>,
+}
+
+impl Review {
+    /// Reviews an apply of these manifests.
+    pub(crate) async fn of_manifests(
+        target: &Target,
+        documents: Vec<Document>,
+        flags: &SetFlags,
+        scrutiny: &Scrutiny<'_>,
+    ) -> Result<Self, CommandError> {
+        let is_previewer = Box::pin(blind::is_previewer(target)).await;
+        let mut proposal = Proposal::read(target, documents, flags, !is_previewer).await?;
+        proposal.announce_brake();
+        let means = Means {
+            may_write: !is_previewer && blind::may(target, "patch", blind::SETS).await,
+            may_ask: !is_previewer && !scrutiny.timeout.is_zero(),
+        };
+        let refusal = Box::pin(refusals::check(target, &mut proposal, means)).await;
+        let (old, new) = (proposal.existing.as_ref(), &proposal.objects);
+        match Box::pin(Self::read(target, old, new, is_previewer, scrutiny)).await {
+            Ok(review) => Ok(Self {
+                refusal: refusal.err(),
+                ..review
+            }),
+            Err(error) => Err(refusal.err().unwrap_or(error)),
+        }
+    }
+
+    /// Reviews a set that a user has written.
+    pub(super) async fn of_set(
+        target: &Target,
+        new: &Objects,
+        scrutiny: &Scrutiny<'_>,
+    ) -> Result<Self, CommandError> {
+        let is_previewer = Box::pin(blind::is_previewer(target)).await;
+        let old = fetch::get(&target.sets(), &target.name).await;
+        let old = old.map_err(|source| target.failed("read", source))?;
+        Box::pin(Self::read(
+            target,
+            old.as_ref(),
+            new,
+            is_previewer,
+            scrutiny,
+        ))
+        .await
+    }
+
+    /// Reviews a plan, without a rollout.
+    pub(crate) async fn of_plan(
+        target: &Target,
+        plan: &Plan,
+        scrutiny: &Scrutiny<'_>,
+    ) -> Result<Self, CommandError> {
+        let previews = preview(target, plan, Scope::All, scrutiny.timeout).await?;
+        Ok(Self {
+            report: Some(Report::new(previews)),
+            is_protected: plan.is_protected,
+            ..Self::default()
+        })
+    }
+
+    async fn read(
+        target: &Target,
+        old: Option<&ManifestWorkReplicaSet>,
+        new: &Objects,
+        is_previewer: bool,
+        scrutiny: &Scrutiny<'_>,
+    ) -> Result<Self, CommandError> {
+        let mut rules = Vec::new();
+        if let Some(old) = old {
+            let before = placements(target, old, &[]).await?;
+            let after = placements(target, &new.set, &new.placements).await?;
+            rules = changed_rules((old, &before), (&new.set, &after));
+            note_failure(target, old, new);
+        }
+        let is_revised = old.is_none_or(|it| written_hash(it).ok() != written_hash(&new.set).ok());
+        if scrutiny.skips_unchanged && !is_revised && rules.is_empty() {
+            if is_previewer && !new.secrets.is_empty() {
+                print::note(format_args!(
+                    "{target}: its Secrets are not compared, because you may not read Secrets"
+                ));
+            }
+            return Ok(Self::default());
+        }
+        let plan = if is_previewer {
+            Box::pin(blind::plan(target, new, scrutiny.clusters)).await?
+        } else {
+            Plan::read(target, new, scrutiny.clusters).await?
+        };
+        let mut review = Self::of_plan(target, &plan, scrutiny).await?;
+        if is_revised || !rules.is_empty() {
+            let forecast = Forecast::read(target, old, new, &plan, &scrutiny.timelines);
+            match Box::pin(forecast).await {
+                Ok(forecast) => review.forecast = forecast,
+                Err(error) => print::note(format_args!("{target}: no rehearsal: {error}")),
+            }
+        }
+        // Only the clusters can tell what a hand-written set means, with the defaults that it leaves out.
+        review.is_revised = is_revised && scrutiny.skips_unchanged;
+        review.rules = rules;
+        Ok(review)
+    }
+
+    pub(super) fn outcome(&self) -> Outcome {
+        if self.refusal.is_some() || self.report.iter().any(Report::has_errors) {
+            Outcome::Errors
+        } else if self.has_changes() {
+            Outcome::Changes
+        } else {
+            Outcome::NoChanges
+        }
+    }
+
+    fn has_changes(&self) -> bool {
+        self.is_revised || !self.rules.is_empty() || self.report.iter().any(Report::has_changes)
+    }
+
+    pub(super) async fn as_json(&self, target: &Target) -> Value {
+        let mut all = (self.report.as_ref()).map_or_else(|| json!({"diffs": []}), Report::as_json);
+        all["hasChanges"] = self.has_changes().into();
+        all["rules"] = json!(self.rules);
+        all["rehearsal"] = json!(self.forecast.as_ref().map(|it| &it.rehearsal));
+        all["refusal"] = json!(self.refusal.as_ref().map(ToString::to_string));
+        if let Ok(set) = target.get().await {
+            all["history"] = Box::pin(readable_history(target, &set)).await.into();
+        }
+        all
+    }
+
+    /// Says what the change needs besides, on standard error.
+    pub(super) fn note(&self) {
+        let report = self.report.as_ref().filter(|_| self.is_protected);
+        if report.is_some_and(Report::has_unprotected_data) {
+            print::note("some agents cannot keep data, so this change needs a yes");
+        } else if report.is_some_and(Report::deletes_data) {
+            print::note("data among these objects is deleted only after a yes, or with --yes");
+        }
+    }
+
+    pub(super) const fn refusal(&self) -> Option<&CommandError> {
+        self.refusal.as_ref()
+    }
+
+    /// Prints the review of a command about one set. Fails with the refusal, if there is one.
+    pub(crate) async fn print(
+        self,
+        target: &Target,
+        format: Option<Format>,
+    ) -> Result<Outcome, CommandError> {
+        let text = match format {
+            Some(format) => document(&self.as_json(target).await, "the diff", format.into())?,
+            None => self.to_string(),
+        };
+        print_for_any_reader(&text)?;
+        self.note();
+        let outcome = self.outcome();
+        self.refusal.map_or(Ok(outcome), Err)
+    }
+}
+
+impl fmt::Display for Review {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.report {
+            Some(report) => report.fmt(f)?,
+            None => f.write_str("no changes")?,
+        }
+        if !self.rules.is_empty() {
+            f.write_str("\n\nchanged rules:")?;
+        }
+        for RuleChange {
+            rule,
+            removed,
+            added,
+        } in &self.rules
+        {
+            (removed.iter()).try_for_each(|it| write!(f, "\n  - {rule}: {it}"))?;
+            (added.iter()).try_for_each(|it| write!(f, "\n  + {rule}: {it}"))?;
+        }
+        (self.forecast.iter()).try_for_each(|it| write!(f, "\n\n{it}"))
+    }
+}
+
+/// A reader that stops early changes no exit code.
+pub(super) fn print_for_any_reader(text: &str) -> Result<(), CommandError> {
+    match print_line(text) {
+        Err(CommandError::Print(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+        printed => printed,
+    }
+}
+
+/// Returns the placements that a set refers to: from `own`, or else from the hub.
+async fn placements(
+    target: &Target,
+    set: &ManifestWorkReplicaSet,
+    own: &[Placement],
+) -> Result<Vec<Placement>, CommandError> {
+    let mut all = Vec::new();
+    for name in set.spec.placement_refs.iter().map(|it| &it.name) {
+        all.extend(match own.iter().find(|it| it.name_any() == *name) {
+            Some(own) => Some(own.clone()),
+            None => (fetch::get(&target.api(), name).await)
+                .map_err(failed_to(format!("read placement {name}")))?,
+        });
+    }
+    Ok(all)
+}
+
+/// Says so if the hub would not release these manifests, because they have failed.
+fn note_failure(target: &Target, old: &ManifestWorkReplicaSet, new: &Objects) {
+    let failure = Failure::read(old.metadata.annotations.as_ref());
+    let revision = target.revision(&new.set).map(|it| template_id(&it));
+    if failure
+        .zip(revision.ok())
+        .is_some_and(|(it, revision)| it.template == revision)
+    {
+        print::note(format_args!(
+            "{target}: these manifests have failed or were aborted, so an apply changes no cluster; \
+             the diff is that of muster rollout retry"
+        ));
+    }
+}
+
+/// Returns what becomes of the objects that leave, for the clusters where they may be data.
+pub(crate) async fn removals(
+    target: &Target,
+    plan: &Plan,
+) -> Result<BTreeMap<String, Preview>, CommandError> {
+    preview(target, plan, Scope::Data, REMOVALS_TIMEOUT).await
+}
+
+async fn preview(
+    target: &Target,
+    plan: &Plan,
+    scope: Scope,
+    timeout: Duration,
+) -> Result<BTreeMap<String, Preview>, CommandError> {
+    let mut previews = dry_runs::preview(target, plan, scope, timeout).await?;
+    Box::pin(successors::keep_wanted(target, &mut previews)).await;
+    Ok(previews)
+}

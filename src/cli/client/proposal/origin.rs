@@ -1,0 +1,37 @@
+//! The folder that a set comes from.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use kube::core::ObjectMeta;
+use serde::{Deserialize, Serialize};
+
+/// Annotation on a set: the tree and the folder that `muster apply` has read it from, by which `--prune`
+/// knows it.
+pub(crate) const TREE_ANNOTATION: &str = "muster.dev/tree";
+
+/// The value of [`TREE_ANNOTATION`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    /// The value of the key `tree`.
+    pub(crate) name: String,
+    /// The default namespace of the command. It tells apart the trees of two teams that have one name,
+    /// and the copies of one tree in two namespaces.
+    pub(crate) home: String,
+    /// The path from the folder of that key.
+    pub(crate) folder: PathBuf,
+}
+
+impl Origin {
+    pub(crate) fn read(set: &ObjectMeta) -> Option<Self> {
+        serde_json::from_str(set.annotations.as_ref()?.get(TREE_ANNOTATION)?).ok()
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let folder = self.folder.to_string_lossy();
+        let value = serde_json::json!({"name": self.name, "home": self.home, "folder": folder});
+        value.fmt(f)
+    }
+}

@@ -1,0 +1,22 @@
+//! A tree of folders in which a `muster.yaml` describes each application.
+//!
+//! ```text
+//! folders ─► files, each on top of its parents ─► flags ─► helm, kubectl or files ─► manifests
+//! ```
+
+mod application;
+mod errors;
+mod file;
+mod folders;
+mod keys;
+mod loading;
+mod order;
+mod pruning;
+mod renderers;
+#[cfg(test)]
+mod tests;
+
+pub(super) use self::errors::{all_or_errors, in_folder};
+pub(super) use self::keys::schema;
+pub(super) use self::loading::{Loaded, Tree};
+pub(super) use self::pruning::Stale;
