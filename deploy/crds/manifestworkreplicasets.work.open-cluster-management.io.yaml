@@ -2,7 +2,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    muster.dev/crd-revision: "9"
+    muster.dev/crd-revision: "10"
   name: manifestworkreplicasets.work.open-cluster-management.io
 spec:
   group: work.open-cluster-management.io
@@ -95,9 +95,7 @@ spec:
                 - Foreground
                 type: string
               dependsOn:
-                description: >-
-                  Names of sets in this namespace that must be healthy in a cluster before this
-                  set is written there. Not in upstream.
+                description: "The sets that must be healthy in a cluster before this set is written there: NAME in this namespace, or NAMESPACE/NAME. Not in upstream."
                 items:
                   type: string
                 maxItems: 16
@@ -150,15 +148,23 @@ spec:
                         end:
                           description: When it closes. A time that is not after the start is on the next day.
                           type: string
+                        except:
+                          description: >-
+                            The dates on which it stays closed, such as `2027-01-01` or
+                            `2027-12-20..2027-12-27`.
+                          items:
+                            type: string
+                          maxItems: 32
+                          type: array
+                          x-kubernetes-list-type: atomic
                         start:
-                          description: When it opens, such as `22:00`.
+                          description: >-
+                            When it opens, such as `22:00`. A window with `except` and no times is open all
+                            day.
                           type: string
                         timeZone:
                           description: A name such as `Europe/Berlin`. Defaults to UTC.
                           type: string
-                      required:
-                      - start
-                      - end
                       type: object
                   required:
                   - type
@@ -166,6 +172,11 @@ spec:
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: atomic
+              growingWaves:
+                description: >-
+                  With the strategy All, whether an update goes to one cluster, then to a tenth
+                  of them, and then to the rest. `muster apply` turns it on. Not in upstream.
+                type: boolean
               healthCheck:
                 description: "When a cluster has succeeded: with Applied once its objects exist, with WellKnown once they are healthy. The default is a setting of the hub. Not in upstream."
                 enum:
@@ -797,6 +808,37 @@ spec:
                   - target
                   type: object
                 maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              sizedStages:
+                description: Stages that have a number or a share of the clusters, in order. Not in upstream.
+                items:
+                  description: >-
+                    Some clusters of a decision group that go before the others, as a group of
+                    their own.
+                  properties:
+                    clusters:
+                      anyOf:
+                      - type: integer
+                      - type: string
+                      description: How many clusters it has, as a number or as a percentage of that decision group.
+                      pattern: ^((100|[0-9]{1,2})%|[0-9]+)$
+                      x-kubernetes-int-or-string: true
+                    group:
+                      description: >-
+                        The name of the decision group. Defaults to the clusters that no named group
+                        has.
+                      maxLength: 63
+                      type: string
+                    name:
+                      description: The name by which gates and approvals know it.
+                      maxLength: 63
+                      type: string
+                  required:
+                  - name
+                  - clusters
+                  type: object
+                maxItems: 16
                 type: array
                 x-kubernetes-list-type: atomic
               substitute:

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_in_a_namespace_are_told_from_other_names() {
+    fn only_addresses_in_the_namespace_are_found() {
         let find = |object: Value| find_address(&object, "test", &["db".to_owned()]);
         for (text, expected) in [
             ("cache.test.svc.cluster.local", Some("cache.test")),
