@@ -14,6 +14,7 @@ mod hub {
     pub(crate) mod queries;
     pub(crate) mod rollout;
     pub(crate) mod scale;
+    pub(crate) mod tree;
 }
 mod storage {
     pub(crate) mod encryption;
@@ -58,6 +59,7 @@ fn main() -> Result<()> {
         Some("queries") => hub::queries::run(),
         Some("rollout") => hub::rollout::run(),
         Some("scale") => hub::scale::run(),
+        Some("tree") => hub::tree::run(),
         Some("encryption") => storage::encryption::run(),
         Some("stores") => storage::stores::run(),
         Some("event_hub") => transports::event_hub::run(),
