@@ -1,15 +1,41 @@
 # shellcheck shell=bash
 # Follows docs/ci.md. The story has saved its files, and defined its commands as functions.
 
-# step NAME TOKEN: runs a step of the workflow as a runner does, with a token from `tokens`.
+# as TOKEN COMMAND...: runs the command as a job does, with a token from `tokens`.
+as() {
+  KUBECONFIG=$(sed -n 's/^ *KUBECONFIG: //p' .github/workflows/shop.yaml) GITHUB_SHA=$RANDOM \
+    GITHUB_STEP_SUMMARY=summary.md ACTIONS_ID_TOKEN_REQUEST_URL="file://$PWD/tokens/$1" \
+    ACTIONS_ID_TOKEN_REQUEST_TOKEN=unused "${@:2}"
+}
+
+# step NAME TOKEN: runs a step of the workflow.
 step() {
-  local workflow=.github/workflows/shop.yaml
   awk -v start="- name: $1" '/^      - / { inside = index($0, start) }
-    inside && sub(/^          /, "")' $workflow >step.sh
-  [ -s step.sh ] || fail "the workflow has no step $1"
-  KUBECONFIG=$(sed -n 's/^ *KUBECONFIG: //p' $workflow) GITHUB_STEP_SUMMARY=summary.md \
-    ACTIONS_ID_TOKEN_REQUEST_URL="file://$PWD/tokens/$2" ACTIONS_ID_TOKEN_REQUEST_TOKEN=unused \
-    bash -e step.sh
+    inside && sub(/^          /, "")' .github/workflows/shop.yaml | sed s/3h/5m/ >"$1.sh"
+  [ -s "$1.sh" ] || fail "the workflow has no step $1"
+  as "$2" bash -e "$1.sh"
+}
+
+# merge PATTERN: starts the step Apply, and returns once it has printed the pattern.
+merge() {
+  : >merge.log
+  step Apply main >merge.log 2>&1 &
+  job=$!
+  until grep -qE "$1" merge.log; do
+    kill -0 $job || fail "the step Apply has ended: $(cat merge.log)"
+    sleep 0.2
+  done
+}
+
+merged() {
+  wait $job || fail "the step Apply has failed: $(cat merge.log)"
+  cp merge.log printed
+}
+
+# image FOLDER TAG [FAILURE]: gives an application a Deployment.
+image() {
+  release "${@:2}"
+  sed -e "s/web/${1##*/}/g" -e '/^---/,$d' manifests/web.yaml >"apps/$1/app.yaml"
 }
 
 server=$(kubectl config view --minify -o jsonpath='{.clusters[0].cluster.server}')
@@ -18,46 +44,104 @@ grep -q "$server" ci/kubeconfig || fail "the kubeconfig names another hub"
 let_the_hub_trust_the_pipeline
 log_in
 
-release 1.27
+echo '--- Twelve applications arrive, at first without gates'
+mv apps/shop/web/muster.yaml web.rules && mv apps/payments/till/muster.yaml till.rules
+for folder in shop/{web,search,stock,menu,prices,labels,rota,signs} payments/{till,cards,tax,ledger}; do
+  mkdir -p "apps/$folder" && touch "apps/$folder/muster.yaml"
+  kubectl create configmap "${folder#*/}" --from-literal a=1 --dry-run=client -o yaml >"apps/$folder/app.yaml"
+done
+image shop/web 1.27 && image payments/till 1.27
+echo 'resources: [app.yaml]' >apps/shop/stock/kustomization.yaml
+mkdir apps/shop/search/templates && rm apps/shop/search/app.yaml
+echo '{apiVersion: v2, name: search, version: 1.0.0}' >apps/shop/search/Chart.yaml
+echo 'words: one' >apps/shop/search/values.yaml
+cat >apps/shop/search/templates/app.yaml <<'END'
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: "{{ .Release.Name }}"}
+data: {words: "{{ .Values.words }} in {{ .Release.Namespace }}"}
+END
 # Nothing binds a claim in a simulated cluster.
-echo '{apiVersion: v1, kind: PersistentVolumeClaim,
+cat >apps/payments/ledger/data.yaml <<END
+{apiVersion: v1, kind: PersistentVolumeClaim,
   metadata: {name: data, annotations: {muster.dev/health: ignore}},
-  spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}' >manifests/data.yaml
-exits 0 step Diff pull-request
-has 'Deployment.apps shop/web: create'
-lacks 'estimated|yellow-canary|eWVsbG93'
+  spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: db}, stringData: {password: yellow-canary}}
+END
 exits 1 step Apply pull-request
 has forbidden
 exits 1 step Diff other-repository
 has forbidden
+exits 0 kubectl get mwrs -n shop
+has 'No resources'
 exits 0 step Apply main
-has 'rolled out; 2 of 2'
-exits 0 step Diff pull-request
-has 'no changes'
+has '12 of 12 applications are rolled out'
 
-release 1.28
+echo '--- The rules of the page arrive, and start no release'
+mv web.rules apps/shop/web/muster.yaml && mv till.rules apps/payments/till/muster.yaml
+echo 'gate: manual' >apps/shop/search/muster.yaml
+exits 0 step Apply main
+lacks 'release 2'
+exits 0 step Diff pull-request
+has '^ *0 to change, 12 unchanged'
+
+echo '--- A pull request touches three applications, and drops a gate'
+image payments/till 1.28
+: >apps/shop/search/muster.yaml && echo 'words: two' >apps/shop/search/values.yaml
+sed -i 's/a: "1"/a: "2"/' apps/shop/stock/app.yaml
 rm summary.md
 exits 0 step Diff pull-request
-exits 0 diff <(sed 's/^/    /' shown.txt) summary.md
+has '- gate: approval after' '\+ data.words: "two in shop"' '\+ data.a: "2"' 'waits for an approval' \
+  ': 10 clusters \(store-002' ': 89 clusters \(store-012'
+lacks 'estimated|yellow-canary|eWVsbG93'
+while IFS= read -r line; do
+  grep -qF -- "${line%%…*}" summary.md || fail "the summary lacks $line"
+done <shown.txt
 
-rm manifests/data.yaml
-exits 0 step Apply main
-has 'PersistentVolumeClaim shop/data: keep' 'rolled out; 2 of 2'
-
+echo '--- A manifest that the clusters refuse fails the job'
 echo '{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {ports: [{port: 0}]}}' \
-  >manifests/invalid.yaml
-exits 1 step Diff pull-request
+  >apps/shop/menu/invalid.yaml
+exits 1 as pull-request bash -c 'muster diff -f apps/shop/menu; [ $? != 2 ]'
 has 'Service shop/web.*spec.ports'
-rm manifests/invalid.yaml
+rm apps/shop/menu/invalid.yaml
 
-release 1.29 image-pull
+echo '--- The merge, and an approval from the pipeline'
+merge 'payments/till: release 2'
+exits 0 as main an_approval
+has 'release 2 in 1 cluster, release 1 in 99' approved
+merged
+has '12 of 12 applications are rolled out'
+[ "$(grep -cE ': release 2$' printed)" = 3 ] || fail 'not three releases'
+
+echo '--- A hotfix passes a freeze and two soaks'
+today=$(date -u +%s)
+dates=$(date -ud @$((today - 172800)) +%F)..$(date -ud @$((today + 172800)) +%F)
+eval "$(declare -f a_freeze | sed "s/2027-12-20..2027-12-27/$dates/")"
+a_freeze >/dev/null
+image shop/web 1.28
+exits 0 step Diff pull-request
+has 'deferred until .*, outside the maintenance window: 100 clusters' 'waits for a soak of 30m'
+merge 'shop/web: release 2'
+exits 0 as main a_hotfix
+merged
+has 'shop/web: rolled out; 100 of 100'
+kubectl annotate managedclusters -l env=prod muster.dev/maintenance-window- >/dev/null
+
+echo '--- A bad release stops at one store, and holds back what depends on it'
+image payments/till 1.29 image-pull && image shop/web 1.29
 exits 3 step Apply main
-has ImagePullBackOff
+has 'payments/till: failed; rolled back to revision 2.*ImagePullBackOff.*1 cluster failed' \
+  '10 of 12 applications are rolled out'
+exits 0 muster rollout status web -n shop --watch=false
+has 'payments/till'
+lacks 'release 3 in'
 
-release 1.30
-exits 0 muster apply shop -n shop -f manifests --canary tier=canary --gate manual
-number=$(sed -n 's,^mwrs shop/shop: release ,,p' printed)
-eval "$(declare -f without_a_terminal | sed "s/--release 2/--release $number/")"
-KUBECONFIG=ci/kubeconfig ACTIONS_ID_TOKEN_REQUEST_URL="file://$PWD/tokens/main" \
-  ACTIONS_ID_TOKEN_REQUEST_TOKEN=unused exits 0 without_a_terminal
-has 'approved' 'rolled out; 2 of 2'
+echo '--- A deleted folder takes its set along, and leaves its data'
+rm -r apps/payments/ledger
+exits 0 step Diff pull-request
+has 'mwrs payments/ledger is deleted' 'PersistentVolumeClaim payments/data: keep'
+exits 3 step Apply main
+has 'PersistentVolumeClaim payments/data: keep'
+exits 1 kubectl get mwrs ledger -n payments
+has NotFound

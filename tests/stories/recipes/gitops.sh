@@ -15,9 +15,9 @@ commit() {
 # reconcile [FLAG...]: does what Flux does with the last commit.
 reconcile() {
   local code=0
-  KUBECONFIG=gitops.kubeconfig "$GO_CLIENTS/flux" -previous inventory.yaml "$@" fleet/shop.yaml ||
+  KUBECONFIG=gitops.kubeconfig "$GO_CLIENTS/flux" -previous inventory.yaml "$@" fleet/shop.shop.yaml ||
     code=$?
-  cp fleet/shop.yaml inventory.yaml
+  cp fleet/shop.shop.yaml inventory.yaml
   return $code
 }
 
@@ -105,7 +105,7 @@ echo '# Pruning'
 works=(kubectl get manifestworks -A -l work.open-cluster-management.io/manifestworkreplicaset=shop.shop)
 exits 0 "${works[@]}"
 has '^edge-1 ' '^edge-2 '
-: >fleet/shop.yaml
+: >fleet/shop.shop.yaml
 exits 0 reconcile
 has 'ManifestWorkReplicaSet/shop/shop deleted' 'Placement/shop/shop deleted'
 exits 0 "${works[@]}"

@@ -16,7 +16,7 @@ use crate::support::{Backend, Servers, Story, World, unique_name};
 
 pub(crate) fn stories() -> Vec<Story> {
     let mut stories = on_each_backend![flux_and_argo_cd_follow_a_set];
-    stories.extend(once![a_pipeline_diffs_and_applies_with_its_own_tokens]);
+    stories.extend(once![a_pipeline_ships_the_applications_of_a_chain]);
     stories
 }
 
@@ -60,9 +60,11 @@ async fn flux_and_argo_cd_follow_a_set(world: World) -> Result<()> {
     fleet.muster.kill().await
 }
 
-async fn a_pipeline_diffs_and_applies_with_its_own_tokens(servers: Arc<Servers>) -> Result<()> {
+async fn a_pipeline_ships_the_applications_of_a_chain(servers: Arc<Servers>) -> Result<()> {
     const ISSUER: &str = "https://token.actions.githubusercontent.com";
+    const STORES: usize = 100;
     const AUDIENCE: &str = "hub.example.org";
+    let helm = servers.part(Part::Helm)?;
     let dir = servers.new_dir(&unique_name("pipeline"))?;
     let provider = Signer::new(&Key::generate()?)?;
     let keys = dir.join("keys.json");
@@ -91,8 +93,15 @@ async fn a_pipeline_diffs_and_applies_with_its_own_tokens(servers: Arc<Servers>)
     let settings = settings.replace(&url, &format!("{url}\njwks = '{}'", keys.display()));
 
     let world = World::new(Backend::Embedded, servers);
-    let fleet = Fleet::with(&world, CLUSTERS, &settings).await?;
+    let store = |number| {
+        format!(
+            "[[clusters]]\nname = 'store-{number:03}'\nsimulated = true\nlabels = {{ env = 'prod' }}"
+        )
+    };
+    let stores: Vec<_> = (1..=STORES).map(store).collect();
+    let fleet = Fleet::with(&world, &stores.join("\n"), &settings).await?;
     let shell = Shell::new(&dir, &world.kubectl()?, &fleet.hub)?;
+    std::os::unix::fs::symlink(helm, dir.join("bin/helm"))?;
     follow(&shell, "ci", &[]).await?;
     fleet.muster.kill().await
 }

@@ -65,6 +65,7 @@ const HELM: Example = example("docs/helm.md", &["Helm charts"]);
 /// They share one hub, as they do for a reader who tries one after the other.
 const PAGES: &[Example] = &[
     example("docs/applications.md", &["Applications"]),
+    example("docs/folders.md", &["A folder of applications"]),
     example("docs/sets.md", &["Writing a set by hand"]),
     example("docs/placements.md", &["Placements"]),
     example("docs/rollouts.md", &["Rollouts", "A canary"]),
