@@ -66,6 +66,15 @@ impl Hub {
         Ok(raw.map(|raw| successor(work, raw)))
     }
 
+    /// Reads only the generation that a work has now. Returns `None` if the work is gone.
+    pub(crate) async fn generation(&self, work: &Work) -> Result<Option<i64>, ApiError> {
+        let request = self.requests().get(&work.name, &GetParams::default());
+        let request = request.map(for_metadata);
+        let raw: Option<RawManifestWork> = if_found(self.calls.send(request).await)?;
+        let same = raw.filter(|it| it.metadata.uid.as_deref() == Some(&*work.uid));
+        Ok(same.and_then(|it| it.metadata.generation))
+    }
+
     /// Adds the agent's finalizer.
     pub(crate) async fn add_finalizer(&self, work: &Work) -> Result<Work, ApiError> {
         let mut finalizers = work.finalizers.to_vec();
@@ -136,11 +145,7 @@ impl Hub {
         request: Result<http::Request<Vec<u8>>, kube::core::request::Error>,
         status: Option<&ManifestWorkStatus>,
     ) -> Result<Work, ApiError> {
-        let request = request.map(|mut it| {
-            it.headers_mut()
-                .insert(ACCEPT, HeaderValue::from_static(METADATA));
-            it
-        });
+        let request = request.map(for_metadata);
         let writing = self.own_writes.begin(&work.uid);
         let answer: RawManifestWork = self.calls.send(request).await?;
         let written = work.after_write(&answer.metadata, status);
@@ -228,6 +233,12 @@ impl Hub {
         }
         Ok(None)
     }
+}
+
+fn for_metadata(mut request: http::Request<Vec<u8>>) -> http::Request<Vec<u8>> {
+    let accepted = HeaderValue::from_static(METADATA);
+    request.headers_mut().insert(ACCEPT, accepted);
+    request
 }
 
 /// Reads the answer to a request about `work`.

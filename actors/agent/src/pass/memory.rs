@@ -60,6 +60,17 @@ pub(crate) struct Memory {
     pub(crate) refused_since: Option<Instant>,
     /// Since when the CRD of the record has been on its way back.
     pub(crate) unrecorded_since: Option<Instant>,
+    /// Why the last pass has left a new spec alone.
+    pub(crate) doubt: Option<Doubt>,
+}
+
+/// Why a new spec may no longer be what the hub wants.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Doubt {
+    /// The hub had this later generation at this time.
+    Superseded(i64, Instant),
+    /// The hub has not answered since this time.
+    Unanswered(Instant),
 }
 
 /// What is remembered of one work of an application.

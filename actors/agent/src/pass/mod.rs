@@ -5,6 +5,7 @@
 
 mod ancestry;
 mod check;
+mod confirmation;
 mod contents;
 pub(crate) mod deletion;
 mod dependents;

@@ -43,7 +43,7 @@ use crate::pass::part::{Decoded, Manifests, Part};
 use crate::pass::record::{Record, Records};
 use crate::pass::state::{Pass, Tally};
 use crate::pass::work_status::{self, ManifestReport};
-use crate::pass::{hooks, manifest, preview, prune, refusals};
+use crate::pass::{confirmation, hooks, manifest, preview, prune, refusals};
 use crate::requeue::RequeueReasons;
 use crate::work::Work;
 
@@ -81,6 +81,15 @@ pub(crate) async fn reconcile(
     );
     if application.first().deleting {
         return Box::pin(deletion::run(env, &application, outcome)).await;
+    }
+    // The hub refuses the finalizer for an outdated state, so a new work needs no question.
+    if application.is_complete && application.first().has_finalizer() {
+        let must_wait = confirmation::must_wait(env, application.first(), &mut outcome.memory);
+        if Box::pin(must_wait).await {
+            outcome.result = ReconcileResult::Pending;
+            outcome.requeue.requests = true;
+            return outcome;
+        }
     }
     for (at, member) in application.members.iter_mut().enumerate() {
         if !member.is_surplus && !member.work.has_finalizer() {

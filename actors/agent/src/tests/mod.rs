@@ -29,6 +29,7 @@ mod polling;
 mod protection;
 mod server_side;
 mod watching;
+mod withdrawn;
 
 use std::future::Future;
 use std::time::Duration;
