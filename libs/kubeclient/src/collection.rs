@@ -27,7 +27,7 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// The server-side timeout of a watch whose [`Config`] has none, in seconds.
 const DEFAULT_TIMEOUT_SECONDS: u32 = 290;
 /// A watch that is silent for this much longer than its timeout has lost its connection.
-const GRACE: Duration = Duration::from_secs(5);
+pub(crate) const GRACE: Duration = Duration::from_secs(5);
 
 /// The objects of an [`Api`] that match the selectors of a [`Config`].
 pub struct Collection {
@@ -201,11 +201,12 @@ impl Collection {
         version: &str,
         mode: Mode,
         only_metadata: bool,
+        timeout_seconds: u32,
     ) -> Result<EventReader> {
         let params = WatchParams {
             label_selector: self.config.label_selector.clone(),
             field_selector: self.config.field_selector.clone(),
-            timeout: Some(self.timeout_seconds()),
+            timeout: Some(timeout_seconds),
             bookmarks: self.config.bookmarks,
             ..WatchParams::default()
         };
@@ -215,15 +216,12 @@ impl Collection {
             self.requests.watch(&params, version)
         };
         let request = request.map_err(Error::BuildRequest)?;
-        EventReader::open(&self.client, request, mode, self.max_silence()).await
+        let max_silence = Duration::from_secs(timeout_seconds.into()) + GRACE;
+        EventReader::open(&self.client, request, mode, max_silence).await
     }
 
-    /// Returns how long a working watch can be silent.
-    fn max_silence(&self) -> Duration {
-        Duration::from_secs(self.timeout_seconds().into()) + GRACE
-    }
-
-    fn timeout_seconds(&self) -> u32 {
+    /// Returns the usual timeout of a watch.
+    pub(crate) fn timeout_seconds(&self) -> u32 {
         self.config.timeout.unwrap_or(DEFAULT_TIMEOUT_SECONDS)
     }
 }

@@ -4,6 +4,7 @@
 
 pub mod api_text;
 mod apply_patch;
+mod buffering;
 mod client;
 mod collection;
 mod credentials;

@@ -21,6 +21,7 @@ use muster_net::packing::{Damaged, Mode, Unpacker};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
+use crate::buffering::Buffering;
 use crate::collection::Collection;
 use crate::event_reader::EventReader;
 use crate::object::{AnyObject, Page, Versioned};
@@ -79,8 +80,11 @@ where
 /// Returns an endless stream that sends requests only while it is polled, and retries at the next
 /// poll after an error. `accepted` is true while the server has a watch open for it.
 pub fn list_watch(collection: Arc<Collection>, accepted: Arc<AtomicBool>) -> Steps {
+    // Only for an agent's works. Brief watches of every type would burden a server after an outage.
+    let buffering = Buffering::new(collection.own_writes.is_some());
     let watch = Box::new(ListWatch {
         collection,
+        buffering,
         accepted,
         version: String::new(),
         was_cut_off: false,
@@ -120,6 +124,7 @@ struct PageToken(Option<String>);
 
 struct ListWatch {
     collection: Arc<Collection>,
+    buffering: Buffering,
     accepted: Arc<AtomicBool>,
     /// The resource version to resume from.
     version: String,
@@ -171,28 +176,25 @@ impl ListWatch {
                     }
                     self.was_cut_off = false;
                 }
-                State::Resuming => {
-                    let only_metadata = self.sparing.as_ref().is_some_and(Sparing::only_metadata);
-                    let opened = self
-                        .collection
-                        .watch(&self.version, self.mode, only_metadata);
-                    let opened = Box::pin(opened).await;
-                    self.enter(State::Watching(opened.map_err(Error::WatchStartFailed)?));
-                    self.opened = Instant::now();
-                }
+                State::Resuming => Box::pin(self.open()).await?,
                 State::Watching(reader) => {
                     let decoder = self.collection.decoder.object;
                     let Some(event) = reader.next(decoder, &mut self.unpacker).await else {
                         let has_gone_silent = reader.has_gone_silent;
                         self.enter(State::Resuming);
                         if has_gone_silent {
+                            self.buffering.stalled();
                             // The server ends such a watch on time, which also empties a proxy's buffer.
                             self.mode = Mode::Whole;
                             let error = kube::Error::Service("the watch has gone silent".into());
                             return Err(Error::WatchFailed(error));
                         }
                         self.mode = Mode::Differences;
+                        self.buffering.ended();
                         self.watch_ended()?;
+                        // A proxy may hold the head of the next response back until that ends too.
+                        let is_brief = self.buffering.is_brief();
+                        self.accepted.store(is_brief, Ordering::Relaxed);
                         continue;
                     };
                     let event = match event {
@@ -205,6 +207,9 @@ impl ListWatch {
                         }
                         event => event.map_err(Error::WatchFailed)?,
                     };
+                    if !matches!(event, WatchEvent::Bookmark(_)) {
+                        self.buffering.changed();
+                    }
                     let step = if self.sparing.is_some() {
                         Box::pin(self.follow_sparingly(event)).await?
                     } else {
@@ -215,6 +220,27 @@ impl ListWatch {
                         return Ok(event);
                     }
                 }
+            }
+        }
+    }
+
+    async fn open(&mut self) -> Result<()> {
+        let only_metadata = self.sparing.as_ref().is_some_and(Sparing::only_metadata);
+        let seconds = self.buffering.begin(self.collection.timeout_seconds());
+        let request = self
+            .collection
+            .watch(&self.version, self.mode, only_metadata, seconds);
+        let response = request.await;
+        match response {
+            Ok(reader) => {
+                self.enter(State::Watching(reader));
+                self.opened = self.buffering.opened();
+                Ok(())
+            }
+            Err(error) => {
+                self.enter(State::Resuming);
+                self.buffering.failed_to_open();
+                Err(Error::WatchStartFailed(error))
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -276,4 +277,37 @@ async fn after_a_difference_from_another_base_the_watch_asks_for_whole_objects()
     );
     follow(&mut steps, &mut seen).await;
     assert_eq!(seen["a"], state(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_pass_a_proxy_that_holds_each_response_until_its_end() {
+    let server = Arc::<Mutex<Server>>::default();
+    let shared = Arc::clone(&server);
+    let proxy = tower::service_fn(move |request: http::Request<Body>| {
+        let (code, chunks) = shared.lock().unwrap().answer(&request);
+        let mut parameters = request.uri().query().unwrap_or_default().split('&');
+        let seconds = parameters.find_map(|it| it.strip_prefix("timeoutSeconds="));
+        let time = Duration::from_secs(seconds.map_or(1, |it| it.parse().unwrap()));
+        async move {
+            let held: Vec<Bytes> = chunks.take_until(tokio::time::sleep(time)).collect().await;
+            Ok::<_, Infallible>(respond(code, stream::iter(held).boxed()))
+        }
+    });
+    let resource = kube::api::ApiResource::erase::<ConfigMap>(&());
+    let api = Api::<DynamicObject>::namespaced_with(Client::new(proxy, "a"), "a", &resource);
+    let collection = Collection::new(api, Config::default()).without_echoes(OwnWrites::default());
+    let accepted = Arc::new(AtomicBool::new(false));
+    let mut steps = list_watch(Arc::new(collection), Arc::clone(&accepted));
+    while steps.next().await.unwrap().is_ok() {}
+    for name in ["a", "b"] {
+        let idle = timeout(Duration::from_secs(301), steps.next()).await;
+        assert!(idle.is_err(), "{idle:?}");
+        assert!(accepted.load(Ordering::Relaxed));
+        server.lock().unwrap().write(name, false);
+        let step = timeout(Duration::from_secs(5), steps.next()).await;
+        assert!(
+            matches!(step, Ok(Some(Ok(crate::Step::Added(_))))),
+            "{step:?}"
+        );
+    }
 }
