@@ -73,6 +73,8 @@ pub(crate) struct RequeueBackoff {
     types: Backoff,
     pending: Backoff,
     pods: Backoff,
+    /// For the pods that are polled without a pass.
+    pub(crate) rechecks: Backoff,
 }
 
 impl RequeueBackoff {
@@ -82,6 +84,7 @@ impl RequeueBackoff {
             types: Backoff::new(TYPES),
             pending: Backoff::new(PENDING),
             pods: Backoff::new(PODS),
+            rechecks: Backoff::new(PODS),
         }
     }
 

@@ -103,6 +103,8 @@ pub struct ManifestWork {
     /// Whether the owner has received [`ExecutorUsed`].
     has_executor: bool,
     observations: PendingObservations,
+    /// Whether the next report reads the workloads that wait for their pods.
+    is_recheck_due: bool,
     timers: Timers,
     polling: Polling,
     /// The purpose of the next pass.
@@ -144,6 +146,7 @@ impl ManifestWork {
             record_at_start: RecordSeen(None),
             has_executor: false,
             observations: PendingObservations::default(),
+            is_recheck_due: false,
             timers: Timers::default(),
             purpose: Purpose::Reconcile,
             change: None,
@@ -300,6 +303,20 @@ impl ManifestWork {
         }
         self.dispatch(Event::Finished, ctx);
         self.schedule_report(ctx);
+        self.schedule_recheck(ctx);
+    }
+
+    fn schedule_recheck(&mut self, ctx: &mut Context<Self>) {
+        if self.state != State::Idle {
+            return;
+        }
+        if self.memory.rechecks.is_empty() {
+            self.backoff.rechecks.succeeded();
+            self.timers.cancel(TimerKind::Recheck, ctx);
+        } else if !self.timers.is_set(TimerKind::Recheck) {
+            let delay = self.backoff.rechecks.failed();
+            self.arm(TimerKind::Recheck, delay, ctx);
+        }
     }
 
     fn schedule_report(&mut self, ctx: &mut Context<Self>) {
@@ -315,6 +332,7 @@ impl ManifestWork {
 
     fn start_report(&mut self, ctx: &mut Context<Self>) {
         let mut changes = self.observations.take(&mut self.memory.subscriptions);
+        let is_due = std::mem::take(&mut self.is_recheck_due) && !self.memory.rechecks.is_empty();
         // After a failure, any edit may be the remedy.
         if changes.needs_pass || self.last_result != Some(ReconcileResult::Ok) {
             changes.needs_pass |= !std::mem::take(&mut changes.edited).is_empty();
@@ -331,14 +349,22 @@ impl ManifestWork {
             }
         } else if !self.memory.is_of(&self.work) {
             self.dispatch(Event::PassRequested, ctx);
-        } else if !changes.reportable.is_empty() || !changes.edited.is_empty() {
+        } else if is_due || !changes.reportable.is_empty() || !changes.edited.is_empty() {
             let (env, work) = (Arc::clone(&self.env), self.work.clone());
             // A report that only reads is not free either.
-            let is_free = changes.edited.is_empty();
+            let is_free = changes.edited.is_empty() && !is_due;
             let version = is_free.then(|| Arc::clone(&work.resource_version));
             let memory = std::mem::take(&mut self.memory);
             let task = async move {
-                report(&env, work, memory, &changes.reportable, &changes.edited).await
+                report(
+                    &env,
+                    work,
+                    memory,
+                    &changes.reportable,
+                    &changes.edited,
+                    is_due,
+                )
+                .await
             };
             let task = wrap_future::<_, Self>(self.io.run(task));
             ctx.spawn(task.map(move |outcome, actor, ctx| {
@@ -459,6 +485,10 @@ impl ManifestWork {
                 self.dispatch(Event::PassRequested, ctx);
             }
             TimerKind::Report => self.dispatch(Event::ReportDue, ctx),
+            TimerKind::Recheck => {
+                self.is_recheck_due = true;
+                self.dispatch(Event::ReportDue, ctx);
+            }
             TimerKind::Poll => self.poll(Event::PollDue, ctx),
             TimerKind::Drift => {
                 // A pass takes the place of one that is scheduled, and of pending observations.

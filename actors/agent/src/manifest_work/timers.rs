@@ -16,11 +16,13 @@ pub(super) enum TimerKind {
     Drift,
     /// The end of a freeze.
     Thaw,
+    /// A report that reads the workloads that wait for their pods.
+    Recheck,
 }
 
 /// One timer of each kind.
 #[derive(Debug, Default)]
-pub(super) struct Timers([Timer; 6]);
+pub(super) struct Timers([Timer; 7]);
 
 impl Timers {
     pub(super) fn set<A: Actor<Context = Context<A>>>(

@@ -14,11 +14,13 @@ use crate::application::Application;
 use crate::cache::records::KnownRecord;
 use crate::client::hub_works::Refused;
 use crate::observe::Subscriptions;
+use crate::pass::rechecks::Rechecks;
 use crate::plans::Plans;
 use crate::work::Work;
 
 /// A work's cache between passes. All of it can be rebuilt.
 #[derive(Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Memory {
     pub(crate) uid: Arc<str>,
     pub(crate) generation: i64,
@@ -35,6 +37,7 @@ pub(crate) struct Memory {
     pub(crate) ignore_fields: HashMap<usize, Arc<IgnoreFields>>,
     /// The watched objects.
     pub(crate) subscriptions: Subscriptions,
+    pub(crate) rechecks: Rechecks,
     /// Nothing is watched, because the work is ready (`watch.stop_when_ready`).
     pub(crate) resting: bool,
     /// When the work last changed.
@@ -52,6 +55,8 @@ pub(crate) struct Memory {
     pub(crate) pruning: Pruning,
     /// Whether an object that becomes ready or finishes needs a pass.
     pub(crate) is_waiting: bool,
+    /// Whether it has yet to stay healthy for `minSuccessTime`, which a pass starts to count.
+    pub(crate) is_observing: bool,
     /// Whether a write of this generation has given a workload new pods.
     pub(crate) has_new_pods: bool,
     /// The time of its first pass, by the wall clock.
@@ -167,8 +172,10 @@ impl Memory {
             self.repairs.clear();
             self.last_repair.clear();
             self.pruning = Pruning::default();
+            self.rechecks = Rechecks::default();
         }
-        self.is_waiting = false;
+        self.rechecks.clear();
+        (self.is_waiting, self.is_observing) = (false, false);
         self.repairs
             .retain(|_, it| it.last.elapsed() < FIGHT_TIMEOUT);
         self

@@ -31,6 +31,7 @@ mod part;
 mod peers;
 mod preview;
 mod prune;
+mod rechecks;
 pub(crate) mod reconcile;
 mod record;
 mod refusals;

@@ -482,7 +482,12 @@ async fn report(
             let (work, rights) = (subject.part.work, pass.limits.rights);
             let derived =
                 conditions(pass.env, work, rights, &plans.rules, object, are_pods_new).await;
-            pass.tally.requeue.pods |= derived.needs_polling;
+            if derived.needs_polling {
+                let is_watched = pass.memory.subscriptions.get_mut(key).is_some();
+                let is_plain = is_watched && subject.role == Role::Apply && report.applied.is_ok();
+                let (rechecks, all) = (&mut pass.memory.rechecks, derived.conditions.as_deref());
+                pass.tally.requeue.pods |= !(is_plain && rechecks.admit(&subject.meta, all));
+            }
             report.derived = derived.conditions;
         }
         _ => {}

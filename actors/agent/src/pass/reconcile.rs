@@ -368,7 +368,7 @@ impl Job<'_> {
                 let due = observation(part).remaining(&conditions, Timestamp::now());
                 let due = due.map(|it| it.max(MIN_DELAY));
                 outcome.requeue.due = outcome.requeue.due.into_iter().chain(due).min();
-                outcome.memory.is_waiting = true;
+                outcome.memory.is_observing = true;
             }
         }
     }
@@ -389,6 +389,13 @@ impl Job<'_> {
             self.release_watches_when_ready(&mut outcome, settings.poll_interval);
         } else {
             outcome.again |= std::mem::take(&mut outcome.memory.resting);
+        }
+        if outcome.result == ReconcileResult::Ok
+            && outcome.requeue == RequeueReasons::default()
+            && !outcome.memory.is_waiting
+            && !outcome.memory.is_observing
+        {
+            outcome.memory.rechecks.end_release();
         }
         let subscriptions = &outcome.memory.subscriptions;
         let needs_polls = outcome.result != ReconcileResult::Ok

@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use muster_api::conditions::is_true;
-use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
+use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_DEGRADED};
 use muster_api::work::ManifestWorkStatus;
 use muster_informers::{ObjectState, Observation, SubscriptionId};
 use muster_watchdog::working_on;
 use muster_work::apply::Digest;
 use muster_work::feedback::is_truncated;
 use muster_work::health::sources;
+use serde_json::Value;
 
 use crate::application::Application;
+use crate::client::spoke::Target;
 use crate::env::Env;
 use crate::metrics::{self, ReconcileResult};
 use crate::object_key::key_of;
@@ -20,17 +22,20 @@ use crate::pass::check::are_harmless;
 use crate::pass::health::{awaits_pods, conditions};
 use crate::pass::memory::Memory;
 use crate::pass::outcome::Outcome;
+use crate::pass::rechecks::has_verdict;
 use crate::pass::work_status::{self, ObservedManifest};
 use crate::work::Work;
 
 /// Patches the statuses of an application that has had a pass. Skips subscriptions that have ended.
-/// Asks for a pass if one of the `edited` objects needs it.
+/// Asks for a pass if one of the `edited` objects needs it. Reads the workloads that wait for their
+/// pods if that `is_due`.
 pub(crate) async fn report(
     env: &Env,
     work: Work,
     memory: Memory,
     observations: &[(SubscriptionId, Observation)],
     edited: &[Arc<str>],
+    is_due: bool,
 ) -> Outcome {
     let application = Application::of(env, work.clone());
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Ok);
@@ -45,7 +50,11 @@ pub(crate) async fn report(
         .filter(|it| !it.1.is_surplus)
     {
         let (work, before, memory) = (&member.work, member.work.status(), &mut outcome.memory);
-        let (observed, needs_pass) = evaluate(env, work, &before, memory, observations).await;
+        let (mut observed, mut needs_pass) =
+            evaluate(env, work, &before, memory, observations).await;
+        if is_due {
+            needs_pass |= Box::pin(recheck(env, work, &before, memory, &mut observed)).await;
+        }
         let now = Timestamp::now();
         let compose = |before: &_| work_status::observe(before, &observed, work.generation, now);
         if let Some(part) = memory.parts.get_mut(at).filter(|_| !observed.is_empty()) {
@@ -65,6 +74,51 @@ pub(crate) async fn report(
         outcome.again = !Box::pin(are_harmless).await;
     }
     outcome
+}
+
+/// Reads and evaluates the workloads that wait for their pods, unless they are `observed` already.
+/// Returns whether they need a pass.
+async fn recheck(
+    env: &Env,
+    work: &Work,
+    before: &ManifestWorkStatus,
+    memory: &mut Memory,
+    observed: &mut Vec<ObservedManifest>,
+) -> bool {
+    let mut has_any_verdict = false;
+    for known in &before.resource_status.manifests {
+        let (meta, key) = (&known.resource_meta, key_of(&known.resource_meta));
+        if !memory.rechecks.contains(&key) || observed.iter().any(|it| it.meta == *meta) {
+            continue;
+        }
+        let Some(subscribed) = memory.subscriptions.get_mut(&key) else {
+            return true;
+        };
+        if subscribed.ordinal != meta.ordinal {
+            continue;
+        }
+        let filter = Arc::clone(&subscribed.filter);
+        let polled = subscribed.poll_reason().map(ToString::to_string);
+        // The read is not recorded, or the watch's event for an edit would be dropped as known.
+        let Ok(Some(object)) = env.spoke.get::<Value>(Target::from(meta)).await else {
+            return true;
+        };
+        let plans = filter.plans.clone();
+        let feedback = plans.feedback.evaluate(&object, filter.limits);
+        let rights = &memory.ledger.rights;
+        let derived = conditions(env, work, rights, &plans.rules, object, false).await;
+        has_any_verdict |= has_verdict(derived.conditions.as_deref());
+        if !derived.needs_polling {
+            memory.rechecks.remove(&key);
+        }
+        observed.push(ObservedManifest {
+            meta: meta.clone(),
+            read: Some((feedback, derived.conditions)),
+            plans,
+            polled,
+        });
+    }
+    (memory.is_waiting || memory.is_observing) && has_any_verdict
 }
 
 /// Evaluates the observations of the objects in a status. Also returns whether they need a pass.
@@ -115,15 +169,13 @@ async fn evaluate(
                     let feedback = plans.feedback.evaluate(&object, filter.limits);
                     let rights = &memory.ledger.rights;
                     let derived = conditions(env, work, rights, &plans.rules, object, false).await;
-                    // Only a pass starts looking at the pods.
-                    needs_pass |= derived.needs_polling
-                        && !awaits_pods(&known.resource_meta, &known.conditions);
-                    let derived = derived.conditions;
-                    let is_settled = |all: &Vec<_>| {
-                        !is_true(all, MANIFEST_PROGRESSING) || is_true(all, MANIFEST_DEGRADED)
-                    };
-                    needs_pass |= memory.is_waiting && derived.as_ref().is_some_and(is_settled);
-                    (feedback, derived)
+                    let (meta, all) = (&known.resource_meta, derived.conditions.as_deref());
+                    if derived.needs_polling && !memory.rechecks.admit(meta, all) {
+                        // A pass starts looking at the pods.
+                        needs_pass |= !awaits_pods(meta, &known.conditions);
+                    }
+                    needs_pass |= (memory.is_waiting || memory.is_observing) && has_verdict(all);
+                    (feedback, derived.conditions)
                 };
                 if !plans.feedback.is_empty() {
                     metrics::feedback_evaluated(!feedback.errors.is_empty());

@@ -628,3 +628,70 @@ async fn a_panic_or_a_cancelled_pass_leaks_no_subscription() {
     eventually(|| async { open(&world) }, |open| *open == 0).await;
     world.end().await;
 }
+
+#[actix::test]
+async fn a_workload_that_loses_a_pod_is_polled_without_reading_other_objects() {
+    let world = start_agent(|_| {}).await;
+    let manifests = [deployment("web"), config_map("other", json!({}))];
+    let configs = [muster_contract::entries::health_request()];
+    world.create_work("w", spec(manifests, configs)).await;
+    world.object(deploy("web"), |it| it.is_some()).await;
+    let report = async |count: i64, progressing: &str| {
+        let status = json!({"observedGeneration": 1, "replicas": 1, "updatedReplicas": 1,
+            "readyReplicas": count, "availableReplicas": count,
+            "conditions": [{"type": "Available", "status": "True"},
+                {"type": "Progressing", "status": "True", "reason": "NewReplicaSetAvailable"}]});
+        world.set_status(deploy("web"), status).await;
+        world
+            .work("w", |it| has_condition(it, "Progressing", progressing))
+            .await;
+        tokio::time::sleep(TIMEOUT).await;
+    };
+    let reads = |part: &str| {
+        let requests = world.spoke_gate.requests();
+        requests.iter().filter(|it| it.1.ends_with(part)).count()
+    };
+    report(1, "False").await;
+    world.spoke_gate.clear();
+
+    report(0, "True").await;
+    assert!(reads("deployments/web") > 2, "it is polled");
+    report(1, "False").await;
+    assert_eq!(reads("configmaps/other"), 0);
+
+    world.spoke_gate.clear();
+    tokio::time::sleep(TIMEOUT).await;
+    assert_eq!(reads("deployments/web"), 0, "the polling has ended");
+    world.end().await;
+}
+
+#[actix::test]
+async fn scaling_a_workload_during_its_release_reads_no_other_object() {
+    let world = start_agent(|_| {}).await;
+    let mut web = deployment("web");
+    web["spec"].as_object_mut().unwrap().remove("replicas");
+    let configs = [muster_contract::entries::health_request()];
+    let spec = spec([web, config_map("other", json!({}))], configs);
+    world
+        .create_work("w", workload([config_map("other", json!({}))]))
+        .await;
+    world.settled("w").await;
+    let observed = json!({muster_contract::annotations::MIN_SUCCESS_ANNOTATION: "30"});
+    let patch = json!({"metadata": {"annotations": observed}, "spec": spec});
+    world.patch_work("w", patch).await;
+    world
+        .work("w", |it| has_condition(it, "Progressing", "True"))
+        .await;
+    tokio::time::sleep(SOON).await;
+    world.spoke_gate.clear();
+    for count in 2..8 {
+        world
+            .merge(deploy("web"), json!({"spec": {"replicas": count}}))
+            .await;
+        tokio::time::sleep(SOON).await;
+    }
+    let mut requests = world.spoke_gate.requests();
+    requests.retain(|(_, path)| path.ends_with("configmaps/other"));
+    assert!(requests.is_empty(), "{requests:?}");
+    world.end().await;
+}
