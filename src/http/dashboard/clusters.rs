@@ -56,6 +56,9 @@ struct Cell {
     is_pending: bool,
     has_drifted: bool,
     images: BTreeSet<String>,
+    /// Whether the state comes from the hub's view, which the works do not overrule.
+    #[serde(skip)]
+    is_viewed: bool,
 }
 
 type Cells = BTreeMap<String, Cell>;
@@ -115,6 +118,7 @@ fn viewed(sets: &Sets<'_>, notes: &mut Notes) -> BTreeMap<String, Cluster> {
             let own = items(&set["view"]["running"]).find(|it| it["release"] == cluster["runs"]);
             cell.is_behind =
                 cell.is_unconfirmed || own.map_or(cell.runs.is_none(), |it| it["isBehind"] == true);
+            cell.is_viewed = true;
             let name = cluster["name"].as_str().unwrap_or_default().to_owned();
             all.entry(name)
                 .or_default()
@@ -312,13 +316,17 @@ async fn read_works(
             ClusterState::from(verdict.state),
             all.iter().map(|it| it.last_transition_time.0).max(),
         );
-        if state > cell.state || cell.since.is_none() {
+        let is_worse = !cell.is_viewed && state > cell.state;
+        if is_worse {
+            cell.state = state;
+        }
+        // The conditions do not tell when a pause has begun.
+        if is_worse || cell.since.is_none() && cell.state != ClusterState::Paused {
             cell.since = verdict.since.or(changed);
         }
-        if state > cell.state || cell.message.is_empty() {
+        if is_worse || cell.message.is_empty() {
             cell.message = verdict.message;
         }
-        cell.state = cell.state.max(state);
         cell.is_pending |= !conditions::is_true_for(all, names::WORK_APPLIED, generation);
         cell.has_drifted |= conditions::is_true(all, names::MANIFEST_DRIFTED);
         cell.images.extend(images);

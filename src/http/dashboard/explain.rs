@@ -1,13 +1,19 @@
 //! The tree of `muster explain mwrs`, filtered by the name, state and labels of its clusters.
 
+use std::collections::HashMap;
+
+use axum::extract::State;
 use axum::http::Uri;
 use muster_apimachinery::labels::Selector;
 use muster_ctl::fetch;
-use muster_inspect::explain::explain_set;
-use serde_json::json;
+use muster_fleet::replicaset::ClusterState;
+use muster_inspect::explain::{Node, explain_set};
+use serde::Deserialize;
+use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use super::api::{Answer, Parameters, Refusal, offload, read_set, set_name};
+use super::feed::{Feed, set_in};
 use super::viewer::Viewer;
 
 /// The most clusters of a placement in an answer.
@@ -15,20 +21,37 @@ const MAX_CLUSTERS: usize = 100;
 /// A request lists every work of its set, so there is one at a time.
 static TURNS: Semaphore = Semaphore::const_new(1);
 
-pub(super) async fn get(uri: Uri, mut viewer: Viewer) -> Answer {
+/// The hub knows more than the objects tell, so the states in its snapshot of the set come first.
+fn take_states(tree: &mut Node, snapshot: &Value) {
+    let mut states = HashMap::new();
+    for cluster in snapshot["clusters"].as_array().into_iter().flatten() {
+        let state = ClusterState::deserialize(&cluster["state"]).ok();
+        states.extend(cluster["name"].as_str().zip(state));
+    }
+    for cluster in tree.children.iter_mut().flat_map(|it| &mut it.children) {
+        let known = states.get(cluster.name.as_str()).copied();
+        cluster.cluster_state = known.or(cluster.cluster_state);
+    }
+}
+
+pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) -> Answer {
     let asked = Parameters::of(&uri);
     let selector = Selector::parse(asked.get("labels"));
     let selector = selector.map_err(|error| Refusal::invalid(format_args!("labels: {error}")))?;
     let hub = viewer.hub_for(set_name(asked.get("set"))?.0).await?;
+    let overview = feed.current().await;
     offload(&TURNS, async move || {
         let (namespace, name) = set_name(asked.get("set"))?;
         let (fetched, notes) = fetch::set(&hub, read_set(&hub, namespace, name).await?).await?;
         let mut tree = explain_set(&fetched);
+        let overview: Value = overview.parse().unwrap_or_default();
+        take_states(&mut tree, set_in(&overview, asked.get("set")));
         let matched = tree.narrow(MAX_CLUSTERS, |cluster| {
             let known = fetched.clusters.get(&cluster.name);
             let labels = known.and_then(|it| it.metadata.labels.as_ref());
+            let state = cluster.cluster_state.unwrap_or_default().to_string();
             ["", &cluster.name].contains(&asked.get("cluster"))
-                && ["", &cluster.state.to_string()].contains(&asked.get("state"))
+                && ["", &state].contains(&asked.get("state"))
                 && selector.matches_with(|key| Some(&**labels?.get(key)?))
         });
         Ok(json!({"tree": tree, "matched": matched, "notes": notes}))

@@ -13,6 +13,7 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures::{Stream, StreamExt, stream};
+use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_stream::wrappers::WatchStream;
@@ -74,6 +75,13 @@ async fn events(
     Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE))
 }
 
+/// Returns the snapshot of the set `NAMESPACE/NAME` in an overview, or null.
+pub(super) fn set_in<'a>(overview: &'a Value, name: &str) -> &'a Value {
+    let sets = overview["actors"]["ReplicaSetAggregator"].as_array();
+    let own = sets.into_iter().flatten().find(|it| it["name"] == name);
+    own.map_or(&Value::Null, |it| &it["state"])
+}
+
 impl Feed {
     /// Event streams end on `shutdown`, so they cannot block a graceful stop.
     pub(super) fn new(snapshot: SnapshotFn, shutdown: CancellationToken) -> Self {
@@ -93,7 +101,7 @@ impl Feed {
     }
 
     /// Takes a new snapshot.
-    pub(super) async fn fresh(&self) -> serde_json::Value {
+    pub(super) async fn fresh(&self) -> Value {
         (self.snapshot)().await
     }
 

@@ -62,7 +62,10 @@ pub(crate) fn router(
             "/dashboard/checks",
             checks::route(check).layer(from_fn(only_with_all_rights)),
         )
-        .route("/dashboard/explain", get(explain::get))
+        .route(
+            "/dashboard/explain",
+            get(explain::get).with_state(feed.clone()),
+        )
         .route("/dashboard/revisions", get(revisions::get))
         .route(
             "/dashboard/steer",

@@ -4,6 +4,7 @@ use std::fmt;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use muster_fleet::replicaset::ClusterState;
 use serde::Serialize;
 
 /// The state of an object, ordered from best to worst.
@@ -94,6 +95,9 @@ pub struct Node {
     pub state: State,
     /// The state of this node alone.
     pub own_state: State,
+    /// For a cluster of a set, the state that the lists of clusters show.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_state: Option<ClusterState>,
     /// Machine-readable reason for `own_state`. Empty if the node itself is healthy.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
@@ -132,7 +136,7 @@ impl Node {
         let narrow = |placement: &mut Self| {
             let clusters = &mut placement.children;
             clusters.retain(&is_wanted);
-            clusters.sort_by_key(|cluster| std::cmp::Reverse(cluster.state));
+            clusters.sort_by_key(|cluster| std::cmp::Reverse(cluster.cluster_state));
             let accepted = clusters.len();
             clusters.truncate(limit);
             accepted
@@ -152,6 +156,7 @@ impl Node {
             name: name.into(),
             state: State::Ok,
             own_state: State::Ok,
+            cluster_state: None,
             reason: String::new(),
             message: String::new(),
             since: None,

@@ -460,6 +460,8 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
     let blockers = &fetched.blockers;
     let verdict = set_verdict(&fetched.set, blockers);
     let parts = fetched.parts();
+    let views = set.cluster_views().into_iter();
+    let states: BTreeMap<_, _> = views.map(|it| (it.name, it.state)).collect();
     let clusters_of = |works: &BTreeMap<&str, &FetchedWork>, selected: &BTreeSet<ClusterName>| {
         let context = PlacementContext {
             set,
@@ -483,7 +485,10 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
         let clusters: BTreeSet<&str> = selected.chain(works.keys().copied()).collect();
         let nodes = clusters.into_iter().map(|cluster| {
             let work = works.get(cluster).copied();
-            cluster_node(&context, cluster, work, fetched.clusters.get(cluster))
+            let mut node = cluster_node(&context, cluster, work, fetched.clusters.get(cluster));
+            // The view lacks the clusters that the set is leaving.
+            node.cluster_state = states.get(cluster).copied().or(Some(node.state.into()));
+            node
         });
         nodes.collect::<Vec<Node>>()
     };

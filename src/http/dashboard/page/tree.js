@@ -2,11 +2,11 @@
 
 import { useFilter, useLive, useRoute } from "./api.js";
 import { html, useState } from "./libraries.js";
-import { STATES } from "./model.js";
-import { chip, clusterLink, command, count, logLines, pending, submitted, table } from "./parts.js";
+import { CLUSTER_STATES, STATES } from "./model.js";
+import { chip, clusterChip, clusterLink, command, count, logLines, pending, submitted, table } from "./parts.js";
 
 /**
- * @typedef {{kind: string, namespace?: string, name: string, state: string, reason?: string, message?: string, children?: Node[]}} Node
+ * @typedef {{kind: string, namespace?: string, name: string, state: string, clusterState?: string, reason?: string, message?: string, children?: Node[]}} Node
  * @typedef {{team: string, cluster: string, kind: string, namespace: string, name: string}} Subject
  * @typedef {{state: string, message: string, columns: {name: string, priority: number}[], pods: unknown[][], events: string[][], source: string, log: string}} Seen
  */
@@ -101,7 +101,7 @@ function Branch({ node, team, cluster, isObject, isOpen, user }) {
   const folded = healthy > MAX_HEALTHY && !isUnfolded ? healthy : 0;
   const sorted = isWork ? [...children].sort((one, other) => rank(one) - rank(other)) : children;
   const shown = sorted.slice(0, kind === "Placement" && !isObject ? MAX_CLUSTERS : sorted.length - folded);
-  return html`<li>${chip(STATES[state], state)} <b>${isCluster ? html`${kind} ${clusterLink(name)}` : nameOf(node)}</b>
+  return html`<li>${node.clusterState ? clusterChip(node.clusterState) : chip(STATES[state], state)} <b>${isCluster ? html`${kind} ${clusterLink(name)}` : nameOf(node)}</b>
     ${" "}${node.message}${node.reason && html` <span class="faint">(${node.reason})</span>`}
     ${isCluster && children.length > 0 && html` <button class="small" aria-expanded=${Boolean(isShown)} onClick=${() => setExpanded(!isShown)}>Objects</button>`}
     ${isObject && html`<${ObjectViews} node=${node} team=${team} cluster=${cluster} user=${user} />`}
@@ -125,7 +125,8 @@ export function Tree({ set, cluster, state, user }) {
   const roots = cluster ? placements.flatMap((it) => it.children ?? []) : placements;
   return html`<div class="explain">
     ${!cluster && html`<form class="row" onSubmit=${submitted(setFilter)}>
-      <select name="state" aria-label="State of the clusters">${["", ...Object.keys(STATES)].map((it) => html`<option value=${it} defaultSelected=${it === filter.state}>${it || "any state"}</option>`)}</select>
+      <select name="state" aria-label="State of the clusters">${["", ...Object.keys(CLUSTER_STATES)].map((it) =>
+        html`<option value=${it} defaultSelected=${it === filter.state}>${CLUSTER_STATES[it]?.[1] ?? "any state"}</option>`)}</select>
       <input name="labels" defaultValue=${filter.labels} placeholder="region=eu" aria-label="Labels of the clusters" /><button>Filter</button>
       <span class="faint">${read.data && [`Matching: ${count(read.data.matched, "cluster")}`, ...read.data.notes].join(". ")}</span>
     </form>`}

@@ -151,7 +151,7 @@ async fn waves_and_failures_are_found_among_many_clusters(servers: Arc<Servers>)
         let (last, rack) = (clusters - 1, (clusters - 1) / 2);
         let (last, rack) = (format!("c{last}"), format!("rack=r{rack}"));
         for (state, labels, expected) in [
-            ("waiting", &*rack, ["Matching: ", &last]),
+            ("", &*rack, ["Matching: ", &last]),
             ("failed", "", ["Matching: 1 cluster", "exited with code 1"]),
         ] {
             let fields = [("state", state), ("labels", labels)];

@@ -224,6 +224,9 @@ async fn a_dialog_is_about_one_release(bed: &Bed, browser: &Browser) -> Result<(
     let status = json_of(bed, "rollout status web --watch=false").await?;
     ensure!(status["failure"]["cluster"] == "edge", "{status}");
     is(browser, ".set .actions", &["Undo to 1"]).await?;
+    submit(browser, ".explain form", &[("state", "behind")]).await?;
+    is(browser, ".explain", &["Matching: 2 clusters"]).await?;
+    is(browser, ".explain li li .chip", &["behind"]).await?;
     click(browser, "a[href='#/clusters']").await?;
     is(browser, ".fleet", &["lacks the newest release"]).await?;
     browser.run("history.back(); return ''").await?;

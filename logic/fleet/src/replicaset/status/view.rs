@@ -196,6 +196,14 @@ impl ReplicaSet {
         }
     }
 
+    /// Returns the selected clusters, worst first. Costs O(clusters log clusters).
+    pub fn cluster_views(&self) -> Vec<ClusterView> {
+        let statuses = self.cluster_statuses();
+        let mut clusters: Vec<_> = statuses.iter().map(|it| self.cluster_view(it)).collect();
+        clusters.sort_by_key(|it| Reverse(it.state));
+        clusters
+    }
+
     /// `shipped` gives the start of the names of a set's own Secrets.
     pub(crate) fn undo_facts(
         &self,
@@ -255,9 +263,7 @@ impl ReplicaSet {
     /// Costs O(clusters log clusters).
     pub(crate) fn view(&self, steering: &Steering<'_>, set: &UndoFacts) -> View {
         let releases = self.policy.releases.as_deref();
-        let statuses = self.cluster_statuses();
-        let mut clusters: Vec<_> = statuses.iter().map(|it| self.cluster_view(it)).collect();
-        clusters.sort_by_key(|it| Reverse(it.state));
+        let clusters = self.cluster_views();
         let running = self
             .running
             .by_release(releases)

@@ -51,6 +51,21 @@ fn a_ready_set_has_no_cause() {
 }
 
 #[test]
+fn a_cluster_also_has_the_state_of_the_view() {
+    let mut fleet = Fleet::new(&["c1", "c2"], "").with_work(work("c1", &healthy()));
+    fleet.set["metadata"]["annotations"]["muster.dev/paused-clusters"] = json!("c1");
+    let states = ["c1", "c2"].map(|name| {
+        let node = cluster(&fleet, name);
+        (node.state, json!(node.cluster_state))
+    });
+    let expected = [
+        (State::Ok, json!("paused")),
+        (State::Waiting, json!("behind")),
+    ];
+    assert_eq!(states, expected);
+}
+
+#[test]
 fn an_unprocessed_set_waits_for_a_hub() {
     let mut fleet = Fleet::new(&["c1"], "");
     fleet.set["metadata"]["generation"] = json!(2);
