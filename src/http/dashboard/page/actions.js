@@ -53,13 +53,9 @@ export const offered = (set) => (set.view?.offers ?? []).map(({ action, of }) =>
  */
 function subjectOf(set, { action }) {
   const [template, release] = [set.view?.template, set.view?.release?.[0]];
-  const names = (/** @type {(cluster: import("./model.js").ClusterView) => unknown} */ wanted) => set.clusters.filter(wanted).map((it) => it.name).sort();
   switch (action) {
     case "approve-removal": case "abort-removal": return { template, release, removal: condition(set, "RemovalPending")?.message, clusters: set.view?.leaving };
-    case "approve": {
-      const stage = set.view?.stages.find((it) => it.wait)?.name;
-      return { template, release, clusters: names((it) => it.stage === stage && it.runs !== release) };
-    }
+    case "approve": return { template, release, clusters: set.view?.affected.approve };
     case "abort": case "retry": case "undo": return { template, release };
     default: return {};
   }
@@ -70,10 +66,7 @@ function subjectOf(set, { action }) {
  * must not keep a user from stopping it, so an open dialog follows this list.
  * @type {(set: ReplicaSet, choice: Choice) => string[] | undefined}
  */
-function movedBy(set, { action, to }) {
-  const moved = set.clusters.filter((it) => (action === "abort" ? it.runs === set.view?.release?.[0] : it.runs !== to));
-  return ["abort", "retry", "undo"].includes(action) ? moved.map((it) => it.name).sort() : undefined;
-}
+const movedBy = ({ view }, { action, to }) => (action === "abort" ? view?.affected.abort : to ? view?.affected.restore[to] : undefined);
 
 /** @type {(set: ReplicaSet, choice: Choice) => string} */
 const effectOf = (set, { action }) => (action === "abort" && set.view?.stages.every((it) => it.stable === null)

@@ -78,8 +78,9 @@ export function Clusters({ overview }) {
   const row = (/** @type {Cluster} */ cluster) => {
     const [name, worst] = worstOf(cluster) ?? [];
     const undone = cluster.state === "ok" && rolledBack.find((set) => set.failure?.cluster === cluster.name);
-    const state = undone ? chip("earlier", "rolled back") : worst ? clusterChip(cluster.state) : chip("waiting", "no works");
-    const problem = undone ? `${undone.actor}: ${undone.failure?.reason}` : worst && cluster.state !== "ok" && [name, cause(worst)].filter(Boolean).join(": ");
+    const state = worst ? clusterChip(cluster.state) : chip("waiting", "no works");
+    const problem = undone ? `${undone.actor}: its newest release has failed here: ${undone.failure?.reason}`
+      : worst && cluster.state !== "ok" && [name, cause(worst)].filter(Boolean).join(": ");
     const text = problem ? html`<div class="detail">${problem}</div>` : html`<div class="line" title=${labels(cluster)}>${labels(cluster)}</div>`;
     return [clusterLink(cluster.name), state, html`<${Age} time=${worst?.since} />`, Object.keys(cluster.sets).length, text];
   };
@@ -138,8 +139,9 @@ export function ClusterPage({ overview, name, user }) {
   const cluster = read.data?.clusters[0];
   if (!cluster) return read.data ? html`<p class="error">There is no cluster ${name}, or you may not see it.</p>` : pending(read);
   const rows = setsOf(overview).filter((set) => cluster.sets[set.actor]).map((set) => {
-    const { actor, frozen, failure } = set;
-    const [cell, choices] = [cluster.sets[actor], frozen["*"] ? [] : [{ action: frozen[name] ? "unfreeze" : "freeze", cluster: name }]];
+    const { actor, view, failure } = set;
+    const offer = view?.clusterOffers[name] ?? view?.clusterOffers["*"];
+    const [cell, choices] = [cluster.sets[actor], offer ? [{ action: offer.action, cluster: name }] : []];
     return [setLink(actor), release(cell), html`<${Age} time=${cell.since} />`, html`${cell.images.join(", ")}<div class="faint">${cause(cell)}</div>
       ${failure?.cluster === name && !cell.message && html`<div class="cause message">The newest release failed here: ${failure.reason}</div>`}`,
       html`<div class="row"><button aria-expanded=${open === actor} onClick=${() => setOpen(open === actor ? "" : actor)}>Objects</button>

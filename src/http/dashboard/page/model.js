@@ -14,12 +14,15 @@
  *
  * @typedef {object} SetView What runs where, as the hub sees it.
  * @property {string} state
+ * @property {string | null} since
  * @property {string} template
  * @property {[number, string] | null} release The number and the state of the current one.
  * @property {{release: number, clusters: number}[]} running
  * @property {{name: string, stable: number | null, wait: [Wait, string] | null}[]} stages
  * @property {string[]} leaving
  * @property {{action: string, of?: string | number}[]} offers
+ * @property {Record<string, {action: string}>} clusterOffers By cluster, or else under `*`.
+ * @property {{approve: string[], abort: string[], restore: Record<number, string[]>}} affected
  *
  * @typedef {object} ReplicaSet The snapshot of a set's aggregator.
  * @property {string} actor NAMESPACE/NAME
@@ -152,13 +155,6 @@ export const isRolledBack = (set) => ["rolling-back", "rolled-back", "rollback-i
  * @returns {[string, string]}
  */
 export const standing = (set) => [SET_STATES[stateOf(set)], stateOf(set).replaceAll("-", " ")];
-
-/**
- * Returns when a set came to stand as it does.
- * @param {ReplicaSet} set
- */
-export const sinceOf = (set) => set.failure?.time ?? set.status.rollout?.gate?.since
-  ?? ["Ready", "Progressing", "RemovalPending"].map((it) => condition(set, it)?.lastTransitionTime ?? "").sort().at(-1);
 
 export const byName = new Intl.Collator("en", { numeric: true }).compare;
 

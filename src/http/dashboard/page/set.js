@@ -46,14 +46,14 @@ function clusters(set) {
  * @param {import("./model.js").Revision[]} [revisions]
  */
 function running(set, revisions) {
-  const parts = (set.view?.running ?? []).map(({ release, clusters: amount }) => {
-    const images = revisions?.find((it) => it.number === release)?.images;
-    return `release ${release}${images?.length === 1 ? ` (${images[0]})` : ""} in ${count(amount, "cluster")}`;
+  const { running: all = [], leaving = [] } = set.view ?? {};
+  // A message starts with the releases only if the clusters differ.
+  const line = set.lead ?? all.map((it) => `release ${it.release} in ${count(it.clusters, "cluster")}`).join(", ");
+  const withImages = line.replace(/release (\d+)/g, (words, release) => {
+    const images = revisions?.find((it) => it.number === Number(release))?.images;
+    return images?.length === 1 ? `${words} (${images[0]})` : words;
   });
-  const { total = 0, desiredTotal = 0 } = set.status.summary ?? {};
-  const others = { unconfirmed: total - sum((set.view?.running ?? []).map((it) => it.clusters)), none: desiredTotal - total, "waiting for removal": set.view?.leaving.length ?? 0 };
-  for (const [what, amount] of Object.entries(others)) if (parts.length > 0 && amount > 0) parts.push(`${what} in ${count(amount, "cluster")}`);
-  return parts.length > 0 && html`<p class="message running">${parts.join(", ")}</p>`;
+  return line && html`<p class="message running">${withImages}${leaving.length > 0 && `, waiting for removal in ${number(leaving.length)}`}</p>`;
 }
 
 /** @param {{set: ReplicaSet, user?: string}} props */

@@ -2,7 +2,7 @@
 
 import { useFilter } from "./api.js";
 import { html } from "./libraries.js";
-import { actors, setsOf, sinceOf, standing } from "./model.js";
+import { actors, setsOf, standing } from "./model.js";
 import { Age, bar, chip, describe, nameFilter, number, setLink, table, tile } from "./parts.js";
 
 /** @param {{overview: import("./model.js").Overview}} props */
@@ -17,7 +17,7 @@ export function Sets({ overview }) {
     const [phases, [kind, words]] = [set.stands, standing(set)];
     const frozen = words === "frozen" && `frozen in ${Object.keys(set.frozen).join(", ").replace("*", "all clusters")}`;
     const detail = kind === "succeeded" && Object.keys(phases).length === 1 ? describe(phases) : [frozen, set.status.message].filter(Boolean).join("; ");
-    return [setLink(set.actor), chip(kind, words), html`<${Age} time=${sinceOf(set)} />`, bar(phases), html`<div class="detail ${kind === "failed" ? "" : "faint"}">${detail}</div>`];
+    return [setLink(set.actor), chip(kind, words), html`<${Age} time=${set.view?.since} />`, bar(phases), html`<div class="detail ${kind === "failed" ? "" : "faint"}">${detail}</div>`];
   });
   return html`<div class="tiles">
       ${tile("Sets", number(sets.length), `${number(having("succeeded"))} ready`)}

@@ -30,7 +30,7 @@ export function Waves({ set, gates }) {
     const own = gates.filter((gate) => next && names.includes(gate[side] ?? "") && [undefined, wave.placement].includes(gate.placement));
     return own.map((gate) => {
       const closed = !isPast && rollout?.gate?.type === gate.type && names.includes(rollout.gate.group) && rollout.gate;
-      const state = closed ? html`${chip("held", "closed")} for <${Age} time=${closed.since} />` : next.waiting < next.clusters ? "passed" : "not passed";
+      const state = closed && html`${chip("held", "closed")} for <${Age} time=${closed.since} />`;
       return html`<li class="gate"><b>◆ ${gate.type} gate</b><span class="faint">${gate.duration ?? gate.expression}</span><span>${state}</span></li>`;
     });
   };

@@ -218,7 +218,7 @@ async fn a_rollback_keeps_its_cause(desk: &Desk) -> Result<()> {
     look_at(browser, "cause").await?;
 
     click(browser, "a[href='#/clusters']").await?;
-    is(browser, ".fleet", &["rolled back", &cause]).await?;
+    is(browser, ".fleet", &["has failed here", &cause]).await?;
     click(browser, "a[href='#/sets']").await?;
     is(browser, ".sets .detail", &[&cause]).await?;
     let is_cut = "const it = document.querySelector('.sets .detail'); \

@@ -64,6 +64,7 @@ async fn releases_at_a_gate_show_in_every_view(servers: Arc<Servers>) -> Result<
     let expected = format!("{MIXED}; all healthy; waiting for approval");
     ensure!(line.contains(&expected), "{line}");
     scripts_get_the_same_facts(&bed).await?;
+    the_view_has_what_the_page_shows(&bed).await?;
 
     let browser = servers.browser().await?;
     the_fleet_is_searched(&bed, &browser).await?;
@@ -142,6 +143,25 @@ async fn scripts_get_the_same_facts(bed: &Bed) -> Result<()> {
         .await
 }
 
+async fn the_view_has_what_the_page_shows(bed: &Bed) -> Result<()> {
+    let affected = json!({"approve": ["east", "west"], "abort": ["edge"],
+        "restore": {"1": ["edge"], "2": ["east", "west"]}});
+    eventually(LIMIT, "the view of the set at its gate", || async {
+        let overview: Value = bed.hub()?.get("/dashboard/overview").await?.1.parse()?;
+        let view = &overview["actors"]["ReplicaSetAggregator"][0]["state"]["view"];
+        ensure!(
+            view["affected"] == affected && view["since"].is_string(),
+            "{view}"
+        );
+        ensure!(
+            view["clusterOffers"] == json!({"*": {"action": "freeze"}}),
+            "{view}"
+        );
+        Ok(())
+    })
+    .await
+}
+
 async fn the_fleet_is_searched(bed: &Bed, browser: &Browser) -> Result<()> {
     let form = "[data-key=Matrix] form";
     let other = json!({"apiVersion": "v1", "kind": "ConfigMap",
@@ -217,7 +237,7 @@ async fn a_dialog_is_about_one_release(bed: &Bed, browser: &Browser) -> Result<(
         ".set",
         &[
             "rolled back",
-            "release 3 (web:3) in 1 cluster, release 1 (web:1) in 2 clusters",
+            "release 3 (web:3) in 1 cluster, release 1 (web:1) in 2",
         ],
     )
     .await?;
@@ -254,12 +274,7 @@ async fn a_removal_is_cancelled_as_shown(bed: &Bed, browser: &Browser) -> Result
     click(browser, ".set [data-action=abort-removal]").await?;
     is(browser, "dialog", &["Clusters: east, west"]).await?;
     click(browser, "#confirm").await?;
-    is(
-        browser,
-        ".set",
-        &["at a gate", "release 1 (web:1) in 2 clusters"],
-    )
-    .await?;
+    is(browser, ".set", &["at a gate", "release 1 (web:1) in 2"]).await?;
     ensure!(browser.run(&count("[data-action$=-removal]")).await? == "0");
     Ok(())
 }

@@ -16,11 +16,19 @@ use crate::replicaset::inputs::is_paused;
 use crate::replicaset::state::{Course, ReplicaSet};
 use crate::rollout::RolloutPhase;
 
+/// The most clusters that the view names for an approval.
+const MAX_APPROVED: usize = 500;
+/// The most for any other action. That is one more than a dialog names, so it can say "and more".
+const MAX_MOVED: usize = 21;
+
 /// The releases of a set in its stages and clusters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct View {
     /// The one word for the set.
     pub state: SetState,
+    /// When that state has begun, if the hub knows.
+    pub since: Option<Timestamp>,
     /// The revision of the spec.
     pub template: RevisionId,
     /// The releases that clusters have, newest first.
@@ -35,6 +43,21 @@ pub struct View {
     pub clusters: Vec<ClusterView>,
     /// The actions that are possible now.
     pub offers: Vec<Offer>,
+    /// The action that is possible for a single cluster. `*` stands for all that have no entry.
+    pub cluster_offers: BTreeMap<String, Offer>,
+    /// The clusters that the actions would change.
+    pub affected: Affected,
+}
+
+/// The first clusters, by name, that each action would change.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct Affected {
+    /// Those of the stage at the gate that lack the current release.
+    pub approve: Vec<String>,
+    /// Those that have the current release.
+    pub abort: Vec<String>,
+    /// For an undo or a retry, by release: those that run another revision.
+    pub restore: BTreeMap<u32, Vec<String>>,
 }
 
 /// A release that clusters have.
@@ -260,6 +283,73 @@ impl ReplicaSet {
         offers.into_iter().flatten().collect()
     }
 
+    fn cluster_offers(&self) -> BTreeMap<String, Offer> {
+        let mut offers = BTreeMap::new();
+        if !self.pause.frozen.contains(freeze::ALL) {
+            offers.insert(freeze::ALL.to_owned(), Offer::Freeze);
+            let frozen = self.pause.frozen.iter();
+            offers.extend(frozen.map(|it| (it.to_string(), Offer::Unfreeze)));
+        }
+        offers
+    }
+
+    fn affected(&self, stages: &[StageView], clusters: &[ClusterView]) -> Affected {
+        let Some(releases) = self.policy.releases.as_deref() else {
+            return Affected::default();
+        };
+        let mut by_name: Vec<&ClusterView> = clusters.iter().collect();
+        by_name.sort_by(|one, other| one.name.cmp(&other.name));
+        let names = |most: usize, is_affected: &dyn Fn(&ClusterView) -> bool| -> Vec<String> {
+            let all = by_name.iter().copied().filter(|it| is_affected(it));
+            all.take(most).map(|it| it.name.clone()).collect()
+        };
+        let gate = self.wait().map(|it| Wait::Gate(it.gate.group.clone()));
+        let is_gated =
+            |it: &&StageView| (it.wait.as_ref()).is_some_and(|own| Some(&own.0) == gate.as_ref());
+        let gated: Vec<&String> = stages.iter().filter(is_gated).map(|it| &it.name).collect();
+        let current = Some(releases.current.number);
+        let mut restore = BTreeMap::new();
+        for release in releases.all() {
+            let moved = names(MAX_MOVED, &|it: &ClusterView| {
+                let own = it.runs.and_then(|number| releases.get(number));
+                own.is_none_or(|own| own.revision != release.revision)
+            });
+            restore.insert(release.number, moved);
+        }
+        Affected {
+            approve: names(MAX_APPROVED, &|it: &ClusterView| {
+                it.runs != current && it.stage.as_ref().is_some_and(|own| gated.contains(&own))
+            }),
+            abort: names(MAX_MOVED, &|it: &ClusterView| it.runs == current),
+            restore,
+        }
+    }
+
+    /// Returns when the set has come into this state.
+    fn state_since(&self, state: SetState, clusters: &[ClusterView]) -> Option<Timestamp> {
+        let first = |wanted: ClusterState| {
+            let all = clusters.iter().filter(|it| it.state == wanted);
+            all.filter_map(|it| it.since).min()
+        };
+        let started = self.policy.releases.as_ref().and_then(|it| it.current.time);
+        let last_change = clusters.iter().filter_map(|it| it.since).max().max(started);
+        match state {
+            SetState::RollbackIncomplete
+            | SetState::RollingBack
+            | SetState::RolledBack
+            | SetState::Failed
+            | SetState::Failing => {
+                (self.failure().map(|it| it.time)).or_else(|| first(ClusterState::Failed))
+            }
+            SetState::RemovalPending => self.removal.announced,
+            SetState::AtAGate | SetState::Waiting => self.wait().map(|it| it.since).or(last_change),
+            SetState::AgentsOffline => first(ClusterState::Unknown),
+            SetState::Progressing => started,
+            SetState::Ready => last_change,
+            SetState::Paused | SetState::Frozen | SetState::NoClusters => None,
+        }
+    }
+
     /// Costs O(clusters log clusters).
     pub(crate) fn view(&self, steering: &Steering<'_>, set: &UndoFacts) -> View {
         let releases = self.policy.releases.as_deref();
@@ -294,8 +384,12 @@ impl ReplicaSet {
                 }
             }));
         }
+        let state = self.state(clusters.first().map(|it| it.state).unwrap_or_default());
         View {
-            state: self.state(clusters.first().map(|it| it.state).unwrap_or_default()),
+            state,
+            since: self.state_since(state, &clusters),
+            cluster_offers: self.cluster_offers(),
+            affected: self.affected(&stages, &clusters),
             template: steering.revision,
             running: running.collect(),
             leaving: leaving.map(ToString::to_string).collect(),
