@@ -28,7 +28,7 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use super::api::{Answer, Refusal, offload, set_name};
-use super::feed::Feed;
+use super::feed::{Feed, set_in};
 use super::viewer::Hub;
 use crate::http::login::token;
 
@@ -108,8 +108,8 @@ pub(super) struct Steering {
     template: String,
     release: Option<u32>,
     removal: String,
-    /// The clusters of that removal. Its announcement only counts them.
-    leaving: Vec<String>,
+    /// The clusters that the dialog of an approval has shown.
+    clusters: Vec<String>,
     cluster: Option<String>,
     group: Option<String>,
     revision: Option<u32>,
@@ -158,18 +158,17 @@ pub(super) async fn steer(
             access: Access { client, namespace },
             name,
         };
-        if matches!(action, Action::ApproveRemoval(_)) {
+        let shown = match action {
+            Action::Approve { .. } => Some("/view/affected/approve"),
+            Action::ApproveRemoval(_) => Some("/view/leaving"),
+            _ => None,
+        };
+        if let Some(path) = shown {
             // Only a user who may read the set learns whether the list is right.
             target.get().await?;
             let overview = feed.fresh().await;
-            let sets = overview["actors"]["ReplicaSetAggregator"].as_array();
-            let own = sets
-                .into_iter()
-                .flatten()
-                .find(|it| it["name"] == asked.set);
-            if own.is_none_or(|it| it["state"]["view"]["leaving"] != json!(asked.leaving)) {
-                let why =
-                    "the clusters of the removal have changed since you looked; nothing was done";
+            if set_in(&overview, &asked.set).pointer(path) != Some(&json!(asked.clusters)) {
+                let why = "the clusters have changed since you looked; nothing was done";
                 return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
             }
         }

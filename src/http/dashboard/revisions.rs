@@ -1,12 +1,19 @@
 //! The gates and revisions of a set, and the differences between two of those.
 
+use std::collections::BTreeSet;
+
 use axum::http::Uri;
+use k8s_openapi::api::apps::v1::ControllerRevision;
+use muster_api::set::ManifestWorkReplicaSet;
+use muster_contract::consent::key_of;
 use muster_contract::diff::Diff;
 use muster_ctl::access::Access;
 use muster_ctl::revisions::{StoredRevision, describe, releases, revisions, whole_spec};
 use muster_ctl::steering::standing::{Standing, undo_facts};
 use muster_ctl::target::Target;
+use muster_fleet::application::masked_part;
 use muster_fleet::release::{Release, Way};
+use muster_fleet::replicaset::Progress;
 use muster_work::preview::{Manifests, Preview};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -62,9 +69,49 @@ pub(super) async fn get(uri: Uri, mut viewer: Viewer) -> Answer {
             .clone()
             .with_annotations(set.metadata.annotations.as_ref());
         let gates = options.map(|it| json!(it.gates)).unwrap_or_default();
-        Ok(json!({"revisions": rows, "lastGood": last_good, "gates": gates}))
+        let dropped = Box::pin(dropped(&target, &set, &all)).await;
+        Ok(json!({"revisions": rows, "lastGood": last_good, "gates": gates, "dropped": dropped}))
     })
     .await
+}
+
+fn keys_of(manifests: &Value) -> BTreeSet<String> {
+    manifests
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(key_of)
+        .collect()
+}
+
+/// Returns the last release, and those of its objects that the spec lacks, if the brake holds the spec
+/// and both can be read.
+async fn dropped(
+    target: &Target,
+    set: &ManifestWorkReplicaSet,
+    all: &[(Release, &StoredRevision)],
+) -> Option<Value> {
+    const MANIFESTS: &str = "/manifestWorkTemplate/workload/manifests";
+    if !Progress::is_braked(set) {
+        return None;
+    }
+    let (release, stored) = all.iter().rfind(|it| !it.0.goes_back)?;
+    let before = whole_spec(target, &stored.1, false).await.ok()?;
+    let mut staying = json!(set.spec)
+        .pointer(MANIFESTS)
+        .map(keys_of)
+        .unwrap_or_default();
+    let options = set.spec.options.clone();
+    let options = options
+        .with_annotations(set.metadata.annotations.as_ref())
+        .ok()?;
+    for name in options.parts.unwrap_or_default() {
+        let part = target.api::<ControllerRevision>().get(&name).await.ok()?;
+        staying.extend(keys_of(&masked_part(&part)["manifests"]));
+    }
+    let mut objects = keys_of(before.pointer(MANIFESTS)?);
+    objects.retain(|it| !staying.contains(it));
+    Some(json!({"release": release.number, "objects": objects}))
 }
 
 /// Returns the manifests of a revision with those of its parts, and the rest of it.

@@ -247,6 +247,14 @@ async fn the_brake_holds_the_wrong_folder_and_lets_configuration_through(
         .await?;
     write(&app, &[EDGE], &folder("other"), json!([])).await?;
     waits(&app, "ObjectsDropped").await?;
+    let (_, details) = app
+        .bed
+        .hub()?
+        .get("/dashboard/revisions?set=default/app")
+        .await?;
+    let dropped = details.parse::<Value>()?["dropped"].take();
+    let count = dropped["objects"].as_array().map(Vec::len);
+    ensure!(count == Some(3) && dropped["release"].is_u64(), "{details}");
     uid(&app.live(&folder("web")[0])).await?;
     app.live(&folder("other")[0]).is_absent().await
 }

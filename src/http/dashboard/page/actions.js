@@ -7,6 +7,7 @@ import { Dialog, closeButton, command, submitted } from "./parts.js";
 
 /**
  * @typedef {import("./model.js").ReplicaSet} ReplicaSet
+ * @typedef {import("./model.js").Dropped} Dropped
  * @typedef {{action: string, group?: string, to?: number, revision?: number, cluster?: string}} Choice
  *   An undo or a retry ships the manifests of the release `to`. An undo names it only as `revision`.
  * @typedef {{template?: string, release?: number, removal?: string, clusters?: string[]}} Subject
@@ -34,10 +35,13 @@ const ACTIONS = {
  * @type {Record<string, string>}
  */
 const SHARED_KEYS = { resume: "pause", unfreeze: "freeze" };
-/** So many clusters are named in a dialog. */
+/** So many clusters or objects are named in a dialog. */
 const MAX_NAMES = 20;
 /** How long the message of a success stays. */
 const DONE_MS = 8000;
+
+/** @param {string[]} names */
+const listed = (names) => `${names.slice(0, MAX_NAMES).join(", ")}${names.length > MAX_NAMES ? ", and more" : ""}`;
 
 /**
  * Returns the actions that the hub offers.
@@ -74,9 +78,9 @@ const effectOf = (set, { action }) => (action === "abort" && set.view?.stages.ev
 
 /**
  * Buttons that ask for confirmation. A dialog acts on what it has shown, or not at all.
- * @param {{set: ReplicaSet, choices: Choice[], user?: string}} props
+ * @param {{set: ReplicaSet, choices: Choice[], dropped?: Dropped | null, user?: string}} props
  */
-export function Actions({ set, choices, user }) {
+export function Actions({ set, choices, dropped, user }) {
   const [open, setOpen] = useState(/** @type {{name: string, choice: Choice, subject: Subject} | undefined} */ (undefined));
   const [done, setDone] = useState("");
   const element = useRef(/** @type {HTMLElement | null} */ (null));
@@ -95,12 +99,12 @@ export function Actions({ set, choices, user }) {
     ${choices.map((choice) => html`<button key=${SHARED_KEYS[choice.action] ?? choice.action} data-action=${choice.action} class=${isPrimary(choice) ? "primary" : undefined}
       onClick=${() => setOpen({ name: set.actor, choice, subject: subjectOf(set, choice) })}>${ACTIONS[choice.action][0]}${choice.action === "undo" && ` to ${choice.to}`}</button>`)}
     <span role="status" class="faint">${done}</span>
-    ${open && html`<${Confirmation} ...${open} moved=${movedBy(set, open.choice)} effect=${effectOf(set, open.choice)} isCurrent=${isCurrent} user=${user} onDone=${setDone} onClose=${() => setOpen(undefined)} />`}
+    ${open && html`<${Confirmation} ...${open} moved=${movedBy(set, open.choice)} dropped=${dropped} effect=${effectOf(set, open.choice)} isCurrent=${isCurrent} user=${user} onDone=${setDone} onClose=${() => setOpen(undefined)} />`}
   </div>`;
 }
 
-/** @param {{name: string, choice: Choice, subject: Subject, moved?: string[], effect: string, isCurrent: boolean, user?: string, onDone: (message: string) => void, onClose: () => void}} props */
-function Confirmation({ name: set, choice: { to, ...choice }, moved, effect, subject: { clusters = moved ?? [], ...shown }, isCurrent, user, onDone, onClose }) {
+/** @param {{name: string, choice: Choice, subject: Subject, moved?: string[], dropped?: Dropped | null, effect: string, isCurrent: boolean, user?: string, onDone: (message: string) => void, onClose: () => void}} props */
+function Confirmation({ name: set, choice: { to, ...choice }, moved, dropped, effect, subject: { clusters = moved ?? [], ...shown }, isCurrent, user, onDone, onClose }) {
   const [length, setLength] = useState("2h");
   const [error, setError] = useState("");
   const [isSent, setSent] = useState(false);
@@ -114,7 +118,7 @@ function Confirmation({ name: set, choice: { to, ...choice }, moved, effect, sub
   if (verb === "freeze") words.push("--for", length);
   const confirm = () => {
     setSent(true);
-    call("steer", { set, ...choice, ...shown, ...(shown.removal && { leaving: clusters }), length }).then(
+    call("steer", { set, ...choice, ...shown, ...(verb === "approve" && { clusters }), length }).then(
       ({ message }) => {
         onDone(message);
         document.querySelector("dialog")?.close();
@@ -124,13 +128,14 @@ function Confirmation({ name: set, choice: { to, ...choice }, moved, effect, sub
         setSent(false);
       });
   };
-  const release = verb === "retry" ? to : !flag && shown.release;
+  const release = verb === "retry" ? to : shown.release;
   const where = [release && `, release ${release}`, choice.group && `, group ${choice.group}`, choice.cluster && `, on ${choice.cluster}`, verb === "undo" && `, to release ${to}`];
   const problem = isCurrent || isSent ? error : "The set has changed since you opened this dialog. Close it, and look again.";
   return html`<${Dialog} title="${label}: ${set}${where.filter(Boolean).join("")}" onClose=${onClose}><form onSubmit=${submitted(confirm)}>
     <p>${effect}</p>
     ${shown.removal && html`<p class="message">${shown.removal}</p>`}
-    ${clusters.length > 0 && html`<p class="message affected">Clusters: ${clusters.slice(0, MAX_NAMES).join(", ")}${clusters.length > MAX_NAMES && ", and more"}</p>`}
+    ${clusters.length > 0 && html`<p class="message affected">Clusters: ${listed(clusters)}</p>`}
+    ${flag && isCurrent && dropped && dropped.objects.length > 0 && html`<p class="message">The change drops these objects of release ${dropped.release}: ${listed(dropped.objects)}</p>`}
     ${verb === "freeze" && html`<label>For <input name="length" value=${length} required size="8"
       onInput=${(/** @type {Event} */ event) => setLength(/** @type {HTMLInputElement} */ (event.target).value)} /></label>`}
     <p class="faint">${user ? `This runs as ${user}, like:` : "You are not logged in, so this page is read-only. Run:"}</p>

@@ -49,7 +49,8 @@
  * @typedef {{type: string, before?: string, after?: string, placement?: string, expression?: string, duration?: string}} Gate
  * @typedef {{group: string, user: string | null}} Approval
  * @typedef {{number: number, state: string, created?: string, cause?: string, images: string[], clusters: number, user?: string, verified: boolean, approvals: Approval[], abortedBy?: string, failure?: Failure | null, isWanted: boolean, canRestore: boolean}} Revision
- * @typedef {{gates: Gate[] | null, revisions: Revision[], lastGood: number | null}} Details
+ * @typedef {{release: number, objects: string[]}} Dropped What a change that the brake holds takes from the last release.
+ * @typedef {{gates: Gate[] | null, revisions: Revision[], lastGood: number | null, dropped: Dropped | null}} Details
  */
 
 /**

@@ -60,12 +60,12 @@ function running(set, revisions) {
 export function SetPage({ set, user }) {
   const [kind, words] = standing(set);
   /** @type {{data?: import("./model.js").Details, error?: string}} */
-  const details = useRoute("revisions", { set: set.actor }, { key: `${words} ${set.view?.release}` });
-  const { revisions, gates } = details.data ?? {};
+  const details = useRoute("revisions", { set: set.actor }, { key: `${words} ${set.view?.release} ${set.view?.template}` });
+  const { revisions, gates, dropped } = details.data ?? {};
   const refused = Object.entries(set.failing);
   return html`<section class="card set">
       <div class="title"><h2>${set.actor}</h2>${chip(kind, words)}
-        <${Actions} set=${set} choices=${offered(set)} user=${user} /></div>
+        <${Actions} set=${set} choices=${offered(set)} dropped=${dropped} user=${user} /></div>
       ${running(set, revisions)}
       ${kind === "failed" ? html`<${Cause} set=${set} wanted=${revisions?.find((it) => it.isWanted)} user=${user} />` : html`<p class="message">${set.status.message?.slice(set.lead ? set.lead.length + 2 : 0)}</p>`}
       ${Object.entries(set.frozen).filter(([, end]) => Date.parse(end) > 0).map(([cluster, end]) =>

@@ -145,14 +145,11 @@ async fn an_incident_is_handled_in_the_browser(servers: Arc<Servers>) -> Result<
         "x-muster-dashboard: 1\r\nauthorization: Bearer {}\r\n",
         token.trim()
     );
-    let stale = json!({"set": "default/web", "action": "approve-removal", "leaving": ["other"]});
+    let stale = json!({"set": "default/web", "action": "approve-removal", "clusters": ["other"]});
     let response = desk.post("steer", &headers, &stale).await?;
-    ensure!(
-        response.contains("the clusters of the removal"),
-        "{response}"
-    );
+    ensure!(response.contains("the clusters have changed"), "{response}");
     let stale = json!({"set": "default/web", "action": "approve-removal", "template": "0",
-        "leaving": ["east", "edge", "west"]});
+        "clusters": ["east", "edge", "west"]});
     let response = desk.post("steer", &headers, &stale).await?;
     ensure!(response.contains("the release has changed"), "{response}");
     desk.act("approve-removal", "").await?;
@@ -203,6 +200,9 @@ async fn only_a_user_with_the_right_acts(desk: &Desk) -> Result<String> {
         let response = desk.post("steer", &headers, &pause).await?;
         ensure!(response.contains(refusal), "{response}");
     }
+    let stale = json!({"set": "default/web", "action": "approve", "clusters": ["east"]});
+    let response = desk.post("steer", &(bearer(&oncall) + own), &stale).await?;
+    ensure!(response.contains("the clusters have changed"), "{response}");
     Ok(oncall)
 }
 
