@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use axum::extract::State;
-use axum::http::{StatusCode, Uri};
+use axum::http::Uri;
 use jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
@@ -15,12 +15,12 @@ use muster_api::cluster::ManagedCluster;
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as OWNER_LABEL;
 use muster_api::work::RawManifestWork;
 use muster_api::{conditions, constants as names};
-use muster_apimachinery::labels::Selector;
 use muster_ctl::error::failed_to;
 use muster_ctl::fetch::{Notes, optional};
 use muster_fleet::blueprint::template_id;
 use muster_fleet::replicaset::{ClusterState, is_paused, owner_label};
 use muster_inspect::explain::{FetchedWork, agent_verdict, work_verdict};
+use muster_inspect::fleet::paused_since;
 use muster_inspect::images::images;
 use muster_kubeclient::list_each;
 use muster_query::carrier::OTHER_WORKS;
@@ -109,6 +109,12 @@ fn sets_of<'a>(overview: &'a Value, part: &str) -> Sets<'a> {
     all.collect()
 }
 
+/// Returns whether a set selects more clusters than its snapshot has.
+fn is_cut(set: &Value) -> bool {
+    let shown = u64::try_from(items(&set["clusters"]).count()).ok();
+    set["status"]["summary"]["desiredTotal"].as_u64() > shown
+}
+
 /// Returns the clusters that the snapshots of the sets name. Each has only its worst ones.
 fn viewed(sets: &Sets<'_>, notes: &mut Notes) -> BTreeMap<String, Cluster> {
     let mut all = BTreeMap::<_, Cluster>::new();
@@ -126,7 +132,7 @@ fn viewed(sets: &Sets<'_>, notes: &mut Notes) -> BTreeMap<String, Cluster> {
                 .insert((*id).to_owned(), cell);
         }
         let shown = items(&set["clusters"]).count();
-        if set["status"]["summary"]["desiredTotal"].as_u64() > u64::try_from(shown).ok()
+        if is_cut(set)
             && items(&set["clusters"])
                 .last()
                 .is_some_and(|it| it["state"] != "ok")
@@ -144,7 +150,8 @@ fn images_of(work: &RawManifestWork) -> BTreeSet<String> {
     images(&spec.unwrap_or_default()).into_iter().collect()
 }
 
-/// Returns the clusters in which one of the sets has an image whose name contains `part`.
+/// Returns the clusters in which one of the sets has an image whose name contains `part`. If that
+/// is empty, any work counts.
 async fn with_image(
     hub: &Client,
     sets: &Sets<'_>,
@@ -158,7 +165,7 @@ async fn with_image(
             .get(OWNER_LABEL)
             .is_some_and(|it| sets.contains_key(it))
             && work.spec.as_ref().is_some_and(|it| has(it.get()))
-            && images_of(&work).iter().any(|it| has(it))
+            && (part.is_empty() || images_of(&work).iter().any(|it| has(it)))
         {
             found.extend(work.metadata.namespace);
         }
@@ -166,6 +173,22 @@ async fn with_image(
     .await;
     listed.map_err(failed_to("list the works"))?;
     Ok(found)
+}
+
+/// Keeps the clusters that one of the sets selects, or has a work in.
+async fn keep_clusters_of(
+    hub: &Client,
+    sets: &Sets<'_>,
+    all: &mut BTreeMap<String, Cluster>,
+) -> Result<(), Refusal> {
+    let has_others = |set: &Value| is_cut(set) || items(&set["view"]["leaving"]).next().is_some();
+    let others = if sets.values().any(|it| has_others(it.1)) {
+        with_image(hub, sets, "").await?
+    } else {
+        BTreeSet::new()
+    };
+    all.retain(|name, it| !it.sets.is_empty() || others.contains(name));
+    Ok(())
 }
 
 /// No snapshot has these works, and the order and the filter need their states.
@@ -187,13 +210,8 @@ async fn add_works_without_a_set(
 
 pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) -> Answer {
     let asked = Parameters::of(&uri);
-    let selector = Selector::parse(asked.get("labels"));
-    let selector = selector.map_err(|error| Refusal::invalid(format_args!("labels: {error}")))?;
+    let selector = viewer.selector(asked.get("labels")).await?;
     let (hub, sees_all) = (viewer.hub()?, viewer.sees_all().await?);
-    if !sees_all && !asked.get("labels").is_empty() {
-        let why = "labels: only a user who may list all sets and works sees those of clusters";
-        return Err(Refusal(StatusCode::FORBIDDEN, why.to_owned()));
-    }
     let overview = viewer.narrow(feed.current().await).await?;
     offload(&TURNS, async move || {
         let [part, set, state, image] =
@@ -210,8 +228,11 @@ pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) 
                         (all.entry(it.name_any()).or_default(), agent_verdict(&it));
                     (known.own.state, known.own.since, known.own.message) =
                         (agent.state.into(), agent.since, agent.message);
-                    if is_paused(it.metadata.annotations.as_ref()) {
-                        known.own.state = known.own.state.max(ClusterState::Paused);
+                    if is_paused(it.metadata.annotations.as_ref())
+                        && known.own.state < ClusterState::Paused
+                    {
+                        known.own.state = ClusterState::Paused;
+                        known.own.since = paused_since(&it);
                     }
                     known.labels = it.metadata.labels.unwrap_or_default();
                 },
@@ -220,6 +241,8 @@ pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) 
             optional(listed, "ManagedClusters", &mut notes)?;
             if set.is_empty() {
                 add_works_without_a_set(&hub, &mut all).await?;
+            } else {
+                keep_clusters_of(&hub, &sets, &mut all).await?;
             }
         } else {
             notes.push(

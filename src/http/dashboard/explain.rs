@@ -4,7 +4,6 @@ use std::collections::HashMap;
 
 use axum::extract::State;
 use axum::http::Uri;
-use muster_apimachinery::labels::Selector;
 use muster_ctl::fetch;
 use muster_fleet::replicaset::ClusterState;
 use muster_inspect::explain::{Node, explain_set};
@@ -12,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
-use super::api::{Answer, Parameters, Refusal, offload, read_set, set_name};
+use super::api::{Answer, Parameters, offload, read_set, set_name};
 use super::feed::{Feed, set_in};
 use super::viewer::Viewer;
 
@@ -36,8 +35,7 @@ fn take_states(tree: &mut Node, snapshot: &Value) {
 
 pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) -> Answer {
     let asked = Parameters::of(&uri);
-    let selector = Selector::parse(asked.get("labels"));
-    let selector = selector.map_err(|error| Refusal::invalid(format_args!("labels: {error}")))?;
+    let selector = viewer.selector(asked.get("labels")).await?;
     let hub = viewer.hub_for(set_name(asked.get("set"))?.0).await?;
     let overview = feed.current().await;
     offload(&TURNS, async move || {

@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use kube::Client;
 use muster_api::constants::WORK_GROUP_NAME;
+use muster_apimachinery::labels::Selector;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -109,6 +110,15 @@ impl Viewer {
     /// Returns whether the user may list all sets and all works.
     pub(super) async fn sees_all(&mut self) -> Result<bool, StatusCode> {
         Ok(self.may_list(SETS, "").await? && self.may_list("manifestworks", "").await?)
+    }
+
+    /// Parses a filter by the labels of clusters. Its results would reveal labels that a user may not see.
+    pub(super) async fn selector(&mut self, labels: &str) -> Result<Selector, Refusal> {
+        if !labels.is_empty() && !self.sees_all().await? {
+            let why = "labels: only a user who may list all sets and works sees those of clusters";
+            return Err(Refusal(StatusCode::FORBIDDEN, why.to_owned()));
+        }
+        Selector::parse(labels).map_err(|error| Refusal::invalid(format_args!("labels: {error}")))
     }
 
     /// Returns the overview for this user: all of it, or only the sets of some namespaces.

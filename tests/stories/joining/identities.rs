@@ -419,6 +419,10 @@ async fn the_dashboard_asks_for_a_login_over_https(servers: Arc<Servers>) -> Res
             .await?;
         ensure!(answer.code == code, "{answer:?}");
     }
+    let answer = alice
+        .get("/dashboard/explain?set=red/web&labels=region")
+        .await?;
+    ensure!(answer.code == 403, "{answer:?}");
 
     muster_privatefiles::replace(&tokens, b"c,alice,1\n")?;
     eventually(LIMIT, "the new token to replace the old", || async {

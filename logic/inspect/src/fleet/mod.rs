@@ -147,6 +147,22 @@ impl DecisionLine {
 pub struct ClusterLine {
     agent: NodeState,
     is_paused: bool,
+    paused_since: Option<Timestamp>,
+}
+
+/// Returns when a cluster was paused for all sets. The annotation has no time, so this is the last
+/// write of the field manager that has set it.
+pub fn paused_since(cluster: &ManagedCluster) -> Option<Timestamp> {
+    let key = format!("f:{}", names::PAUSED_ANNOTATION);
+    let entries = cluster.metadata.managed_fields.iter().flatten();
+    let times = entries.filter_map(|entry| {
+        let annotations = &entry.fields_v1.as_ref()?.0["f:metadata"]["f:annotations"];
+        annotations
+            .get(&key)
+            .and(entry.time.as_ref())
+            .map(|it| it.0)
+    });
+    times.min()
 }
 
 impl ClusterLine {
@@ -155,6 +171,7 @@ impl ClusterLine {
         Self {
             agent: agent_verdict(cluster),
             is_paused: is_paused(cluster.metadata.annotations.as_ref()),
+            paused_since: paused_since(cluster),
         }
     }
 }
@@ -395,7 +412,7 @@ impl ClusterRow {
         if let Some(cluster) = cluster {
             row.merge("", &cluster.agent);
             if cluster.is_paused {
-                row.take(ClusterState::Paused, None, || {
+                row.take(ClusterState::Paused, cluster.paused_since, || {
                     "it is paused for all sets".to_owned()
                 });
             }

@@ -164,6 +164,24 @@ fn an_offline_agent_makes_its_cluster_unknown() {
 }
 
 #[test]
+fn a_paused_cluster_has_the_time_of_its_annotation() {
+    let entry = |key: &str, time: &str| json!({"time": time, "fieldsV1": {"f:metadata": {"f:annotations": {key: {}}}}});
+    let since = "2026-01-02T00:00:00Z";
+    let entries = [
+        entry("f:other", "2026-01-01T00:00:00Z"),
+        entry("f:muster.dev/paused", since),
+    ];
+    let cluster = json!({"spec": {}, "metadata": {
+        "annotations": {"muster.dev/paused": "true"}, "managedFields": entries}});
+    let line = ClusterLine::read(&serde_json::from_value(cluster).unwrap());
+    let row = ClusterRow::new("c1", Some(&line));
+    assert_eq!(
+        (row.state, row.since),
+        (ClusterState::Paused, since.parse().ok())
+    );
+}
+
+#[test]
 fn a_cluster_that_an_undo_has_left_alone_has_the_number_of_the_undo() {
     let release = |number: u32, revision: &str, state: &str| json!({"number": number, "revision": revision, "manifests": revision, "state": state});
     let mut record = release(4, "c", "Rolling");

@@ -173,7 +173,9 @@ async fn the_fleet_is_searched(bed: &Bed, browser: &Browser) -> Result<()> {
     )
     .await?;
     browser.open(&bed.hub()?.url("/#/matrix")).await?;
-    submit(browser, form, &[("image", "WEB:2")]).await?;
+    submit(browser, form, &[("set", "aside")]).await?;
+    is(browser, ".pages", &["1 cluster"]).await?;
+    submit(browser, form, &[("set", ""), ("image", "WEB:2")]).await?;
     is(browser, ".pages", &["1 cluster"]).await?;
     is(browser, ".matrix tbody tr", &["edge", "r2"]).await?;
     let fields = [("image", ""), ("state", "behind"), ("name", "WEST")];
