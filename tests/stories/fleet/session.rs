@@ -96,10 +96,15 @@ impl Session {
         }
         // An action that works changes the fleet, so it comes last. Plans differ in which one they try.
         let offered = self.offers_at_rest().await?.unwrap_or_default();
-        match offered.get(steps.len() % offered.len().max(1)) {
-            Some(action) => offers::try_out(&self.site, &self.terminal, action, &offered).await,
-            None => Ok(()),
+        if let Some(action) = offered.get(steps.len() % offered.len().max(1)) {
+            offers::try_out(&self.site, &self.terminal, action, &offered).await?;
+            // The end of a removal may take the set with it.
+            if action.ends_with("-removal") {
+                return Ok(());
+            }
         }
+        // Those actions leave pauses and freezes alone, so these offers are still current.
+        Box::pin(offers::try_switches(&self.site, &self.terminal)).await
     }
 
     /// Returns what the hub offers, unless that may change by itself.

@@ -21,6 +21,8 @@ pub(super) async fn agree(site: &Site, terminal: &Terminal, known: &Knowledge) -
         has_ended(status, known)?;
         releases(status, site).await?;
         telemetry(&set, site, known).await?;
+        cluster_page(site).await?;
+        Box::pin(documents(status, terminal)).await?;
         commands(status, terminal, known).await
     };
     all.await.with_context(|| status.summary())
@@ -116,9 +118,7 @@ fn has_ended(status: Status<'_>, known: &Knowledge) -> Result<()> {
 async fn releases(status: Status<'_>, site: &Site) -> Result<()> {
     let overview: Value = serde_json::from_str(&site.hub()?.get("/dashboard/overview").await?.1)?;
     let clusters = &overview["actors"]["ReplicaSetAggregator"][0]["state"]["clusters"];
-    let counts = status.0["releases"]
-        .as_array()
-        .map_or(&[][..], Vec::as_slice);
+    let counts = list(&status.0["releases"]);
     for count in counts {
         let all = clusters.as_array().into_iter().flatten();
         let listed = all
@@ -143,6 +143,47 @@ async fn releases(status: Status<'_>, site: &Site) -> Result<()> {
         (waits > 0.0) == reason.is_some(),
         "muster_mwrs_waiting is {waits} for {reason:?}"
     );
+    Ok(())
+}
+
+/// The dashboard's list of clusters has the states and the releases of the set's page.
+async fn cluster_page(site: &Site) -> Result<()> {
+    let (hub, id) = (site.hub()?, format!("default/{NAME}"));
+    let overview: Value = serde_json::from_str(&hub.get("/dashboard/overview").await?.1)?;
+    let page: Value = serde_json::from_str(&hub.get("/dashboard/clusters").await?.1)?;
+    let clusters = &overview["actors"]["ReplicaSetAggregator"][0]["state"]["clusters"];
+    for cluster in list(clusters) {
+        let row = list(&page["clusters"])
+            .iter()
+            .find(|it| it["name"] == cluster["name"]);
+        let cell = row.map_or(&Value::Null, |it| &it["sets"][&id]);
+        ensure!(
+            cell["state"] == cluster["state"] && cell["runs"] == cluster["runs"],
+            "the list of clusters has {cell}, and the set {cluster}"
+        );
+    }
+    Ok(())
+}
+
+/// An empty list may be absent.
+fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[][..], Vec::as_slice)
+}
+
+/// The JSON of the commands has the releases and the wait of the status.
+async fn documents(status: Status<'_>, terminal: &Terminal) -> Result<()> {
+    let of_set = format!("rollout status {NAME} --watch=false");
+    for (command, path) in [(of_set.as_str(), ""), ("status", "/sets/0")] {
+        let line = format!("muster {command} -o json");
+        let ended = terminal.run(&line).await?;
+        let document: Value = serde_json::from_str(&ended.stdout).unwrap_or_default();
+        let agrees = document.pointer(path).is_some_and(|it| {
+            it["name"] == NAME
+                && list(&it["releases"]) == list(&status.0["releases"])
+                && it["waitsFor"] == status.0["waitsFor"]
+        });
+        ensure!(agrees, "{line}: {ended:?}");
+    }
     Ok(())
 }
 
