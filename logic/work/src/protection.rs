@@ -26,9 +26,12 @@ pub const PROTECTED_ANNOTATION: &str = "muster.dev/protected-by";
 pub const OVERWRITTEN_ANNOTATION: &str = "muster.dev/overwritten";
 /// Annotation on data that several sets apply: how many they are.
 pub const SHARERS_ANNOTATION: &str = "muster.dev/sharers";
+/// Annotation on an object that was taken over: the values that a rollback gives back to it.
+pub const BEFORE_TAKEOVER_ANNOTATION: &str = "muster.dev/before-takeover";
 /// All annotations that record an object's origin and protection.
-pub const AGENT_ANNOTATIONS: [&str; 4] = [
+pub const AGENT_ANNOTATIONS: [&str; 5] = [
     ORIGIN_ANNOTATION,
+    BEFORE_TAKEOVER_ANNOTATION,
     PROTECTED_ANNOTATION,
     OVERWRITTEN_ANNOTATION,
     SHARERS_ANNOTATION,

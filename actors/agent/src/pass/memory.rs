@@ -101,6 +101,8 @@ pub(crate) struct Pruning {
     pub(crate) kept: Vec<String>,
     /// A description of those that wait for the work to be healthy.
     pub(crate) deferred: String,
+    /// Those that a rollback has not given their values back.
+    pub(crate) unrestored: Vec<String>,
     /// Those that wait for anything, by their UID.
     pub(crate) leaving: Vec<(String, Item)>,
 }

@@ -6,12 +6,13 @@ use jiff::Timestamp;
 use muster_api::conditions as read;
 use muster_api::constants::{MANIFEST_PROGRESSING, WORK_APPLIED};
 use muster_api::work::{AppliedManifestResourceMeta, ManifestWorkStatus};
-use muster_contract::conditions::notes::{KEPT, LEAVING, PRUNING_DEFERRED};
+use muster_contract::conditions::notes::{KEPT, LEAVING, NOT_RESTORED, PRUNING_DEFERRED};
 use muster_contract::inventory::{Inventory, Item};
+use muster_work::apply::before_takeover::is_noted;
 use muster_work::apply::refusal::shorten;
 use muster_work::ownership::{ObjectId, untracked};
 use muster_work::plan::departure::Standing;
-use muster_work::protection::may_hold_data;
+use muster_work::protection::{BEFORE_TAKEOVER_ANNOTATION, may_hold_data};
 use muster_work::removal::Cause;
 use tokio::time::Instant;
 
@@ -43,6 +44,14 @@ fn is_healthy(report: &ManifestReport) -> bool {
 pub(super) fn report(pruning: &Pruning, status: &mut ManifestWorkStatus, generation: i64) {
     let (conditions, now) = (&mut status.conditions, Timestamp::now());
     PRUNING_DEFERRED.set(conditions, &pruning.deferred, generation, now);
+    let unrestored = (!pruning.unrestored.is_empty()).then(|| {
+        format!(
+            "the values from before the takeover are not restored in {}: restore them, and remove \
+             the annotation {BEFORE_TAKEOVER_ANNOTATION}",
+            shorten(&pruning.unrestored.join(", "))
+        )
+    });
+    NOT_RESTORED.set(conditions, &unrestored.unwrap_or_default(), generation, now);
     let leaving: Vec<_> = pruning.leaving.iter().map(|it| &it.1).collect();
     let leaving = (!leaving.is_empty()).then(|| serde_json::json!(leaving).to_string());
     LEAVING.set(conditions, &leaving.unwrap_or_default(), generation, now);
@@ -88,6 +97,9 @@ pub(super) async fn clean_up(
     } else {
         Standing::Settled
     };
+    if standing != Standing::Held {
+        pass.memory.pruning.unrestored.clear();
+    }
     let is_rollback = pass.parts[0].work.is_rollback;
     let cause = if is_rollback {
         Cause::RolledBack
@@ -106,12 +118,18 @@ pub(super) async fn clean_up(
             staying, leaving, ..
         } = &mut listing;
         pass.tally.requeue.pending |= is_new && !is_unresolved && !leaving.is_empty();
+        // The work may get healthy only once these have their values back.
+        let urgent = if is_rollback && standing == Standing::Unsettled {
+            Box::pin(taken_over(pass.env, leaving)).await
+        } else {
+            HashSet::new()
+        };
         let waits = |it: &mut AppliedManifestResourceMeta| {
             let id = ObjectId::from(&*it);
             // An object that still has its manifest is only missing, as a finished Job may be.
             let is_missing =
                 standing != Standing::Held && pass.tally.objects.contains_key(&*key_of_id(id));
-            !is_missing && !standing.removes(id, is_rollback)
+            !is_missing && !standing.removes(id, is_rollback) && !urgent.contains(&it.uid)
         };
         for object in leaving.extract_if(.., waits) {
             deferred.push(object.clone());
@@ -131,6 +149,20 @@ pub(super) async fn clean_up(
         pass.memory.parts[at].record = Some(KnownRecord::new(&record, &pass.parts[at].work.labels));
     }
     Ok(())
+}
+
+/// Returns the UIDs of the objects in which a takeover has replaced values.
+async fn taken_over(env: &Env, objects: &[AppliedManifestResourceMeta]) -> HashSet<String> {
+    let mut uids = HashSet::new();
+    for object in objects {
+        if let Ok(Some(live)) = env.spoke.get(Target::from(object)).await
+            && is_noted(&live)
+            && live["metadata"]["uid"] == object.uid
+        {
+            uids.insert(object.uid.clone());
+        }
+    }
+    uids
 }
 
 /// Takes note of the objects that have left, and stay for now.
@@ -262,4 +294,5 @@ async fn sweep(
     }
     pass.tally.requeue.pending |= listings.iter().any(|it| !it.leaving.is_empty());
     pass.memory.pruning.kept.extend(swept.kept);
+    pass.memory.pruning.unrestored = swept.unrestored;
 }

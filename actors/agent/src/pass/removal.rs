@@ -8,8 +8,9 @@ use kube::ResourceExt;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_contract::event_draft::EventDraft;
 use muster_contract::kept::Kept;
+use muster_work::apply::before_takeover::is_noted;
 use muster_work::data_kinds::operator_finalizer;
-use muster_work::plan::departure::{Departure, Tier, may_be_operator};
+use muster_work::plan::departure::{Departure, Restoration, Tier, may_be_operator};
 use muster_work::plan::step::Step;
 use muster_work::protection::{Origin, Policy, holds_data, is_custom};
 use muster_work::removal::{Cause, Keep, Removal};
@@ -57,6 +58,8 @@ pub(super) struct Removed {
     pub(super) error: Option<ApiError>,
     /// The objects that were released, each with the reason.
     pub(super) kept: Vec<String>,
+    /// The objects that a rollback has not given their values back.
+    pub(super) unrestored: Vec<String>,
 }
 
 /// The removal of objects from the records of one application.
@@ -77,6 +80,8 @@ enum ObjectRemoval {
     Done,
     /// With a description of the blocker, if there is one.
     Pending(Option<String>),
+    /// It is released without its earlier values, and stays in the record to be checked again.
+    Unrestored,
 }
 
 impl Sweep<'_> {
@@ -133,6 +138,12 @@ impl Sweep<'_> {
                 .await
             {
                 Ok(ObjectRemoval::Done) => continue,
+                Ok(ObjectRemoval::Unrestored) => {
+                    let name = Target::from(&resource).to_string();
+                    sweep.removed.unrestored.push(name);
+                    listings[at].leaving.push(resource);
+                    continue;
+                }
                 Ok(ObjectRemoval::Pending(waits_for)) => (waits_for.clone(), waits_for.is_none()),
                 Err(error) => {
                     let result = (
@@ -206,20 +217,23 @@ impl Sweep<'_> {
             cause: self.terms.cause,
             removal,
         };
-        let (mut gate, mut is_withdrawn) = (Gate::new(env, self.terms.limits, target), false);
-        let abandonment = departure.abandonment(&live, self.terms.limits.policy);
-        if let Some(step) = abandonment.or_else(|| departure.withdrawal(&live)) {
-            match gate.pass(&step, Some(&live)).await {
-                Ok(stored) => {
-                    is_withdrawn = matches!(step, Step::Withdraw(_));
-                    live = stored.and_then(|it| it.live).unwrap_or(live);
-                }
-                // The object has come to depend on the fields, or a webhook refuses every change.
-                Err(ApplyError::Api(ApiError::Refused(status))) if status.code < 429 => {}
-                Err(ApplyError::Denied(_) | ApplyError::ClaimAtRisk(_)) => {}
-                Err(error) => return Err(error.into_request()),
+        let mut gate = Gate::new(env, self.terms.limits, target);
+        let (is_withdrawn, released) = match departure.restoration(&live) {
+            None => {
+                let policy = self.terms.limits.policy;
+                let withdrawn = Box::pin(withdraw(&mut gate, &departure, policy, &mut live));
+                (withdrawn.await?, ObjectRemoval::Done)
             }
-        }
+            Some(restoration) => match Box::pin(restore(&mut gate, restoration, &mut live)).await {
+                Ok(true) => (true, ObjectRemoval::Done),
+                Ok(false) => (false, ObjectRemoval::Unrestored),
+                Err(error) if error.is_conflict() => return Ok(ObjectRemoval::Pending(None)),
+                Err(error) => {
+                    self.removed.unrestored.push(target.to_string());
+                    return Err(error);
+                }
+            },
+        };
         if let Some(step) = departure.release(&live, is_withdrawn) {
             match gate.pass(&step, Some(&live)).await {
                 Ok(stored) => live = stored.and_then(|it| it.live).unwrap_or(live),
@@ -238,10 +252,10 @@ impl Sweep<'_> {
             }
         }
         let what = match removal {
-            Removal::Forget | Removal::Release(Keep::Shared, _) => return Ok(ObjectRemoval::Done),
+            Removal::Forget | Removal::Release(Keep::Shared, _) => return Ok(released),
             Removal::Release(why, _) => {
                 self.note_kept(resource, &live, why);
-                return Ok(ObjectRemoval::Done);
+                return Ok(released);
             }
             Removal::Wait(Some(why)) => Some(format!("{target} ({why})")),
             Removal::Wait(None) => Some(describe_wait(target, Some(&live))),
@@ -279,7 +293,8 @@ impl Sweep<'_> {
             cause: cause.unwrap_or_default().to_owned(),
             reason: self.reason(resource, live, why),
             since: Timestamp::now(),
-            adopted: Origin::of(resource.into(), live, holder.since) == Origin::Adopted,
+            adopted: Origin::of(resource.into(), live, holder.since) == Origin::Adopted
+                || self.terms.cause == Some(Cause::RolledBack) && is_noted(live),
         }
     }
 
@@ -304,5 +319,57 @@ impl Sweep<'_> {
         let why = self.reason(resource, live, why);
         self.removed.kept.push(format!("{object}, because {why}"));
         self.judge.kept.push(resource.clone());
+    }
+}
+
+/// Marks an orphan as released, or takes the work's fields out of an adopted object. Returns whether
+/// it has done the latter.
+async fn withdraw(
+    gate: &mut Gate<'_>,
+    departure: &Departure<'_>,
+    policy: Policy<'_>,
+    live: &mut Value,
+) -> Result<bool, ApiError> {
+    let abandonment = departure.abandonment(live, policy);
+    let Some(step) = abandonment.or_else(|| departure.withdrawal(live)) else {
+        return Ok(false);
+    };
+    let result = gate.pass(&step, Some(&*live)).await;
+    match result {
+        Ok(stored) => {
+            if let Some(stored) = stored.and_then(|it| it.live) {
+                *live = stored;
+            }
+            Ok(matches!(step, Step::Withdraw(_)))
+        }
+        // The object has come to depend on the fields, or a webhook refuses every change.
+        Err(ApplyError::Api(ApiError::Refused(status))) if status.code < 429 => Ok(false),
+        Err(ApplyError::Denied(_) | ApplyError::ClaimAtRisk(_)) => Ok(false),
+        Err(error) => Err(error.into_request()),
+    }
+}
+
+/// Gives an object its values from before the takeover. Returns whether it has all of them.
+async fn restore(
+    gate: &mut Gate<'_>,
+    restoration: Restoration,
+    live: &mut Value,
+) -> Result<bool, ApiError> {
+    let Some(step) = &restoration.step else {
+        return Ok(restoration.is_complete);
+    };
+    let result = gate.pass(step, Some(&*live)).await;
+    match result {
+        Ok(stored) => {
+            if let Some(stored) = stored.and_then(|it| it.live) {
+                *live = stored;
+            }
+            Ok(restoration.is_complete)
+        }
+        Err(ApplyError::Api(error)) if error.is_conflict() => Err(error),
+        // A field cannot be changed back, or a webhook refuses that.
+        Err(ApplyError::Api(ApiError::Refused(status))) if status.code < 429 => Ok(false),
+        Err(ApplyError::Denied(_) | ApplyError::ClaimAtRisk(_)) => Ok(false),
+        Err(error) => Err(error.into_request()),
     }
 }

@@ -189,6 +189,46 @@ async fn a_rollback_takes_its_fields_back_from_an_object_of_someone_else() {
 }
 
 #[actix::test]
+async fn a_rollback_undoes_a_takeover_or_names_the_object() {
+    let world = AgentFixture::with_garbage_collector().await;
+    let db = target("", "secrets", "db");
+    let secret = |value: &str| {
+        json!({"apiVersion": "v1", "kind": "Secret",
+            "metadata": {"namespace": "ns1", "name": "db"}, "data": {"a": value}})
+    };
+    world.put(cm("theirs"), &map("theirs")).await;
+    world.put(db, &secret("b2xk")).await;
+    world.protected("w", &[map("own")]).await;
+    let takeover = json!({"metadata": {"labels": {TAKE_OVER_LABEL: "true"}}});
+    world.patch_work("w", takeover).await;
+    let ours = config_map("theirs", json!({"a": "x", "new": "y"}));
+    let failed = [map("own"), ours, secret("bmV3")];
+    world.change("w", &failed, json!({})).await;
+    assert_eq!(world.get(cm("theirs")).await.unwrap()["data"]["a"], "x");
+
+    let rollback = json!({ROLLBACK_ANNOTATION: "true"});
+    world.change("w", &[map("own")], rollback).await;
+    world.is_released(cm("theirs")).await;
+    world.is_released(db).await;
+    let after = world.get(cm("theirs")).await.unwrap();
+    assert_eq!(after["data"], json!({"a": "b"}));
+    let annotations = after["metadata"]["annotations"].as_object();
+    assert!(annotations.is_none_or(serde_json::Map::is_empty));
+    let named = |work: &ManifestWork| work_message(work, "NotRestored");
+    world
+        .work("w", |it| named(it).contains(" in secrets ns1/db:"))
+        .await;
+    assert!(!world.get(db).await.unwrap().to_string().contains("b2xk"));
+
+    let repair = json!({"metadata": {"annotations": {"muster.dev/before-takeover": null}}});
+    world.merge(db, repair).await;
+    world.polls(1).await;
+    world.work("w", |it| named(it).is_empty()).await;
+    assert!(world.get(db).await.is_some());
+    world.end().await;
+}
+
+#[actix::test]
 async fn an_object_of_someone_else_goes_with_the_set_only_after_a_takeover() {
     let world = AgentFixture::with_garbage_collector().await;
     for (name, release) in [("theirs", "other"), ("helm", "w"), ("flag", "")] {

@@ -1,4 +1,4 @@
-//! Conditions that inform without making a work fail. Each is only present while it is True.
+//! Conditions that inform without making a work fail to apply. Each is only present while it is True.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -60,6 +60,12 @@ pub const KEPT: Note = Note {
     type_: "Kept",
     reason: "ObjectsReleased",
 };
+/// Of a work: its rollback has not given an object the values back that a takeover has replaced. A
+/// set counts such a work as failed.
+pub const NOT_RESTORED: Note = Note {
+    type_: "NotRestored",
+    reason: "TakeoverNotUndone",
+};
 /// Of a work: objects have left it, and are deleted once it is healthy.
 pub const PRUNING_DEFERRED: Note = Note {
     type_: "PruningDeferred",
@@ -104,6 +110,7 @@ pub fn is_note(condition: &Condition) -> bool {
         NOT_JUDGED,
         EXECUTOR_UNUSABLE,
         KEPT,
+        NOT_RESTORED,
         PRUNING_DEFERRED,
     ];
     all.iter().any(|note| note.is(condition))

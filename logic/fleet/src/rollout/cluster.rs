@@ -3,7 +3,9 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::{conditions, constants as names};
-use muster_contract::conditions::notes::{ASSEMBLED, CONTESTED, KEPT, OBSERVING, PODS_REPLACED};
+use muster_contract::conditions::notes::{
+    ASSEMBLED, CONTESTED, KEPT, NOT_RESTORED, OBSERVING, PODS_REPLACED,
+};
 
 /// Truth value of a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,11 +90,13 @@ impl WorkConditions {
                 transition: condition.last_transition_time.0,
             })
         };
+        // No manifest is left to report the health of such an object.
+        let unrestored = NOT_RESTORED.find(all).and_then(|it| find(&it.type_));
         Self {
             applied: find(names::WORK_APPLIED),
             available: find(names::WORK_AVAILABLE),
-            progressing: find(names::WORK_PROGRESSING),
-            degraded: find(names::WORK_DEGRADED),
+            progressing: unrestored.or_else(|| find(names::WORK_PROGRESSING)),
+            degraded: unrestored.or_else(|| find(names::WORK_DEGRADED)),
             has_health: conditions::find(all, names::WORK_PROGRESSING)
                 .is_some_and(|it| it.reason == names::HEALTH_EVALUATED),
             has_replaced_pods: PODS_REPLACED.find(all).is_some(),
@@ -186,6 +190,20 @@ pub fn has_apply_failed(generation: i64, conditions: &WorkConditions) -> bool {
 mod tests {
     use super::*;
     use serde_json::Value;
+
+    #[test]
+    fn a_work_fails_while_an_object_is_not_restored() {
+        let now = Timestamp::UNIX_EPOCH;
+        let condition = |kind: &str| {
+            let status = muster_contract::conditions::Status::True;
+            muster_contract::conditions::new(kind, status, "Done", "", Some(1), now)
+        };
+        let mut all = vec![condition("Applied"), condition("Available")];
+        for (message, expected) in [("web", ClusterState::Failed), ("", ClusterState::Succeeded)] {
+            NOT_RESTORED.set(&mut all, message, 1, now);
+            assert_eq!(cluster_state(1, &WorkConditions::read(&all)).0, expected);
+        }
+    }
 
     /// Compares with the upstream results in the golden file's `clusterStatus`.
     #[test]

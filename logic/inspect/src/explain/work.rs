@@ -6,7 +6,9 @@ use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::work::{ManifestCondition, ManifestWorkStatus, RawManifestWork};
 use muster_contract::annotations::{PART_LABEL, ROLLOUT_STARTED_ANNOTATION};
-use muster_contract::conditions::notes::{CONTESTED, KEPT, NOT_JUDGED, PRUNING_DEFERRED, is_note};
+use muster_contract::conditions::notes::{
+    CONTESTED, KEPT, NOT_JUDGED, NOT_RESTORED, PRUNING_DEFERRED, is_note,
+};
 use muster_fleet::blueprint::Stamp;
 use muster_fleet::replicaset::{ProblemKind, WorkProblem};
 use muster_work::apply::raw_spec_hash;
@@ -89,6 +91,7 @@ fn problem_condition(all: &[Condition], generation: i64) -> Option<(ProblemKind,
     // Health also counts while other manifests wait for a hook.
     let degraded = degraded.filter(|it| is_applied || it.reason == names::HEALTH_EVALUATED);
     degraded
+        .or_else(|| NOT_RESTORED.find(all).filter(|_| is_applied))
         .or_else(|| CONTESTED.find(all).filter(|_| is_applied))
         .map(|found| (ProblemKind::Degraded, found))
         .or_else(|| {

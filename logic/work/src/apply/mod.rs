@@ -11,6 +11,7 @@
 //! missing, the live content is sent back unchanged. Upstream sends the manifest's content, which
 //! resets changes made on the cluster.
 
+pub mod before_takeover;
 mod contains;
 pub mod drift;
 mod error;

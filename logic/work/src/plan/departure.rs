@@ -4,11 +4,12 @@
 use serde_json::{Value, json};
 
 use super::step::{Step, Write, metadata_patch};
+use crate::apply::before_takeover::{is_noted, restored};
 use crate::apply::runs::without_finalizer;
-use crate::ownership::{ObjectId, Owner, OwnerChange, references_of};
+use crate::ownership::{ObjectId, Owner, OwnerChange, is_record, references_of};
 use crate::protection::{
-    AGENT_ANNOTATIONS, Policy, annotations_on_leaving, holds_data, is_container, is_custom,
-    is_namespace, is_of_a_work, manager_to_withdraw,
+    AGENT_ANNOTATIONS, BEFORE_TAKEOVER_ANNOTATION, Policy, annotations_on_leaving, holds_data,
+    is_container, is_custom, is_namespace, is_of_a_work, manager_to_withdraw,
 };
 use crate::removal::{Cause, Keep, Removal};
 
@@ -89,7 +90,39 @@ pub struct Departure<'a> {
     pub removal: &'a Removal,
 }
 
+/// What a rollback can give back to an object that was taken over.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Restoration {
+    /// The write, if one is needed and allowed.
+    pub step: Option<Step>,
+    /// Whether the object then has all its earlier values.
+    pub is_complete: bool,
+}
+
 impl Departure<'_> {
+    /// Returns whether the object stays, and no work has it afterwards.
+    fn is_left_alone(&self, live: &Value) -> bool {
+        match self.removal {
+            Removal::Release(why, _) => !matches!(why, Keep::NoCause | Keep::Shared),
+            Removal::Forget => !references_of(live).iter().any(is_record),
+            Removal::Wait(_) | Removal::Delete(_) => false,
+        }
+    }
+
+    /// Returns how a rollback undoes a takeover, or `None` if there is none to undo.
+    pub fn restoration(&self, live: &Value) -> Option<Restoration> {
+        if self.cause != Some(Cause::RolledBack) || !self.is_left_alone(live) {
+            return None;
+        }
+        let (object, has_all) = restored(live)?;
+        // Once the object is released, its values may be someone's repair.
+        let (differs, may_write) = (object != *live, self.owner.owns(live));
+        Some(Restoration {
+            step: (differs && may_write).then(|| Step::Update(Write::plain(object))),
+            is_complete: has_all && (may_write || !differs),
+        })
+    }
+
     /// Returns the step that takes the work's fields out of an adopted object, where that is safe.
     pub fn withdrawal(&self, live: &Value) -> Option<Step> {
         let is_due = matches!(self.removal, Removal::Release(Keep::Adopted, _))
@@ -137,6 +170,12 @@ impl Departure<'_> {
         } else if let Removal::Release(_, Some(references)) = self.removal {
             metadata["ownerReferences"] = json!(references);
         }
+        // The note outlasts only a rollback that has failed to restore the values.
+        let ends_takeover = matches!(self.removal, Removal::Release(Keep::Shared, _))
+            || self.cause != Some(Cause::RolledBack) && self.is_left_alone(live);
+        if is_noted(live) && ends_takeover {
+            metadata["annotations"][BEFORE_TAKEOVER_ANNOTATION] = Value::Null;
+        }
         if !matches!(
             self.removal,
             Removal::Release(Keep::NoCause | Keep::Shared, _)
@@ -144,9 +183,10 @@ impl Departure<'_> {
         {
             metadata["finalizers"] = json!(others);
         }
-        if matches!(self.removal, Removal::Release(Keep::Orphaned, _))
-            && live["metadata"]["annotations"][BORROWED_ANNOTATION] == "true"
-        {
+        let is_borrowed = matches!(self.removal, Removal::Release(Keep::Orphaned, _))
+            && live["metadata"]["annotations"][BORROWED_ANNOTATION] == "true";
+        // The other tool can then change the fields again without a conflict.
+        if is_borrowed || is_withdrawn && is_noted(live) {
             let managers = live["metadata"]["managedFields"]
                 .as_array()
                 .into_iter()

@@ -5,11 +5,14 @@ use serde_json::{Value, json};
 use super::state::{Failure, Next, ObjectPlan, Phase};
 use crate::apply::server_side::{Intent, IntentPlan, add_owner, keep_values, require_uid};
 use crate::apply::sharing::Sharing;
-use crate::apply::{Desired, Digest, UpdatePlan, plan_update};
-use crate::ownership::{is_record, references_of};
+use crate::apply::{Desired, Digest, UpdatePlan, before_takeover, plan_update};
+use crate::ownership::{OwnerChange, is_record, references_of};
 use crate::plan::goal::{Content, Peers, Want};
 use crate::plan::step::{Step, Write, metadata_patch};
-use crate::protection::{OVERWRITTEN_ANNOTATION, has_kept_values, is_intact};
+use crate::protection::{
+    BEFORE_TAKEOVER_ANNOTATION, OVERWRITTEN_ANNOTATION, Origin, Policy, has_kept_values,
+    holds_data, is_intact, is_secret,
+};
 use crate::removal::Keep;
 use crate::scaling::misfit;
 use muster_contract::manifest::ParsedManifest;
@@ -87,9 +90,35 @@ impl ObjectPlan {
                 self.phase = Phase::Replacing { change, is_tried };
                 return self.write_content(Some(live));
             }
-            step => return Ok(Some(Next::Step(step))),
+            step => {
+                let note = self.note_replaced(&step, live);
+                return Ok(Some(Next::Step(note.unwrap_or(step))));
+            }
         }
         Ok(None)
+    }
+
+    /// Returns the step that notes what a write replaces in an object that was taken over.
+    fn note_replaced(&self, step: &Step, live: &Value) -> Option<Step> {
+        let (Step::Update(write), OwnerChange::Own(_)) = (step, &self.goal.owner) else {
+            return None;
+        };
+        let id = self.goal.id();
+        let is_takeover = Policy::of(&self.goal.labels).takes_over
+            && Origin::annotated(live) == Some(Origin::TakenOver);
+        // The repair of drift replaces nothing that is worth giving back.
+        let is_due = (is_takeover || before_takeover::is_noted(live))
+            && !self.past.is_applied
+            && !holds_data(id);
+        if !is_due {
+            return None;
+        }
+        let is_whole = write.manager.is_none();
+        let note = before_takeover::note(live, &write.object, is_whole, is_secret(id))?;
+        self.patch(Step::annotate(
+            live,
+            &json!({BEFORE_TAKEOVER_ANNOTATION: note}),
+        ))
     }
 
     /// Returns whether a Secret has the kept values of another set, which our manifest would not keep.
