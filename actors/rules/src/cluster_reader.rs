@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use kube::Client;
+use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{ListParams, ObjectList, Request};
+use kube::core::PartialObjectMeta;
+use kube::{Api, Client};
 use muster_informers::{Listed, WatchedObject, api_of};
 use muster_kubeclient::bounded_page;
 
@@ -41,6 +43,9 @@ pub(crate) trait ClusterReader: Send + Sync {
         route: &'a Route,
         query: Query,
     ) -> BoxFuture<'a, Result<Page, RequestError>>;
+
+    /// Returns whether a namespace is known to be deleted or terminating.
+    fn has_lost<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Result<bool, RequestError>>;
 }
 
 impl ClusterReader for Client {
@@ -57,6 +62,17 @@ impl ClusterReader for Client {
                     page_size,
                     listed,
                 } => list(self.clone(), route, continue_token, page_size, listed).await,
+            }
+        }))
+    }
+
+    fn has_lost<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Result<bool, RequestError>> {
+        Box::pin(with_timeout(READ_TIMEOUT, async move {
+            let api = Api::<PartialObjectMeta<Namespace>>::all(self.clone());
+            match api.get_opt(namespace).await {
+                Ok(found) => Ok(found.is_none_or(|it| it.metadata.deletion_timestamp.is_some())),
+                Err(kube::Error::Api(status)) if status.code == 403 => Ok(false),
+                Err(error) => Err(error),
             }
         }))
     }

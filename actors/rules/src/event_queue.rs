@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, Message,
-    MessageResult, Recipient, ResponseActFuture, Supervised, WrapFuture,
+    MessageResult, Recipient, ResponseActFuture, SpawnHandle, Supervised, WrapFuture,
 };
 use jiff::Timestamp;
 use muster_api::ClusterName;
@@ -139,6 +139,8 @@ pub(crate) struct EventQueue {
     relist_backoff: Backoff,
     /// Whether the timer of the next comparison runs.
     is_comparison_due: bool,
+    /// The running check of the namespaces of restored objects.
+    namespace_check: Option<SpawnHandle>,
     task: SinkTask,
     task_busy: bool,
     window: Duration,
@@ -175,6 +177,7 @@ impl EventQueue {
             catch_up: CatchUp::default(),
             relist_backoff: Backoff::new(RELIST_BACKOFF),
             is_comparison_due: false,
+            namespace_check: None,
             window: sink.window(),
             delivery: Delivery::Idle,
             delivery_backoff: Backoff::new(RETRY_BACKOFF),
@@ -216,6 +219,7 @@ impl EventQueue {
         self.deliver(ctx);
         self.save(ctx);
         self.compare(ctx);
+        self.search_gone_types(ctx);
         self.report(ctx);
         self.metrics.queue(self.buffer.pending());
         if let Some(flush) = self.stopping.as_mut().filter(|_| !self.task_busy) {
@@ -319,11 +323,69 @@ impl EventQueue {
         }));
     }
 
+    /// Reads the sink for objects whose type went while no state file recorded them.
+    fn search_gone_types(&mut self, ctx: &mut Context<Self>) {
+        if self.task_busy || self.stopping.is_some() || self.delivery == Delivery::BackingOff {
+            return;
+        }
+        let Some(catalog) = self.routes.take_search(&self.sink) else {
+            return;
+        };
+        self.task_busy = true;
+        let contents = self.task.contents_of_gone_types(catalog).into_actor(self);
+        ctx.spawn(contents.map(|contents, actor, ctx| {
+            actor.task_busy = false;
+            match contents {
+                Ok(None) => {}
+                Ok(Some(stored)) => {
+                    (actor.routes).delete_gone(&actor.sink, stored, &mut actor.buffer);
+                    actor.schedule_comparison(ctx);
+                }
+                Err(error) if error.lost => actor.delivery_failed(error, ctx),
+                Err(error) => {
+                    warn!(sink = %actor.sink, %error, "failed to read sink, retrying");
+                    ctx.run_later(actor.relist_backoff.failed(), |actor, ctx| {
+                        actor.routes.search_again();
+                        actor.advance(ctx);
+                    });
+                }
+            }
+            actor.advance(ctx);
+        }));
+    }
+
+    /// Asks whether the namespaces of rules that went while the agent was down are gone too. After a
+    /// failure, the routes of the next heartbeat repeat that.
+    fn check_namespaces(&mut self, ctx: &mut Context<Self>) {
+        let namespaces = self.routes.doubtful_namespaces(&self.buffer);
+        if namespaces.is_empty() || self.namespace_check.is_some() || self.stopping.is_some() {
+            return;
+        }
+        let reader = Arc::clone(&self.deps.reader);
+        let check = async move {
+            let mut found = Vec::new();
+            for namespace in namespaces {
+                let Ok(is_gone) = reader.has_lost(&namespace).await else {
+                    break;
+                };
+                found.push((namespace, is_gone));
+            }
+            found
+        };
+        let check = self.deps.io.run(check).into_actor(self);
+        self.namespace_check = Some(ctx.spawn(check.map(|found, actor, ctx| {
+            actor.namespace_check = None;
+            (actor.routes).settle_namespaces(found.unwrap_or_default(), &mut actor.buffer);
+            actor.advance(ctx);
+        })));
+    }
+
     fn schedule_comparison(&mut self, ctx: &mut Context<Self>) {
         if !std::mem::replace(&mut self.is_comparison_due, true) {
             ctx.run_later(COMPARE_INTERVAL, |actor, ctx| {
                 actor.is_comparison_due = false;
                 actor.buffer.compare_all();
+                actor.routes.search_again();
                 actor.advance(ctx);
             });
         }
@@ -467,6 +529,8 @@ impl Supervised for EventQueue {
         self.delivery = Delivery::Idle;
         self.report_throttled = false;
         self.is_comparison_due = false;
+        self.namespace_check = None;
+        self.routes.search_again();
         self.stopping = None;
     }
 }
@@ -491,6 +555,7 @@ impl Handler<SetRoutes> for EventQueue {
 
     fn handle(&mut self, routes: SetRoutes, ctx: &mut Self::Context) {
         self.routes.set(routes, &self.sink, &mut self.buffer);
+        self.check_namespaces(ctx);
         self.advance(ctx);
     }
 }

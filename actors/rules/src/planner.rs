@@ -26,6 +26,7 @@ pub(crate) struct Planned {
     pub(crate) plan: RulePlan,
     pub(crate) rules: Arc<RuleSnapshot>,
     pub(crate) catalog: Arc<Catalog>,
+    pub(crate) exclusions: Arc<Exclusions>,
     /// Whether a type that is missing from the catalog can be considered gone.
     pub(crate) catalog_settled: bool,
 }
@@ -33,7 +34,7 @@ pub(crate) struct Planned {
 /// Owns the results of discovery. A failed discovery leaves the known types as they are.
 pub(crate) struct Planner {
     catalog: Arc<Catalog>,
-    exclusions: Exclusions,
+    exclusions: Arc<Exclusions>,
     /// The catalog's time counts from here, so that changes of the system clock do not affect it.
     origin: (Timestamp, Instant),
     first_plan: Option<Instant>,
@@ -51,7 +52,7 @@ impl Planner {
         }
         Self {
             catalog: Arc::default(),
-            exclusions,
+            exclusions: Arc::new(exclusions),
             origin: (Timestamp::now(), Instant::now()),
             first_plan: None,
             error: None,
@@ -106,6 +107,7 @@ impl Planner {
             plan: plan_rules(&rules, &self.catalog, &self.exclusions),
             rules,
             catalog: Arc::clone(&self.catalog),
+            exclusions: Arc::clone(&self.exclusions),
             catalog_settled: self.catalog.is_complete() && first_plan.elapsed() >= grace,
         })
     }

@@ -284,6 +284,8 @@ impl RuleSupervisor {
             catalog: Arc::clone(&planned.catalog),
             catalog_settled: planned.catalog_settled,
             rules: Arc::new(rules.collect()),
+            snapshot: Arc::clone(&planned.rules),
+            exclusions: Arc::clone(&planned.exclusions),
             relist: false,
         });
         self.update_areas(ctx);

@@ -43,6 +43,8 @@ pub(crate) struct SinkBuffer {
     uncertain: Coalescer<(Area, ObjectKey), u64>,
     /// Objects from the state file that no area has claimed yet.
     restored: Delivered,
+    /// The namespaces of those objects that have outlasted their rules.
+    remaining_namespaces: BTreeSet<Arc<str>>,
     /// Indexed by the key in the new API version. The old object is deleted first.
     replaced: HashMap<ObjectKey, ReplacedVersion>,
     /// Updates for the state file, in order.
@@ -64,6 +66,7 @@ impl SinkBuffer {
             behind: Coalescer::new(),
             uncertain: Coalescer::new(),
             restored,
+            remaining_namespaces: BTreeSet::new(),
             replaced: HashMap::new(),
             records: Vec::new(),
             counts: EventCounts::new(),
@@ -132,12 +135,17 @@ impl SinkBuffer {
     }
 
     /// Forgets the restored objects that no area has claimed, and deletes those whose type is gone.
-    /// Types that a failing API group leaves undecided are kept for a later call.
+    /// Types that a failing API group leaves undecided are kept for a later call, and so are
+    /// [doubtful namespaces](Self::doubtful_namespaces).
     pub(crate) fn prune_restored(&mut self, catalog: &Catalog, rules: &BTreeSet<String>) {
         let failing: Vec<&str> = catalog.degraded().map(|(of, _)| &*of.group).collect();
         // A group may fail permanently, and says nothing about the types of other groups.
-        let unclaimed = self.restored.extract_if(|ObjectKey { resource, .. }, _| {
-            failing.is_empty() || !(catalog.has(resource) || failing.contains(&resource.group()))
+        let doubtful = self.doubtful_namespaces(rules);
+        let unclaimed = self.restored.extract_if(|key, _| {
+            let resource = &key.resource;
+            let is_decided = failing.is_empty()
+                || !(catalog.has(resource) || failing.contains(&resource.group()));
+            is_decided && !doubtful.contains(&key.namespace)
         });
         let unclaimed: BTreeMap<_, _> = unclaimed.collect();
         self.restored.shrink_to_fit();
@@ -157,6 +165,54 @@ impl SinkBuffer {
                 self.request_relist(area);
             }
             self.release(key, state.on_delete, successor);
+        }
+    }
+
+    /// Returns the namespaces of the unclaimed objects that have lost a WatchRule. A rule that went
+    /// with its namespace still reports the deletions, and one that went alone does not.
+    pub(crate) fn doubtful_namespaces(&self, rules: &BTreeSet<String>) -> BTreeSet<Arc<str>> {
+        let doubtful = self.restored.iter().filter(|(key, state)| {
+            let is_lost = |rule: &Arc<str>| is_of(rule, &key.namespace) && !rules.contains(&**rule);
+            !self.remaining_namespaces.contains(&key.namespace)
+                && state.on_delete.iter().any(is_lost)
+        });
+        doubtful.map(|it| Arc::clone(&it.0.namespace)).collect()
+    }
+
+    /// Takes namespaces, each with whether it is gone, and deletes the unclaimed objects of those.
+    pub(crate) fn settle_namespaces(
+        &mut self,
+        found: Vec<(Arc<str>, bool)>,
+        rules: &BTreeSet<String>,
+    ) {
+        let mut gone = BTreeSet::new();
+        for (namespace, is_gone) in found {
+            if is_gone {
+                gone.insert(namespace);
+            } else {
+                self.remaining_namespaces.insert(namespace);
+            }
+        }
+        let objects = (self.restored).extract_if(|key, _| gone.contains(&key.namespace));
+        let objects: BTreeMap<_, _> = objects.collect();
+        for (key, state) in objects {
+            let reports = |rule: &Arc<str>| is_of(rule, &key.namespace) || rules.contains(&**rule);
+            let names: RuleNames = (state.on_delete.iter())
+                .filter(|rule| reports(rule))
+                .cloned()
+                .collect();
+            self.push(deletion(key, Arc::default(), 0, names));
+        }
+    }
+
+    /// Deletes objects that the sink has and no area covers, unless an event for them is waiting.
+    pub(crate) fn delete_unwatched(&mut self, mut objects: BTreeMap<ObjectKey, RuleNames>) {
+        for key in self.pending.keys() {
+            objects.remove(key);
+        }
+        for (key, rules) in objects {
+            self.restored.remove(&key);
+            self.push(deletion(key, Arc::default(), 0, rules));
         }
     }
 
@@ -469,6 +525,11 @@ impl SinkBuffer {
 
 fn contains(area: &Area, key: &ObjectKey) -> bool {
     key.resource == area.resource && area.has(&key.namespace)
+}
+
+/// Returns whether a rule is a WatchRule of this namespace.
+fn is_of(rule: &str, namespace: &str) -> bool {
+    rule.split_once('/').is_some_and(|it| it.0 == namespace)
 }
 
 /// Returns the cluster-wide area that contains a namespaced one.

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use actix::Message;
 use muster_informers::Area;
-use muster_watchrules::watch_rules::Catalog;
+use muster_watchrules::watch_rules::{Catalog, Exclusions, RuleSnapshot};
 
 use crate::area_router::{Routers, Superseded};
+use crate::gone_types::{deleting_rules, is_gone};
 use crate::observation::Route;
 use crate::sink_buffer::SinkBuffer;
+use crate::sinks::Stored;
 
 /// The complete desired routing of a cluster, sent to every queue. It is idempotent.
 #[derive(Debug, Clone, Default, Message)]
@@ -22,6 +24,10 @@ pub(crate) struct SetRoutes {
     pub(crate) catalog_settled: bool,
     /// The names of all valid rules.
     pub(crate) rules: Arc<BTreeSet<String>>,
+    /// The rules themselves.
+    pub(crate) snapshot: Arc<RuleSnapshot>,
+    /// The types that no rule selects.
+    pub(crate) exclusions: Arc<Exclusions>,
     /// Set on a retry: batches may have overtaken the command and been dropped.
     pub(crate) relist: bool,
 }
@@ -31,6 +37,8 @@ pub(crate) struct SetRoutes {
 pub(crate) struct SinkRoutes {
     desired: SetRoutes,
     active: BTreeMap<Area, Arc<Route>>,
+    /// The revision of the rules for which the sink was last searched for types that are gone.
+    searched: Option<u64>,
 }
 
 impl SinkRoutes {
@@ -73,6 +81,53 @@ impl SinkRoutes {
         if desired.catalog_settled {
             buffer.prune_restored(&desired.catalog, &desired.rules);
         }
+    }
+
+    /// Returns the namespaces that may have been deleted with their rules while the agent was down.
+    pub(crate) fn doubtful_namespaces(&self, buffer: &SinkBuffer) -> BTreeSet<Arc<str>> {
+        // The rules are unknown before the first plan.
+        if self.desired.catalog.is_loaded() {
+            buffer.doubtful_namespaces(&self.desired.rules)
+        } else {
+            BTreeSet::new()
+        }
+    }
+
+    /// Takes note of whether those namespaces are gone.
+    pub(crate) fn settle_namespaces(&self, found: Vec<(Arc<str>, bool)>, buffer: &mut SinkBuffer) {
+        let desired = &self.desired;
+        buffer.settle_namespaces(found, &desired.rules);
+        if desired.catalog_settled {
+            buffer.prune_restored(&desired.catalog, &desired.rules);
+        }
+    }
+
+    /// Returns the catalog, if the sink is due to be searched for types that it lacks.
+    pub(crate) fn take_search(&mut self, sink: &str) -> Option<Arc<Catalog>> {
+        let snapshot = &self.desired.snapshot;
+        if !self.desired.catalog_settled || self.searched == Some(snapshot.revision) {
+            return None;
+        }
+        self.searched = Some(snapshot.revision);
+        let has_rules = snapshot.rules.values().any(|it| *it.destination == *sink);
+        has_rules.then(|| Arc::clone(&self.desired.catalog))
+    }
+
+    /// Makes that search due again.
+    pub(crate) const fn search_again(&mut self) {
+        self.searched = None;
+    }
+
+    /// Deletes what the search has found, as far as the rules select that.
+    pub(crate) fn delete_gone(&self, sink: &str, stored: Vec<Stored>, buffer: &mut SinkBuffer) {
+        let desired = &self.desired;
+        // The type may have returned during the search.
+        let gone = stored.into_iter().filter_map(|it| {
+            let rules = deleting_rules(&desired.snapshot, &desired.exclusions, sink, &it);
+            let is_due = !rules.is_empty() && is_gone(&desired.catalog, &it.key.resource);
+            is_due.then_some((it.key, rules))
+        });
+        buffer.delete_unwatched(gone.collect());
     }
 
     /// Fails if the router of this generation has been replaced.

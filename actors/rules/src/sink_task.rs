@@ -3,6 +3,7 @@
 //! It runs one job at a time on a worker. It survives a panic of the sink and a restart of its queue.
 
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -10,6 +11,7 @@ use futures::future::BoxFuture;
 use muster_informers::Area;
 use muster_runtime::supervision::{Io, IoError, Running, panic_text};
 use muster_watchrules::rule_events::{Event, Record};
+use muster_watchrules::watch_rules::Catalog;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -23,6 +25,10 @@ enum Job {
     Deliver(Vec<Event>, oneshot::Sender<Result<(), SinkError>>),
     Read(
         Vec<Area>,
+        oneshot::Sender<Result<Option<Vec<Stored>>, SinkError>>,
+    ),
+    ReadGone(
+        Arc<Catalog>,
         oneshot::Sender<Result<Option<Vec<Stored>>, SinkError>>,
     ),
     Save {
@@ -61,6 +67,14 @@ impl SinkTask {
         areas: Vec<Area>,
     ) -> impl Future<Output = Result<Option<Vec<Stored>>, SinkError>> + use<> {
         self.submit(|reply| Job::Read(areas, reply))
+    }
+
+    /// Reads what the sink has of types that the catalog lacks.
+    pub(crate) fn contents_of_gone_types(
+        &self,
+        catalog: Arc<Catalog>,
+    ) -> impl Future<Output = Result<Option<Vec<Stored>>, SinkError>> + use<> {
+        self.submit(|reply| Job::ReadGone(catalog, reply))
     }
 
     /// Writes records to the state file, or only buffers them unless `write` is set. The job
@@ -121,6 +135,10 @@ impl Owner {
                 },
                 Job::Read(areas, reply) => {
                     drop(reply.send(guarded(async { self.sink.contents(areas).await }).await));
+                }
+                Job::ReadGone(catalog, reply) => {
+                    let read = async { self.sink.contents_of_gone_types(catalog).await };
+                    drop(reply.send(guarded(read).await));
                 }
                 Job::Save {
                     records,

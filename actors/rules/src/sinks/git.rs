@@ -20,7 +20,8 @@ use muster_gitfiles::{
 };
 use muster_informers::Area;
 use muster_metrics::{Label, Metric};
-use muster_watchrules::rule_events::{Event, Operation};
+use muster_watchrules::rule_events::{Event, ObjectKey, Operation};
+use muster_watchrules::watch_rules::Catalog;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::runtime::Handle;
@@ -30,6 +31,7 @@ use tracing::warn;
 use super::git_contents;
 use super::secrets::SECRETS;
 use super::sink::{Sink, SinkError, SinkFactory, Stored};
+use crate::gone_types::is_gone;
 
 pub(super) const SKIPPED: Metric = Metric::counter(
     "muster_rule_git_left_out_total",
@@ -156,10 +158,26 @@ impl Sink for GitSink {
         &mut self,
         areas: Vec<Area>,
     ) -> BoxFuture<'_, Result<Option<Vec<Stored>>, SinkError>> {
+        self.read(move |key| git_contents::is_in(&areas, key))
+    }
+
+    fn contents_of_gone_types(
+        &mut self,
+        catalog: Arc<Catalog>,
+    ) -> BoxFuture<'_, Result<Option<Vec<Stored>>, SinkError>> {
+        self.read(move |key| is_gone(&catalog, &key.resource))
+    }
+}
+
+impl GitSink {
+    fn read(
+        &self,
+        is_wanted: impl Fn(&ObjectKey) -> bool + Send + 'static,
+    ) -> BoxFuture<'static, Result<Option<Vec<Stored>>, SinkError>> {
         let branch = self.branch.clone();
         async move {
             let branch = branch?;
-            let read = move || git_contents::read(&branch, &areas).map_err(|it| failed(&it));
+            let read = move || git_contents::read(&branch, is_wanted).map_err(|it| failed(&it));
             let done = tokio::task::spawn_blocking(read).await;
             done.map_err(|error| SinkError::new(error.to_string()))?
                 .map(Some)
@@ -327,7 +345,6 @@ fn encrypted(command: &[String], yaml: &[u8], limit: Duration) -> Result<Vec<u8>
 mod tests {
     use std::path::Path;
 
-    use muster_watchrules::rule_events::ObjectKey;
     use muster_watchrules::watch_plan::Resource;
 
     use super::super::body;
@@ -452,6 +469,19 @@ mod tests {
             let others = ["v1/configmaps/ns1/a.yaml", "v1/configmaps/ns1/c.yaml"];
             assert_eq!(pushed, others[..if is_locked { 0 } else { 2 }]);
         }
+    }
+
+    #[tokio::test]
+    async fn the_objects_of_a_type_that_is_gone_are_read_back() {
+        let world = GitFixture::new();
+        let widget = event(Operation::Create, ("example.io", "widgets"), "a", MAP);
+        let map = event(Operation::Create, MAPS, "a", MAP);
+        world.deliver(&[widget.clone(), map]).await.unwrap();
+        let mut sink = world.sink(&world.url());
+        let catalog = Arc::new(crate::tests::catalog());
+        let found = sink.contents_of_gone_types(catalog).await.unwrap().unwrap();
+        let keys: Vec<_> = found.into_iter().map(|it| it.key).collect();
+        assert_eq!(keys, [widget.key]);
     }
 
     #[tokio::test]

@@ -10,23 +10,28 @@ use serde::Deserialize;
 use super::secrets::SECRETS;
 use super::sink::Stored;
 
-/// Returns the objects of these areas in any API version, blocking the thread. Other files are not
-/// the sink's.
-pub(super) fn read(branch: &Branch, areas: &[Area]) -> Result<Vec<Stored>, GitError> {
-    let all = branch.read_each(|path| key_of(path, areas), stored)?;
+/// Returns the wanted objects, blocking the thread. Other files are not the sink's.
+pub(super) fn read(
+    branch: &Branch,
+    is_wanted: impl Fn(&ObjectKey) -> bool,
+) -> Result<Vec<Stored>, GitError> {
+    let all = branch.read_each(|path| key_of(path).filter(&is_wanted), stored)?;
     Ok(all.into_iter().flatten().collect())
 }
 
-fn key_of(path: &FilePath, areas: &[Area]) -> Option<ObjectKey> {
+/// Returns whether an object is in one of these areas, in any API version.
+pub(super) fn is_in(areas: &[Area], key: &ObjectKey) -> bool {
+    areas.iter().any(|area| {
+        let (of, own) = (&area.resource, &key.resource);
+        of.group() == own.group() && of.resource() == own.resource() && area.has(&key.namespace)
+    })
+}
+
+fn key_of(path: &FilePath) -> Option<ObjectKey> {
     let file = ObjectName::parse(path)?;
-    let namespace = file.namespace.unwrap_or_default();
-    let is_wanted = areas.iter().any(|area| {
-        let of = &area.resource;
-        [of.group(), of.resource()] == [&file.group, &file.resource] && area.has(&namespace)
-    });
-    is_wanted.then(|| ObjectKey {
+    Some(ObjectKey {
         resource: Resource::new(file.group, file.version, file.resource),
-        namespace: namespace.into(),
+        namespace: file.namespace.unwrap_or_default().into(),
         name: file.name.into(),
     })
 }

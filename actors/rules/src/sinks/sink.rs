@@ -1,12 +1,14 @@
 //! The interface that sinks implement.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use muster_informers::Area;
 use muster_runtime::supervision::IoError;
 use muster_watchrules::rule_events::{Event, ObjectKey};
+use muster_watchrules::watch_rules::Catalog;
 
 /// Creates one configured sink for each cluster.
 pub trait SinkFactory: Send + Sync + std::fmt::Debug {
@@ -43,6 +45,18 @@ pub trait Sink: Send + 'static {
     fn contents(
         &mut self,
         _areas: Vec<Area>,
+    ) -> BoxFuture<'_, Result<Option<Vec<Stored>>, SinkError>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Like [`Self::contents`], for the types of which the catalog has no version.
+    ///
+    /// # Errors
+    ///
+    /// After an error, it is asked again with backoff.
+    fn contents_of_gone_types(
+        &mut self,
+        _catalog: Arc<Catalog>,
     ) -> BoxFuture<'_, Result<Option<Vec<Stored>>, SinkError>> {
         Box::pin(async { Ok(None) })
     }

@@ -1,5 +1,7 @@
 //! Deletion of objects, and shutdown.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -7,14 +9,18 @@ use kube::Api;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use muster_watchrules::rule_events::{ObjectKey, QueueCapacity, State};
 use muster_watchrules::watch_plan::Resource;
+use muster_watchrules::watch_rules::{RuleSnapshot, compile_watch_rule};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{MAPS_OF_A, RulesFixture, item};
-use super::{list_finished, route_in};
+use super::{catalog, list_finished, route_in};
 use crate::metrics::SinkMetrics;
 use crate::observation::Observation;
 use crate::sink_buffer::SinkBuffer;
+use crate::sink_routes::{SetRoutes, SinkRoutes};
+use crate::sinks::Stored;
+use crate::state_file::Delivered;
 use muster_informers::Area;
 
 /// Later changes, relists and the removal of its finalizers produce no events.
@@ -161,4 +167,48 @@ fn an_empty_list_deletes_only_the_objects_of_its_area() {
     assert_eq!(lists_nothing(&of(&maps, Some("c"))), [""; 0]);
     let all = ["DELETE a/x", "DELETE b/y"];
     assert_eq!(lists_nothing(&of(&maps, None)), all);
+}
+
+#[test]
+fn the_objects_of_a_type_that_is_gone_are_deleted_if_a_rule_selects_them() {
+    let rule = json!({"apiVersion": "rules.muster.dev/v1alpha1", "kind": "WatchRule",
+        "metadata": {"namespace": "a", "name": "rule"},
+        "spec": {"destination": "git",
+            "rules": [{"apiGroups": ["", "example.io"], "resources": ["*"]}]}});
+    let rule = compile_watch_rule(&serde_json::from_value(rule).unwrap()).unwrap();
+    let mut snapshot = RuleSnapshot::default();
+    snapshot.rules.insert(rule.name.clone(), Arc::new(rule));
+    let command = SetRoutes {
+        catalog: Arc::new(catalog()),
+        catalog_settled: true,
+        snapshot: Arc::new(snapshot),
+        ..SetRoutes::default()
+    };
+    let metrics = SinkMetrics::new("c1", &"git".into());
+    let mut buffer = SinkBuffer::new(metrics, QueueCapacity::default(), Delivered::new());
+    let mut routes = SinkRoutes::default();
+    routes.set(command, "git", &mut buffer);
+    assert!(routes.take_search("git").is_some());
+    assert!(routes.take_search("git").is_none());
+
+    let files = [
+        ("example.io", "widgets", "a", "gone"),
+        ("example.io", "widgets", "b", "elsewhere"),
+        ("other.io", "widgets", "a", "unselected"),
+        ("", "configmaps", "a", "served"),
+        ("", "pods", "a", "excluded"),
+    ];
+    let stored = files.map(|(group, resource, namespace, name)| Stored {
+        key: ObjectKey {
+            resource: Resource::new(group, "v1", resource),
+            namespace: namespace.into(),
+            name: name.into(),
+        },
+        labels: BTreeMap::new(),
+        hash: None,
+    });
+    routes.delete_gone("git", stored.to_vec(), &mut buffer);
+    let events = buffer.next_batch(10, 1 << 20);
+    let names: Vec<&str> = events.iter().map(|it| &*it.key.name).collect();
+    assert_eq!(names, ["gone"]);
 }

@@ -157,6 +157,10 @@ impl ClusterReader for FakeCluster {
             })
         })
     }
+
+    fn has_lost<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<bool, RequestError>> {
+        Box::pin(async { Ok(false) })
+    }
 }
 
 fn area() -> Area {
@@ -183,7 +187,7 @@ fn interest_of(rule: &str, operations: Operations) -> Interest {
 }
 
 /// Returns a catalog that serves ConfigMaps.
-fn catalog() -> Catalog {
+pub(crate) fn catalog() -> Catalog {
     let maps = FoundResource {
         resource: "configmaps".to_owned(),
         kind: "ConfigMap".to_owned(),

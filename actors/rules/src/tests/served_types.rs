@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{
     Api, ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams,
 };
@@ -147,6 +148,28 @@ async fn unclaimed_restored_objects_are_forgotten() {
         .put("maps", "one", json!([{"resources": ["configmaps"]}]))
         .await;
     world.expect_events("one", &["CREATE x"]).await;
+    world.end().await;
+}
+
+#[actix::test]
+async fn a_namespace_that_went_with_its_rule_during_a_restart_is_reported() {
+    let folder = tempfile::tempdir().unwrap();
+    let world = RulesFixture::start_as(Options::persistent(&folder, None)).await;
+    let server = world.server.clone();
+    world.write("a", "x", "1", json!({})).await;
+    world
+        .put("maps", "one", json!([{"resources": ["configmaps"]}]))
+        .await;
+    world.expect_events("one", &["CREATE x"]).await;
+    world.end().await;
+    let params = DeleteParams::default();
+    let rules: Api<WatchRule> = Api::namespaced(server.client(), "a");
+    rules.delete("maps", &params).await.unwrap();
+    let namespaces: Api<Namespace> = Api::all(server.client());
+    namespaces.delete("a", &params).await.unwrap();
+
+    let world = RulesFixture::start_as(Options::persistent(&folder, Some(&server))).await;
+    world.expect_events("one", &["DELETE x"]).await;
     world.end().await;
 }
 
