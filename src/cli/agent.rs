@@ -89,6 +89,12 @@ impl AgentArgs {
                  hub with that CRD rejects a status with a longer value"
             ));
         }
+        if self.ocm.value("cloudevents-client-id").is_some()
+            && settings.transport.driver == Driver::Kube
+        {
+            let note = "--cloudevents-client-id: has no effect with the driver kube";
+            diagnostics.notes.push(note.to_owned());
+        }
         Ok((settings, diagnostics.notes))
     }
 
@@ -177,8 +183,10 @@ impl AgentArgs {
                 }
             }
             "feature-gates" => match raw_json(values) {
-                Ok(Some(raw_json)) => one("feedback.raw_json", &raw_json.to_string()),
-                Ok(None) => Vec::new(),
+                Ok(raw_json) => {
+                    diagnostics.notes.extend(idle_gates(values));
+                    raw_json.map_or_else(Vec::new, |it| one("feedback.raw_json", &it.to_string()))
+                }
                 Err(problems) => {
                     for problem in problems {
                         diagnostics.reject(name, problem.to_string());
@@ -338,6 +346,26 @@ fn raw_json(values: &[String]) -> Result<Option<bool>, Vec<GateError>> {
     } else {
         Err(problems)
     }
+}
+
+/// Returns a warning for each feature gate that asks for something that the agent does not do.
+fn idle_gates(values: &[String]) -> Vec<String> {
+    let warning = |gate: &str| {
+        let (name, value) = gate.trim().split_once('=')?;
+        let why = match (name, parse_bool(value)?) {
+            ("ExecutorValidatingCaches", false) => {
+                "permissions are always cached, and checked again after an RBAC change"
+            }
+            ("ManifestWorkApplyLogs", true) => "the agent has its own logs",
+            ("ManifestWorkApplyMetrics", true) => "the agent has its own metrics",
+            _ => return None,
+        };
+        Some(format!(
+            "--feature-gates: {name}={value} has no effect: {why}"
+        ))
+    };
+    let gates = values.iter().flat_map(|value| value.split(','));
+    gates.filter_map(warning).collect()
 }
 
 #[cfg(test)]
@@ -607,6 +635,28 @@ mod tests {
         let (_, notes) = read(&["--max-json-raw-length=4096"]).unwrap();
         assert_eq!(notes.len(), 1);
         assert!(notes[0].starts_with("--max-json-raw-length: "), "{notes:?}");
+    }
+
+    #[test]
+    fn gates_and_flags_without_effect_are_named() {
+        let (_, notes) = read(&[
+            "--feature-gates=ManifestWorkApplyLogs=true,ManifestWorkApplyMetrics=true",
+            "--feature-gates=ExecutorValidatingCaches=false",
+            "--cloudevents-client-id=x",
+        ])
+        .unwrap();
+        let names = [
+            "ManifestWorkApplyLogs",
+            "ManifestWorkApplyMetrics",
+            "ExecutorValidatingCaches",
+            "--cloudevents-client-id",
+        ];
+        assert_eq!(notes.len(), names.len(), "{notes:?}");
+        for (note, name) in notes.iter().zip(names) {
+            assert!(note.contains(name), "{note}");
+        }
+        let (_, notes) = read(&["--feature-gates=ExecutorValidatingCaches=true"]).unwrap();
+        assert!(notes.is_empty(), "{notes:?}");
     }
 
     #[test]

@@ -41,6 +41,15 @@ impl EffectiveConfig<'_> {
         self.update_strategy
             .map_or(&UpdateStrategyType::Update, |strategy| &strategy.type_)
     }
+
+    /// Names an option that the update strategy does not follow, although it writes the object.
+    ///
+    /// Differs from upstream, which ignores the option silently.
+    pub fn ignored_option(&self) -> Option<&'static str> {
+        let options = self.update_strategy?.server_side_apply.as_ref()?;
+        (*self.strategy() == UpdateStrategyType::Update && !options.ignore_fields.is_empty())
+            .then_some("updateStrategy.serverSideApply.ignoreFields needs the type ServerSideApply")
+    }
 }
 
 /// Maximum number of character comparisons for wildcards in one pass over a work. This takes a few

@@ -127,6 +127,7 @@ async fn take(pass: &mut Pass<'_>, turn: Turn, place: Place, is_assembled: bool)
                         role,
                     };
                     let mut object = object(pass, &subject, parsed).await;
+                    object.report.ignored = subject.config.ignored_option();
                     if let (true, ReadOutcome::NotNeeded(why)) =
                         (place.is_stub, &mut object.report.seen)
                     {

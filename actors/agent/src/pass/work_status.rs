@@ -13,7 +13,8 @@ use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
 use muster_contract::conditions::notes::{
-    AUTOSCALED, CONTESTED, EDITED, EXECUTOR_UNUSABLE, NOT_JUDGED, PODS_REPLACED, WARNING, WITHHELD,
+    AUTOSCALED, CONTESTED, EDITED, EXECUTOR_UNUSABLE, NOT_JUDGED, OPTION_IGNORED, PODS_REPLACED,
+    WARNING, WITHHELD,
 };
 use muster_work::availability::{FetchOutcome, manifest_available};
 use muster_work::conditions::{
@@ -96,6 +97,8 @@ pub(crate) struct ManifestReport {
     pub(crate) autoscaler: Option<String>,
     /// Why works cannot run as it, if it is an executor.
     pub(crate) unusable: Option<&'static str>,
+    /// The option that has no effect on it.
+    pub(crate) ignored: Option<&'static str>,
 }
 
 impl ManifestReport {
@@ -119,6 +122,7 @@ impl ManifestReport {
             withheld: None,
             autoscaler: None,
             unusable: None,
+            ignored: None,
         }
     }
 
@@ -182,6 +186,8 @@ pub(crate) fn compose(
         AUTOSCALED.set(&mut manifest.conditions, autoscaler, generation, now);
         let unusable = report.unusable.unwrap_or_default();
         EXECUTOR_UNUSABLE.set(&mut manifest.conditions, unusable, generation, now);
+        let ignored = report.ignored.unwrap_or_default();
+        OPTION_IGNORED.set(&mut manifest.conditions, ignored, generation, now);
     }
     of_manifests(before, manifests, generation, now)
 }
@@ -295,6 +301,7 @@ fn of_manifests(
         AUTOSCALED,
         NOT_JUDGED,
         EXECUTOR_UNUSABLE,
+        OPTION_IGNORED,
     ] {
         note.set(
             &mut status.conditions,

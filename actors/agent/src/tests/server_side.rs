@@ -230,3 +230,16 @@ async fn returning_to_an_applied_manifest_removes_keys_added_by_an_update() {
     ];
     apply_steps(&steps).await;
 }
+
+#[actix::test]
+async fn fields_to_ignore_are_named_if_the_strategy_is_update() {
+    let world = AgentFixture::start().await;
+    let settings = json!({"ignoreFields": [
+        {"condition": "OnSpokePresent", "jsonPaths": [".spec.replicas"]}]});
+    let mut spec = server_side(with_replicas(1), settings);
+    spec["manifestConfigs"][0]["updateStrategy"]["type"] = "Update".into();
+    world.create_work("w", spec).await;
+    let note = work_message(&world.settled("w").await, "OptionIgnored");
+    assert!(note.contains("serverSideApply.ignoreFields"), "{note}");
+    world.end().await;
+}

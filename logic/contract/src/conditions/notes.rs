@@ -50,6 +50,11 @@ pub const EXECUTOR_UNUSABLE: Note = Note {
     type_: "ExecutorUnusable",
     reason: "AgentLacksRights",
 };
+/// Of a manifest and its work: an option in `manifestConfigs` has no effect on the object.
+pub const OPTION_IGNORED: Note = Note {
+    type_: "OptionIgnored",
+    reason: "NotForThisStrategy",
+};
 /// Of a work of a set: the last drift that its agent has repaired in this generation.
 pub const DRIFT_REPAIRED: Note = Note {
     type_: "DriftRepaired",
@@ -109,6 +114,7 @@ pub fn is_note(condition: &Condition) -> bool {
         AUTOSCALED,
         NOT_JUDGED,
         EXECUTOR_UNUSABLE,
+        OPTION_IGNORED,
         KEPT,
         NOT_RESTORED,
         PRUNING_DEFERRED,

@@ -78,6 +78,7 @@ pub fn select_among(
         .enumerate()
         .map(|(index, predicate)| Predicate::compile(index, predicate))
         .collect::<Result<Vec<_>, _>>()?;
+    taints::check(spec)?;
     let comparisons = comparisons(spec, clusters);
     if comparisons > MAX_COMPARISONS {
         return Err(PlacementError::TooLarge {
@@ -443,6 +444,13 @@ mod tests {
         let spec = json!({"prioritizerPolicy": {"mode": "exact"}});
         let error = select_from(&clusters(), spec, &[]).unwrap_err();
         assert!(error.contains("prioritizerPolicy.mode"), "{error}");
+    }
+
+    #[test]
+    fn an_unknown_operator_of_a_toleration_is_refused() {
+        let spec = json!({"tolerations": [{"key": "a", "operator": ""}, {"operator": "exists"}]});
+        let error = select_from(&clusters(), spec, &[]).unwrap_err();
+        assert!(error.starts_with("spec.tolerations[1].operator"), "{error}");
     }
 
     #[test]

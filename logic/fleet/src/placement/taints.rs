@@ -6,6 +6,8 @@ use muster_api::cluster::{Taint, TaintEffect};
 use muster_api::constants::{MANAGED_CLUSTER_TAINT_UNAVAILABLE, MANAGED_CLUSTER_TAINT_UNREACHABLE};
 use muster_api::placement::{PlacementSpec, Toleration, TolerationOperator};
 
+use super::error::PlacementError;
+
 /// These keep a cluster from being newly selected, but remove it only once a toleration of them has
 /// expired.
 ///
@@ -23,6 +25,19 @@ pub(super) enum Admission {
     /// It ranks behind clusters with the same score.
     Last,
     Refused,
+}
+
+/// Rejects a toleration with an unknown operator, because any guess could select the wrong clusters.
+///
+/// Differs from upstream, which accepts it.
+pub(super) fn check(spec: &PlacementSpec) -> Result<(), PlacementError> {
+    let is_unknown = |it: &Toleration| matches!(it.operator, TolerationOperator::Unrecognized(_));
+    match spec.tolerations.iter().position(is_unknown) {
+        Some(index) => Err(PlacementError::NotSupported {
+            field: format!("spec.tolerations[{index}].operator"),
+        }),
+        None => Ok(()),
+    }
 }
 
 /// Judges the taints of a cluster, which the placement may have `selected` already.

@@ -150,7 +150,7 @@ impl RulePlan {
     /// Compiles rules for objects of one type. An invalid rule reports its error in its condition.
     ///
     /// An unnamed rule produces no condition, nor does a well-known rule without a built-in
-    /// definition.
+    /// definition for the type.
     ///
     /// ```
     /// use muster_api::work::{ConditionRule, ConditionRuleType};
@@ -193,6 +193,7 @@ impl RulePlan {
                     return None;
                 };
                 bytes_left = left;
+                refused.extend(unknown_condition(rule));
                 let compiled = Rule::compile(rule, gvk)?;
                 match rejection_reason(&rule.condition) {
                     Some(cause) => {
@@ -506,4 +507,23 @@ impl Rule {
             }
         }
     }
+}
+
+/// Names the condition of a well-known rule that has no definition for any kind.
+///
+/// Differs from upstream, which ignores such a rule silently.
+fn unknown_condition(rule: &ConditionRule) -> Option<String> {
+    let is_unknown = rule.type_ == ConditionRuleType::WellKnownConditions
+        && !rule.condition.is_empty()
+        && !well_known::CONDITIONS.contains(&rule.condition.as_str());
+    is_unknown.then(|| {
+        format!(
+            "conditionRules.condition: {:?} is not a well-known condition (expected {})",
+            rule.condition
+                .chars()
+                .take(MAX_TYPE_BYTES)
+                .collect::<String>(),
+            well_known::CONDITIONS.join(", ")
+        )
+    })
 }

@@ -335,7 +335,6 @@ fn reserved_and_invalid_condition_types_are_rejected() {
         rule("Available", &["false"]),
         rule("Ready", &["true"]),
         rule("not a type", &["true"]),
-        well_known("Applied"),
     ]);
     assert!(!plan.is_empty());
     let conditions = plan.evaluate(&json!({}), 4, NOW);
@@ -408,6 +407,21 @@ fn rule_count_and_expression_size_are_limited() {
         outcome(&conditions[4]),
         "True ConditionRuleInvalid: conditionRules: rule \"E\" brings the total expression size above \
          65536 bytes"
+    );
+}
+
+#[test]
+fn an_unknown_well_known_condition_is_named() {
+    let conditions =
+        plan(&[well_known("Bogus"), well_known("Drifted")]).evaluate(&json!({}), 1, NOW);
+    let [refused] = conditions.as_slice() else {
+        unreachable!("one condition: {conditions:?}");
+    };
+    assert_eq!(refused.type_, CONDITION_RULES_REFUSED);
+    assert_eq!(
+        refused.message,
+        "conditionRules.condition: \"Bogus\" is not a well-known condition (expected Complete, \
+         Progressing, Degraded, Drifted)"
     );
 }
 

@@ -1,6 +1,8 @@
 //! Built-in condition rules for well-known kinds.
 
-use muster_api::constants::WORK_COMPLETE;
+use muster_api::constants::{
+    MANIFEST_DEGRADED, MANIFEST_DRIFTED, MANIFEST_PROGRESSING, WORK_COMPLETE,
+};
 
 use muster_contract::manifest::Gvk;
 
@@ -14,6 +16,14 @@ pub(super) struct WellKnown {
     pub(super) expression: &'static str,
     pub(super) message: &'static str,
 }
+
+/// The conditions that have a built-in rule for some kind, here or in the health check and the diff.
+pub(super) const CONDITIONS: [&str; 4] = [
+    WORK_COMPLETE,
+    MANIFEST_PROGRESSING,
+    MANIFEST_DEGRADED,
+    MANIFEST_DRIFTED,
+];
 
 /// Returns the rule for a kind and condition. The API version must match exactly.
 pub(super) fn rule_for(gvk: Gvk<'_>, condition: &str) -> Option<&'static WellKnown> {

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::work::ConditionRule;
 use muster_contract::manifest::Gvk;
-use muster_work::condition_rules::{MANIFEST_BUDGET, RulePlan};
+use muster_work::condition_rules::{CONDITION_RULES_REFUSED, MANIFEST_BUDGET, RulePlan};
 use serde_json::Value;
 
 use crate::records::{check_all, expect_same, load, section, text};
@@ -47,6 +47,9 @@ const DEVIATIONS: &[(&str, &str, &str, &str)] = &[
     ),
 ];
 
+/// Records with an unknown well-known condition, which we name in a further condition.
+const UNKNOWN_CONDITIONS: [&str; 3] = ["co036", "co037", "co143"];
+
 /// Prefixes of CEL runtime errors that must match upstream exactly.
 const RUNTIME_ERRORS: &[&str] = &[
     "no such key",
@@ -72,7 +75,11 @@ fn rule_conditions_match_upstream() {
     let data = load(DATA);
     check_all(section(&data, "records"), 265, |record| {
         let id = text(record, "id");
-        let ours = evaluate(&data["objects"], record);
+        let mut ours = evaluate(&data["objects"], record);
+        if UNKNOWN_CONDITIONS.contains(&id) {
+            let last = ours.pop().map(|it| it.type_);
+            expect_same(&Some(CONDITION_RULES_REFUSED), &last.as_deref())?;
+        }
         if let Some((_, status, reason, message)) =
             DEVIATIONS.iter().find(|(known, ..)| *known == id)
         {
