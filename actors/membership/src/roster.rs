@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::ListParams;
@@ -16,6 +16,9 @@ use muster_kubeclient::list_each;
 use muster_registration::request::AgentRequest;
 use muster_registration::{cluster, liveness, names};
 use serde::Serialize;
+
+/// How far the recorded difference of the clocks may be off, by rounding and by the network.
+const SKEW_TOLERANCE: SignedDuration = SignedDuration::from_secs(10);
 
 /// One cluster. The fields from its lease are the agent's own claims.
 #[derive(Debug, Default, Serialize)]
@@ -35,13 +38,15 @@ pub struct Entry {
     pub deleting: bool,
     /// Its condition of availability.
     pub available: Option<Condition>,
+    /// Since when that condition holds, by the hub's clock.
+    pub since: Option<Timestamp>,
     /// Whether the agent's clock is too far from the hub's.
     pub clock_out_of_sync: bool,
     /// By how much, if the hub has recorded it.
     pub clock_difference: Option<String>,
     /// The version of its API server.
     pub kubernetes_version: Option<String>,
-    /// The last heartbeat, by the agent's clock. A clock that is out of sync gives none.
+    /// The last heartbeat, corrected by the difference of the clocks. An unknown difference gives none.
     pub last_seen: Option<Timestamp>,
     /// The agent's version.
     pub agent_version: Option<String>,
@@ -56,13 +61,13 @@ pub struct Entry {
 }
 
 impl Entry {
-    fn new(cluster: &ManagedCluster) -> Self {
+    fn new(cluster: &ManagedCluster, now: Timestamp) -> Self {
         let all = cluster::conditions(cluster);
         let version = cluster
             .status
             .as_ref()
             .and_then(|status| status.version.as_ref());
-        Self {
+        let mut entry = Self {
             name: cluster.name_any(),
             accepted: cluster.spec.hub_accepts_client,
             joined: cluster::has_joined(cluster),
@@ -74,13 +79,43 @@ impl Entry {
                 .map(str::to_owned),
             kubernetes_version: version.map(|version| version.kubernetes.clone()),
             ..Self::default()
-        }
+        };
+        let created = cluster.metadata.creation_timestamp.as_ref().map(|it| it.0);
+        entry.since = entry.transition(created, now);
+        entry
     }
 
-    fn add_lease(&mut self, lease: &Lease) {
+    /// Converts a time of the agent's clock to the hub's.
+    fn by_hub_clock(&self, time: Timestamp) -> Option<Timestamp> {
+        if !self.clock_out_of_sync {
+            return Some(time);
+        }
+        let skew = liveness::skew(self.clock_difference.as_deref()?)?;
+        time.checked_sub(skew).ok()
+    }
+
+    /// Returns when the availability has last changed.
+    fn transition(&self, created: Option<Timestamp>, now: Timestamp) -> Option<Timestamp> {
+        let condition = self.available.as_ref()?;
+        let written = condition.last_transition_time.0;
+        // Only the hub writes Unknown.
+        if condition.status == conditions::UNKNOWN || !self.clock_out_of_sync {
+            return Some(written.min(now));
+        }
+        // The agent's clock may still have been right when it wrote the condition.
+        let is_possible = |time: &Timestamp| {
+            time.duration_since(now) <= SKEW_TOLERANCE
+                && created.is_none_or(|it| it.duration_since(*time) <= SKEW_TOLERANCE)
+        };
+        let mut times = self.by_hub_clock(written).into_iter().chain([written]);
+        Some(times.find(is_possible)?.min(now))
+    }
+
+    fn add_lease(&mut self, lease: &Lease, now: Timestamp) {
         let annotation = |key| names::annotation(&lease.metadata, key);
-        self.last_seen =
-            liveness::renewed(lease).filter(|_| self.joined && !self.clock_out_of_sync);
+        let renewed = liveness::renewed(lease).filter(|_| self.joined);
+        // A clock that counts as in sync can still be a little ahead.
+        self.last_seen = renewed.and_then(|it| Some(self.by_hub_clock(it)?.min(now)));
         self.agent_version = annotation(names::AGENT_VERSION).map(str::to_owned);
         let release = annotation(names::AGENT_RELEASE).and_then(|it| it.parse().ok());
         self.behind = self.agent_version.is_some() && release < Some(names::RELEASE);
@@ -97,13 +132,14 @@ impl Entry {
 /// Fails if clusters, leases or certificate requests cannot be listed.
 pub async fn read(client: &Client) -> kube::Result<Vec<Entry>> {
     let mut entries = BTreeMap::new();
-    let add =
-        |cluster: ManagedCluster| drop(entries.insert(cluster.name_any(), Entry::new(&cluster)));
+    let add = |cluster: ManagedCluster| {
+        drop(entries.insert(cluster.name_any(), Entry::new(&cluster, Timestamp::now())))
+    };
     list_each(&Api::all(client.clone()), &ListParams::default(), add).await?;
     let params = ListParams::default().fields(&format!("metadata.name={}", names::LEASE));
     let add = |lease: Lease| {
         if let Some(entry) = entries.get_mut(&lease.namespace().unwrap_or_default()) {
-            entry.add_lease(&lease);
+            entry.add_lease(&lease, Timestamp::now());
         }
     };
     list_each(&Api::all(client.clone()), &params, add).await?;
@@ -127,4 +163,32 @@ pub async fn pending_requests(client: &Client) -> kube::Result<Vec<AgentRequest>
     };
     list_each(&Api::all(client.clone()), &params, add).await?;
     Ok(pending)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_times_of_an_agent_with_a_wrong_clock_are_corrected() {
+        let at = |seconds: i64| Timestamp::from_second(100_000 + seconds).unwrap();
+        let now = at(600);
+        // The skew now, and when the agent wrote its condition.
+        for (skew, earlier) in [(7_199, 7_199), (-7_200, -7_200), (7_200, 0), (0, 0)] {
+            let difference = SignedDuration::from_secs(skew);
+            let conditions = [
+                liveness::joined(at(0)),
+                liveness::available(at(60 + earlier)),
+                liveness::clock(&ManagedCluster::default(), difference, now),
+            ];
+            let cluster = json!({"metadata": {"creationTimestamp": at(0).to_string()},
+                "status": {"conditions": conditions}});
+            let mut entry = Entry::new(&serde_json::from_value(cluster).unwrap(), now);
+            entry.add_lease(&liveness::lease("a", at(595 + skew)), now);
+            let expected = (Some(at(60)), Some(at(595)));
+            assert_eq!((entry.since, entry.last_seen), expected, "{skew}");
+        }
+    }
 }

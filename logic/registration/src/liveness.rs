@@ -108,6 +108,17 @@ pub fn clock_difference(condition: &Condition) -> Option<&str> {
         .strip_suffix('.')
 }
 
+/// Returns by how much the agent's clock is ahead, from a [`clock_difference`].
+pub fn skew(difference: &str) -> Option<SignedDuration> {
+    let (amount, direction) = difference.rsplit_once(' ')?;
+    let amount: SignedDuration = amount.parse().ok()?;
+    match direction {
+        "ahead" => Some(amount),
+        "behind" => amount.checked_neg(),
+        _ => None,
+    }
+}
+
 /// Returns the agent's condition for its first report.
 pub fn joined(now: Timestamp) -> Condition {
     let type_ = MANAGED_CLUSTER_CONDITION_JOINED;

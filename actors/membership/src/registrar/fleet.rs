@@ -185,7 +185,10 @@ impl Fleet {
         // After a restart, only the status knows. A pass for each first renewal would be a storm.
         let before = previous.facts.skew.map(is_synced);
         let before = before.or(cluster.is_in_sync.then_some(true));
-        current.facts.skew.map(is_synced) != before
+        // The condition has the difference, by which `muster clusters` corrects the agent's times.
+        let has_jumped = (current.facts.skew.zip(previous.facts.skew))
+            .is_some_and(|(new, old)| !is_synced(new) && !is_synced(new.saturating_sub(old)));
+        current.facts.skew.map(is_synced) != before || has_jumped
     }
 
     /// Returns whether a lease that has not expired is past half of its grace period.

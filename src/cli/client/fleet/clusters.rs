@@ -77,9 +77,7 @@ fn row(entry: Entry) -> [String; 10] {
             .available
             .as_ref()
             .map(|condition| condition.status.clone()),
-        entry
-            .available
-            .map(|condition| ago(condition.last_transition_time.0)),
+        entry.since.map(ago),
         entry.last_seen.map(ago),
         note,
         entry.kubernetes_version,
