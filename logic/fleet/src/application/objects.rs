@@ -26,6 +26,7 @@ use super::groups::{self, stage_names};
 use super::secrets::{Extraction, digest};
 use super::split::split;
 use crate::blueprint::{Essentials, forced_apply};
+use crate::release::{Releases, UndoOrder};
 use crate::replicaset::{
     Choices, TAKE_OVER_OF_ANNOTATION, TARGET_NAMESPACE_ANNOTATION, check_part_names, owner_label,
     placement_label, qualified, takeover_scope,
@@ -119,8 +120,14 @@ impl Objects {
     ) -> Result<Self, ApplicationError> {
         let earlier_namespace = target_namespace(&set).map(str::to_owned);
         // These are about the change before this one.
-        for key in [CONSENT_ANNOTATION, UNDO_ANNOTATION, TAKE_OVER_OF_ANNOTATION] {
+        for key in [CONSENT_ANNOTATION, TAKE_OVER_OF_ANNOTATION] {
             set.annotations_mut().remove(key);
+        }
+        // So is an undo, unless the hub has yet to start it.
+        let annotations = set.metadata.annotations.as_ref();
+        let undo = UndoOrder::read(annotations).zip(Releases::read(annotations));
+        if undo.is_none_or(|(order, record)| order.from != record.current.number) {
+            set.annotations_mut().remove(UNDO_ANNOTATION);
         }
         let mut options = std::mem::take(&mut set.spec.options)
             .with_annotations(set.metadata.annotations.as_ref())?;

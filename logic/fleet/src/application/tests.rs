@@ -553,3 +553,23 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_apply_keeps_an_undo_until_the_hub_has_started_it() {
+    use muster_contract::annotations::UNDO_ANNOTATION;
+
+    for (current, is_kept) in [(2, true), (3, false)] {
+        let mut before = first(&[config_map("a", 1)], &everywhere()).unwrap();
+        let record =
+            json!({"number": current, "revision": "2", "manifests": "2", "state": "Complete"});
+        before.set.annotations_mut().extend([
+            (
+                crate::release::RELEASE_ANNOTATION.to_owned(),
+                record.to_string(),
+            ),
+            (UNDO_ANNOTATION.to_owned(), "1@2@1".to_owned()),
+        ]);
+        let after = again(&before, &Changes::default()).unwrap().set;
+        assert_eq!(after.annotations().contains_key(UNDO_ANNOTATION), is_kept);
+    }
+}

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use kube::core::ObjectMeta;
-use muster_contract::annotations::CONSENT_ANNOTATION;
+use muster_contract::annotations::{CONSENT_ANNOTATION, UNDO_ANNOTATION};
 
 use super::messages::Request;
 use super::state::{Controller, Surroundings};
@@ -83,6 +83,11 @@ impl Controller {
             lagging: lagging.cloned().collect(),
         });
         self.pins.is_busy = true;
+    }
+
+    /// Returns the undo that the hub has yet to start.
+    fn pending_undo(&self) -> Option<UndoOrder> {
+        UndoOrder::read(self.annotations()).filter(|it| Some(it.from) == self.set.release_number())
     }
 
     /// Returns whether a decision needs something that is being read.
@@ -227,6 +232,15 @@ impl Controller {
             // A signature has started no release.
             None if is_valid && !must_wait && !is_reading && self.record.signature.is_some() => {
                 removal(PROVENANCE_ANNOTATION)
+            }
+            // Neither has an undo, and clients would wait for its release.
+            None if is_valid
+                && !must_wait
+                && !is_reading
+                && matches!(self.set.history(), History::Known(_))
+                && self.pending_undo().is_some() =>
+            {
+                removal(UNDO_ANNOTATION)
             }
             None => None,
         };

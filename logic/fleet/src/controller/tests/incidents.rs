@@ -436,3 +436,18 @@ fn a_stage_without_clusters_keeps_its_stable_release_beyond_the_history_limit() 
     hub.finish();
     assert_eq!(hub.images(), [NEWER + 23, NEW, NEW]);
 }
+
+#[test]
+fn an_order_for_an_unproven_release_ends_if_the_spec_is_put_back_before_the_hub_sees_it() {
+    let mut hub = hanging_in_prod();
+    hub.roll_out(NEWER);
+    hub.complete();
+    hub.is_down = true;
+    hub.undo(Some(2));
+    hub.roll_out(NEWER);
+    hub.restart();
+    assert_eq!(
+        (hub.write(), hub.steer(|it| it.undo)),
+        (String::new(), None)
+    );
+}
