@@ -13,7 +13,7 @@ use muster_contract::annotations::{CONSENT_ANNOTATION, UNDO_ANNOTATION};
 use super::messages::Request;
 use super::state::{Controller, Surroundings};
 use crate::application::secret_prefix;
-use crate::blueprint::{Blueprint, Essentials};
+use crate::blueprint::{Blueprint, Essentials, Freshness};
 use crate::release::{
     self, Change, Clusters, History, OUTDATED_ANNOTATION, PROVENANCE_ANNOTATION, Provenance,
     Release, Releases, RevisionId, Spec, State, UndoOrder, next_change,
@@ -122,24 +122,75 @@ impl Controller {
             secret_prefix(&self.name),
         );
         // A restart that came before the failure has shared the fate of its manifests.
-        let failed = releases.all().filter(|it| it.state == State::Failed);
-        let mut failed = failed.filter_map(|it| history.get(it.revision));
-        (own.restarted_at)
-            .take_if(|time| failed.any(|it| it.freshness.restarted_at.as_ref() == Some(time)));
+        own.restarted_at.take_if(|time| {
+            let failed = releases.all().filter(|it| it.state == State::Failed);
+            let mut failed = failed.filter_map(|it| history.get(it.revision));
+            failed.any(|it| it.freshness.restarted_at.as_ref() == Some(time))
+        });
         let unstored = (base != wanted.revision).then(|| stored.freshness.clone());
         let freshness = stored.freshness.renewed(&own, &shipped).or(unstored)?;
+        Some(self.renew(base, Some(freshness)))
+    }
+
+    /// Returns a stored revision, with another freshness if there is one, once its content has been read.
+    fn renew(&mut self, base: RevisionId, freshness: Option<Freshness>) -> Option<Candidate> {
         self.shelf.want(base, None);
-        let Some(base) = self.shelf.loaded(base) else {
+        let stored = self.shelf.loaded(base)?;
+        let renewed = freshness.map(|it| Arc::new(stored.with_freshness(it)));
+        let id = renewed.map_or(base, |it| self.shelf.add(&it));
+        self.shelf.loaded(id).map(Candidate::of)
+    }
+
+    /// Returns the manifests of a release that an undo returns to, with the present values of Secrets,
+    /// unless the spec has them. The inner value is missing until their content has been read.
+    #[allow(clippy::option_option, reason = "not due, and not read yet")]
+    fn overtaken(&mut self, number: u32) -> Option<Option<Candidate>> {
+        let (policy, history) = (self.set.policy(), self.set.history());
+        let spec = self.blueprint().filter(|_| policy.invalid.is_none())?;
+        let listed = Releases::listed(policy.releases.as_deref(), history);
+        let to = listed.iter().find(|it| it.number == number)?;
+        let is_in_spec = to.manifests == RevisionId::of(&spec.manifests_hash())
+            || Some(to.revision) == self.spec_id();
+        if is_in_spec || !to.is_proven() || history.lacks(to.revision) {
+            return None;
+        }
+        let Some(stored) = history.get(to.revision).filter(|_| self.pins.are_checked) else {
             return Some(None);
         };
-        let renewed = Arc::new(base.with_freshness(freshness));
-        let id = self.shelf.add(&renewed);
-        Some(self.shelf.loaded(id).map(Candidate::of))
+        let mut own = spec.variations().freshness();
+        own.restarted_at = None;
+        let freshness = stored.freshness.renewed(&own, &secret_prefix(&self.name));
+        Some(self.renew(to.revision, freshness))
+    }
+
+    /// Returns whether the next release must wait for the revision of an undo to be stored. Only the
+    /// current revision is ever stored, and without it the clusters would return to older values.
+    fn is_storing_undo(&mut self) -> bool {
+        let (policy, history) = (self.set.policy(), self.set.history());
+        let current = policy.releases.as_ref().map(|it| &it.current);
+        let current = current.filter(|it| {
+            policy.is_ahead
+                && it.is_return()
+                && it.is_open()
+                && history.get(it.revision).is_none()
+                && *history != History::Unreadable
+                && self.revisions.error.is_none()
+        });
+        let Some((revision, undo)) = current.and_then(|it| Some((it.revision, it.undo?))) else {
+            return false;
+        };
+        // After a restart of the hub, its blueprint has to be made again.
+        let is_reading = matches!(self.overtaken(undo.to), Some(None));
+        is_reading || self.set.template_id() == Some(revision) && self.shelf.get(revision).is_some()
     }
 
     fn next_change(&mut self, set: &ObjectMeta, now: Timestamp) -> (Option<Change>, bool) {
         let refreshed = self.refreshed();
-        let is_reading = refreshed.as_ref().is_some_and(Option::is_none);
+        let overtaken = self.pending_undo().and_then(|it| self.overtaken(it.to));
+        let awaits_undo = matches!(overtaken, Some(None)) || self.is_storing_undo();
+        self.record.awaits_undo = awaits_undo;
+        let overtaken = overtaken.flatten();
+        let is_reading = awaits_undo || refreshed.as_ref().is_some_and(Option::is_none);
         let policy = self.set.policy();
         let spec = self.blueprint().filter(|_| policy.invalid.is_none());
         let (spec, refreshed) = (spec.map(Candidate::of), refreshed.flatten());
@@ -150,6 +201,8 @@ impl Controller {
             spec: spec.as_ref().map(Candidate::spec),
             refreshed: refreshed.as_ref().map(Candidate::spec),
             undo,
+            overtaken: overtaken.as_ref().map(Candidate::spec),
+            awaits_undo,
             user: signature.as_ref().and_then(|it| it.user.as_deref()),
             rolls_back: policy.rolls_back,
             is_safe: policy.is_safe,
@@ -218,7 +271,11 @@ impl Controller {
         let (change, is_reading) = self.next_change(set, around.now);
         let is_valid = self.set.policy().invalid.is_none();
         let lacks_record = is_valid && !self.set.has_record();
-        let must_wait = lacks_record || change.iter().any(|it| it.holds_works);
+        // A read that fails must not stop a rollback, or keep the status from naming its error.
+        let awaits_undo = self.record.awaits_undo
+            && self.revisions.error.is_none()
+            && self.shelf.other_error(self.spec_id()).is_none();
+        let must_wait = lacks_record || awaits_undo || change.iter().any(|it| it.holds_works);
         let removal = |key: &str| Some([(key.to_owned(), None)].into());
         let annotations = match &change {
             Some(change) => Some(self.annotations_of(change, set, around.now)),

@@ -28,7 +28,7 @@ impl Controller {
         }
         let request = if self.revisions.known.is_none() {
             Some(Request::ListRevisions)
-        } else if self.set.has_record() && !self.record.holds_works {
+        } else if self.set.has_record() && (!self.record.holds_works || self.record.awaits_undo) {
             let write = self.next_revision_write();
             self.revisions.is_dirty = false;
             self.revisions.error.take_if(|_| write.is_none());

@@ -72,6 +72,8 @@ pub(super) struct Record {
     pub(super) holds_works: bool,
     /// Whether the status waits too, so that it says nothing that a restart could revoke.
     pub(super) holds_status: bool,
+    /// Whether the next release waits for the revision of an undo to be read or stored.
+    pub(super) awaits_undo: bool,
     /// Whether a release was under way when the controller started. Its abort may be on its revision alone.
     pub(super) was_rolling: bool,
     /// The signature on the set, unless a release has taken it.

@@ -43,6 +43,10 @@ pub struct Request<'a> {
     pub refreshed: Option<Spec<'a>>,
     /// The last undo.
     pub undo: Option<UndoOrder>,
+    /// If the spec no longer has the manifests of that undo, those with the present values of Secrets.
+    pub overtaken: Option<Spec<'a>>,
+    /// Whether no release may start, because the revision of an undo has yet to be read or stored.
+    pub awaits_undo: bool,
     /// Who has made the last change.
     pub user: Option<&'a str>,
     /// Whether it has `onFailure: Rollback`.

@@ -174,6 +174,9 @@ impl<C: Clusters> Next<'_, C> {
     fn start(&self) -> Step {
         let (record, request) = (self.record, self.request);
         let (current, spec) = (&record.current, request.spec?);
+        if request.awaits_undo {
+            return None;
+        }
         if let Some(order) = request.undo.filter(|it| it.from == current.number)
             && let Some(started) = self.undo(order, &spec)
         {
@@ -206,27 +209,28 @@ impl<C: Clusters> Next<'_, C> {
     fn undo(&self, order: UndoOrder, spec: &Spec<'_>) -> Step {
         let listed = Releases::listed(Some(self.record), self.clusters.history());
         let to = listed.iter().find(|it| it.number == order.to)?;
-        // If only a referenced Secret has changed since, its present value is still on trial.
-        let mut later = self.record.all().take_while(|it| it.number > to.number);
-        let is_on_trial = spec.revision != to.revision
-            && later
-                .clone()
-                .any(|it| it.revision == spec.revision && !it.is_proven())
-            && later.all(|it| it.manifests == to.manifests);
-        let is_return = to.is_proven() && !is_on_trial;
         // A GitOps tool may have put the undone manifests back already.
         let is_in_spec = spec.manifests == to.manifests || spec.revision == to.revision;
-        let stored = Spec {
-            revision: to.revision,
-            manifests: to.manifests,
-            essentials: to.essentials.as_ref(),
-            configs: None,
+        let wanted = if is_in_spec {
+            *spec
+        } else {
+            Spec {
+                manifests: to.manifests,
+                ..self.request.overtaken?
+            }
         };
+        // If only a referenced Secret has changed since, its present value is still on trial.
+        let mut later = self.record.all().take_while(|it| it.number > to.number);
+        let is_on_trial = wanted.revision != to.revision
+            && later
+                .clone()
+                .any(|it| it.revision == wanted.revision && !it.is_proven())
+            && later.all(|it| it.manifests == to.manifests);
+        let is_return = to.is_proven() && !is_on_trial;
         if !is_in_spec && !is_return {
             return None;
         }
-        let wanted = if is_in_spec { spec } else { &stored };
-        let mut next = self.release(wanted);
+        let mut next = self.release(&wanted);
         next.current.undo = Some(Undo {
             from: order.from,
             to: to.number,

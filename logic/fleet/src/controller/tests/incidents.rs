@@ -7,7 +7,7 @@ use muster_api::replicaset::WaitsFor;
 use serde_json::json;
 
 use super::api::WRONG_FOLDER;
-use super::hub::{Groups, Hub, NEW, NEWER, OLD};
+use super::hub::{Fate, Groups, Hub, NEW, NEWER, OLD};
 use crate::controller::Input;
 use crate::release::{RELEASE_ANNOTATION, Refusal, State};
 use crate::replicaset::tests::basics::{in_groups, key};
@@ -450,4 +450,42 @@ fn an_order_for_an_unproven_release_ends_if_the_spec_is_put_back_before_the_hub_
         (hub.write(), hub.steer(|it| it.undo)),
         (String::new(), None)
     );
+}
+
+/// Returns a set whose new image and second password are complete. While the hub was down, a user has
+/// undone that image, and a pipeline has applied this one.
+fn undone_without_a_hub(image: u8) -> Hub {
+    let mut hub = gated();
+    hub.complete();
+    hub.rotate();
+    hub.complete();
+    hub.is_down = true;
+    hub.undo(None);
+    hub.roll_out(image);
+    hub.restart();
+    hub
+}
+
+#[test]
+fn an_undo_that_an_apply_has_overtaken_brings_no_old_password_back() {
+    for (image, expected) in [(NEWER, [NEWER, OLD, OLD]), (NEW, [OLD; 3])] {
+        let mut hub = undone_without_a_hub(image);
+        hub.finish();
+        assert_eq!((hub.images(), hub.passwords()), (expected, [2; 3]));
+    }
+}
+
+#[test]
+fn an_overtaken_undo_outlasts_a_restart_before_its_revision_is_stored() {
+    for (image, expected) in [(NEWER, [NEWER, OLD, OLD]), (NEW, [OLD; 3])] {
+        let mut hub = undone_without_a_hub(image);
+        while hub.releases().current.undo.is_none() {
+            hub.ask();
+            assert!(!hub.pending.is_empty());
+            hub.end(0, Fate::Served);
+        }
+        hub.restart();
+        hub.finish();
+        assert_eq!((hub.images(), hub.passwords()), (expected, [2; 3]));
+    }
 }

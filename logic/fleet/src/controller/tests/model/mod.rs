@@ -13,7 +13,7 @@ mod step;
 mod world;
 
 use search::{explore, walk};
-use step::{Budget, Reach};
+use step::{Budget, Image, Reach, Step};
 use world::{Kind, World};
 
 fn search(kind: Kind, commands: u32, disturbances: u32, reach: Reach) {
@@ -44,6 +44,26 @@ fn check(kind: Kind) {
 #[test]
 fn three_commands_deep_with_a_disturbance() {
     search(Kind::Manual, 3, 1, Reach::Core);
+}
+
+#[test]
+fn after_an_undo_that_the_hub_has_not_seen() {
+    let budget = Budget {
+        commands: 4,
+        disturbances: 1,
+        reach: Reach::Wide,
+    };
+    let mut world = World::new(Kind::Manual, budget);
+    for step in [Step::Apply(Image::Good), Step::Rotate] {
+        world.take(step).unwrap();
+        while let Some(step) = world.next_free_step() {
+            world.take(step).unwrap();
+        }
+    }
+    for step in [Step::StopHub, Step::Undo(None)] {
+        world.take(step).unwrap();
+    }
+    explore(&world).unwrap_or_else(|it| panic!("{it}"));
 }
 
 #[test]

@@ -422,6 +422,19 @@ impl Oracle {
             verdict != Verdict::Ready || current.state == State::Complete,
             "view: ready, and not complete"
         );
+        let password = |it: &Release| {
+            let stored = hub.api.blueprint(it.revision)?;
+            stored.variations().secret_snapshots.values().next()
+        };
+        for it in self.record.all() {
+            let undone = it.undo.and_then(|undo| self.record.get(undo.from));
+            let both = password(it).zip(undone.and_then(password));
+            require!(
+                both.is_none_or(|(own, undone)| own >= undone),
+                "5: the undo {} restores an old password",
+                it.number
+            );
+        }
         let view = hub.controller.view().unwrap();
         for count in hub.set().status().releases {
             let listed = view
