@@ -193,6 +193,7 @@ impl Blueprint {
     pub(crate) fn hollow(&self) -> Self {
         let summary = Summary {
             essentials: self.essentials().map(OnceLock::from).unwrap_or_default(),
+            names: self.names().clone().into(),
             manifests_hash: self.manifests_hash().into(),
             ..Summary::default()
         };

@@ -35,7 +35,7 @@ pub(super) fn rendered(item: &Item, cluster: &str, values: Option<&ClusterValues
 }
 
 /// The objects of a blueprint, as they are written.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Names {
     written: Index,
     with_variables: Vec<Item>,

@@ -7,7 +7,7 @@ use super::messages::Notice;
 use super::shelf::Finish;
 use super::state::{Controller, Surroundings};
 use crate::blueprint::{Blueprint, FirstConfigs};
-use crate::release::{Clusters, Release, Releases, RevisionId, State, approved_removal};
+use crate::release::{Clusters, History, Release, Releases, RevisionId, State, approved_removal};
 use crate::replicaset::{Inputs, Pause, Policy, Template, check_part_names};
 
 impl Controller {
@@ -29,7 +29,30 @@ impl Controller {
             invalid,
             ..Policy::of(&compiled.config, &view.metadata)
         };
-        Some(policy.with_brake(&compiled.config, blueprint, &view.metadata))
+        let (config, set) = (&compiled.config, &view.metadata);
+        let policy = policy.with_brake(config, blueprint, set);
+        Some(policy.with_adoption_brake(config, self.record.drops_adopted, set))
+    }
+
+    /// Finds out whether a set without a record and without revisions lacks an object that one of its
+    /// works has reported.
+    pub(super) fn check_adoption(&mut self, around: Surroundings<'_>) {
+        let is_new = self.set.policy().releases.is_none()
+            && *self.set.history() != History::Pending
+            && self.set.history().all().next().is_none();
+        let spec = self.blueprint().filter(|it| is_new && it.has_parts());
+        let drops = spec.is_some_and(|spec| {
+            self.set.work_keys().any(|key| {
+                let work = self.set.work(&key);
+                let work = work.filter(|it| !it.deleting && it.spec_hash != spec.hash());
+                let values = around.values.get(&key.cluster).map(AsRef::as_ref);
+                let own = spec.names().in_cluster(&key.cluster, values);
+                work.is_some_and(|it| it.objects.iter().any(|it| !own.contains(*it, None)))
+            })
+        });
+        if std::mem::replace(&mut self.record.drops_adopted, drops) != drops {
+            self.configure(around);
+        }
     }
 
     /// Returns the hash of the revision that rolls out, and the number of its parts.

@@ -76,6 +76,8 @@ pub(super) struct Record {
     pub(super) awaits_undo: bool,
     /// Whether a release was under way when the controller started. Its abort may be on its revision alone.
     pub(super) was_rolling: bool,
+    /// Whether the set is new, and lacks objects of the works that it has found.
+    pub(super) drops_adopted: bool,
     /// The signature on the set, unless a release has taken it.
     pub(super) signature: Option<Provenance>,
     /// The resource version that the last write has named.

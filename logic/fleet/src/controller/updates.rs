@@ -78,6 +78,7 @@ impl Controller {
         self.tick(around);
         if !self.is_deleting() {
             self.pin(&mut requests);
+            self.check_adoption(around);
             self.decide(around, &mut requests);
             self.plan_revisions(&mut requests);
         }

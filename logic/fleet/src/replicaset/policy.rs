@@ -147,6 +147,24 @@ impl Policy {
         self
     }
 
+    /// Keeps the first release of a set from starting if it `drops` objects of the works that it adopts,
+    /// until that is approved. No record says which of those are workloads or data.
+    #[must_use]
+    pub fn with_adoption_brake(
+        mut self,
+        config: &SetConfig,
+        drops: bool,
+        set: &ObjectMeta,
+    ) -> Self {
+        let is_first = self.releases.is_none() && self.invalid.is_none();
+        if drops && is_first && config.choices.has_brake && !is_shrinkage_approved(set) {
+            let reason = "this set drops objects of the works that it adopts, and waits for \
+                          muster rollout approve --removal";
+            (self.invalid, self.is_braked) = (Some(reason.to_owned()), true);
+        }
+        self
+    }
+
     /// Returns whether the set has `onFailure` or gates. Any other rolls out as in OCM.
     pub const fn is_guarded(&self) -> bool {
         self.fails || !self.gates.is_empty()

@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
-use muster_api::constants::REVISION_HISTORY_LIMIT_ANNOTATION;
+use muster_api::constants::{
+    REASON_OBJECTS_DROPPED, REMOVAL_APPROVAL_ANNOTATION, REVISION_HISTORY_LIMIT_ANNOTATION,
+};
 use muster_api::replicaset::WaitsFor;
+use muster_contract::wanted::ObjectHash;
 use serde_json::json;
 
-use super::api::WRONG_FOLDER;
+use super::api::{Spec, WRONG_FOLDER};
 use super::hub::{Fate, Groups, Hub, NEW, NEWER, OLD};
 use crate::controller::Input;
-use crate::release::{RELEASE_ANNOTATION, Refusal, State};
+use crate::release::{RELEASE_ANNOTATION, Refusal, State, shrinkage_approval};
 use crate::replicaset::tests::basics::{in_groups, key};
 use crate::replicaset::{Choices, DeclaredGroup, Offer, PlacementFacts, Wait, history};
 
@@ -487,5 +490,35 @@ fn an_overtaken_undo_outlasts_a_restart_before_its_revision_is_stored() {
         hub.restart();
         hub.finish();
         assert_eq!((hub.images(), hub.passwords()), (expected, [2; 3]));
+    }
+}
+
+#[test]
+fn a_new_set_that_lacks_objects_of_the_works_that_it_adopts_waits_for_an_approval() {
+    for (image, is_held) in [(WRONG_FOLDER, true), (NEWER, false)] {
+        let mut hub = gated();
+        hub.complete();
+        let manifests = hub.controller.blueprint().unwrap().manifests();
+        let objects: Arc<[_]> = manifests
+            .map(|it| ObjectHash::of_manifest(&it)[0])
+            .collect();
+        for cluster in ["a", "b", "c"] {
+            hub.edit(&key(cluster), |it| it.objects = Arc::clone(&objects));
+        }
+        let spec = hub.api.spec.clone();
+        hub.api.annotations().clear();
+        hub.api.revisions.clear();
+        hub.api.status = <_>::default();
+        hub.api.set_spec(Spec { image, ..spec });
+        hub.restart();
+        if is_held {
+            assert_eq!(hub.write(), "");
+            let status = hub.store_status();
+            let mut conditions = status.conditions.iter();
+            assert!(conditions.any(|it| it.reason == REASON_OBJECTS_DROPPED));
+            let approval = shrinkage_approval(hub.api.metadata.generation.unwrap());
+            hub.annotate(REMOVAL_APPROVAL_ANNOTATION, Some(approval));
+        }
+        assert_eq!((hub.write(), hub.image("a")), ("a".to_owned(), image));
     }
 }
