@@ -59,9 +59,10 @@ impl ReplicaSetAggregator {
             Request::Pin {
                 set,
                 blueprint,
+                dropped,
                 lagging,
             } => {
-                let pinned = secrets::pin(client, set, blueprint, lagging);
+                let pinned = secrets::pin(client, set, blueprint, dropped, lagging);
                 (
                     Lane::Pins,
                     self.request(async { pinned.await.map(|()| Response::Pinned) }),

@@ -72,6 +72,7 @@ pub(super) async fn pin(
     client: Client,
     set: Arc<SetView>,
     blueprint: Arc<Blueprint>,
+    dropped: BTreeSet<String>,
     lagging: BTreeSet<String>,
 ) -> Result<(), WriteError> {
     let namespace = set.namespace().unwrap_or_default();
@@ -79,14 +80,16 @@ pub(super) async fn pin(
     let references = &blueprint.variations().secret_refs;
     let old = Pins::read(&set.metadata);
     let mut present = Vec::new();
-    for (index, reference) in references.iter().enumerate() {
-        let source = api
-            .get_opt(&reference.name)
-            .await
-            .map_err(WriteError::secret(index))?;
+    let names: Vec<&String> = references
+        .iter()
+        .map(|it| &it.name)
+        .chain(&dropped)
+        .collect();
+    for (index, name) in names.into_iter().enumerate() {
+        let source = api.get_opt(name).await.map_err(WriteError::secret(index))?;
         let mut copy = source.map(|it| snapshot(&set.metadata, &it));
         // A Secret that is created again with the same values is no change.
-        if let Some((copy, pinned)) = copy.as_mut().zip(old.get(&reference.name))
+        if let Some((copy, pinned)) = copy.as_mut().zip(old.get(name))
             && copy.name_any() != *pinned
         {
             let earlier = api
@@ -99,7 +102,7 @@ pub(super) async fn pin(
                 copy.metadata.name = Some(pinned.clone());
             }
         }
-        present.push((&*reference.name, copy));
+        present.push((name.as_str(), copy));
     }
     let new = old.next(
         present
@@ -109,7 +112,9 @@ pub(super) async fn pin(
     );
     for (index, (name, snapshot)) in present.iter().enumerate() {
         match (snapshot, new.get(name)) {
-            (_, None) => return Err(WriteError::NoSecret(index, (*name).to_owned())),
+            (_, None) if index < references.len() => {
+                return Err(WriteError::NoSecret(index, (*name).to_owned()));
+            }
             (Some(snapshot), Some(pinned)) if snapshot.name_any() == *pinned => {
                 create(&api, snapshot)
                     .await

@@ -30,6 +30,7 @@ use actix::{
     ResponseActFuture, StreamHandler, Supervised, WrapFuture,
 };
 use futures::future::join_all;
+use muster_fleet::replicaset::Pins;
 use muster_runtime::supervision::{Stop, stop};
 use muster_runtime::watching::WatchEvent;
 
@@ -107,7 +108,9 @@ impl StreamHandler<Event> for ReplicaSets {
             Event::Set(WatchEvent::Listing) => self.known_sets.begin_list(),
             Event::Set(WatchEvent::Item(set) | WatchEvent::Changed(set)) => {
                 let references = &set.compiled.config.blueprint.variations().secret_refs;
-                if self.secrets_watch.is_none() && !references.is_empty() {
+                if self.secrets_watch.is_none()
+                    && (!references.is_empty() || Pins::read(&set.view.metadata) != Pins::default())
+                {
                     self.secrets_watch = Some(ctx.add_stream(watch_secrets(&self.deps)));
                 }
                 self.send_stale_windows(ctx);

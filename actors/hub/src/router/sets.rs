@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
-use muster_fleet::replicaset::{WorkKey, owner_label};
+use muster_fleet::replicaset::{Pins, WorkKey, owner_label};
 use muster_runtime::supervision::stop;
 use tracing::info;
 
@@ -102,9 +102,15 @@ impl ReplicaSets {
                 .variations()
                 .secret_refs
                 .iter();
-            all.any(|reference| {
-                secret.is_none_or(|it| it.namespace == id.namespace && it.name == reference.name)
-            })
+            // The pins also name the Secrets of a release that goes on in the place of the spec.
+            let pins = || Pins::read(&set.view.metadata);
+            match secret {
+                Some(it) if it.namespace != id.namespace => false,
+                Some(it) => {
+                    all.any(|reference| it.name == reference.name) || pins().get(&it.name).is_some()
+                }
+                None => all.next().is_some() || pins() != Pins::default(),
+            }
         });
         for set in concerned.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.send(&set, SetUpdate::Secrets);

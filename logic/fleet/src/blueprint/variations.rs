@@ -92,6 +92,18 @@ pub struct Freshness {
 }
 
 impl Freshness {
+    /// Returns the names of its Secrets.
+    pub fn secrets(&self) -> impl Iterator<Item = &String> {
+        self.snapshots.keys()
+    }
+
+    /// Returns it with the snapshots of further Secrets.
+    #[must_use]
+    pub fn with_snapshots(mut self, further: impl Iterator<Item = (String, String)>) -> Self {
+        self.snapshots.extend(further);
+        self
+    }
+
     /// Returns the Secrets that have other values than in an `earlier` one.
     pub fn changed_secrets<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a str> {
         let all = self.snapshots.iter();

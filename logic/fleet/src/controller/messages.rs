@@ -82,6 +82,8 @@ pub enum Request {
         set: Arc<SetView>,
         /// Its blueprint.
         blueprint: Arc<Blueprint>,
+        /// Further Secrets, which only earlier releases refer to. They may be missing.
+        dropped: BTreeSet<String>,
         /// The Secrets that may keep an earlier value.
         lagging: BTreeSet<String>,
     },

@@ -3,7 +3,7 @@
 //! Each write names the resource version that it was decided on. Whether it succeeds or conflicts,
 //! the watch brings a newer set, and the next decision starts from that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -13,7 +13,7 @@ use muster_contract::annotations::{CONSENT_ANNOTATION, UNDO_ANNOTATION};
 use super::messages::Request;
 use super::state::{Controller, Surroundings};
 use crate::application::secret_prefix;
-use crate::blueprint::{Blueprint, Essentials, Freshness};
+use crate::blueprint::{Blueprint, Essentials, Freshness, is_name};
 use crate::release::{
     self, Change, Clusters, History, OUTDATED_ANNOTATION, PROVENANCE_ANNOTATION, Provenance,
     Release, Releases, RevisionId, Spec, State, UndoOrder, next_change,
@@ -48,8 +48,50 @@ impl Candidate {
 }
 
 impl Controller {
+    /// Returns the referenced Secrets that the spec lacks, of the releases that go on in its place or
+    /// that an undo returns to.
+    fn dropped_secrets(&self) -> BTreeSet<String> {
+        let (policy, history) = (self.set.policy(), self.set.history());
+        let Some((releases, spec)) = policy.releases.as_deref().zip(self.blueprint()) else {
+            return BTreeSet::new();
+        };
+        // An undo needs them until its revision is stored.
+        let current = &releases.current;
+        let unstored = current.undo.filter(|_| history.lacks(current.revision));
+        let undo = (self.pending_undo().map(|it| it.to)).or(unstored.map(|it| it.to));
+        if !policy.is_barred && undo.is_none() {
+            return BTreeSet::new();
+        }
+        let listed = Releases::listed(Some(releases), history).into_iter();
+        let restored = listed.filter(|it| Some(it.number) == undo);
+        let stable = releases.revisions().filter(|_| policy.is_barred);
+        let revisions = stable.chain(restored.map(|it| it.revision));
+        let secrets =
+            (revisions.filter_map(|it| history.get(it))).flat_map(|it| it.freshness.secrets());
+        let (own, shipped) = (&spec.variations().secret_refs, secret_prefix(&self.name));
+        let is_dropped = |name: &&String| {
+            is_name(name) && !name.starts_with(&shipped) && own.iter().all(|it| it.name != **name)
+        };
+        secrets.filter(is_dropped).cloned().collect()
+    }
+
+    /// Returns the restart of the spec, and the present values of its Secrets and of the dropped ones.
+    fn present(&self) -> Option<Freshness> {
+        let pins = Pins::read(&self.object()?.metadata);
+        let dropped = self.pins.dropped.iter().filter_map(|secret| {
+            let snapshot = pins.get(secret).filter(|it| is_name(it))?;
+            Some((secret.clone(), snapshot.clone()))
+        });
+        Some((self.blueprint()?.variations().freshness()).with_snapshots(dropped))
+    }
+
     /// Takes snapshots of the Secrets, if that is due.
     pub(super) fn pin(&mut self, requests: &mut Vec<Request>) {
+        let dropped = self.dropped_secrets();
+        if dropped != self.pins.dropped {
+            let pins = &mut self.pins;
+            (pins.dropped, pins.is_due, pins.are_checked) = (dropped, true, false);
+        }
         let Some((view, compiled)) = &self.object else {
             return;
         };
@@ -59,7 +101,9 @@ impl Controller {
         let blueprint = &compiled.config.blueprint;
         let references = &blueprint.variations().secret_refs;
         if compiled.error.is_some()
-            || references.is_empty() && Pins::read(&view.metadata) == Pins::default()
+            || references.is_empty()
+                && self.pins.dropped.is_empty()
+                && Pins::read(&view.metadata) == Pins::default()
         {
             (self.pins.error, self.pins.are_checked) = (None, true);
             return;
@@ -80,6 +124,7 @@ impl Controller {
         requests.push(Request::Pin {
             set: Arc::clone(view),
             blueprint: Arc::clone(blueprint),
+            dropped: self.pins.dropped.clone(),
             lagging: lagging.cloned().collect(),
         });
         self.pins.is_busy = true;
@@ -117,10 +162,7 @@ impl Controller {
         let same = releases.all().filter(|it| it.manifests == wanted.manifests);
         let (base, stored) = ([wanted].into_iter().chain(same))
             .find_map(|it| Some((it.revision, history.get(it.revision)?)))?;
-        let (mut own, shipped) = (
-            self.blueprint()?.variations().freshness(),
-            secret_prefix(&self.name),
-        );
+        let (mut own, shipped) = (self.present()?, secret_prefix(&self.name));
         // A restart that came before the failure has shared the fate of its manifests.
         own.restarted_at.take_if(|time| {
             let failed = releases.all().filter(|it| it.state == State::Failed);
@@ -157,7 +199,7 @@ impl Controller {
         let Some(stored) = history.get(to.revision).filter(|_| self.pins.are_checked) else {
             return Some(None);
         };
-        let mut own = spec.variations().freshness();
+        let mut own = self.present()?;
         own.restarted_at = None;
         let freshness = stored.freshness.renewed(&own, &secret_prefix(&self.name));
         Some(self.renew(to.revision, freshness))
@@ -221,7 +263,7 @@ impl Controller {
         let same = |it: &&Release| it.manifests == next.current.manifests;
         let before = next.all().skip(1).find(same)?;
         let before = &self.set.history().get(before.revision)?.freshness;
-        let now = self.blueprint()?.variations().freshness();
+        let now = self.present()?;
         let changed: Vec<_> = now.changed_secrets(before).collect();
         (!changed.is_empty()).then(|| format!("new value of Secret {}", changed.join(", ")))
     }

@@ -59,6 +59,8 @@ pub(super) struct Pins {
     pub(super) is_busy: bool,
     /// Whether they have been taken, or have failed, since the set last changed.
     pub(super) are_checked: bool,
+    /// The Secrets that the spec has dropped, and that a release needs which goes on in its place.
+    pub(super) dropped: BTreeSet<String>,
     pub(super) error: Option<String>,
 }
 

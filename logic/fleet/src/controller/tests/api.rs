@@ -174,9 +174,17 @@ impl Api {
     pub(super) fn serve(&mut self, request: Request, now: Timestamp) -> (Response, Option<Input>) {
         let conflict = |lane| (Response::Failed(lane, Failed::default()), None);
         let (response, annotations) = match request {
-            Request::Pin { set, lagging, .. } => {
+            Request::Pin {
+                set,
+                blueprint,
+                dropped,
+                lagging,
+            } => {
+                let references = blueprint.variations().secret_refs.iter();
+                let secrets = references.map(|it| &it.name).chain(&dropped);
                 let (old, present) = (Pins::read(&set.metadata), format!("v{}", self.password));
-                let new = old.next([(SECRET, Some(present))], |it| lagging.contains(it));
+                let secrets = secrets.map(|it| (&**it, Some(present.clone())));
+                let new = old.next(secrets, |it| lagging.contains(it));
                 if new == old {
                     return (Response::Pinned, None);
                 } else if set.metadata.resource_version != self.metadata.resource_version {
@@ -336,7 +344,8 @@ impl Api {
 /// Each part has no manifest, and the value in a snapshot is its name.
 fn load(blueprint: &Blueprint) -> Response {
     let (variations, id) = (blueprint.variations(), RevisionId::of(&blueprint.hash()));
-    let data = vec![json!({"password": variations.secret_snapshots[SECRET]})];
+    let snapshots = variations.secret_snapshots.values();
+    let data = snapshots.map(|it| json!({"password": it})).collect();
     let loaded = match variations.parts.len() {
         0 => blueprint.with_secrets(data),
         parts => (blueprint

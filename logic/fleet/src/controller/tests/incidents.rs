@@ -522,3 +522,31 @@ fn a_new_set_that_lacks_objects_of_the_works_that_it_adopts_waits_for_an_approva
         assert_eq!((hub.write(), hub.image("a")), ("a".to_owned(), image));
     }
 }
+
+#[test]
+fn a_secret_that_only_the_stable_release_refers_to_is_followed_after_an_abort() {
+    let mut hub = gated();
+    hub.set_option("secretRefs", json!([]));
+    hub.finish();
+    hub.rotate();
+    assert_eq!((hub.write(), hub.passwords()), (String::new(), [0, 1, 1]));
+    hub.abort(true);
+    for password in [2, 3] {
+        hub.finish();
+        assert_eq!((hub.image("a"), hub.passwords()[0]), (OLD, password));
+        hub.complete();
+        assert_eq!((hub.images(), hub.passwords()), ([OLD; 3], [password; 3]));
+        hub.rotate();
+    }
+}
+
+#[test]
+fn an_overtaken_undo_has_the_present_value_of_a_secret_that_the_hotfix_drops() {
+    let mut hub = undone_without_a_hub(NEWER);
+    hub.set_option("secretRefs", json!([]));
+    hub.finish();
+    assert_eq!(
+        (hub.images(), hub.passwords()),
+        ([NEWER, OLD, OLD], [0, 2, 2])
+    );
+}
