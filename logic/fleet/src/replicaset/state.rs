@@ -44,7 +44,7 @@ pub(super) enum Replan {
 pub(super) enum Course {
     /// Clusters get the template.
     Forward,
-    /// An option is invalid, so nothing is written but rollbacks.
+    /// An option is invalid, so nothing is written but the rollbacks of earlier releases.
     Invalid,
     /// The release has failed, and nobody has asked for a rollback.
     Stopped,
@@ -52,7 +52,8 @@ pub(super) enum Course {
     Unread,
     /// There is none.
     Stranded,
-    /// Its clusters go back, or stay with another release than that of the spec.
+    /// Its clusters go back, or stay with another release than that of the spec. An invalid option
+    /// does not stop that.
     Back {
         /// The number of the release that most clusters run afterwards.
         revision: u32,
@@ -338,9 +339,14 @@ impl ReplicaSet {
     }
 
     pub(super) fn course(&self) -> Course {
-        let Some(failure) = self.failure().filter(|_| self.policy.invalid.is_none()) else {
-            return (self.policy.invalid.as_ref()).map_or(Course::Forward, |_| Course::Invalid);
-        };
+        match (self.failure()).map_or(Course::Forward, |it| self.course_after(it)) {
+            back @ Course::Back { .. } => back,
+            _ if self.policy.invalid.is_some() => Course::Invalid,
+            other => other,
+        }
+    }
+
+    fn course_after(&self, failure: &Failure) -> Course {
         let releases = self.policy.releases.as_ref();
         if let Some(other) = releases.filter(|_| self.has_stand_in()) {
             let revision = other.last_complete().unwrap_or(&other.current).number;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use muster_api::constants::{
-    REASON_OBJECTS_DROPPED, REMOVAL_APPROVAL_ANNOTATION, REVISION_HISTORY_LIMIT_ANNOTATION,
+    PAUSED_ANNOTATION, REASON_OBJECTS_DROPPED, REMOVAL_APPROVAL_ANNOTATION,
+    REVISION_HISTORY_LIMIT_ANNOTATION,
 };
 use muster_api::replicaset::WaitsFor;
 use muster_contract::wanted::ObjectHash;
@@ -14,7 +15,7 @@ use super::hub::{Fate, Groups, Hub, NEW, NEWER, OLD};
 use crate::controller::Input;
 use crate::release::{RELEASE_ANNOTATION, Refusal, State, shrinkage_approval};
 use crate::replicaset::tests::basics::{in_groups, key};
-use crate::replicaset::{Choices, DeclaredGroup, Offer, PlacementFacts, Wait, history};
+use crate::replicaset::{Choices, DeclaredGroup, Offer, PlacementFacts, Verdict, Wait, history};
 
 const GROUPS: &Groups<'_> = &[("canary", "0", &["a"]), ("prod", "1", &["b", "c"])];
 
@@ -549,4 +550,37 @@ fn an_overtaken_undo_has_the_present_value_of_a_secret_that_the_hotfix_drops() {
         (hub.images(), hub.passwords()),
         ([NEWER, OLD, OLD], [0, 2, 2])
     );
+}
+
+#[test]
+fn after_an_abort_under_the_brake_the_status_counts_what_the_clusters_run() {
+    let mut hub = hanging_in_prod();
+    hub.roll_out(WRONG_FOLDER);
+    hub.write();
+    hub.abort(true);
+    hub.finish();
+    let status = hub.store_status();
+    let (summary, message) = (status.summary, status.message);
+    assert_eq!((hub.images(), status.verdict), ([OLD; 3], Verdict::Invalid));
+    assert_eq!((summary.available, summary.updated), (3, 0), "{message}");
+    assert!(
+        message.contains("approve --removal") && !message.contains("offline"),
+        "{message}"
+    );
+}
+
+#[test]
+fn an_approval_during_a_pause_ends_the_wait_at_the_gate() {
+    let mut hub = gated();
+    hub.finish();
+    hub.annotate(PAUSED_ANNOTATION, Some("true".to_owned()));
+    hub.write();
+    hub.approve("prod");
+    assert_eq!((hub.write(), hub.state()), (String::new(), State::Rolling));
+    let message = hub.store_status().message;
+    assert!(!message.contains("approval"), "{message}");
+    let offers = hub.controller.view().unwrap().offers;
+    assert!(!offers.contains(&Offer::Approve("prod".to_owned())));
+    hub.annotate(PAUSED_ANNOTATION, None);
+    assert_eq!(hub.write(), "b c");
 }

@@ -81,7 +81,15 @@ impl ReplicaSet {
         };
         let mut passed = None;
         while let Some(stage) = rollout(self) {
-            if self.pause.all || passed != Some(stage) && !self.passes_gates(name, stage) {
+            if self.pause.all {
+                // No cluster starts, but nobody should be asked for the same approval again.
+                let wait = self.placements.get(name).and_then(|it| it.wait.as_ref());
+                if wait.is_some_and(|it| self.policy.approved.contains(&it.gate.group)) {
+                    self.passes_gates(name, stage);
+                }
+                return;
+            }
+            if passed != Some(stage) && !self.passes_gates(name, stage) {
                 return;
             }
             passed = Some(stage);

@@ -143,6 +143,7 @@ impl ReplicaSet {
             _ if self.hub_state.deleting => Verdict::Deleting,
             Course::Forward => builder.verdict(|| self.is_settled(builder)),
             Course::Invalid => Verdict::Invalid,
+            Course::Back { .. } if self.policy.invalid.is_some() => Verdict::Invalid,
             Course::Unread => Verdict::Stopped { is_final: false },
             Course::Stopped | Course::Stranded => Verdict::Stopped { is_final: true },
             Course::Back { .. } if self.transit.pending_returns() > 0 => Verdict::RollingBack,
@@ -295,7 +296,7 @@ impl ReplicaSet {
         let mut leaving = [Leg::Stuck, Leg::Moving, Leg::Queued]
             .into_iter()
             .flat_map(|it| transit.at(it));
-        let is_other = matches!(self.course(), Course::Forward | Course::Invalid);
+        let is_other = self.course() == Course::Forward || self.policy.invalid.is_some();
         if let Some(first) = leaving
             .find(|it| transit.get(it).is_some_and(|it| it.is_return))
             .filter(|_| is_other && transit.returned.is_empty())
@@ -421,7 +422,7 @@ impl ReplicaSet {
             }
             _ => return,
         };
-        if status.verdict.has_gone_back() {
+        if matches!(self.course(), Course::Back { .. }) {
             let summaries = status.placements.iter_mut().map(|(.., summary)| summary);
             for summary in summaries.chain([&mut status.summary]) {
                 summary.updated = summary.total - summary.updated;
