@@ -15,7 +15,9 @@ use super::hub::{Fate, Groups, Hub, NEW, NEWER, OLD};
 use crate::controller::Input;
 use crate::release::{RELEASE_ANNOTATION, Refusal, State, shrinkage_approval};
 use crate::replicaset::tests::basics::{in_groups, key};
-use crate::replicaset::{Choices, DeclaredGroup, Offer, PlacementFacts, Verdict, Wait, history};
+use crate::replicaset::{
+    Choices, DeclaredGroup, Offer, PlacementFacts, ProblemKind, Verdict, Wait, WorkProblem, history,
+};
 
 const GROUPS: &Groups<'_> = &[("canary", "0", &["a"]), ("prod", "1", &["b", "c"])];
 
@@ -583,4 +585,28 @@ fn an_approval_during_a_pause_ends_the_wait_at_the_gate() {
     assert!(!offers.contains(&Offer::Approve("prod".to_owned())));
     hub.annotate(PAUSED_ANNOTATION, None);
     assert_eq!(hub.write(), "b c");
+}
+
+#[test]
+fn a_rollback_that_a_restore_holds_is_incomplete_at_once_and_says_how_to_go_on() {
+    let mut hub = gated();
+    hub.write();
+    hub.report("a", "APD");
+    assert_eq!(hub.write(), "a");
+    hub.report("a", "");
+    hub.edit(&key("a"), |it| {
+        (it.is_seen, it.conditions.is_held) = (true, true);
+        it.problem = Some(WorkProblem::new(ProblemKind::Held, "Held", "it differs").into());
+    });
+    assert_eq!(hub.write(), "");
+    assert_eq!(hub.set().verdict(), Verdict::RollbackIncomplete);
+    hub.shows(
+        "Ready",
+        "RolledBack",
+        "muster rollout approve web --restore",
+    );
+    hub.report("a", "AVp");
+    hub.edit(&key("a"), |it| it.problem = None);
+    hub.write();
+    assert_eq!(hub.set().verdict(), Verdict::RolledBack);
 }

@@ -286,6 +286,8 @@ impl ReplicaSet {
         let until = match (judged.phase, known.map(|it| it.leg)) {
             (RolloutPhase::Succeeded | RolloutPhase::Soaking, _) => return None,
             (RolloutPhase::Failed, _) => None,
+            // Only a user ends the hold after a restore.
+            _ if work.conditions.is_held && work.is_seen => None,
             _ if is_away || self.is_held(cluster) => return Some(Leg::Postponed.into()),
             (_, Some(Leg::Postponed)) => Some(self.new_deadline(cluster)),
             _ => judged.until.max(known.and_then(|it| it.until)),

@@ -412,9 +412,17 @@ impl ReplicaSet {
                 let mut stuck = self.transit.at(Leg::Stuck);
                 let count = clusters(stuck.len());
                 let first = first.or_else(|| stuck.next().map(|it| format!(", first {it}")));
+                let remedy = match self.problems.first(ProblemKind::Held) {
+                    Some(_) => format!(
+                        "a held cluster keeps what it runs, so apply manifests that work, or send \
+                         it back to the backup with muster rollout approve {} --restore",
+                        self.name
+                    ),
+                    None => "repair that in the cluster, or apply a fix".to_owned(),
+                };
                 let text = format!(
-                    "the rollback to revision {revision} is incomplete in {count}{}; repair that \
-                     in the cluster, or apply a fix; the release had failed: {cause}",
+                    "the rollback to revision {revision} is incomplete in {count}{}; {remedy}; the \
+                     release had failed: {cause}",
                     first.unwrap_or_default()
                 );
                 // Earlier clients would wait forever on a new reason, so `Settled` has that.
