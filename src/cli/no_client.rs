@@ -8,7 +8,7 @@ use clap::{Command, Subcommand};
 use crate::features::Feature;
 use muster_ctl::exit::{USAGE_ERROR, fail};
 
-const OTHER_NAMES: [&str; 26] = [
+const OTHER_NAMES: [&str; 27] = [
     "accept",
     "apply",
     "backup",
@@ -30,6 +30,7 @@ const OTHER_NAMES: [&str; 26] = [
     "reference",
     "restore",
     "rollout",
+    "schema",
     "store",
     "team",
     "token",
