@@ -70,9 +70,10 @@ impl PrintArgs {
             let dir = self.output_dir.as_deref().ok_or_else(needs_dir)?;
             let stale = tree.stale(home, &written_sets(dir)?)?;
             stale.refuse_majority()?;
-            gone.extend(
-                (stale.sets.iter()).map(|it| dir.join(self.file_name((&it.namespace, &it.name)))),
-            );
+            for set in &stale.sets {
+                let file = dir.join(self.file_name((&set.namespace, &set.name)));
+                gone.extend(["yaml", "json"].map(|it| file.with_extension(it)));
+            }
         }
         self.put(sets)?;
         for file in gone.into_iter().filter(|it| it.exists()) {

@@ -135,14 +135,21 @@ pub(super) async fn executor_namespace(target: &Target) -> Option<String> {
 
 /// Notes the tree of a set. Two trees would undo each other's changes, and prune each other's sets.
 fn claim(set: &mut ManifestWorkReplicaSet, origin: Option<&Origin>) -> Result<(), CommandError> {
-    let other =
-        Origin::read(&set.metadata).filter(|it| origin.is_none_or(|own| own.name != it.name));
+    let stored = Origin::read(&set.metadata);
+    let other = stored
+        .as_ref()
+        .filter(|it| origin.is_none_or(|own| own.name != it.name));
     if let Some(Origin { name: tree, .. }) = other {
         let (namespace, name) = (set.namespace().unwrap_or_default(), set.name_any());
         return Err(CommandError::Refused(format!(
             "mwrs {namespace}/{name}: it belongs to the tree {tree}; to move it, run kubectl annotate \
              mwrs {name} -n {namespace} {TREE_ANNOTATION}-"
         )));
+    }
+    let mut origin = origin.cloned();
+    // A user with another default namespace changes nothing.
+    if let Some((own, stored)) = origin.as_mut().zip(stored).filter(|it| it.0.fixed) {
+        own.home = stored.home;
     }
     let annotation = origin.map(|it| (TREE_ANNOTATION.to_owned(), it.to_string()));
     set.annotations_mut().extend(annotation);

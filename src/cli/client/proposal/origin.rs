@@ -18,6 +18,9 @@ pub(crate) struct Origin {
     /// The default namespace of the command. It tells apart the trees of two teams that have one name,
     /// and the copies of one tree in two namespaces.
     pub(crate) home: String,
+    /// Whether the files name the namespace of the set, so that it is the same set from any `home`.
+    #[serde(default)]
+    pub(crate) fixed: bool,
     /// The path from the folder of that key.
     pub(crate) folder: PathBuf,
 }
@@ -31,7 +34,7 @@ impl Origin {
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let folder = self.folder.to_string_lossy();
-        let value = serde_json::json!({"name": self.name, "home": self.home, "folder": folder});
+        let value = serde_json::json!({"name": self.name, "home": self.home, "fixed": self.fixed, "folder": folder});
         value.fmt(f)
     }
 }

@@ -88,6 +88,7 @@ impl Application {
         flags.origin = self.root.as_ref().map(|root| Origin {
             name: root.name.clone(),
             home: home.to_owned(),
+            fixed: self.keys.namespace.is_some(),
             folder: (self.real_folder.strip_prefix(&root.folder))
                 .map(Path::to_owned)
                 .unwrap_or_default(),

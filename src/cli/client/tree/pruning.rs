@@ -59,10 +59,14 @@ impl Stale {
             let found = found.map(|(folder, entries)| Application::new(folder, &entries));
             let all = found.collect::<Result<Vec<_>, _>>()?;
             for set in stored.iter().filter(|it| it.deletion_timestamp.is_none()) {
-                let origin = Origin::read(set).filter(|it| it.name == *tree && it.home == home);
-                let Some(Origin { folder, .. }) = origin else {
+                let origin = Origin::read(set).filter(|it| it.name == *tree);
+                let Some(origin) = origin.filter(|it| it.fixed || it.home == home) else {
                     continue;
                 };
+                // Another team's tree may have the same name.
+                let is_own =
+                    origin.home == home || all.iter().any(|it| it.keys.namespace == set.namespace);
+                let folder = origin.folder;
                 let [namespace, name] =
                     [&set.namespace, &set.name].map(|it| it.clone().unwrap_or_default());
                 let path = top.join(&folder);
@@ -70,11 +74,17 @@ impl Stale {
                 if known.any(|it| it.id(home) == (&*namespace, &*name))
                     || !within.iter().any(|it| path.starts_with(it))
                 {
-                    stale.staying += 1;
+                    stale.staying += usize::from(is_own);
+                } else if !is_own {
+                    print::note(format_args!(
+                        "mwrs {namespace}/{name} stays, because it may be of another tree named {tree}; \
+                         if it is of this one, prune with -n {}",
+                        origin.home
+                    ));
                 } else if all.iter().any(|it| it.real_folder == path) {
                     print::note(format_args!(
-                        "mwrs {namespace}/{name} stays, although {} is now another set; to delete it: \
-                         muster delete {name} -n {namespace}",
+                        "mwrs {namespace}/{name} stays, although {} is now another set; delete it with \
+                         muster delete {name} -n {namespace}, or delete its printed file",
                         folder.display()
                     ));
                 } else if path.symlink_metadata().is_ok() {

@@ -44,6 +44,11 @@ pub(super) fn render(
             "kustomize",
             &[application.real_folder.clone().into()],
         ),
+        (false, false) if keys.files.files.is_empty() && is_bare(folder) => {
+            Err(CommandError::usage(
+                "no objects found; if its last application is gone, delete its muster.yaml too",
+            ))
+        }
         (false, false) => {
             let own = [folder.clone()];
             let paths = Some(&keys.files.files[..]).filter(|it| !it.is_empty());
@@ -56,6 +61,11 @@ pub(super) fn render(
                 .map_err(CommandError::usage)
         }
     }
+}
+
+/// Returns whether a folder has nothing but its `muster.yaml`.
+fn is_bare(folder: &Path) -> bool {
+    std::fs::read_dir(folder).is_ok_and(|all| all.count() == 1)
 }
 
 pub(super) fn helm_arguments(

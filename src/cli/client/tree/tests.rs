@@ -171,7 +171,7 @@ fn the_files_that_describe_an_application_are_no_manifests() {
     );
     std::fs::remove_file(dir.path().join("web/web.yaml")).unwrap();
     let error = tree.render("default", &<_>::default()).unwrap_err();
-    assert!(error.to_string().ends_with("no objects found"), "{error}");
+    assert!(error.to_string().contains("no objects found"), "{error}");
 }
 
 #[test]
@@ -216,6 +216,27 @@ fn only_a_set_of_this_tree_whose_folder_is_gone_is_pruned() {
         "{error}"
     );
     assert!(read(&dir.path().join("a/bare")).is_err());
+}
+
+#[test]
+fn a_set_in_a_namespace_that_the_files_name_is_pruned_from_any_context() {
+    let dir = repository(&[
+        ("muster.yaml", "tree: platform"),
+        ("web/muster.yaml", "namespace: shop"),
+    ]);
+    let set = |namespace: &str, name: &str, fixed: bool| -> ObjectMeta {
+        let origin = json!({"name": "platform", "home": "other", "fixed": fixed, "folder": name});
+        let annotations = json!({"muster.dev/tree": origin.to_string()});
+        let set = json!({"namespace": namespace, "name": name, "annotations": annotations});
+        serde_json::from_value(set).unwrap()
+    };
+    let stored = [
+        set("shop", "gone", true),
+        set("shop", "copy", false),
+        set("payments", "foreign", true),
+    ];
+    let stale = read(dir.path()).unwrap().stale("default", &stored).unwrap();
+    assert_eq!(stale.to_string(), "  mwrs shop/gone from gone");
 }
 
 #[test]
