@@ -93,8 +93,8 @@ sed -i 's/a: "1"/a: "2"/' apps/shop/stock/app.yaml
 rm summary.md
 exits 0 step Diff pull-request
 has '- gate: approval after' '\+ data.words: "two in shop"' '\+ data.a: "2"' 'waits for an approval' \
-  ': 10 clusters \(store-002' ': 89 clusters \(store-012'
-lacks 'estimated|yellow-canary|eWVsbG93'
+  'after .*: 10 clusters \(store-002' ': 89 clusters \(store-012'
+lacks 'at once: 10 clusters|estimated|yellow-canary|eWVsbG93'
 while IFS= read -r line; do
   grep -qF -- "${line%%…*}" summary.md || fail "the summary lacks $line"
 done <shown.txt

@@ -13,11 +13,13 @@ use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_api::work::RawManifestWork;
 use muster_apimachinery::validation::is_dns_subdomain;
 use muster_contract::annotations::{
-    ADOPTION_POLICY_LABEL, HOOKS_LABEL, PROTECT_DATA_LABEL, TAKE_OVER_LABEL,
+    ADOPTION_POLICY_LABEL, HOOKS_LABEL, MIN_SUCCESS_ANNOTATION, PROTECT_DATA_LABEL,
+    ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION, TAKE_OVER_LABEL,
 };
 use muster_contract::secrets::mask;
 use muster_fleet::application::STAGED_LABEL;
 use muster_fleet::blueprint::Stamp;
+use muster_fleet::release::RELEASE_ANNOTATION;
 use muster_fleet::replicaset::owner_label;
 use muster_kubeclient::api_text::text;
 use muster_kubeclient::list_each;
@@ -32,6 +34,14 @@ use tracing::info;
 use super::audience::Team;
 use super::carriers::{self, Reply};
 use crate::Teams;
+
+/// The annotations of a work that a preview gets, because its rehearsal needs them.
+const PREVIEWED: [&str; 4] = [
+    MIN_SUCCESS_ANNOTATION,
+    RELEASE_ANNOTATION,
+    ROLLBACK_ANNOTATION,
+    ROLLOUT_STARTED_ANNOTATION,
+];
 
 /// The most dry runs that one request waits for at once.
 const MAX_WAITING: usize = 32;
@@ -170,7 +180,8 @@ impl<'a> Relay<'a> {
                 let mut spec = spec.filter(|_| has_specs).map(|it| it.get().to_owned());
                 if view.is_preview {
                     // The digest of the spec would let its reader test guesses.
-                    metadata.annotations = None;
+                    let annotations = metadata.annotations.get_or_insert_default();
+                    annotations.retain(|key, _| PREVIEWED.contains(&&**key));
                     spec = spec.map(|it| {
                         let mut spec = it.parse().unwrap_or_default();
                         mask(&mut spec);

@@ -27,6 +27,8 @@ const LONG_WAIT: SignedDuration = SignedDuration::from_hours(1);
 pub(super) struct Forecast {
     pub(super) rehearsal: Rehearsal,
     now: Timestamp,
+    /// The `hub.min_success_time` that it rests on, if no work has shown that setting.
+    assumed: Option<Duration>,
 }
 
 impl Forecast {
@@ -48,15 +50,11 @@ impl Forecast {
         fetched.now = Timestamp::from_second(fetched.now.as_second()).unwrap_or(fetched.now);
         let mut scene = fetched.scene(blueprint, &plan.selections);
         scene.replaces_pods = plan.replaces_pods();
-        scene.min_success_time = match old.and_then(|it| hub_soak(it, &scene)) {
-            Some(time) => time,
-            None => {
-                (Settings::load(&Sources::default())
-                    .map_err(CommandError::usage)?
-                    .hub)
-                    .min_success_time
-            }
-        };
+        let known = old.and_then(|it| hub_soak(it, &scene));
+        let settings = Settings::load(&Sources::default()).map_err(CommandError::usage)?;
+        scene.min_success_time = known.unwrap_or(settings.hub.min_success_time);
+        let is_assumed = known.is_none() && scene.replaces_pods && !has_own_soak(&new.set);
+        let assumed = is_assumed.then_some(scene.min_success_time);
         for (entry, timeline) in &mut scene.needs {
             let (namespace, name) = qualified(&target.access.namespace, entry);
             if let Some(earlier) = timelines.get(&format!("{namespace}/{name}")) {
@@ -65,7 +63,11 @@ impl Forecast {
         }
         let (rehearsal, now) = (rehearse(&scene), scene.now);
         let has_effect = rehearsal.release.is_some() || !rehearsal.stages.is_empty();
-        Ok((has_effect || rehearsal.stops.is_some()).then_some(Self { rehearsal, now }))
+        Ok((has_effect || rehearsal.stops.is_some()).then_some(Self {
+            rehearsal,
+            now,
+            assumed,
+        }))
     }
 
     fn when(&self, time: Timestamp) -> String {
@@ -123,7 +125,11 @@ impl fmt::Display for Forecast {
             write!(f, "\n  deferred until later: {}", counted(&more))?;
         }
         match (rehearsal.earliest_end, &rehearsal.stops) {
-            (Some(end), _) => write!(f, "\n  earliest end: {}", self.when(end)),
+            (Some(end), _) => {
+                write!(f, "\n  earliest end: {}", self.when(end))?;
+                (self.assumed.iter())
+                    .try_for_each(|it| write!(f, ", if hub.min_success_time is {it:?}"))
+            }
             (None, why) => write!(
                 f,
                 "\n  does not end by itself: {}",
@@ -150,14 +156,16 @@ fn as_stored(
 /// Returns `hub.min_success_time`, if the works show it. The hub sends it with each release of a set that
 /// has no time of its own.
 fn hub_soak(old: &ManifestWorkReplicaSet, scene: &Scene) -> Option<Duration> {
-    let references = PlacementRef::read_all(&old.spec.placement_refs);
-    let mut strategies = references.iter().flat_map(|it| &it.strategy);
-    if strategies.any(|it| it.min_success_time().is_some())
-        || !SetConfig::of(old).ok()?.checks_health
-    {
+    if has_own_soak(old) || !SetConfig::of(old).ok()?.checks_health {
         return None;
     }
     let works = scene.works.iter().filter(|it| !it.1.is_rollback);
     let seconds = works.map(|it| it.1.conditions.observed_seconds).min()?;
     Some(Duration::from_secs(seconds.into()))
+}
+
+fn has_own_soak(set: &ManifestWorkReplicaSet) -> bool {
+    let references = PlacementRef::read_all(&set.spec.placement_refs);
+    let mut strategies = references.iter().flat_map(|it| &it.strategy);
+    strategies.any(|it| it.min_success_time().is_some())
 }
