@@ -137,6 +137,17 @@ exits 0 muster rollout status web -n shop --watch=false
 has 'payments/till'
 lacks 'release 3 in'
 
+echo '--- A partial checkout fails the pull request, and a renamed folder deletes nothing'
+mv apps/shop shop.away
+exits 1 step Diff pull-request
+has 'would delete most of the tree'
+mv shop.away apps/shop
+mv apps/payments/ledger apps/payments/books
+exits 0 step Diff pull-request
+has 'PersistentVolumeClaim payments/data: keep.*payments/books wants it'
+lacks ': delete'
+mv apps/payments/books apps/payments/ledger
+
 echo '--- A deleted folder takes its set along, and leaves its data'
 rm -r apps/payments/ledger
 exits 0 step Diff pull-request

@@ -111,8 +111,12 @@ impl ApplyArgs {
         process::block_on(Box::pin(async {
             let access = self.sets.open().await?;
             if self.dry_run {
-                let review =
-                    TreeReview::read(&tree, &access, self.prune, Scrutiny::new(self.timeout));
+                let review = TreeReview::read(
+                    &tree,
+                    &access,
+                    (self.prune, self.yes),
+                    Scrutiny::new(self.timeout),
+                );
                 let outcome = Box::pin(review).await?.print(None).await?;
                 return outcome.of_dry_run(self.files.names());
             }

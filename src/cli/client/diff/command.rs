@@ -113,7 +113,13 @@ impl DiffCommand {
             }
             let tree = Tree::read(&args.files, &args.flags)?;
             let access = args.sets.open().await?;
-            let review = Box::pin(TreeReview::read(&tree, &access, args.prune, scrutiny)).await?;
+            let review = Box::pin(TreeReview::read(
+                &tree,
+                &access,
+                (args.prune, false),
+                scrutiny,
+            ))
+            .await?;
             return Box::pin(review.print(args.output)).await;
         };
         let access = args.sets.open().await?;

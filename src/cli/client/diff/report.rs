@@ -28,6 +28,10 @@ impl Report {
         Self(previews)
     }
 
+    pub(super) const fn previews_mut(&mut self) -> &mut BTreeMap<String, Preview> {
+        &mut self.0
+    }
+
     pub(super) fn has_changes(&self) -> bool {
         self.0.values().any(|it| !it.changes.is_empty())
     }

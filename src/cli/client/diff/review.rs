@@ -22,12 +22,13 @@ use muster_work::preview::Preview;
 use muster_yaml::documents::Document;
 use serde_json::{Value, json};
 
+use super::blind;
 use super::dry_runs::{self, REMOVALS_TIMEOUT, Scope};
 use super::plan::Plan;
 use super::refusals::{self, Means};
 use super::rehearsal::Forecast;
 use super::report::Report;
-use super::{blind, successors};
+use super::successors::{self, Specs};
 use crate::cli::client::proposal::{Proposal, SetFlags};
 
 /// How long a command waits for dry runs, unless the user says that.
@@ -80,14 +81,16 @@ impl Outcome {
 #[derive(Default)]
 pub(crate) struct Review {
     /// `None` if the set stays as it is, and no cluster was asked.
-    report: Option<Report>,
+    pub(super) report: Option<Report>,
     is_protected: bool,
     /// Whether the set would be created, or get other manifests.
     is_revised: bool,
     rules: Vec<RuleChange>,
     pub(super) forecast: Option<Forecast>,
     /// Why an apply would be refused.
-    refusal: Option<CommandError>,
+    pub(super) refusal: Option<CommandError>,
+    /// The specs that each cluster would get.
+    pub(super) specs: Specs,
 }
 
 impl Review {
@@ -188,6 +191,11 @@ impl Review {
         // Only the clusters can tell what a hand-written set means, with the defaults that it leaves out.
         review.is_revised = is_revised && scrutiny.skips_unchanged;
         review.rules = rules;
+        review.specs = plan
+            .clusters
+            .into_iter()
+            .map(|it| (it.0, it.1.new))
+            .collect();
         Ok(review)
     }
 

@@ -2,21 +2,43 @@
 //! get such a set, cannot say that it wants an object.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use kube::ResourceExt;
 use kube::api::ListParams;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_contract::consent::{key_of, object_key};
+use muster_contract::dry_run::Effect;
 use muster_contract::manifest::Gvk;
 use muster_ctl::error::CommandError;
 use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
 use muster_work::preview::Preview;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::plan::{decided, unrendered};
 use super::sides::manifests;
 use crate::cli::client::pagination::list_each;
+
+/// The specs of a set, by cluster.
+pub(super) type Specs = BTreeMap<String, Vec<Arc<RawValue>>>;
+
+/// Keeps the objects of a deleted set that another `set` is about to get, with these specs.
+pub(super) fn hand_over(previews: &mut BTreeMap<String, Preview>, set: &str, specs: &Specs) {
+    let mut known = BTreeMap::new();
+    for (cluster, preview) in previews {
+        let specs = specs.get(cluster).map_or(&[][..], Vec::as_slice);
+        let keys: &Vec<_> = (known.entry(specs.iter().map(Arc::as_ptr).collect::<Vec<_>>()))
+            .or_insert_with(|| manifests(specs).iter().flat_map(keys_of).collect());
+        preview.keep_wanted(keys, set);
+        for key in keys {
+            if preview.changes.contains_key(key) {
+                preview.add(key, Effect::Keep(format!("set {set} wants it")));
+            }
+        }
+    }
+}
 
 /// Keeps the data that another set wants. What cannot be read changes nothing.
 pub(super) async fn keep_wanted(target: &Target, previews: &mut BTreeMap<String, Preview>) {

@@ -6,9 +6,9 @@ use muster_ctl::output::{Format, document};
 use muster_ctl::target::Target;
 use serde_json::{Value, json};
 
-use super::blind;
 use super::plan::Plan;
 use super::review::{Outcome, Review, Scrutiny, print_for_any_reader};
+use super::{blind, successors};
 use crate::cli::client::tree::{Loaded, Tree};
 
 /// What an apply would do about one set.
@@ -67,7 +67,7 @@ impl TreeReview {
     pub(crate) async fn read(
         tree: &Tree,
         access: &Access,
-        prunes: bool,
+        (prunes, yes): (bool, bool),
         mut scrutiny: Scrutiny<'_>,
     ) -> Result<Self, CommandError> {
         let Loaded {
@@ -90,10 +90,15 @@ impl TreeReview {
                 review,
             });
         }
+        let mut refusal = stale.refuse_majority().err().filter(|_| !yes);
         for set in stale.sets {
             let target = Target::new(&access.client, &set.namespace, &set.name);
+            let mut review = Box::pin(deletion(&target, &scrutiny, &entries)).await;
+            if let Ok(review) = &mut review {
+                review.refusal = refusal.take();
+            }
             entries.push(Entry {
-                review: Box::pin(deletion(&target, &scrutiny)).await,
+                review,
                 target,
                 folder: set.folder.display().to_string(),
                 is_pruned: true,
@@ -141,8 +146,20 @@ impl TreeReview {
     }
 }
 
-async fn deletion(target: &Target, scrutiny: &Scrutiny<'_>) -> Result<Review, CommandError> {
+/// Reviews the deletion of a set, which comes after the changes of the `earlier` ones.
+async fn deletion(
+    target: &Target,
+    scrutiny: &Scrutiny<'_>,
+    earlier: &[Entry],
+) -> Result<Review, CommandError> {
     let mut plan = Box::pin(Plan::of_change(target, &target.get().await?, None)).await?;
     plan.is_estimate |= blind::is_previewer(target).await;
-    Review::of_plan(target, &plan, scrutiny).await
+    let mut review = Review::of_plan(target, &plan, scrutiny).await?;
+    for entry in earlier {
+        if let (Some(report), Ok(other)) = (&mut review.report, &entry.review) {
+            let set = format!("{}/{}", entry.target.access.namespace, entry.target.name);
+            successors::hand_over(report.previews_mut(), &set, &other.specs);
+        }
+    }
+    Ok(review)
 }
