@@ -119,19 +119,28 @@ impl Promotion<'_> {
     }
 }
 
-/// Returns the first `NAME.NAMESPACE.svc` in an object, or `NAME.NAMESPACE` for one of the `services`.
+/// Returns the first `NAME.NAMESPACE.svc` in an object, or a `NAME.NAMESPACE` that is the host of a URL,
+/// has a port, or is one of the `services`.
 fn find_address(object: &Value, namespace: &str, services: &[String]) -> Option<String> {
     let in_text = |text: &str| {
-        let hosts = text.split(|it: char| !it.is_ascii_alphanumeric() && !"-.".contains(it));
-        hosts.filter(|it| it.contains(namespace)).find_map(|host| {
-            let labels: Vec<_> = host.split('.').collect();
-            let at = 1 + labels[1..].iter().position(|it| *it == namespace)?;
-            let is_address = match labels.get(at + 1) {
-                Some(next) => *next == "svc",
-                None => services.iter().any(|it| it == labels[at - 1]),
-            };
-            is_address.then(|| format!("{}.{namespace}", labels[at - 1]))
-        })
+        let text = text.to_ascii_lowercase();
+        let is_in_label = |it: char| it.is_ascii_alphanumeric() || it == '-';
+        text.match_indices(&format!(".{namespace}"))
+            .find_map(|(at, found)| {
+                let (before, after) = (&text[..at], &text[at + found.len()..]);
+                let name = &before[before.trim_end_matches(is_in_label).len()..];
+                let is_in_host = |it: char| is_in_label(it) || it == '.';
+                let rest = &after[..after.len() - after.trim_start_matches(is_in_host).len()];
+                let has_port = after
+                    .strip_prefix(':')
+                    .is_some_and(|it| it.starts_with(|it: char| it.is_ascii_digit()));
+                let is_host = has_port
+                    || before.trim_end_matches(is_in_host).ends_with("://")
+                    || services.iter().any(|it| it == name);
+                let is_address =
+                    rest == ".svc" || rest.starts_with(".svc.") || rest.is_empty() && is_host;
+                (is_address && !name.is_empty()).then(|| format!("{name}.{namespace}"))
+            })
     };
     match object {
         Value::String(text) => in_text(text),
@@ -178,6 +187,10 @@ mod tests {
             ("redis://:p@db-0.db.test:6379/0", Some("db.test")),
             ("db.test.example.org", None),
             ("main.test", None),
+            ("http://cache.test/health", Some("cache.test")),
+            ("cache.test:6379", Some("cache.test")),
+            ("CACHE.TEST.SVC", Some("cache.test")),
+            ("https://example.org/main.test", None),
             ("cache.shop-test.svc test", None),
         ] {
             assert_eq!(find(json!({"a": [text]})).as_deref(), expected, "{text}");

@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 
 use crate::cli::client::orphan::some_of;
 use crate::cli::client::proposal::SetFlags;
+use crate::cli::client::tree::all_or_errors;
 
 #[derive(Debug, Args)]
 pub(super) struct PromotionArgs {
@@ -93,14 +94,15 @@ impl PromotionArgs {
             .or(existing.as_ref().and_then(target_namespace))
             .or(old);
         let home = home.unwrap_or("default").to_owned();
+        let mut keys = Ok(());
         if let Some(existing) = existing.as_ref().filter(|_| !self.copy_secrets) {
             let moved = (old, &*home);
-            Box::pin(refuse_missing_keys(
+            keys = Box::pin(refuse_missing_keys(
                 (&source, &variations),
                 (target, existing),
                 moved,
             ))
-            .await?;
+            .await;
         }
         let manifests = match spec["manifestWorkTemplate"]["workload"]["manifests"].take() {
             Value::Array(all) => all,
@@ -134,7 +136,9 @@ impl PromotionArgs {
             secret_data,
             namespace: old,
         };
-        let documents = promotion.documents(&home).map_err(CommandError::usage)?;
+        let documents = promotion.documents(&home).map_err(CommandError::usage);
+        let documents = all_or_errors(vec![documents, keys.map(|()| Vec::new())])?;
+        let documents = documents.into_iter().flatten().collect();
         flags.target_namespace = Some(home);
         Ok(Some(Promoted { documents, origin }))
     }
