@@ -11,7 +11,7 @@ use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::revisions::revisions;
 use muster_ctl::target::Target;
 use muster_fleet::application::{STAGED_LABEL, secret_prefix};
-use muster_fleet::release::Releases;
+use muster_fleet::release::{Releases, UndoOrder};
 use muster_fleet::replicaset::{Pins, stored_variations};
 
 use super::Proposal;
@@ -47,7 +47,11 @@ async fn known_secrets(target: &Target, set: &ManifestWorkReplicaSet) -> Vec<(St
     let barred = record
         .iter()
         .flat_map(|all| all.all().filter(|it| all.bars(it.revision, it.manifests)));
-    let barred: Vec<_> = barred.map(|it| Some(it.revision)).collect();
+    // The hub may have yet to see an undo.
+    let order = UndoOrder::read(set.metadata.annotations.as_ref());
+    let current = record.iter().map(|it| &it.current);
+    let undone = current.filter(|it| order.as_ref().is_some_and(|order| order.from == it.number));
+    let barred: Vec<_> = barred.chain(undone).map(|it| Some(it.revision)).collect();
     if !barred.is_empty() {
         // A user who may not read the revisions gets a new release.
         let found = revisions(target, set).await.unwrap_or_default();
