@@ -233,7 +233,11 @@ impl State {
                     .await?
             }
             _ if exists => self.spoke.put(path, manifest).await?,
-            _ => self.spoke.post(collection, manifest).await?,
+            _ => {
+                // The server takes this name from the program of OCM's agent.
+                let collection = format!("{collection}?fieldManager=work");
+                self.spoke.post(&collection, manifest).await?
+            }
         };
         Ok(answer.code < 300)
     }

@@ -80,6 +80,7 @@ async fn the_parts_of_a_set_have_one_diff(servers: Arc<Servers>) -> Result<()> {
     let printed = bed.exits(1, "diff shop -f -", &large).await?;
     let changed: Vec<_> = printed
         .lines()
+        .take_while(|it| !it.starts_with("rollout"))
         .filter(|it| it.starts_with("  ") && !it.starts_with("   "))
         .collect();
     let crds = ["baskets", "tills"];

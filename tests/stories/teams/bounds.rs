@@ -142,7 +142,7 @@ async fn ocms_binding_closes_a_cluster_to_others_and_deletes_nothing(
     site.move_cluster(EDGE, "blue").await?;
     let apply = async |name: &str, text: &str| {
         let line = format!(
-            "apply {name} -f - --all-clusters --target-namespace {}",
+            "apply {name} -f - --all-clusters --strategy all --target-namespace {}",
             site.namespace
         );
         site.bed.exits(0, &line, &map(name, text).to_string()).await
