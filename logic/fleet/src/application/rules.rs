@@ -79,7 +79,8 @@ fn rules(set: &ManifestWorkReplicaSet, placements: &[Placement]) -> Rules {
     for reference in &set.spec.placement_refs {
         let placement = placements.iter().find(|it| it.name_any() == reference.name);
         let spec = placement.map_or(Value::Null, |it| json!(it.spec));
-        if !placement.is_some_and(|it| Objects::owns(set, it)) {
+        let is_own = placement.is_some_and(|it| Objects::owns(set, it));
+        if !is_own {
             add("placement", reference.name.clone());
         }
         for predicate in entries(&spec["predicates"]) {
@@ -112,7 +113,8 @@ fn rules(set: &ManifestWorkReplicaSet, placements: &[Placement]) -> Rules {
         add("strategy", name.to_owned());
         let defaults = json!(RolloutConfig::default());
         for (field, value) in body.as_object().into_iter().flatten() {
-            if *value != defaults[field] {
+            // The stages of the set's own placement say the same.
+            if *value != defaults[field] && !(is_own && field == "mandatoryDecisionGroups") {
                 add(field, annotation_text(value));
             }
         }
