@@ -11,7 +11,7 @@ as() {
 # step NAME TOKEN: runs a step of the workflow.
 step() {
   awk -v start="- name: $1" '/^      - / { inside = index($0, start) }
-    inside && sub(/^          /, "")' .github/workflows/shop.yaml | sed s/3h/5m/ >"$1.sh"
+    inside && sub(/^          /, "")' .github/workflows/shop.yaml | sed s/3h/10m/ >"$1.sh"
   [ -s "$1.sh" ] || fail "the workflow has no step $1"
   as "$2" bash -e "$1.sh"
 }
@@ -47,9 +47,11 @@ log_in
 echo '--- Twelve applications arrive, at first without gates'
 mv apps/shop/web/muster.yaml web.rules && mv apps/payments/till/muster.yaml till.rules
 for folder in shop/{web,search,stock,menu,prices,labels,rota,signs} payments/{till,cards,tax,ledger}; do
-  mkdir -p "apps/$folder" && touch "apps/$folder/muster.yaml"
+  # Most run only in the five large stores.
+  mkdir -p "apps/$folder" && echo 'selector: size=large' >"apps/$folder/muster.yaml"
   kubectl create configmap "${folder#*/}" --from-literal a=1 --dry-run=client -o yaml >"apps/$folder/app.yaml"
 done
+: >apps/shop/web/muster.yaml && : >apps/payments/till/muster.yaml
 image shop/web 1.27 && image payments/till 1.27
 echo 'resources: [app.yaml]' >apps/shop/stock/kustomization.yaml
 mkdir apps/shop/search/templates && rm apps/shop/search/app.yaml
@@ -80,7 +82,7 @@ has '12 of 12 applications are rolled out'
 
 echo '--- The rules of the page arrive, and start no release'
 mv web.rules apps/shop/web/muster.yaml && mv till.rules apps/payments/till/muster.yaml
-echo 'gate: manual' >apps/shop/search/muster.yaml
+echo 'gate: manual' >>apps/shop/search/muster.yaml
 exits 0 step Apply main
 lacks 'release 2'
 exits 0 step Diff pull-request
@@ -88,7 +90,7 @@ has '^ *0 to change, 12 unchanged'
 
 echo '--- A pull request touches three applications, and drops a gate'
 image payments/till 1.28
-: >apps/shop/search/muster.yaml && echo 'words: two' >apps/shop/search/values.yaml
+sed -i /gate/d apps/shop/search/muster.yaml && echo 'words: two' >apps/shop/search/values.yaml
 sed -i 's/a: "1"/a: "2"/' apps/shop/stock/app.yaml
 rm summary.md
 exits 0 step Diff pull-request

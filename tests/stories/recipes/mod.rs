@@ -2,6 +2,7 @@
 //! page, and calls the commands of a section as a function that is named after the heading.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use jiff::Timestamp;
@@ -11,12 +12,18 @@ use serde_json::json;
 
 use crate::stories::rollouts::rollout::Fleet;
 use crate::support::docs::{Shell, root, section, sections};
+use crate::support::muster::{Muster, hub_kubeconfig};
 use crate::support::parts::Part;
-use crate::support::{Backend, Servers, Story, World, unique_name};
+use crate::support::{Servers, Story, World, unique_name};
 
 pub(crate) fn stories() -> Vec<Story> {
     let mut stories = on_each_backend![flux_and_argo_cd_follow_a_set];
-    stories.extend(once![a_pipeline_ships_the_applications_of_a_chain]);
+    let chain = once![a_pipeline_ships_the_applications_of_a_chain];
+    stories.extend(
+        chain
+            .into_iter()
+            .map(|it| it.within(Duration::from_secs(1200))),
+    );
     stories
 }
 
@@ -92,16 +99,22 @@ async fn a_pipeline_ships_the_applications_of_a_chain(servers: Arc<Servers>) -> 
     ensure!(settings.contains(&url), "{settings}");
     let settings = settings.replace(&url, &format!("{url}\njwks = '{}'", keys.display()));
 
-    let world = World::new(Backend::Embedded, servers);
+    let data = dir.join("data");
     let store = |number| {
+        let size = if number % 20 == 0 { "large" } else { "small" };
         format!(
-            "[[clusters]]\nname = 'store-{number:03}'\nsimulated = true\nlabels = {{ env = 'prod' }}"
+            "[[clusters]]\nname = 'store-{number:03}'\nsimulated = true\n\
+             labels = {{ env = 'prod', size = '{size}' }}\n"
         )
     };
-    let stores: Vec<_> = (1..=STORES).map(store).collect();
-    let fleet = Fleet::with(&world, &stores.join("\n"), &settings).await?;
-    let shell = Shell::new(&dir, &world.kubectl()?, &fleet.hub)?;
+    let stores: String = (1..=STORES).map(store).collect();
+    let settings = format!(
+        "hub.listen = 'HUB'\nhub.data_dir = '{}'\nsimulator.pace = '50ms'\n{settings}\n{stores}",
+        data.display()
+    );
+    let muster = Muster::start(&dir, "run", &settings).await?;
+    let shell = Shell::new(&dir, &servers.kubectl()?, &hub_kubeconfig(&data))?;
     std::os::unix::fs::symlink(helm, dir.join("bin/helm"))?;
     follow(&shell, "ci", &[]).await?;
-    fleet.muster.kill().await
+    muster.kill().await
 }
