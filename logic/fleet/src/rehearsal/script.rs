@@ -88,7 +88,8 @@ impl Script<'_> {
             let awaits_window = self.late.values().any(|it| *it == (WINDOW, None));
             let awaits_change = awaits_window || !self.scene.needs.is_empty();
             let timer = self.hub.controller.wake_at();
-            let timer = timer.filter(|_| !is_complete || !self.soaking.is_empty());
+            // A cluster that catches up can close a soak again for those that come after it.
+            let timer = timer.filter(|_| !is_complete || !self.soaking.is_empty() || awaits_window);
             let next = [timer, self.next_change.filter(|_| awaits_change)];
             let next = next.into_iter().flatten().min();
             let is_near = |it: &Timestamp| it.duration_since(self.scene.now) < HORIZON;

@@ -62,7 +62,8 @@ fn another_cluster_takes_the_place_of_one_that_gives_no_evidence() {
     hub.set_offline("a");
     assert_eq!(hub.write(), "b");
     hub.report("b", "APD");
-    assert_eq!(hub.write(), "b c");
+    assert_eq!(hub.succeed(), "b");
+    assert_eq!(hub.write(), "c");
     assert_eq!([hub.image("b"), hub.image("c")], [OLD, NEW]);
 }
 
