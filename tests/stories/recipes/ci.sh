@@ -94,7 +94,7 @@ sed -i /gate/d apps/shop/search/muster.yaml && echo 'words: two' >apps/shop/sear
 sed -i 's/a: "1"/a: "2"/' apps/shop/stock/app.yaml
 rm summary.md
 exits 0 step Diff pull-request
-has '- gate: approval after' '\+ data.words: "two in shop"' '\+ data.a: "2"' 'waits for an approval' \
+has '- gate: approval after' '\+ data.words: "two in shop"' '\+ data.a: "2"' 'waits for approval before group early' \
   'after .*: 10 clusters \(store-002' ': 89 clusters \(store-012'
 lacks 'at once: 10 clusters|estimated|yellow-canary|eWVsbG93'
 while IFS= read -r line; do
@@ -123,7 +123,7 @@ eval "$(declare -f a_freeze | sed "s/2027-12-20..2027-12-27/$dates/")"
 a_freeze >/dev/null
 image shop/web 1.28
 exits 0 step Diff pull-request
-has 'deferred until .*, outside the maintenance window: 100 clusters' 'waits for a soak of 30m'
+has 'deferred until .*, outside the maintenance window: 89 clusters' 'waits for the soak after group pilot'
 merge 'shop/web: release 2'
 exits 0 as main a_hotfix
 merged
@@ -153,7 +153,7 @@ mv apps/payments/books apps/payments/ledger
 echo '--- A deleted folder takes its set along, and leaves its data'
 rm -r apps/payments/ledger
 exits 0 step Diff pull-request
-has 'mwrs payments/ledger is deleted' 'PersistentVolumeClaim payments/data: keep'
+has 'mwrs payments/ledger is deleted' 'PersistentVolumeClaim payments/data: delete' 'only after a yes'
 exits 3 step Apply main
 has 'PersistentVolumeClaim payments/data: keep'
 exits 1 kubectl get mwrs ledger -n payments

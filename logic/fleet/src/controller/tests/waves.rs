@@ -61,9 +61,9 @@ fn another_cluster_takes_the_place_of_one_that_gives_no_evidence() {
     let mut hub = growing(json!({"type": "All", "all": {"maxFailures": 1}}));
     hub.set_offline("a");
     assert_eq!(hub.write(), "b");
+    hub.wait(10);
     hub.report("b", "APD");
-    assert_eq!(hub.succeed(), "b");
-    assert_eq!(hub.write(), "c");
+    assert_eq!(hub.succeed(), "b c");
     assert_eq!([hub.image("b"), hub.image("c")], [OLD, NEW]);
 }
 
