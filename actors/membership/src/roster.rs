@@ -133,7 +133,7 @@ impl Entry {
 pub async fn read(client: &Client) -> kube::Result<Vec<Entry>> {
     let mut entries = BTreeMap::new();
     let add = |cluster: ManagedCluster| {
-        drop(entries.insert(cluster.name_any(), Entry::new(&cluster, Timestamp::now())))
+        drop(entries.insert(cluster.name_any(), Entry::new(&cluster, Timestamp::now())));
     };
     list_each(&Api::all(client.clone()), &ListParams::default(), add).await?;
     let params = ListParams::default().fields(&format!("metadata.name={}", names::LEASE));

@@ -102,7 +102,7 @@ impl ReplicaSets {
                 .variations()
                 .secret_refs
                 .iter();
-            // The pins also name the Secrets of a release that goes on in the place of the spec.
+            // The pins also name the Secrets of a release that goes on instead of the spec.
             let pins = || Pins::read(&set.view.metadata);
             match secret {
                 Some(it) if it.namespace != id.namespace => false,
