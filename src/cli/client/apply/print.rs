@@ -55,9 +55,11 @@ impl PrintArgs {
 
     /// `home` is the namespace of the sets that name none.
     pub(super) fn tree(&self, tree: &Tree, home: &str, prunes: bool) -> Result<(), CommandError> {
-        let mut sets = Vec::new();
+        let written = self.output_dir.as_deref().map(written_sets).transpose()?;
+        let written = written.unwrap_or_default();
+        let (founders, mut sets) = (tree.founders(home, &written), Vec::new());
         for (application, documents) in tree.render(home, &<_>::default())? {
-            let (id, flags) = (application.id(home), application.flags(home));
+            let (id, flags) = (application.id(home), application.flags(home, &founders));
             let objects = self.objects(id, documents, &flags);
             sets.push((
                 self.file_name(id),
@@ -68,7 +70,7 @@ impl PrintArgs {
         if prunes {
             let needs_dir = || CommandError::usage("--prune with -o needs --output-dir");
             let dir = self.output_dir.as_deref().ok_or_else(needs_dir)?;
-            let stale = tree.stale(home, &written_sets(dir)?)?;
+            let stale = tree.stale(home, &written)?;
             stale.refuse_majority()?;
             for set in &stale.sets {
                 let file = dir.join(self.file_name((&set.namespace, &set.name)));

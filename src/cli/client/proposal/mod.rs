@@ -147,9 +147,8 @@ fn claim(set: &mut ManifestWorkReplicaSet, origin: Option<&Origin>) -> Result<()
         )));
     }
     let mut origin = origin.cloned();
-    // A user with another default namespace changes nothing.
-    if let Some((own, stored)) = origin.as_mut().zip(stored).filter(|it| it.0.fixed) {
-        own.home = stored.home;
+    if let Some((own, stored)) = origin.as_mut().zip(stored) {
+        own.founder = stored.founder;
     }
     let annotation = origin.map(|it| (TREE_ANNOTATION.to_owned(), it.to_string()));
     set.annotations_mut().extend(annotation);

@@ -15,12 +15,12 @@ pub(crate) const TREE_ANNOTATION: &str = "muster.dev/tree";
 pub(crate) struct Origin {
     /// The value of the key `tree`.
     pub(crate) name: String,
-    /// The default namespace of the command. It tells apart the trees of two teams that have one name,
-    /// and the copies of one tree in two namespaces.
-    pub(crate) home: String,
-    /// Whether the files name the namespace of the set, so that it is the same set from any `home`.
-    #[serde(default)]
-    pub(crate) fixed: bool,
+    /// `NAMESPACE/NAME` of the set with which the tree came to the hub. A new set inherits it from the
+    /// others of its tree, so it tells apart two trees that have one name.
+    pub(crate) founder: String,
+    /// The default namespace of the command, if the set is in that. It tells apart the copies of one tree
+    /// in two namespaces.
+    pub(crate) home: Option<String>,
     /// The path from the folder of that key.
     pub(crate) folder: PathBuf,
 }
@@ -34,7 +34,7 @@ impl Origin {
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let folder = self.folder.to_string_lossy();
-        let value = serde_json::json!({"name": self.name, "home": self.home, "fixed": self.fixed, "folder": folder});
+        let value = serde_json::json!({"name": self.name, "founder": self.founder, "home": self.home, "folder": folder});
         value.fmt(f)
     }
 }

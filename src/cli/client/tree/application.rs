@@ -9,6 +9,7 @@ use muster_fleet::replicaset::qualified;
 
 use super::errors::in_folder;
 use super::file::Entries;
+use super::founders::Founders;
 use super::keys::Keys;
 use crate::cli::client::proposal::{Origin, SetFlags};
 
@@ -82,13 +83,13 @@ impl Application {
             .collect()
     }
 
-    pub(crate) fn flags(&self, home: &str) -> SetFlags {
+    pub(crate) fn flags(&self, home: &str, founders: &Founders) -> SetFlags {
         let mut flags = self.keys.flags.clone();
         flags.is_complete = true;
         flags.origin = self.root.as_ref().map(|root| Origin {
             name: root.name.clone(),
-            home: home.to_owned(),
-            fixed: self.keys.namespace.is_some(),
+            founder: founders.of(root),
+            home: self.keys.namespace.is_none().then(|| home.to_owned()),
             folder: (self.real_folder.strip_prefix(&root.folder))
                 .map(Path::to_owned)
                 .unwrap_or_default(),

@@ -17,6 +17,7 @@ use muster_yaml::documents::Document;
 
 use super::application::Application;
 use super::errors::all_or_errors;
+use super::founders::Founders;
 use super::order::after_dependencies;
 use super::pruning::Stale;
 use super::{folders, renderers};
@@ -163,6 +164,10 @@ impl Tree {
         Stale::find(&self.applications, &self.within, home, stored)
     }
 
+    pub(crate) fn founders(&self, home: &str, stored: &[ObjectMeta]) -> Founders {
+        Founders::find(&self.applications, home, stored)
+    }
+
     /// Renders the applications, and compares the tree with the hub.
     pub(crate) async fn load(&self, access: &Access, prunes: bool) -> Result<Loaded, CommandError> {
         let home = &*access.namespace;
@@ -174,10 +179,15 @@ impl Tree {
             }
         }
         let rendered = self.render(home, &executors)?;
-        let mut stale = Stale::default();
-        if prunes {
+        let (mut stale, mut stored, mut notes) = (Stale::default(), Vec::new(), Vec::new());
+        if self.applications.iter().any(|it| it.root.is_some()) {
             let namespaces = executors.keys().copied().chain([home]).collect();
-            stale = self.stale(home, &stored_sets(access, &namespaces).await?)?;
+            stored = stored_sets(access, &namespaces, &mut notes).await?;
+        }
+        let founders = self.founders(home, &stored);
+        if prunes {
+            notes.into_iter().for_each(muster_ctl::print::note);
+            stale = self.stale(home, &stored)?;
             order_deletions(access, &mut stale).await?;
         }
         let ids: Vec<_> = rendered.iter().map(|it| it.0.id(home)).collect();
@@ -198,7 +208,7 @@ impl Tree {
                 target: Target::new(&access.client, namespace, name),
                 folder: application.folder.display().to_string(),
                 documents,
-                flags: application.flags(home),
+                flags: application.flags(home, &founders),
                 needs,
             });
         }
@@ -229,6 +239,7 @@ async fn check_dependency(target: &Target, stale: &Stale) -> Result<(), CommandE
 async fn stored_sets(
     access: &Access,
     namespaces: &BTreeSet<&str>,
+    notes: &mut Vec<String>,
 ) -> Result<Vec<ObjectMeta>, CommandError> {
     let list = async |api: Api<ManifestWorkReplicaSet>, notes: &mut Vec<String>| {
         let listed = api.list_metadata(&ListParams::default()).await;
@@ -240,12 +251,11 @@ async fn stored_sets(
     if let Some(all) = list(Api::all(access.client.clone()), &mut Vec::new()).await? {
         return Ok(all);
     }
-    let (mut all, mut notes) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
     for namespace in namespaces {
         let api = Api::namespaced(access.client.clone(), namespace);
-        all.extend(list(api, &mut notes).await?.into_iter().flatten());
+        all.extend(list(api, notes).await?.into_iter().flatten());
     }
-    notes.into_iter().for_each(muster_ctl::print::note);
     Ok(all)
 }
 

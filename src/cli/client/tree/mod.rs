@@ -8,6 +8,7 @@ mod application;
 mod errors;
 mod file;
 mod folders;
+mod founders;
 mod keys;
 mod loading;
 mod order;

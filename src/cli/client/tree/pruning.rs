@@ -12,7 +12,6 @@ use muster_ctl::error::CommandError;
 use muster_ctl::print;
 
 use super::application::{Application, Root};
-use super::folders;
 use crate::cli::client::proposal::Origin;
 
 /// A set whose folder is gone.
@@ -49,24 +48,23 @@ impl Stale {
             ));
         }
         let mut stale = Self::default();
-        for Root {
-            name: tree,
-            folder: top,
-        } in roots
-        {
+        for root in roots {
+            let Root {
+                name: tree,
+                folder: top,
+            } = root;
             // A folder may have moved to a part of the tree that the command was not given.
-            let found = folders::find(&folders::normalized(top)?)?.into_iter();
-            let found = found.map(|(folder, entries)| Application::new(folder, &entries));
-            let all = found.collect::<Result<Vec<_>, _>>()?;
+            let all = root.applications()?;
+            let founders = root.founders(&all, home, stored);
             for set in stored.iter().filter(|it| it.deletion_timestamp.is_none()) {
-                let origin = Origin::read(set).filter(|it| it.name == *tree);
-                let Some(origin) = origin.filter(|it| it.fixed || it.home == home) else {
+                let is_near = |it: &Origin| it.name == *tree && it.home.iter().all(|it| it == home);
+                let Some(Origin {
+                    founder, folder, ..
+                }) = Origin::read(set).filter(is_near)
+                else {
                     continue;
                 };
-                // Another team's tree may have the same name.
-                let is_own =
-                    origin.home == home || all.iter().any(|it| it.keys.namespace == set.namespace);
-                let folder = origin.folder;
+                let is_own = founders.contains(&founder);
                 let [namespace, name] =
                     [&set.namespace, &set.name].map(|it| it.clone().unwrap_or_default());
                 let path = top.join(&folder);
@@ -78,8 +76,7 @@ impl Stale {
                 } else if !is_own {
                     print::note(format_args!(
                         "mwrs {namespace}/{name} stays, because it may be of another tree named {tree}; \
-                         if it is of this one, prune with -n {}",
-                        origin.home
+                         if it is of this one, run muster delete {name} -n {namespace}"
                     ));
                 } else if all.iter().any(|it| it.real_folder == path) {
                     print::note(format_args!(

@@ -53,7 +53,7 @@ fn a_folder_has_the_values_of_its_parents_wherever_the_command_starts() {
             panic!("{tree:?}");
         };
         assert_eq!(web.id("default"), ("shop", "web"));
-        let changes = web.flags("default").changes();
+        let changes = web.flags("default", &<_>::default()).changes();
         let Some(Clusters::Selector(own)) = changes.clusters else {
             panic!("{changes:?}");
         };
@@ -184,7 +184,9 @@ fn only_a_set_of_this_tree_whose_folder_is_gone_is_pruned() {
         ("b/moved/muster.yaml", ""),
     ]);
     let set = |name: &str, folder: &str, tree: &str, home: &str| -> ObjectMeta {
-        let origin = json!({"name": tree, "home": home, "folder": folder}).to_string();
+        let origin =
+            json!({"name": tree, "founder": "default/kept", "home": home, "folder": folder})
+                .to_string();
         let set = json!({"namespace": "default", "name": name, "annotations": {"muster.dev/tree": origin}});
         serde_json::from_value(set).unwrap()
     };
@@ -210,7 +212,9 @@ fn only_a_set_of_this_tree_whose_folder_is_gone_is_pruned() {
             .refuse_majority()
             .is_err()
     );
-    let error = tree.stale("default", &[own("bare", "a/bare")]).unwrap_err();
+    let error = tree
+        .stale("default", &[own("kept", "a/kept"), own("bare", "a/bare")])
+        .unwrap_err();
     assert!(
         error.to_string().contains("no longer an application"),
         "{error}"
@@ -219,24 +223,32 @@ fn only_a_set_of_this_tree_whose_folder_is_gone_is_pruned() {
 }
 
 #[test]
-fn a_set_in_a_namespace_that_the_files_name_is_pruned_from_any_context() {
+fn a_tree_prunes_from_any_context_and_no_set_of_a_namesake() {
     let dir = repository(&[
-        ("muster.yaml", "tree: platform"),
-        ("web/muster.yaml", "namespace: shop"),
+        ("muster.yaml", "{tree: platform, namespace: shop}"),
+        ("new/muster.yaml", ""),
+        ("web/muster.yaml", ""),
     ]);
-    let set = |namespace: &str, name: &str, fixed: bool| -> ObjectMeta {
-        let origin = json!({"name": "platform", "home": "other", "fixed": fixed, "folder": name});
+    let set = |name: &str, founder: &str, home: Option<&str>| -> ObjectMeta {
+        let origin = json!({"name": "platform", "founder": founder, "home": home, "folder": name});
         let annotations = json!({"muster.dev/tree": origin.to_string()});
-        let set = json!({"namespace": namespace, "name": name, "annotations": annotations});
+        let set = json!({"namespace": "shop", "name": name, "annotations": annotations});
         serde_json::from_value(set).unwrap()
     };
     let stored = [
-        set("shop", "gone", true),
-        set("shop", "copy", false),
-        set("payments", "foreign", true),
+        set("web", "shop/gone", None),
+        set("gone", "shop/gone", None),
+        set("copy", "shop/gone", Some("shop")),
+        set("foreign", "shop/foreign", None),
     ];
     let stale = read(dir.path()).unwrap().stale("default", &stored).unwrap();
     assert_eq!(stale.to_string(), "  mwrs shop/gone from gone");
+
+    let tree = read(&dir.path().join("new")).unwrap();
+    for (stored, expected) in [(&stored[..], "shop/gone"), (&stored[3..], "shop/new")] {
+        let flags = tree.applications[0].flags("default", &tree.founders("default", stored));
+        assert_eq!(flags.origin.unwrap().founder, expected);
+    }
 }
 
 #[test]
