@@ -116,6 +116,15 @@ merged
 has '12 of 12 applications are rolled out'
 [ "$(grep -cE ': release 2$' printed)" = 3 ] || fail 'not three releases'
 
+echo '--- An object that moves to a later folder is not deleted on its way'
+kubectl create configmap moved --dry-run=client -o yaml >apps/shop/labels/moved.yaml
+exits 0 step Apply main
+mv apps/shop/labels/moved.yaml apps/shop/signs
+exits 0 step Diff pull-request
+has 'ConfigMap shop/moved: keep, because set shop/signs wants it'
+exits 0 step Apply main
+[ "$(grep -m 1 configured printed | cut -d ' ' -f 2)" = shop/signs ] || fail 'the giver went first'
+
 echo '--- A hotfix passes a freeze and two soaks'
 today=$(date -u +%s)
 dates=$(date -ud @$((today - 172800)) +%F)..$(date -ud @$((today + 172800)) +%F)

@@ -18,6 +18,7 @@ use muster_fleet::replicaset::{FORMER_PLACEMENTS_ANNOTATION, UNCONFIRMED_ANNOTAT
 use muster_yaml::documents::Document;
 
 use crate::cli::client::confirm::{Answer, Question};
+use crate::cli::client::diff::moves::Traffic;
 use crate::cli::client::diff::refusals::{self, Means};
 use crate::cli::client::interrupt::interruptible;
 use crate::cli::client::proposal::write::{self, Written};
@@ -61,6 +62,14 @@ impl Change {
     /// Returns whether the hub has the set as it is.
     pub(super) const fn is_stored(&self) -> bool {
         self.proposal.is_stored
+    }
+
+    pub(super) async fn traffic(&self) -> Result<Traffic, CommandError> {
+        let (old, new) = (self.proposal.existing.as_ref(), &self.proposal.objects);
+        if self.is_stored() {
+            return Ok(Traffic::default());
+        }
+        Traffic::read(&self.target, old, new).await
     }
 
     /// Lists what the change would remove, and gives the set what the user agrees to.

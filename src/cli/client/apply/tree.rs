@@ -1,6 +1,6 @@
 //! Applies all applications of a tree. Nothing is written until all have passed their checks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use super::change::{Change, Manner, Shipped};
 use crate::cli::client::confirm::{CANCELLED, Terminal, print_or_refuse};
 use crate::cli::client::delete::Deletion;
+use crate::cli::client::diff::moves;
 use crate::cli::client::interrupt::interruptible;
 use crate::cli::client::tree::{Loaded, Stale, all_or_errors, in_folder};
 
@@ -35,24 +36,40 @@ pub(super) async fn apply(
         let checked = Box::pin(Change::check(it.target, it.documents, &it.flags, manner)).await;
         checked.map_err(|error| in_folder(&it.folder, &error))
     });
-    let mut changes = all_or_errors(checks.buffered(CONCURRENT_WRITES).collect().await)?;
-    confirm_pruning(&stale, manner).await?;
-    // A question reads the works of a set, which takes long in a large fleet.
-    for change in changes
-        .iter_mut()
-        .filter(|it| manner.yes || !it.is_stored())
-    {
-        Box::pin(change.ask(manner)).await?;
+    let changes = all_or_errors(checks.buffered(CONCURRENT_WRITES).collect().await)?;
+    let mut traffic = Vec::new();
+    for change in &changes {
+        traffic.push(Box::pin(change.traffic()).await?);
     }
-    let (total, mut shipped) = (changes.len(), Vec::new());
-    for change in changes {
+    let order = moves::order(&Vec::from_iter(&traffic), &needs)?;
+    confirm_pruning(&stale, manner).await?;
+    let gives = |at: usize| traffic.iter().any(|it| traffic[at].to(it).is_some());
+    let mut changes: Vec<_> = changes.into_iter().enumerate().collect();
+    changes.sort_by_cached_key(|it| order.iter().position(|at| *at == it.0));
+    for (at, change) in &mut changes {
+        // A question reads the works of a set, which takes long in a large fleet.
+        if !gives(*at) && (manner.yes || !change.is_stored()) {
+            Box::pin(change.ask(manner)).await?;
+        }
+    }
+    let (total, mut shipped) = (changes.len(), BTreeMap::new());
+    for (at, mut change) in changes {
+        let written = async {
+            // The question leaves out an object only once the hub has the set that gains it.
+            if gives(at) {
+                change.ask(manner).await?;
+            }
+            change.write().await
+        };
         let left = total - shipped.len();
-        shipped.push(Box::pin(change.write()).await.map_err(|error| {
+        let written = Box::pin(written).await.map_err(|error| {
             CommandError::Refused(format!(
                 "{error}; {left} of {total} applications are not applied"
             ))
-        })?);
+        });
+        shipped.insert(at, written?);
     }
+    let shipped: Vec<_> = shipped.into_values().collect();
     // A set that takes the objects of a deleted one over is there first.
     let timeout = manner
         .waits

@@ -3,6 +3,7 @@
 mod blind;
 mod command;
 mod dry_runs;
+pub(super) mod moves;
 mod plan;
 pub(super) mod refusals;
 mod rehearsal;

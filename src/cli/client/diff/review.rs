@@ -24,6 +24,7 @@ use serde_json::{Value, json};
 
 use super::blind;
 use super::dry_runs::{self, REMOVALS_TIMEOUT, Scope};
+use super::moves::Traffic;
 use super::plan::Plan;
 use super::refusals::{self, Means};
 use super::rehearsal::Forecast;
@@ -91,6 +92,8 @@ pub(crate) struct Review {
     pub(super) refusal: Option<CommandError>,
     /// The specs that each cluster would get.
     pub(super) specs: Specs,
+    /// It is read only for a tree.
+    pub(super) traffic: Traffic,
 }
 
 impl Review {
@@ -190,6 +193,9 @@ impl Review {
         }
         // Only the clusters can tell what a hand-written set means, with the defaults that it leaves out.
         review.is_revised = is_revised && scrutiny.skips_unchanged;
+        if review.is_revised {
+            review.traffic = Box::pin(Traffic::read(target, old, new)).await?;
+        }
         review.rules = rules;
         review.specs = plan
             .clusters

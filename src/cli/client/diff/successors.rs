@@ -24,13 +24,23 @@ use crate::cli::client::pagination::list_each;
 /// The specs of a set, by cluster.
 pub(super) type Specs = BTreeMap<String, Vec<Arc<RawValue>>>;
 
-/// Keeps the objects of a deleted set that another `set` is about to get, with these specs.
-pub(super) fn hand_over(previews: &mut BTreeMap<String, Preview>, set: &str, specs: &Specs) {
+/// Keeps the objects that leave a set, and that another `set` is about to get with these specs.
+pub(super) fn hand_over(
+    previews: &mut BTreeMap<String, Preview>,
+    leaves: impl Fn(&str) -> bool,
+    (set, specs): (&str, &Specs),
+) {
     let mut known = BTreeMap::new();
     for (cluster, preview) in previews {
         let specs = specs.get(cluster).map_or(&[][..], Vec::as_slice);
         let keys: &Vec<_> = (known.entry(specs.iter().map(Arc::as_ptr).collect::<Vec<_>>()))
-            .or_insert_with(|| manifests(specs).iter().flat_map(keys_of).collect());
+            .or_insert_with(|| {
+                manifests(specs)
+                    .iter()
+                    .flat_map(keys_of)
+                    .filter(|it| leaves(it))
+                    .collect()
+            });
         preview.keep_wanted(keys, set);
         for key in keys {
             if preview.changes.contains_key(key) {

@@ -6,6 +6,7 @@ use muster_ctl::output::{Format, document};
 use muster_ctl::target::Target;
 use serde_json::{Value, json};
 
+use super::moves::{self, Traffic};
 use super::plan::Plan;
 use super::review::{Outcome, Review, Scrutiny, print_for_any_reader};
 use super::{blind, successors};
@@ -75,6 +76,7 @@ impl TreeReview {
             stale,
         } = Box::pin(tree.load(access, prunes)).await?;
         scrutiny.skips_unchanged = true;
+        let needs: Vec<_> = applications.iter().map(|it| it.needs.clone()).collect();
         let mut entries = Vec::new();
         for application in applications {
             let (target, flags) = (application.target, &application.flags);
@@ -90,6 +92,7 @@ impl TreeReview {
                 review,
             });
         }
+        follow_moves(&mut entries, &needs)?;
         let mut refusal = stale.refuse_majority().err().filter(|_| !yes);
         for set in stale.sets {
             let target = Target::new(&access.client, &set.namespace, &set.name);
@@ -146,6 +149,37 @@ impl TreeReview {
     }
 }
 
+/// Shows the objects that move to another application as kept. Fails if the apply could not order that.
+fn follow_moves(entries: &mut [Entry], needs: &[Vec<usize>]) -> Result<(), CommandError> {
+    let take = |it: &mut Entry| {
+        it.review
+            .as_mut()
+            .map(|it| std::mem::take(&mut it.traffic))
+            .ok()
+    };
+    let all: Vec<Traffic> = entries
+        .iter_mut()
+        .map(|it| take(it).unwrap_or_default())
+        .collect();
+    moves::order(&Vec::from_iter(&all), needs)?;
+    for (from, own) in all.iter().enumerate() {
+        for to in (0..all.len()).filter(|it| own.to(&all[*it]).is_some()) {
+            if let Ok([giver, gainer]) = entries.get_disjoint_mut([from, to])
+                && let (Ok(review), Ok(other)) = (&mut giver.review, &gainer.review)
+                && let Some(report) = &mut review.report
+            {
+                let set = format!("{}/{}", gainer.target.access.namespace, gainer.target.name);
+                successors::hand_over(
+                    report.previews_mut(),
+                    |it| own.drops(it),
+                    (&set, &other.specs),
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Reviews the deletion of a set, which comes after the changes of the `earlier` ones.
 async fn deletion(
     target: &Target,
@@ -158,7 +192,7 @@ async fn deletion(
     for entry in earlier {
         if let (Some(report), Ok(other)) = (&mut review.report, &entry.review) {
             let set = format!("{}/{}", entry.target.access.namespace, entry.target.name);
-            successors::hand_over(report.previews_mut(), &set, &other.specs);
+            successors::hand_over(report.previews_mut(), |_| true, (&set, &other.specs));
         }
     }
     Ok(review)

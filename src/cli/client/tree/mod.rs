@@ -20,4 +20,5 @@ mod tests;
 pub(super) use self::errors::{all_or_errors, in_folder};
 pub(super) use self::keys::schema;
 pub(super) use self::loading::{Loaded, Tree};
+pub(super) use self::order::after_dependencies;
 pub(super) use self::pruning::Stale;

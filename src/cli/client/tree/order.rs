@@ -2,7 +2,7 @@
 
 /// Returns the positions of `needs` in such an order, and otherwise as they are. Each entry has the
 /// positions that it depends on. Fails with the positions on or behind a cycle.
-pub(super) fn after_dependencies(needs: &[Vec<usize>]) -> Result<Vec<usize>, Vec<usize>> {
+pub(crate) fn after_dependencies(needs: &[Vec<usize>]) -> Result<Vec<usize>, Vec<usize>> {
     let (mut order, mut is_placed) = (Vec::new(), vec![false; needs.len()]);
     let mut left: Vec<_> = (0..needs.len()).collect();
     while !left.is_empty() {
