@@ -92,6 +92,7 @@ mod tests {
         assert_eq!(order(&all, &[vec![], vec![2], vec![]]).unwrap(), [2, 1, 0]);
         let error = order(&all, &[vec![], vec![0], vec![]]).unwrap_err();
         assert!(error.to_string().contains(": x cannot move"), "{error}");
-        assert!(order(&[&traffic("z", "y"), &other], &[vec![], vec![]]).is_err());
+        let error = order(&[&traffic("z", "y"), &other], &[vec![], vec![]]).unwrap_err();
+        assert!(error.to_string().contains(": y, z cannot move"), "{error}");
     }
 }

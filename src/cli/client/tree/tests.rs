@@ -153,7 +153,8 @@ fn no_value_of_a_file_becomes_a_flag_of_helm() {
             top.display()
         )
     );
-    assert!(renderers::helm_arguments(&tree.applications[1], "shop").is_err());
+    let error = renderers::helm_arguments(&tree.applications[1], "shop").unwrap_err();
+    assert!(error.to_string().contains("Helm takes no comma"), "{error}");
 }
 
 #[test]
@@ -219,7 +220,11 @@ fn only_a_set_of_this_tree_whose_folder_is_gone_is_pruned() {
         error.to_string().contains("no longer an application"),
         "{error}"
     );
-    assert!(read(&dir.path().join("a/bare")).is_err());
+    let error = read(&dir.path().join("a/bare")).unwrap_err();
+    assert!(
+        error.to_string().contains("no muster.yaml found"),
+        "{error}"
+    );
 }
 
 #[test]
