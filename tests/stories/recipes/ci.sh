@@ -163,6 +163,7 @@ echo '--- A deleted folder takes its set along, and leaves its data'
 rm -r apps/payments/ledger
 exits 0 step Diff pull-request
 has 'mwrs payments/ledger is deleted' 'PersistentVolumeClaim payments/data: delete' 'only after a yes'
+grep -q 'only after a yes' summary.md || fail 'the summary hides that the data stays'
 exits 3 step Apply main
 has 'PersistentVolumeClaim payments/data: keep'
 exits 1 kubectl get mwrs ledger -n payments
