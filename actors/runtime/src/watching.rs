@@ -496,7 +496,7 @@ mod tests {
             // After the silence and a backoff, it asks whether the server was restored meanwhile.
             let limit = Duration::from_secs(56 + (1 << failures));
             let request = timeout(limit, requests.recv()).await;
-            assert!(request.unwrap().unwrap().ends_with("limit=1"));
+            assert!(request.unwrap().unwrap().ends_with("limit=500"));
             assert!(health.not_ready()[0].contains("silent"));
         }
     }

@@ -13,8 +13,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::deadline::read_list;
+use crate::delivered::{Inventory, Key, number};
 use crate::event_reader::{EventReader, MAX_EVENT_BYTES};
-use crate::listing::bounded_page;
+use crate::listing::{PAGE_SIZE, bounded_page};
 use crate::object::{AnyObject, Decoder, Page, Versioned};
 use crate::own_writes::OwnWrites;
 
@@ -153,24 +154,32 @@ impl Collection {
         Ok(Some(object).filter(|it| it.uid() == seen.uid()))
     }
 
-    /// Returns whether the server is behind a resource version that it has given out, as it is after
-    /// a restore of etcd. It would accept a watch from there, and skip all changes up to it.
-    pub(crate) async fn is_behind(&self, version: &str) -> Result<bool> {
-        #[derive(Deserialize)]
-        struct List {
-            metadata: ListMeta,
+    /// Reads the resource versions of all objects, as metadata if the server offers that.
+    pub(crate) async fn inventory(&self) -> Result<Inventory> {
+        let (mut inventory, mut limit) = (Inventory::default(), PAGE_SIZE);
+        let mut continue_token = None;
+        loop {
+            let request = |limit| {
+                let mut params = self.list_params(Some(limit));
+                params.continue_token.clone_from(&continue_token);
+                let mut request = self.requests.list(&params).map_err(Error::BuildRequest)?;
+                let accepted = HeaderValue::from_static(METADATA_IF_OFFERED);
+                request.headers_mut().insert(ACCEPT, accepted);
+                Ok(request)
+            };
+            let page = bounded_page(&self.client, &mut limit, request).await?;
+            let page: VersionPage = serde_json::from_slice(&page).map_err(Error::SerdeError)?;
+            let entry = |VersionedItem { metadata: it }| {
+                let key = Key::of((&it.namespace, &it.name));
+                (key, number(&it.resource_version))
+            };
+            (inventory.objects).extend(page.items.into_iter().flatten().map(entry));
+            inventory.version = page.metadata.resource_version.as_deref().and_then(number);
+            continue_token = page.metadata.continue_.filter(|it| !it.is_empty());
+            if continue_token.is_none() {
+                return Ok(inventory);
+            }
         }
-        let request = self.requests.list(&self.list_params(Some(1)));
-        let mut request = request.map_err(Error::BuildRequest)?;
-        let accepted = HeaderValue::from_static(METADATA_IF_OFFERED);
-        request.headers_mut().insert(ACCEPT, accepted);
-        let list = read_list(&self.client, request, || usize::MAX).await?;
-        let list: List = serde_json::from_slice(&list).map_err(Error::SerdeError)?;
-        let current = list.metadata.resource_version;
-        let current = current.and_then(|it| it.parse::<u64>().ok());
-        Ok(current
-            .zip(version.parse().ok())
-            .is_some_and(|(now, seen)| now < seen))
     }
 
     fn list_params(&self, limit: Option<u32>) -> ListParams {
@@ -224,6 +233,26 @@ impl Collection {
     pub(crate) fn timeout_seconds(&self) -> u32 {
         self.config.timeout.unwrap_or(DEFAULT_TIMEOUT_SECONDS)
     }
+}
+
+/// What an [`Inventory`] needs of a page.
+#[derive(Deserialize)]
+struct VersionPage {
+    metadata: ListMeta,
+    items: Option<Vec<VersionedItem>>,
+}
+
+#[derive(Deserialize)]
+struct VersionedItem {
+    metadata: VersionedName,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct VersionedName {
+    namespace: String,
+    name: String,
+    resource_version: String,
 }
 
 fn offering_packing(mut request: http::Request<Vec<u8>>) -> http::Request<Vec<u8>> {

@@ -9,6 +9,7 @@ mod client;
 mod collection;
 mod credentials;
 mod deadline;
+mod delivered;
 mod event_reader;
 mod go_escapes;
 mod kubeconfig;

@@ -19,10 +19,11 @@ use kube::runtime::watcher::{Config, Error, Event, Result};
 use kube::{Api, Resource};
 use muster_net::packing::{Damaged, Mode, Unpacker};
 use serde::de::DeserializeOwned;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::buffering::Buffering;
 use crate::collection::Collection;
+use crate::delivered::Delivered;
 use crate::event_reader::EventReader;
 use crate::object::{AnyObject, Page, Versioned};
 use crate::sparing::{MAX_OBJECTS, Sparing};
@@ -88,6 +89,7 @@ pub fn list_watch(collection: Arc<Collection>, accepted: Arc<AtomicBool>) -> Ste
         accepted,
         version: String::new(),
         was_cut_off: false,
+        delivered: Delivered::default(),
         opened: Instant::now(),
         short_watches: 0,
         unpacker: Unpacker::default(),
@@ -98,13 +100,11 @@ pub fn list_watch(collection: Arc<Collection>, accepted: Arc<AtomicBool>) -> Ste
     });
     stream::unfold(watch, |mut watch| async {
         let event = watch.next().await;
-        if event.as_ref().is_err_and(needs_relist) {
-            watch.enter(State::Start);
-        } else if event
-            .as_ref()
-            .is_err_and(|error| answer_of(error).is_none())
-        {
-            watch.was_cut_off = true;
+        match &event {
+            Ok(step) => watch.delivered.note(step),
+            Err(error) if needs_relist(error) => watch.enter(State::Start),
+            // A proxy answers for a server that is down.
+            Err(error) => watch.was_cut_off |= answer_of(error).is_none_or(|it| it.code >= 500),
         }
         Some((event, watch))
     })
@@ -130,6 +130,7 @@ struct ListWatch {
     version: String,
     /// Whether the server may have been restored since it gave out that version.
     was_cut_off: bool,
+    delivered: Delivered,
     /// When the latest watch was opened.
     opened: Instant,
     /// How many watches in a row have ended at once, since the last change.
@@ -170,8 +171,9 @@ impl ListWatch {
                     Box::pin(self.list(page)).await?;
                 }
                 State::Resuming if self.was_cut_off => {
-                    let is_behind = Box::pin(self.collection.is_behind(&self.version)).await;
-                    if is_behind.map_err(Error::WatchStartFailed)? {
+                    let server = Box::pin(self.collection.inventory()).await;
+                    let server = server.map_err(Error::WatchStartFailed)?;
+                    if !self.delivered.can_resume(&self.version, &server) {
                         self.enter(State::Start);
                     }
                     self.was_cut_off = false;
@@ -179,7 +181,16 @@ impl ListWatch {
                 State::Resuming => Box::pin(self.open()).await?,
                 State::Watching(reader) => {
                     let decoder = self.collection.decoder.object;
-                    let Some(event) = reader.next(decoder, &mut self.unpacker).await else {
+                    let event = reader.next(decoder, &mut self.unpacker);
+                    let event = match self.delivered.deadline() {
+                        Some(deadline) => Box::pin(timeout_at(deadline, event)).await,
+                        None => Ok(event.await),
+                    };
+                    let Ok(event) = event else {
+                        self.enter(State::Start);
+                        continue;
+                    };
+                    let Some(event) = event else {
                         let has_gone_silent = reader.has_gone_silent;
                         self.enter(State::Resuming);
                         if has_gone_silent {
@@ -442,7 +453,7 @@ mod tests {
             page("4", "more"),
             page("4", ""),
             (403, status(403).to_string()),
-            (502, "bad gateway".to_owned()),
+            (400, "bad request".to_owned()),
             events(&[]),
             events(&[("ADDED", object("5")), ("MODIFIED", object("6"))]),
             events(&[("DELETED", object("7"))]),

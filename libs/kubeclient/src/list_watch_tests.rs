@@ -74,7 +74,7 @@ fn version(object: &Value) -> usize {
 }
 
 fn metadata(object: &Value) -> Value {
-    json!({"metadata": object["metadata"]})
+    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": object["metadata"]})
 }
 
 #[derive(Default)]
@@ -85,6 +85,9 @@ struct Server {
     /// With whether it has only metadata.
     watch: Option<(mpsc::UnboundedSender<Bytes>, bool)>,
     fails_next_read: bool,
+    is_down: bool,
+    /// How many events the backup has.
+    backup: usize,
     reads: usize,
 }
 
@@ -126,6 +129,35 @@ impl Server {
         object
     }
 
+    /// Drops the watch, and the requests that follow, as a stopped server does.
+    fn stop(&mut self) {
+        (self.watch, self.is_down) = (None, true);
+    }
+
+    /// Goes back to the backup, and gives out the later versions again.
+    fn restore(&mut self) {
+        self.events.truncate(self.backup);
+        self.objects.clear();
+        for (kind, object) in &self.events {
+            let name = object["metadata"]["name"].as_str().unwrap().to_owned();
+            match *kind {
+                "DELETED" => self.objects.remove(&name),
+                "BOOKMARK" => None,
+                _ => self.objects.insert(name, object.clone()),
+            };
+        }
+    }
+
+    /// Uses up versions, as changes of other types do.
+    fn advance(&mut self, versions: u8) {
+        for _ in 0..versions {
+            let version = (self.events.len() + 1).to_string();
+            let bookmark = json!({"apiVersion": "v1", "kind": "ConfigMap",
+                "metadata": {"name": "", "resourceVersion": version}});
+            self.events.push(("BOOKMARK", bookmark));
+        }
+    }
+
     fn answer(&mut self, request: &http::Request<Body>) -> (u16, Chunks) {
         let accept = request.headers().get(ACCEPT);
         let only_metadata = accept.is_some_and(|it| it.to_str().unwrap().contains("Metadata"));
@@ -136,6 +168,9 @@ impl Server {
                 whole(json!({"kind": "Status", "code": code}).to_string()),
             )
         };
+        if self.is_down {
+            return failure(503);
+        }
         if let Some((_, name)) = request.uri().path().split_once("configmaps/") {
             self.reads += 1;
             return match self.objects.get(name) {
@@ -157,13 +192,13 @@ impl Server {
             "apiVersion": "v1", "kind": "List", "items": self.objects.values().collect::<Vec<_>>()});
         if only_metadata {
             list["kind"] = "PartialObjectMetadataList".into();
-            list["items"] = self
-                .objects
-                .values()
-                .take(MAX_OBJECTS)
-                .map(metadata)
-                .collect();
-            list["metadata"]["continue"] = json!((self.objects.len() > MAX_OBJECTS).then_some("x"));
+            let mut parameters = query.split('&');
+            let first = parameters.find_map(|it| it.strip_prefix("continue="));
+            let first: usize = first.map_or(0, |it| it.parse().unwrap());
+            let page = self.objects.values().skip(first).take(MAX_OBJECTS);
+            list["items"] = page.map(metadata).collect();
+            let next = Some(first + MAX_OBJECTS).filter(|it| *it < self.objects.len());
+            list["metadata"]["continue"] = json!(next.map(|it| it.to_string()));
         }
         (200, whole(list.to_string()))
     }
@@ -309,5 +344,77 @@ async fn changes_pass_a_proxy_that_holds_each_response_until_its_end() {
             matches!(step, Ok(Some(Ok(crate::Step::Added(_))))),
             "{step:?}"
         );
+    }
+}
+
+/// A change of an object, and whether it deletes the object.
+fn changes() -> impl Strategy<Value = Vec<(u8, bool)>> {
+    prop::collection::vec((0..4_u8, prop::bool::weighted(0.3)), 0..5)
+}
+
+/// Returns how many lists the consumer gets after an outage. `changes` are those before the backup,
+/// after it, and while the consumer is cut off.
+async fn lists_after_an_outage(
+    changes: [Vec<(u8, bool)>; 3],
+    (is_restored, is_large, is_sparing): (bool, bool, bool),
+    versions: u8,
+) -> usize {
+    let server = Arc::<Mutex<Server>>::default();
+    let shared = Arc::clone(&server);
+    let mut collection = collection(move |request| shared.lock().unwrap().answer(request));
+    if is_sparing {
+        collection = collection.without_echoes(OwnWrites::default());
+    }
+    let lists = Arc::new(Mutex::new(0));
+    let counter = Arc::clone(&lists);
+    let mut steps = (list_watch(Arc::new(collection), Arc::default()))
+        .inspect(move |it| {
+            *counter.lock().unwrap() += usize::from(matches!(it, Ok(crate::Step::Listing)));
+        })
+        .boxed();
+    let (server, mut seen) = (|| server.lock().unwrap(), BTreeMap::new());
+    let [before, after, unseen] = changes.map(|changes| {
+        move || {
+            for (name, removes) in changes {
+                server().write(&format!("x{name}"), removes);
+            }
+        }
+    });
+    for name in 0..usize::from(is_large) * MAX_OBJECTS {
+        server().write(&format!("n{name}"), false);
+    }
+    before();
+    let backup = server().events.len();
+    server().backup = backup;
+    follow(&mut steps, &mut seen).await;
+    after();
+    follow(&mut steps, &mut seen).await;
+
+    server().stop();
+    while steps.next().await.unwrap().is_ok() {}
+    if is_restored {
+        server().restore();
+    }
+    unseen();
+    server().advance(versions);
+    server().is_down = false;
+    for _ in 0..3 {
+        follow(&mut steps, &mut seen).await;
+    }
+    assert_eq!(seen, server().objects);
+    *lists.lock().unwrap() - 1
+}
+
+proptest! {
+    #[test]
+    fn after_an_outage_a_watch_has_what_the_server_has_and_lists_only_after_a_restore(
+        changes in [changes(), changes(), changes()],
+        kind in any::<(bool, bool, bool)>(),
+        versions in 0..6_u8,
+    ) {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+        let lists = runtime.block_on(lists_after_an_outage(changes, kind, versions));
+        prop_assert!(lists <= usize::from(kind.0), "{lists} lists");
     }
 }

@@ -7,10 +7,15 @@ use kube::Resource;
 use kube::api::{ObjectList, ObjectMeta};
 use serde::de::DeserializeOwned;
 
+use crate::delivered::Key;
+
 /// An object that a watch can resume from.
 pub trait Versioned: Any + Send {
     /// Returns its `metadata.resourceVersion`.
     fn resource_version(&self) -> Option<&str>;
+
+    /// Returns its namespace, which may be empty, and its name.
+    fn namespace_and_name(&self) -> (&str, &str);
 
     /// Returns its metadata, if it keeps that.
     fn metadata(&self) -> Option<&ObjectMeta> {
@@ -21,6 +26,14 @@ pub trait Versioned: Any + Send {
 impl<K: Resource + Send + 'static> Versioned for K {
     fn resource_version(&self) -> Option<&str> {
         self.meta().resource_version.as_deref()
+    }
+
+    fn namespace_and_name(&self) -> (&str, &str) {
+        let (namespace, name) = (&self.meta().namespace, &self.meta().name);
+        (
+            namespace.as_deref().unwrap_or_default(),
+            name.as_deref().unwrap_or_default(),
+        )
     }
 
     fn metadata(&self) -> Option<&ObjectMeta> {
@@ -60,8 +73,11 @@ impl AnyObject {
     }
 
     pub(crate) fn name(&self) -> &str {
-        let name = self.0.metadata().and_then(|it| it.name.as_deref());
-        name.unwrap_or_default()
+        self.0.namespace_and_name().1
+    }
+
+    pub(crate) fn key(&self) -> Key {
+        Key::of(self.0.namespace_and_name())
     }
 
     pub(crate) fn uid(&self) -> &str {

@@ -85,6 +85,10 @@ impl Versioned for Item {
     fn resource_version(&self) -> Option<&str> {
         Some(&self.resource_version)
     }
+
+    fn namespace_and_name(&self) -> (&str, &str) {
+        (&self.namespace, &self.name)
+    }
 }
 
 /// The items of a list, ordered by namespace and name.

@@ -23,7 +23,7 @@ async fn a_silent_connection_is_replaced_within_90_seconds() {
     world.write("a", "x", "1", json!({})).await;
     world.expect_events("one", &["CREATE x"]).await;
     assert!(before.elapsed() < Duration::from_secs(90));
-    // That list has a single item, and shows whether the server was restored meanwhile.
+    // That list has only metadata, and shows whether the server was restored meanwhile.
     assert_eq!(world.gate.asked(MAPS_OF_A, false).len(), lists + 1);
     world.end().await;
 }
@@ -38,13 +38,8 @@ async fn changes_during_a_disconnect_are_delivered_once() {
         }
         let mut events = vec!["CREATE a", "CREATE b", "CREATE c"];
         world.expect_events("one", &events).await;
-        // A request for one object only checks that the server has not been restored.
-        let full_lists = || {
-            let is_full = |query: &&String| !query.split('&').any(|it| it == "limit=1");
-            let asked = world.gate.asked(MAPS_OF_A, false);
-            asked.iter().filter(is_full).count()
-        };
-        let lists = full_lists();
+        let all_lists = || world.gate.asked(MAPS_OF_A, false).len();
+        let lists = all_lists();
         world.gate.refuse(MAPS_OF_A, 503);
         world.gate.break_watches(WatchFault::Cut);
         world.delete("a", "a").await;
@@ -63,7 +58,8 @@ async fn changes_during_a_disconnect_are_delivered_once() {
         world.expect_events("one", &events).await;
         sleep(Duration::from_secs(100)).await;
         world.expect_events("one", &events).await;
-        assert_eq!(full_lists() - lists, usize::from(too_old));
+        // One list has only metadata, and shows that the server has not been restored.
+        assert_eq!(all_lists() - lists, 1 + usize::from(too_old));
         world.end().await;
     }
 }
