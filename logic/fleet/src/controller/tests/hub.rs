@@ -74,6 +74,14 @@ pub(super) fn changed_cluster(request: &Request) -> Option<&ClusterName> {
     (!is_label).then_some(&write.key.cluster)
 }
 
+/// Returns whether a request stores a new revision.
+pub(super) fn creates_revision(request: &Request) -> bool {
+    let Request::WriteRevision(request) = request else {
+        return false;
+    };
+    matches!(request.write, RevisionWrite::Create { .. })
+}
+
 impl Hub {
     /// Returns a set that is about to roll out the old image for the first time.
     pub(super) fn empty(

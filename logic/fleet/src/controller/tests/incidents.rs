@@ -11,7 +11,7 @@ use muster_contract::wanted::ObjectHash;
 use serde_json::json;
 
 use super::api::{Spec, WRONG_FOLDER};
-use super::hub::{Fate, Groups, Hub, NEW, NEWER, OLD};
+use super::hub::{Fate, Groups, Hub, NEW, NEWER, OLD, creates_revision};
 use crate::controller::Input;
 use crate::release::{RELEASE_ANNOTATION, Refusal, State, shrinkage_approval};
 use crate::replicaset::tests::basics::{in_groups, key};
@@ -494,6 +494,50 @@ fn an_overtaken_undo_outlasts_a_restart_before_its_revision_is_stored() {
         hub.finish();
         assert_eq!((hub.images(), hub.passwords()), (expected, [2; 3]));
     }
+}
+
+/// Returns a set with an overtaken undo. Its next request stores the revision of that undo.
+fn about_to_store_an_undo() -> Hub {
+    let mut hub = undone_without_a_hub(NEWER);
+    hub.ask();
+    while !creates_revision(&hub.pending[0]) {
+        hub.end(0, Fate::Served);
+        hub.ask();
+    }
+    hub
+}
+
+#[test]
+fn an_overtaken_undo_outlasts_a_lost_write_of_its_revision() {
+    let mut hub = about_to_store_an_undo();
+    hub.end(0, Fate::Lost);
+    hub.finish();
+    assert_eq!((hub.images(), hub.passwords()), ([NEWER, OLD, OLD], [2; 3]));
+}
+
+#[test]
+fn an_overtaken_undo_outlasts_a_crash_and_another_rotation() {
+    let mut hub = about_to_store_an_undo();
+    hub.is_down = true;
+    hub.rotate();
+    hub.restart();
+    hub.finish();
+    assert_eq!((hub.images(), hub.passwords()), ([NEWER, OLD, OLD], [3; 3]));
+}
+
+#[test]
+fn no_cluster_goes_back_past_a_lost_revision_to_an_old_password() {
+    let mut hub = gated();
+    hub.complete();
+    hub.rotate();
+    hub.complete();
+    hub.roll_out(NEWER);
+    assert_eq!(hub.write(), "a");
+    hub.api.revisions.retain(|it| it.0.number != 3);
+    hub.restart();
+    hub.report("a", "APD");
+    hub.finish();
+    assert_eq!((hub.images(), hub.passwords()), ([NEWER, NEW, NEW], [2; 3]));
 }
 
 #[test]

@@ -13,7 +13,7 @@ mod step;
 mod world;
 
 use search::{explore, walk};
-use step::{Budget, Image, Reach, Step};
+use step::{Budget, Image, Mishap, Reach, Step};
 use world::{Kind, World};
 
 fn search(kind: Kind, commands: u32, disturbances: u32, reach: Reach) {
@@ -46,13 +46,9 @@ fn three_commands_deep_with_a_disturbance() {
     search(Kind::Manual, 3, 1, Reach::Core);
 }
 
-#[test]
-fn after_an_undo_that_the_hub_has_not_seen() {
-    let budget = Budget {
-        commands: 4,
-        disturbances: 1,
-        reach: Reach::Wide,
-    };
+/// Returns a world with a new image and a new password, whose image a user has undone while the hub is
+/// down. That takes three commands and one disturbance.
+fn undone_without_a_hub(budget: Budget) -> World {
     let mut world = World::new(Kind::Manual, budget);
     for step in [Step::Apply(Image::Good), Step::Rotate] {
         world.take(step).unwrap();
@@ -63,7 +59,32 @@ fn after_an_undo_that_the_hub_has_not_seen() {
     for step in [Step::StopHub, Step::Undo(None)] {
         world.take(step).unwrap();
     }
+    world
+}
+
+#[test]
+fn after_an_undo_that_the_hub_has_not_seen() {
+    let world = undone_without_a_hub(Budget {
+        commands: 4,
+        disturbances: 1,
+        reach: Reach::Wide,
+    });
     explore(&world).unwrap_or_else(|it| panic!("{it}"));
+}
+
+#[test]
+fn after_an_undo_whose_revision_is_not_stored() {
+    for mishap in [Mishap::Lost, Mishap::Crash] {
+        let mut world = undone_without_a_hub(Budget {
+            commands: 5,
+            disturbances: 2,
+            reach: Reach::Core,
+        });
+        for step in [Step::Apply(Image::HangsInProd), Step::Store(mishap)] {
+            world.take(step).unwrap();
+        }
+        explore(&world).unwrap_or_else(|it| panic!("{it}"));
+    }
 }
 
 #[test]

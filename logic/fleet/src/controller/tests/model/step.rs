@@ -30,6 +30,15 @@ pub(super) enum Fault {
     Crash,
 }
 
+/// What keeps the next new revision from being stored. It outlasts [`Step::Heal`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Mishap {
+    /// Its first write is lost, and the hub goes on.
+    Lost,
+    /// The hub stops just before that write.
+    Crash,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     Deliver,
@@ -67,6 +76,8 @@ pub(super) enum Step {
     FallSick(usize),
     StopHub,
     Network(Fault),
+    /// A search does not choose it, but can start after it.
+    Store(Mishap),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

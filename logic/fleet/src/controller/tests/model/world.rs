@@ -11,8 +11,8 @@ use muster_api::constants::{self as names, CATCH_UP_LABEL};
 use serde_json::{Value, json};
 
 use super::oracle::{Agent, Oracle};
-use super::step::{Budget, Cost, Fault, Image, Reach, Step};
-use crate::controller::tests::hub::{Fate, Hub};
+use super::step::{Budget, Cost, Fault, Image, Mishap, Reach, Step};
+use crate::controller::tests::hub::{Fate, Hub, creates_revision};
 use crate::controller::{Input, Request};
 use crate::release::Way;
 use crate::replicaset::tests::basics::{in_groups, key};
@@ -78,6 +78,7 @@ pub(super) struct World {
     oracle: Oracle,
     budget: Budget,
     fault: Option<Fault>,
+    mishap: Option<Mishap>,
 }
 
 impl World {
@@ -97,6 +98,7 @@ impl World {
             hub,
             budget,
             fault: None,
+            mishap: None,
         };
         world.place();
         world.reconcile(false).unwrap();
@@ -319,6 +321,7 @@ impl World {
                 hub.pending.clear();
             }
             Step::Network(fault) => self.fault = Some(fault),
+            Step::Store(mishap) => self.mishap = Some(mishap),
             _ => {}
         }
     }
@@ -366,7 +369,14 @@ impl World {
                 continue;
             };
             let is_record = matches!(self.hub.pending[position], Request::Record(..));
+            let is_revision = creates_revision(&self.hub.pending[position]);
+            let mishap = self.mishap.take_if(|_| is_revision);
+            if mishap == Some(Mishap::Crash) {
+                self.perform(Step::StopHub);
+                return Ok(());
+            }
             let fate = match self.fault {
+                _ if mishap.is_some() => Fate::Lost,
                 Some(Fault::Fail(fate)) if round % 3 == 0 && round < 60 => fate,
                 _ => Fate::Served,
             };
@@ -461,6 +471,7 @@ impl World {
         };
         let (api, set) = (&hub.api, hub.set());
         (self.budget, self.fault, hub.is_down, hub.pending.len()).hash(&mut hasher);
+        self.mishap.hash(&mut hasher);
         (
             api.spec.image,
             api.spec.options.get(REFUSED).is_some(),
