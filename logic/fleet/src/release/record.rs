@@ -278,10 +278,20 @@ impl Releases {
     }
 
     /// Returns the releases that have not failed, and whose revisions are not gone.
+    ///
+    /// If the newest proven one lacks its revision, no older one with values of Secrets replaces it,
+    /// because those values may have been revoked.
     pub(super) fn available(&self, history: &History) -> impl Iterator<Item = &Release> {
+        let is_current = move |it: &Release| it.revision == self.current.revision;
+        let proven = self.all().find(|it| it.is_proven());
+        let lost = proven.filter(|it| !is_current(it) && history.lacks(it.revision));
+        let floor = lost.map_or(0, |it| it.number);
         self.all().filter(move |it| {
+            let has_old_secrets = it.number < floor
+                && (history.get(it.revision))
+                    .is_some_and(|stored| stored.freshness.secrets().next().is_some());
             it.state != State::Failed
-                && (it.revision == self.current.revision || !history.lacks(it.revision))
+                && (is_current(it) || !history.lacks(it.revision) && !has_old_secrets)
         })
     }
 
