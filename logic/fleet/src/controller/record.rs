@@ -205,9 +205,9 @@ impl Controller {
         Some(self.renew(to.revision, freshness))
     }
 
-    /// Returns whether the next release must wait for the revision of an undo to be stored. Only the
-    /// current revision is ever stored, and without it the clusters would return to older values.
-    fn is_storing_undo(&mut self) -> bool {
+    /// Returns whether the next release must wait for the revision of an undo to be stored, so that the
+    /// undo outlasts a restart. If a restart has lost that revision, also returns what replaces it.
+    fn unstored_undo(&mut self) -> (bool, Option<Candidate>) {
         let (policy, history) = (self.set.policy(), self.set.history());
         let current = policy.releases.as_ref().map(|it| &it.current);
         let current = current.filter(|it| {
@@ -219,17 +219,23 @@ impl Controller {
                 && self.revisions.error.is_none()
         });
         let Some((revision, undo)) = current.and_then(|it| Some((it.revision, it.undo?))) else {
-            return false;
+            return (false, None);
         };
-        // After a restart of the hub, its blueprint has to be made again.
-        let is_reading = matches!(self.overtaken(undo.to), Some(None));
-        is_reading || self.set.template_id() == Some(revision) && self.shelf.get(revision).is_some()
+        // After a restart of the hub, its blueprint has to be made again. That gives another revision
+        // if a Secret has changed meanwhile.
+        let remade = self.overtaken(undo.to);
+        let is_reading = matches!(remade, Some(None));
+        if self.shelf.get(revision).is_none() {
+            return (is_reading, remade.flatten());
+        }
+        (is_reading || self.set.template_id() == Some(revision), None)
     }
 
     fn next_change(&mut self, set: &ObjectMeta, now: Timestamp) -> (Option<Change>, bool) {
         let refreshed = self.refreshed();
         let overtaken = self.pending_undo().and_then(|it| self.overtaken(it.to));
-        let awaits_undo = matches!(overtaken, Some(None)) || self.is_storing_undo();
+        let (is_storing, remade) = self.unstored_undo();
+        let awaits_undo = matches!(overtaken, Some(None)) || is_storing;
         self.record.awaits_undo = awaits_undo;
         let overtaken = overtaken.flatten();
         let is_reading = awaits_undo || refreshed.as_ref().is_some_and(Option::is_none);
@@ -244,6 +250,7 @@ impl Controller {
             refreshed: refreshed.as_ref().map(Candidate::spec),
             undo,
             overtaken: overtaken.as_ref().map(Candidate::spec),
+            remade: remade.as_ref().map(Candidate::spec),
             awaits_undo,
             user: signature.as_ref().and_then(|it| it.user.as_deref()),
             rolls_back: policy.rolls_back,

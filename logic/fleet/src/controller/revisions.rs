@@ -29,7 +29,7 @@ impl Controller {
         let request = if self.revisions.known.is_none() {
             Some(Request::ListRevisions)
         } else if self.set.has_record() && (!self.record.holds_works || self.record.awaits_undo) {
-            let write = self.next_revision_write();
+            let write = self.next_revision_write().or_else(|| self.late_undo());
             self.revisions.is_dirty = false;
             self.revisions.error.take_if(|_| write.is_none());
             write.map(|it| Request::WriteRevision(it.into()))
@@ -81,6 +81,34 @@ impl Controller {
             described_by,
             blueprint,
             write,
+        })
+    }
+
+    /// Stores the revision of an undo that another release has followed, because its write had failed.
+    fn late_undo(&self) -> Option<RevisionRequest> {
+        let (view, known, policy) = (self.object()?, self.revisions()?, self.set.policy());
+        let (releases, history) = (policy.releases.as_deref()?, self.set.history());
+        let undo = releases.all().find(|it| it.is_proven())?;
+        // Otherwise the history limit would delete it again.
+        let is_kept = policy.is_guarded() || self.history_limit() != Ok(0);
+        let is_earlier = undo.revision != releases.current.revision;
+        if !(undo.is_return() && is_earlier && is_kept && history.lacks(undo.revision)) {
+            return None;
+        }
+        let blueprint = self.shelf.get(undo.revision)?;
+        let uid = view.metadata.uid.as_deref().unwrap_or_default();
+        let name = revision_name(&self.name, uid, &blueprint.hash());
+        if known.iter().any(|it| it.name == name) {
+            return None;
+        }
+        let number = undo.number.into();
+        Some(RevisionRequest {
+            write: RevisionWrite::Create { name, number },
+            described_by: None,
+            blueprint: Some(Arc::clone(blueprint)),
+            releases: None,
+            unused_parts: Vec::new(),
+            used_secrets: None,
         })
     }
 

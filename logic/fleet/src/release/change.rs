@@ -45,6 +45,8 @@ pub struct Request<'a> {
     pub undo: Option<UndoOrder>,
     /// If the spec no longer has the manifests of that undo, those with the present values of Secrets.
     pub overtaken: Option<Spec<'a>>,
+    /// If the current release is an undo whose revision is lost, its manifests with the present values.
+    pub remade: Option<Spec<'a>>,
     /// Whether no release may start, because the revision of an undo has yet to be read or stored.
     pub awaits_undo: bool,
     /// Who has made the last change.

@@ -183,6 +183,11 @@ impl<C: Clusters> Next<'_, C> {
             return Some(started);
         }
         let is_retry = record.is_retried(request);
+        if let Some(mut remade) = request.remade.filter(|_| !is_retry) {
+            // With the same manifests, the new release continues the undo.
+            remade.manifests = current.manifests;
+            return Some((self.release(&remade), Expiry::Nothing));
+        }
         if !is_retry && record.bars(spec.revision, spec.manifests) {
             // The values of Secrets and the restarts go on, with the manifests that work.
             let refreshed = request.refreshed?;

@@ -78,11 +78,16 @@ impl ReplicaSet {
         }
         let was_known = matches!(self.history, History::Known(_));
         let has_lost = (self.history.all()).any(|it| history.lacks(RevisionId::of(&it.hash)));
+        let has_regained = self.policy.releases.iter().any(|all| {
+            let mut earlier = all.revisions().filter(|it| *it != all.current.revision);
+            earlier.any(|it| self.history.lacks(it) && !history.lacks(it))
+        });
+        let moves_stable = !was_known || has_lost || has_regained;
         self.history = history;
         let template = self.template_hash();
         let mut works = self.works.values();
         if self.failure().is_some()
-            || (!was_known || has_lost) && works.any(|it| Some(it.facts.spec_hash) != template)
+            || moves_stable && works.any(|it| Some(it.facts.spec_hash) != template)
         {
             self.rebuild(false);
         } else if !self.transit.is_empty() {
