@@ -880,6 +880,24 @@ async fn an_agent_tracks_source_presence() {
     seen_since.wait_for(Option::is_some).await.unwrap();
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_agent_is_behind_after_a_spec_that_was_held_up() {
+    let (bus, local) = (Loopback::new(), store());
+    let client = agent_of("edge-a", &local);
+    let _agent = client.subscribe(&bus);
+    let lag = client.lag();
+    assert_eq!(lag.caught_up().now_or_never(), Some(()));
+    let spec = hub("hub").send(Action::CreateRequest, &thing("one", "edge-a"));
+    let mut spec = spec.unwrap();
+    let mut properties = spec.message.properties.iter_mut();
+    let time = properties.find(|it| it.0 == "ce-time").unwrap();
+    time.1 = Timestamp::UNIX_EPOCH.to_string();
+    RawClient::open(&bus, &[]).send(spec).await;
+    until(&local, "it is stored", |it| !it.list().is_empty()).await;
+    assert_eq!(lag.caught_up().now_or_never(), None);
+    lag.caught_up().await;
+}
+
 /// Every agent gets a broadcast, so a fleet that connects would cost its size squared.
 #[tokio::test(start_paused = true)]
 async fn a_source_does_not_broadcast_its_presence_for_each_agent() {

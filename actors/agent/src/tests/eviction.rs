@@ -111,6 +111,7 @@ async fn without_a_source_nothing_is_evicted() {
     let hub_link = HubLink {
         state,
         source_active,
+        lag: Lag::default(),
     };
     let world = AgentFixture::linked(|settings| settings.eviction_grace = GRACE, hub_link).await;
     let record = new_record(HUB_ID, &hub_hash(HUB_ID), "fakework");

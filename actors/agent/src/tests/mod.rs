@@ -50,7 +50,7 @@ use muster_apiserver::{ApiServer, ApiServerBuilder, Authorization, GarbageCollec
 use muster_contract::applied_work::{applied_work_name, hub_hash};
 use muster_runtime::supervision::stop;
 use muster_testing::{Fault, Gate, Wait, World};
-use muster_workclient::events::{ConnectionState, HubLink};
+use muster_workclient::events::{ConnectionState, HubLink, Lag};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::watch;
