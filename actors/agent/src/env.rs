@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 use muster_api::ClusterName;
+use muster_workclient::events::Lag;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -25,6 +26,8 @@ use crate::{AgentDeps, AgentSettings};
 pub(crate) struct Env {
     pub(crate) cluster: ClusterName,
     pub(crate) hub: Hub,
+    /// Over a bus, `hub` is a copy that can be behind.
+    pub(crate) lag: Option<Lag>,
     pub(crate) spoke: Spoke,
     pub(crate) writer: Writer,
     pub(crate) identity: Identity,
@@ -95,6 +98,7 @@ impl Env {
         Self {
             cluster: deps.cluster.clone(),
             hub: Hub::new(deps.hub.clone(), &deps.cluster),
+            lag: deps.hub_link.as_ref().map(|it| it.lag.clone()),
             writer: Writer::new(deps.spoke.clone(), spoke.clone()),
             spoke,
             identity: Identity {

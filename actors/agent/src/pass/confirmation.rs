@@ -1,7 +1,7 @@
 //! Asks the hub whether a set's new spec still stands, before anything of it runs.
 //!
 //! A watch that was cut or held up brings every state that it has missed, also one that the hub has
-//! withdrawn since.
+//! withdrawn since. So does a bus. There, the agent's own copy answers, once that has caught up.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use muster_api::conditions::find;
 use muster_api::constants::WORK_APPLIED;
 use tokio::time::Instant;
 
-use crate::env::{Env, HubLiveness};
+use crate::env::Env;
 use crate::pass::memory::{Doubt, Memory};
 use crate::work::Work;
 
@@ -23,12 +23,7 @@ const ANSWER_LIFETIME: Duration = Duration::from_secs(2);
 /// Returns whether the pass has to wait for a newer spec, or for the hub's answer.
 pub(super) async fn must_wait(env: &Env, work: &Work, memory: &mut Memory) -> bool {
     let doubt = memory.doubt.take();
-    // Over a bus, the request would only reach the agent's own copy.
-    if work.set().is_none()
-        || env.liveness() != HubLiveness::Always
-        || memory.is_of(work)
-        || has_begun(work)
-    {
+    if work.set().is_none() || memory.is_of(work) || has_begun(work) {
         return false;
     }
     if let Some(Doubt::Superseded(generation, since)) = doubt
@@ -37,7 +32,13 @@ pub(super) async fn must_wait(env: &Env, work: &Work, memory: &mut Memory) -> bo
     {
         return false;
     }
-    let answer = tokio::time::timeout(ANSWER_TIMEOUT, env.hub.generation(work)).await;
+    let question = async {
+        if let Some(lag) = &env.lag {
+            lag.caught_up().await;
+        }
+        env.hub.generation(work).await
+    };
+    let answer = tokio::time::timeout(ANSWER_TIMEOUT, question).await;
     memory.doubt = match (answer, doubt) {
         (Ok(Ok(generation)), _) => generation
             .filter(|it| *it > work.generation)

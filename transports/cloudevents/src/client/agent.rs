@@ -15,6 +15,7 @@ use tracing::debug;
 use super::connection::{Core, Subscription};
 use super::digests;
 use super::drop_log::DropLog;
+use super::lag::{Lag, LateSpec};
 use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
 use super::repeats::{Fingerprint, Repeats};
@@ -203,6 +204,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
             agent,
             store,
             source_seen_since: watch::Sender::new(None),
+            lag: Lag::default(),
             is_direct: options.is_direct,
             has_received: AtomicBool::new(false),
             drop_log: DropLog::default(),
@@ -232,6 +234,11 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
     /// goes offline.
     pub fn source_seen_since(&self) -> watch::Receiver<Option<Timestamp>> {
         self.core.side.source_seen_since.subscribe()
+    }
+
+    /// Returns a view of whether the client is reading specs that were held up.
+    pub fn lag(&self) -> Lag {
+        self.core.side.lag.clone()
     }
 
     /// Queues the status of a resource. The client sends the latest state and retries as needed.
@@ -281,6 +288,7 @@ pub(super) struct AgentSide<C, S> {
     agent: Agent<C>,
     store: Arc<S>,
     source_seen_since: watch::Sender<Option<Timestamp>>,
+    lag: Lag,
     /// See [`ClientOptions::is_direct`].
     is_direct: bool,
     /// Whether the server has sent anything but its presence on this connection.
@@ -350,6 +358,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
         &self,
         resource: C::Resource,
         replaces: Option<i64>,
+        late: Option<LateSpec>,
         outbox: &Outbox,
     ) -> Result<Handled, WriteError> {
         let codec = self.agent.codec();
@@ -393,7 +402,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
         let uid = uid.to_owned();
         match self.store.store_spec(resource).await? {
             SpecOutcome::Stored => {}
-            SpecOutcome::Storing(write) => return Ok(Handled::Storing(write)),
+            SpecOutcome::Storing(write) => return Ok(Handled::Storing(write, late)),
             SpecOutcome::SendStatus => outbox.add(&uid, OutboxEntry::Change(Action::UpdateRequest)),
         }
         Ok(Handled::Done("taken"))
@@ -431,7 +440,12 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
     ) -> Result<Handled, WriteError> {
         let message = delivery.take();
         let (fingerprint, is_absent) = (Fingerprint::of(&message), message.has_flag(ABSENT));
+        let sent: Option<Timestamp> = message.extension("time").and_then(|it| it.parse().ok());
         let received = self.agent.receive(&delivery.topic, message);
+        let is_spec = matches!(received, Ok(ToAgent::Spec(_) | ToAgent::Rewind { .. }));
+        let late = sent
+            .filter(|_| is_spec)
+            .and_then(|it| self.lag.record(Timestamp::now().duration_since(it)));
         if let Ok(received) = &received {
             let gone = matches!(
                 received,
@@ -447,9 +461,9 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
                 Ok(Handled::Done("repeated"))
             }
             Ok(ToAgent::Spec(resource)) if is_absent => self.handle_absence(&resource).await,
-            Ok(ToAgent::Spec(resource)) => self.handle_spec(*resource, None, outbox).await,
+            Ok(ToAgent::Spec(resource)) => self.handle_spec(*resource, None, late, outbox).await,
             Ok(ToAgent::Rewind { resource, from }) => {
-                self.handle_spec(*resource, Some(from), outbox).await
+                self.handle_spec(*resource, Some(from), late, outbox).await
             }
             Ok(ToAgent::ResyncRequest {
                 source,

@@ -7,6 +7,7 @@ use muster_workqueue::Retry;
 use tokio::task::JoinHandle;
 
 use super::error::{ReadError, WriteError};
+use super::lag::LateSpec;
 use super::outbox::{Outbox, OutboxEntry};
 use crate::bus::{Delivery, Session};
 use crate::{Outgoing, TopicError};
@@ -37,7 +38,7 @@ pub(super) enum Handled {
     /// The `result` metric label.
     Done(&'static str),
     /// The message was accepted, and this task is storing it.
-    Storing(JoinHandle<Result<(), WriteError>>),
+    Storing(JoinHandle<Result<(), WriteError>>, Option<LateSpec>),
 }
 
 impl Handled {
@@ -45,7 +46,11 @@ impl Handled {
     pub(super) async fn finished(self) -> Result<&'static str, WriteError> {
         match self {
             Self::Done(label) => Ok(label),
-            Self::Storing(write) => write.await.map_err(WriteError::new)?.map(|()| "taken"),
+            Self::Storing(write, late) => {
+                let stored = write.await;
+                drop(late);
+                stored.map_err(WriteError::new)?.map(|()| "taken")
+            }
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use muster_cloudevents::client::ConnectionState;
+use muster_cloudevents::client::{ConnectionState, Lag};
 use tokio::sync::watch;
 
 /// The state of an agent's link to its hub.
@@ -15,6 +15,8 @@ pub struct HubLink {
     /// When a source first sent something on the current connection. Until then, a missing work may
     /// still exist.
     pub source_active: watch::Receiver<Option<Timestamp>>,
+    /// Whether the local API is behind the hub, because specs were held up on their way.
+    pub lag: Lag,
 }
 
 /// A view of a session's connection to a bus.

@@ -23,7 +23,7 @@ mod link;
 mod mailbox;
 mod source;
 
-pub use muster_cloudevents::client::ConnectionState;
+pub use muster_cloudevents::client::{ConnectionState, Lag};
 
 pub use agent::{AgentEvents, AgentMessage, AgentSession, AgentWorks, RECEIVED_LABEL};
 pub use copy_digest::copy_digest;

@@ -105,6 +105,7 @@ impl AgentSession {
         HubLink {
             state: self.client.state(),
             source_active: self.client.source_seen_since(),
+            lag: self.client.lag(),
         }
     }
 
