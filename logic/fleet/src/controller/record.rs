@@ -201,6 +201,12 @@ impl Controller {
         };
         let mut own = self.present()?;
         own.restarted_at = None;
+        // The stored value of a Secret that cannot be read may have been revoked.
+        let mut dropped = (stored.freshness.secrets()).filter(|it| self.pins.dropped.contains(*it));
+        if self.pins.error.is_some() && dropped.any(|it| own.secrets().all(|read| read != it)) {
+            return Some(None);
+        }
+        drop(dropped);
         let freshness = stored.freshness.renewed(&own, &secret_prefix(&self.name));
         Some(self.renew(to.revision, freshness))
     }

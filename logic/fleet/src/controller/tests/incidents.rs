@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::api::{Spec, WRONG_FOLDER};
 use super::hub::{Fate, Groups, Hub, NEW, NEWER, OLD, creates_revision};
-use crate::controller::Input;
+use crate::controller::{Input, Request};
 use crate::release::{RELEASE_ANNOTATION, Refusal, State, shrinkage_approval};
 use crate::replicaset::tests::basics::{in_groups, key};
 use crate::replicaset::{
@@ -591,6 +591,26 @@ fn a_secret_that_only_the_stable_release_refers_to_is_followed_after_an_abort() 
 fn an_overtaken_undo_has_the_present_value_of_a_secret_that_the_hotfix_drops() {
     let mut hub = undone_without_a_hub(NEWER);
     hub.set_option("secretRefs", json!([]));
+    hub.finish();
+    assert_eq!(
+        (hub.images(), hub.passwords()),
+        ([NEWER, OLD, OLD], [0, 2, 2])
+    );
+}
+
+#[test]
+fn an_overtaken_undo_waits_for_a_dropped_secret_that_cannot_be_read() {
+    let mut hub = undone_without_a_hub(NEWER);
+    hub.set_option("secretRefs", json!([]));
+    hub.api.annotations().remove("muster.dev/secretSnapshots");
+    hub.restart();
+    while hub.ask() > 0 || !hub.pending.is_empty() {
+        let is_read =
+            matches!(&hub.pending[0], Request::Pin { dropped, .. } if !dropped.is_empty());
+        hub.end(0, if is_read { Fate::Lost } else { Fate::Served });
+    }
+    assert_eq!(hub.passwords(), [2; 3]);
+    assert!(hub.retry_requests());
     hub.finish();
     assert_eq!(
         (hub.images(), hub.passwords()),
