@@ -17,6 +17,8 @@ pub(super) fn stories() -> Vec<Story> {
         a_new_password_needs_its_own_flag,
         a_takeover_replaces_no_password_even_if_the_cluster_was_not_asked,
         an_undo_brings_no_password_from_before_the_claim,
+        an_undo_keeps_the_password_and_a_rollback_restores_it,
+        an_edit_of_a_set_replaces_a_password_only_with_permission,
         a_referenced_key_rotates,
         a_password_that_was_changed_in_the_cluster_is_no_drift,
         a_printed_set_replaces_no_password,
@@ -91,12 +93,75 @@ async fn a_new_password_needs_its_own_flag(servers: Arc<Servers>) -> Result<()> 
     has(&site.exits(0, APPLY, &chart("two")).await?, &["unchanged"])?;
     is_refused(&site, "", &chart("three")).await?;
 
-    site.exits(0, "rollout undo SET", "").await?;
-    let key = site.live("secrets", "db");
-    key.has_data(json!({"password": ONE})).await?;
     let keep = format!("{APPLY} --keep-values db");
     site.exits(0, &keep, &chart("three")).await?;
-    has_password(&site, ONE).await
+    has_password(&site, TWO).await
+}
+
+async fn an_undo_keeps_the_password_and_a_rollback_restores_it(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    let replace = format!("{APPLY} --replace-secret db");
+    let mut first = secret("db", "one");
+    first["stringData"]["user"] = "two".into();
+    let first = joined(&[MAP, &documents(&[first, claim("data"), database()])]);
+    site.exits(0, APPLY, &first).await?;
+    let second = chart("two").replace("web:1", "web:2");
+    site.exits(0, &replace, &second).await?;
+
+    // The old pods get the entry that they need, and later releases of these manifests go on.
+    let key = site.live("secrets", "db");
+    for command in ["rollout undo SET", "rollout restart SET"] {
+        site.exits(0, command, "").await?;
+        site.exits(0, "rollout status SET --timeout 2m", "").await?;
+        key.has_data(json!({"password": TWO, "user": TWO})).await?;
+    }
+    let pods = workload(&site, "deployments").get().await?;
+    has(&pods["spec"].to_string(), &["web:1"])?;
+
+    // The cluster has this password already, so a fix needs no flag.
+    let fix = first.replace(r#""one""#, r#""two""#);
+    site.exits(0, APPLY, &fix).await?;
+
+    site.exits(0, &replace, &first).await?;
+    has_password(&site, ONE).await?;
+
+    let mut invalid = object("v1", "ConfigMap", "invalid");
+    invalid["data"] = json!({"no key": ""});
+    let failing = joined(&[&chart("three"), &documents(&[invalid])]);
+    site.exits(3, &format!("{replace} --progress-deadline 5s"), &failing)
+        .await?;
+    let restored = json!({"password": ONE, "user": TWO});
+    key.has_data(restored).await.map(drop)
+}
+
+async fn an_edit_of_a_set_replaces_a_password_only_with_permission(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    site.exits(0, APPLY, &chart("one")).await?;
+    let edit = async |key: Value, configs: Value| {
+        let manifests = [key, claim("data"), database()].map(|mut it| {
+            it["metadata"]["namespace"] = json!(site.name);
+            it
+        });
+        let template = json!({"workload": {"manifests": manifests}, "manifestConfigs": configs});
+        let spec = json!({"secretRefs": null, "onFailure": "Stop",
+            "manifestWorkTemplate": template});
+        let patch = json!({"spec": spec});
+        let line = format!("patch mwrs {} --type merge -p {patch}", site.name);
+        site.bed.kubectl(&line, "").await
+    };
+    edit(secret("db", "two"), json!([])).await?;
+    is_protected(&site).await?;
+    has_password(&site, ONE).await?;
+
+    let id = json!({"resource": "secrets", "namespace": site.name, "name": "db"});
+    let own = json!([{"resourceIdentifier": id, "updateStrategy": {"type": "Update"}}]);
+    edit(secret("db", "two"), own).await?;
+    let key = site.live("secrets", "db");
+    key.has_data(json!({"password": TWO})).await.map(drop)
 }
 
 async fn a_takeover_replaces_no_password_even_if_the_cluster_was_not_asked(
@@ -182,7 +247,8 @@ async fn an_undo_brings_no_password_from_before_the_claim(servers: Arc<Servers>)
     }
     site.exits(0, "rollout undo early --to-revision 1", "")
         .await?;
-    is_protected(&site).await?;
+    site.exits(0, "rollout status early --timeout 2m", "")
+        .await?;
     has_password(&site, TWO).await
 }
 

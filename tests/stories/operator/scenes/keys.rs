@@ -7,6 +7,7 @@ use super::stage::Stage;
 use crate::stories::operator::census::{CLAIM, SECRET};
 use crate::stories::operator::cloud::ROUTE;
 use crate::stories::operator::release::{self, KEY_USES};
+use crate::stories::operator::session::CERTAIN_STATUS;
 use crate::support::manifests::{claim, config_map, object, secret};
 
 /// Returns one render of a chart that generates its password.
@@ -18,11 +19,16 @@ fn chart(stage: &Stage<'_>, password: &str) -> [Value; 3] {
 
 /// Takes one of the two ways on after a refusal.
 async fn go_on(stage: &mut Stage<'_>, flags: &str) -> Result<()> {
-    let (objects, namespace) = (chart(stage, "last"), stage.namespace.clone());
     if stage.one_of([true, false]) {
-        let flags = format!("{flags} --keep-values {namespace}/login");
+        let flags = format!("{flags} --keep-values {}/login", stage.namespace);
+        let objects = chart(stage, "last");
         return stage.install(&objects, &flags).await;
     }
+    replace(stage, flags).await
+}
+
+async fn replace(stage: &mut Stage<'_>, flags: &str) -> Result<()> {
+    let (objects, namespace) = (chart(stage, "last"), stage.namespace.clone());
     let name = stage.name(SECRET, "login");
     stage.session.allow_new_values(&name);
     let flags = format!("{flags} --replace-secret {namespace}/login");
@@ -56,7 +62,32 @@ pub(super) async fn generated_password(stage: &mut Stage<'_>) -> Result<()> {
     leave(stage).await?;
     // A new set finds the data and its password in the cluster.
     let third = chart(stage, "third");
-    stage.attempt(&third, "").await
+    stage.attempt(&third, "").await?;
+    stage.turn_to("rotated");
+    Box::pin(changed_password(stage)).await
+}
+
+/// The database has a new password when its release is undone, or when someone edits the set.
+async fn changed_password(stage: &mut Stage<'_>) -> Result<()> {
+    let first = chart(stage, "first");
+    stage.install(&first, "").await?;
+    replace(stage, "").await?;
+    stage.command("rollout undo SET").await?;
+    let status = format!("muster {}", CERTAIN_STATUS.replace("SET", stage.set));
+    stage.session.must(&status).await?;
+    if stage.one_of([true, false]) {
+        stage.command("rollout restart SET").await?;
+    }
+
+    // The edited manifest has its values instead of a reference, and lacks muster's annotation.
+    let edited = chart(stage, "edited");
+    let manifests = stage.placed(edited);
+    let patch = json!({"spec": {"secretRefs": null,
+        "manifestWorkTemplate": {"workload": {"manifests": manifests}}}});
+    let line = format!("kubectl patch mwrs {} --type merge -p '{patch}'", stage.set);
+    stage.session.must(&line).await?;
+    stage.wait().await?;
+    stage.command("delete SET --timeout 5s").await
 }
 
 pub(super) async fn takeover_from_helm(stage: &mut Stage<'_>) -> Result<()> {
