@@ -21,7 +21,8 @@ use muster_contract::annotations::{
     CONSENT_ANNOTATION, EPOCH_ANNOTATION, HANDOVER_LABEL, HOOK_EVENT_ANNOTATION, HOOKS_LABEL,
     MIN_SUCCESS_ANNOTATION, NO_HOOKS_ANNOTATION, PART_LABEL, RELEASED_ANNOTATION,
     REMOVAL_ANNOTATION, ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION, SEND_BACK_ANNOTATION,
-    SET_GENERATION_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION, WANTED_ANNOTATION,
+    SET_GENERATION_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_AFTER_FAILURE, UNDO_ANNOTATION,
+    WANTED_ANNOTATION,
 };
 use muster_contract::conditions::notes::EXTENSIONS;
 use muster_contract::consent::Consent;
@@ -65,6 +66,8 @@ pub struct Work {
     pub is_rollback: bool,
     /// Whether `muster rollout undo` has chosen its spec.
     pub is_undo: bool,
+    /// Whether a failed release has brought it back to the spec of that undo.
+    pub follows_failure: bool,
     /// When it was created, by the hub's clock.
     created: Option<Timestamp>,
     /// See [`RELEASED_ANNOTATION`].
@@ -155,6 +158,7 @@ impl From<RawManifestWork> for Work {
             is_single_manifest: is_single_manifest(meta.annotations.as_ref()),
             is_rollback: is_set(ROLLBACK_ANNOTATION),
             is_undo: annotation(UNDO_ANNOTATION).is_some(),
+            follows_failure: annotation(UNDO_ANNOTATION) == Some(UNDO_AFTER_FAILURE),
             template: annotation(TEMPLATE_ANNOTATION).map(Into::into),
             min_success_seconds: annotation(MIN_SUCCESS_ANNOTATION)
                 .and_then(|it| it.parse().ok())

@@ -1,8 +1,10 @@
 //! The labels and annotations by which users, commands and the hub steer an agent.
 
-/// On a work whose spec `muster rollout undo` has brought back: `true`. On a set: from which release to
-/// which.
+/// On a work whose spec `muster rollout undo` has brought back: `true`, or `rollback` if a later release
+/// has failed. On a set: from which release to which.
 pub const UNDO_ANNOTATION: &str = "muster.dev/undo";
+/// The value of [`UNDO_ANNOTATION`] in a rollback to the release of an undo.
+pub const UNDO_AFTER_FAILURE: &str = "rollback";
 /// On a work, `"true"`: its deletion runs no hooks. A set that is being deleted passes it on.
 pub const NO_HOOKS_ANNOTATION: &str = "muster.dev/no-hooks";
 /// On the manifest of a Secret, `"true"`: a key that the cluster has keeps its value.

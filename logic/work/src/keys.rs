@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use muster_api::constants::DATA_FROM_ANNOTATION;
 use muster_contract::annotations::REPLACE_ANNOTATION;
 use muster_contract::manifest::Gvk;
 use muster_contract::secrets::is_secret;
@@ -17,6 +18,8 @@ use crate::protection::{PROTECTED_ANNOTATION, Policy};
 /// Annotation on a Secret: the claims that pods have mounted together with it. `*` stands for the
 /// ordinal of a StatefulSet's pod.
 pub const KEY_ANNOTATION: &str = "muster.dev/key-to";
+/// Annotation on a Secret: digests of the values that an undo or a rollback has not brought back.
+pub const SUPERSEDED_ANNOTATION: &str = "muster.dev/superseded-values";
 /// How the value of [`REPLACE_ANNOTATION`] starts after `--replace-secret`. The rest tells requests apart.
 pub const REQUESTED: &str = "requested";
 
@@ -235,13 +238,27 @@ pub fn request(secret: &Value) -> Option<&str> {
     text.filter(|it| it.starts_with(REQUESTED))
 }
 
+/// Returns the number of a request. That of a new or a printed set has none.
+pub fn request_number(request: &str) -> Option<i64> {
+    request
+        .strip_prefix(REQUESTED)?
+        .strip_prefix('-')?
+        .parse()
+        .ok()
+}
+
+/// Returns the Secret on the hub from which a Secret gets its values.
+pub fn source_of(secret: &Value) -> Option<&str> {
+    secret["metadata"]["annotations"][DATA_FROM_ANNOTATION].as_str()
+}
+
 /// Which values of a key its manifest may replace; see [`REPLACE_ANNOTATION`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Replacement {
     /// All, because a user has asked for that.
     Any,
-    /// Those that its own work has written, because a user who edits a set or a referenced Secret
-    /// intends that.
+    /// Those that its own work has written, if a user has rotated a referenced Secret, or has written
+    /// an update strategy for the key.
     Own,
     /// None. An unknown value of the annotation counts as this.
     Nothing,

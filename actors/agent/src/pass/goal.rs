@@ -11,6 +11,7 @@ use muster_contract::manifest::ParsedManifest;
 use muster_work::adoption;
 use muster_work::apply::runs::{self, Run, asks_for_recreation};
 use muster_work::apply::{Desired, Digest};
+use muster_work::keys::request;
 use muster_work::manifest_config::EffectiveConfig;
 use muster_work::ownership::OwnerChange;
 use muster_work::plan::goal::{Content, Disposal, Goal, KeyFacts, Past, Want};
@@ -89,6 +90,7 @@ pub(super) async fn plan<'a>(
         || part.orphans.contains(id)
         || is_create_only && keep_annotation(manifest).is_some();
     let version = completes(config.condition_rules).then(|| Digest::of(manifest));
+    let key = key_facts(pass, subject, request(manifest).is_some());
     let mut history = past(pass, subject);
     let is_guarded = subject.is_active()
         && (adoption::policy(&part.work.labels) != AdoptionPolicy::Always
@@ -146,7 +148,7 @@ pub(super) async fn plan<'a>(
         owner: OwnerChange::new(owner, !is_orphan),
         records: Arc::clone(&pass.records.names),
         labels: Arc::clone(&part.work.labels),
-        key: key_facts(pass, subject),
+        key,
         run,
         occasion: renewal.cloned(),
         disposal,
@@ -157,15 +159,18 @@ pub(super) async fn plan<'a>(
     Ok((Box::new(ObjectPlan::new(goal, history, is_new)), version))
 }
 
-fn key_facts(pass: &Pass<'_>, subject: &Subject<'_>) -> KeyFacts {
+fn key_facts(pass: &Pass<'_>, subject: &Subject<'_>, has_request: bool) -> KeyFacts {
     let id = subject.target().id();
     if !is_secret(id) {
         return KeyFacts::default();
     }
+    let first = &pass.parts[0].work;
     KeyFacts {
         claims: pass.tally.keys.claims(id.namespace, id.name),
         is_known: (pass.dry_run).is_some_and(|it| it.known.contains(&subject.at)),
         is_from_backup: subject.part.work.is_sent_back(),
+        // An undo to a later release is a retry, and repeats its request.
+        is_undone: first.is_undo && !first.follows_failure && (first.is_rollback || !has_request),
     }
 }
 

@@ -5,15 +5,13 @@
 
 use muster_api::set_options::Override;
 use muster_contract::annotations::{KEEP_VALUES_ANNOTATION, REPLACE_ANNOTATION};
-use muster_work::keys::{REQUESTED, Replacement, request};
+use muster_work::keys::{REQUESTED, Replacement, request, request_number, source_of};
 use muster_work::protection::has_kept_values;
 use serde_json::Value;
 
 use super::bundle::Bundle;
 use super::error::ApplicationError;
-use super::secret_values::{
-    EarlierValues, full_name, is_named, is_only_installed, secrets, source_of,
-};
+use super::secret_values::{EarlierValues, full_name, is_named, is_only_installed, secrets};
 use super::secrets::values_of;
 
 const REFUSED: &str = "false";
@@ -91,11 +89,24 @@ pub struct Circumstances<'a> {
 impl Circumstances<'_> {
     /// Returns the annotation for a Secret that `--replace-secret` names. An agent follows each one once.
     fn request_for(&self, secret: &Value, earlier: &EarlierValues) -> Option<String> {
-        let old = earlier.of(&full_name(secret));
-        let old = old.filter(|old| values_of(secret).is_none_or(|it| it == old.values));
-        let old = old.and_then(|it| it.replacement.clone());
-        old.filter(|it| it.starts_with(REQUESTED) && !self.has_failed && !self.takes_over)
-            .or_else(|| Some(format!("{REQUESTED}-{}", self.generation?)))
+        let (old, generation) = (earlier.of(&full_name(secret)), self.generation?);
+        let request = old.and_then(|it| it.replacement.as_deref());
+        let request = request.filter(|it| it.starts_with(REQUESTED));
+        let next = request
+            .and_then(request_number)
+            .unwrap_or(0)
+            .saturating_add(1);
+        let has_same_values = old.is_some_and(|old| {
+            values_of(secret).is_none_or(|it| it == old.values)
+                && old.source.as_deref() == source_of(secret)
+        });
+        // Only a repetition of the set's last change is the same request.
+        let is_repeat =
+            has_same_values && next >= generation && !self.has_failed && !self.takes_over;
+        Some(match request {
+            Some(request) if is_repeat => request.to_owned(),
+            _ => format!("{REQUESTED}-{}", generation.max(next)),
+        })
     }
 
     fn changes_patches_of(&self, secret: &Value) -> bool {

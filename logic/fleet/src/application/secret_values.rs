@@ -7,14 +7,13 @@ use std::fmt;
 
 use k8s_openapi::ByteString;
 use kube::ResourceExt;
-use muster_api::constants::DATA_FROM_ANNOTATION;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::SecretTarget;
 use muster_contract::annotations::{KEEP_VALUES_ANNOTATION, REPLACE_ANNOTATION};
 use muster_contract::hook_events;
 use muster_contract::manifest::Gvk;
 use muster_contract::secrets::is_secret;
-use muster_work::keys::Replacement;
+use muster_work::keys::{Replacement, source_of};
 use muster_work::plan::hook::has_policy;
 use muster_work::protection::has_kept_values;
 use muster_yaml::documents::Document;
@@ -46,6 +45,8 @@ pub struct EarlierValues {
     secrets: BTreeMap<String, Earlier>,
     /// Whether the clusters may have other values, because the set is only printed or was restored.
     pub are_doubtful: bool,
+    /// Whether an undo has brought them back, so that the clusters may have later values of a key.
+    pub are_undone: bool,
     /// Whether the user may not read the values, which then count as unchanged.
     pub are_unread: bool,
 }
@@ -71,10 +72,6 @@ pub struct ChangedSecret {
 pub fn full_name(secret: &Value) -> String {
     let text = |field| secret["metadata"][field].as_str().unwrap_or_default();
     format!("{}/{}", text("namespace"), text("name"))
-}
-
-pub(super) fn source_of(secret: &Value) -> Option<&str> {
-    secret["metadata"]["annotations"][DATA_FROM_ANNOTATION].as_str()
 }
 
 /// Returns whether a flag's `NAME` or `NAMESPACE/NAME` means a Secret.
@@ -164,7 +161,7 @@ impl EarlierValues {
             };
             let is_key = keys.has(object)
                 && !has_policy(object, "hook-succeeded")
-                && !object["metadata"]["annotations"][DATA_FROM_ANNOTATION].is_string();
+                && source_of(object).is_none();
             let mut earlier: Vec<_> = earlier.values.iter().collect();
             earlier.retain(|(key, value)| new.get(*key).map_or(is_key, |it| it != *value));
             if has_kept_values(object) {

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::error::ApplicationError;
-use crate::blueprint::{is_target, only_variables};
+use crate::blueprint::{SHIPPED, is_target, only_variables};
 use crate::stable_text::{optional, quoted};
 
 /// Collects the references of one set.
@@ -32,7 +32,7 @@ pub(super) struct Extraction<'a> {
 /// Returns how the names of the Secrets start that `muster apply` writes for a set.
 pub fn secret_prefix(set: &str) -> String {
     let stem = set.get(..200).unwrap_or(set).trim_end_matches(['.', '-']);
-    format!("{stem}-applied-")
+    format!("{stem}{SHIPPED}")
 }
 
 /// Returns the name of the Secret on the hub that has the values of a set's manifest.

@@ -49,7 +49,7 @@ pub use self::names::{Names, Objects};
 use self::patch::Patch;
 pub use self::patch::Patcher;
 pub use self::restart::{RESTARTED_ANNOTATION, is_restartable};
-pub(crate) use self::secrets::{fill as fill_secret, is_name, is_target};
+pub(crate) use self::secrets::{SHIPPED, fill as fill_secret, is_name, is_target};
 pub use self::stamp::{Stamp, differ_in_rules_only, template_id};
 pub use self::values::ClusterValues;
 use self::variables::Source;

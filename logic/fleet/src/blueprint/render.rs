@@ -168,6 +168,7 @@ impl Blueprint {
             if *within == part {
                 let secret = &mut spec["workload"]["manifests"][ordinal];
                 secrets::fill(secret, reference, data);
+                secrets::name_source(secret, reference);
                 if self.variations.substitute && !reference.variables.is_empty() {
                     // An error names the Secret and the entry. The rest is rendered already.
                     let mut texts = secret["stringData"]

@@ -1,6 +1,7 @@
 //! Gives the Secrets among the manifests the data that `secretRefs` names.
 
 use k8s_openapi::ByteString;
+use muster_api::constants::DATA_FROM_ANNOTATION;
 use muster_api::set_options::{SecretRef, SecretTarget};
 use muster_contract::manifest::Gvk;
 use muster_contract::secrets::is_secret;
@@ -8,6 +9,9 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::error::{BlueprintError, MAX_SECRET_REFS};
+
+/// Part of the name of each Secret on the hub that `muster apply` has written.
+pub(crate) const SHIPPED: &str = "-applied-";
 
 /// Returns whether a manifest is the Secret that a reference fills.
 pub(crate) fn is_target(target: &SecretTarget, manifest: &Value) -> bool {
@@ -55,6 +59,18 @@ pub(super) fn locate(
         }
     };
     references.iter().enumerate().map(find).collect()
+}
+
+/// Names the referenced Secret in a manifest, so that the agent can tell a rotation from an edit of the set.
+pub(super) fn name_source(manifest: &mut Value, reference: &SecretRef) {
+    if !reference.name.contains(SHIPPED)
+        && let Some(Value::Object(metadata)) = manifest.get_mut("metadata")
+    {
+        let annotations = metadata.entry("annotations").or_insert(Value::Null);
+        if annotations.is_object() || annotations.is_null() {
+            annotations[DATA_FROM_ANNOTATION] = reference.name.as_str().into();
+        }
+    }
 }
 
 /// Adds the entries of `data` to a Secret. They replace its own. Those with variables become text.

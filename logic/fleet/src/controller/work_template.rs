@@ -10,7 +10,8 @@ use muster_api::work::ManifestWorkStatus;
 use muster_contract::annotations::{
     CONSENT_ANNOTATION, HANDOVER_LABEL, HOOK_EVENT_ANNOTATION, MIN_SUCCESS_ANNOTATION, PART_LABEL,
     RELEASED_ANNOTATION, ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION,
-    SET_GENERATION_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_ANNOTATION, WANTED_ANNOTATION,
+    SET_GENERATION_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_AFTER_FAILURE, UNDO_ANNOTATION,
+    WANTED_ANNOTATION,
 };
 use muster_contract::consent::Consent;
 use muster_contract::safeguard::SAFEGUARD_ANNOTATION;
@@ -39,6 +40,8 @@ pub struct WorkTemplate {
     pub failure: Option<Arc<Failure>>,
     /// Whether `muster rollout undo` has brought the blueprint back.
     pub is_undo: bool,
+    /// Whether the cluster goes back because a release has failed.
+    pub follows_failure: bool,
     /// See [`HOOK_EVENT_ANNOTATION`].
     pub hook_event: Option<&'static str>,
     /// When its release has started, unless the hub has sent the cluster back to that.
@@ -146,7 +149,12 @@ impl WorkTemplate {
             self.set_generation
                 .map(|it| (SET_GENERATION_ANNOTATION, it.to_string())),
         );
-        annotations.extend(self.is_undo.then(|| (UNDO_ANNOTATION, "true".to_owned())));
+        let undo = if self.follows_failure {
+            UNDO_AFTER_FAILURE
+        } else {
+            "true"
+        };
+        annotations.extend(self.is_undo.then(|| (UNDO_ANNOTATION, undo.to_owned())));
         annotations.extend((self.hook_event).map(|it| (HOOK_EVENT_ANNOTATION, it.to_owned())));
         if let Some(time) = self.min_success_time {
             annotations.insert(TEMPLATE_ANNOTATION, template_id(&blueprint.hash()));

@@ -128,6 +128,8 @@ pub struct KeyFacts {
     pub is_known: bool,
     /// Whether its manifest is that of a backup, which may lack the only copy of the present values.
     pub is_from_backup: bool,
+    /// Whether `muster rollout undo` has brought its manifest back, which is no request for its values.
+    pub is_undone: bool,
 }
 
 /// When an object may be deleted although its manifest stays.

@@ -12,6 +12,7 @@ use muster_ctl::revisions::restored_revision;
 use muster_ctl::target::Target;
 use muster_fleet::application::{EarlierValues, masked_part, secret_prefix};
 use muster_fleet::blueprint::Variations;
+use muster_fleet::release::Releases;
 use muster_fleet::replicaset::{Pins, stored_template, stored_variations};
 use muster_yaml::documents::Document;
 
@@ -26,6 +27,11 @@ pub(super) async fn earlier_values(
     let names: BTreeSet<_> = secrets.map(Document::name).collect();
     let mut values = EarlierValues::default();
     values.are_unread = !reads_secrets;
+    values.are_undone = Releases::read(set.metadata.annotations.as_ref()).is_some_and(|record| {
+        let restored = record.restored.and_then(|it| record.get(it));
+        let running = restored.unwrap_or(&record.current).manifests;
+        (record.all()).any(|it| it.manifests == running && it.undo.is_some())
+    });
     if names.is_empty() {
         return Ok(values);
     }

@@ -53,7 +53,8 @@ impl KeysAtRisk {
         let mut found = Self::default();
         for ChangedSecret { name, keys, is_key } in earlier.restore_in(bundle) {
             let keys = keys.join(", ");
-            if is_key && is_protected && !earlier.are_doubtful {
+            // Otherwise only the clusters know what it would lose.
+            if is_key && is_protected && !earlier.are_doubtful && !earlier.are_undone {
                 found.refusals.push(format!(
                     "Secret {name} is the key to a claim, and would lose its values for {keys}; keep \
                      them with --keep-values {name}, or replace them with --replace-secret {name}"

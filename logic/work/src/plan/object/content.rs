@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::key::Verdict;
 use super::state::{Failure, Next, ObjectPlan, Phase};
 use crate::apply::server_side::{Intent, IntentPlan, add_owner, keep_values, require_uid};
 use crate::apply::sharing::Sharing;
@@ -58,12 +59,17 @@ impl ObjectPlan {
             self.phase = Phase::Left;
             return Ok(None);
         }
-        let Some(step) = self.content_step(content, Some(live))? else {
+        let Some(mut step) = self.content_step(content, Some(live))? else {
             (self.phase, self.past.normalized) = (Phase::Applied, None);
             return Ok(None);
         };
-        if let Some(next) = self.spare_key(&step, live)? {
-            return Ok(Some(next));
+        match self.spare_key(content, &mut step, live)? {
+            Verdict::Write => {}
+            Verdict::First(next) => return Ok(Some(next)),
+            Verdict::Leave(why) => {
+                self.withhold(why);
+                return Ok(None);
+            }
         }
         let Some(peers) = &self.answers.peers else {
             return Ok(Some(Next::Peers));

@@ -2,11 +2,16 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
 use super::state::{Failure, Next, ObjectPlan};
 use crate::adoption::Refusal;
-use crate::keys::{Replacement, may_always_change, request};
+use crate::apply::Digest;
+use crate::apply::runs::asks_for_recreation;
+use crate::keys::{
+    Replacement, SUPERSEDED_ANNOTATION, may_always_change, request, request_number, source_of,
+};
+use crate::plan::goal::Content;
 use crate::plan::step::{Step, Write};
 use crate::protection::{Policy, has_kept_values, is_of_a_work, is_secret, writers};
 use crate::survey::is_of_any_agent;
@@ -24,6 +29,13 @@ fn is_of_the_cluster(live: &Value, name: &str) -> bool {
     managers.peek().is_some() && !managers.any(is_of_any_agent)
 }
 
+/// Returns the value that a write gives to an entry, as the server would store it.
+fn value_in(secret: &Value, name: &str) -> Option<Value> {
+    let text = secret["stringData"][name].as_str();
+    let new = text.map(|it| Value::from(STANDARD.encode(it)));
+    new.or_else(|| secret["data"].get(name).cloned())
+}
+
 /// Names the values of a Secret that a write would replace or remove.
 fn lost_values<'a>(write: &Write, live: &'a Value) -> Vec<&'a str> {
     // A server-side apply removes only the fields that no other manager has.
@@ -31,71 +43,179 @@ fn lost_values<'a>(write: &Write, live: &'a Value) -> Vec<&'a str> {
         let mut managers = writers_of(live, name).peekable();
         managers.peek().is_some() && managers.all(is_of_a_work)
     };
-    let is_lost = |name: &str, old: &Value| {
-        let text = write.object["stringData"][name].as_str();
-        let new = text.map(|it| Value::from(STANDARD.encode(it)));
-        match new.as_ref().or_else(|| write.object["data"].get(name)) {
-            Some(new) => new != old,
-            None => write.manager.is_none() || is_only_ours(name),
-        }
+    let is_lost = |name: &str, old: &Value| match value_in(&write.object, name) {
+        Some(new) => new != *old,
+        None => write.manager.is_none() || is_only_ours(name),
     };
     let values = live["data"].as_object().into_iter().flatten();
     let lost = values.filter(|(name, old)| *old != "" && is_lost(name, old));
     lost.map(|it| &**it.0).collect()
 }
 
+/// Identifies one replacement of a value. A new request makes it another one. The digest has both
+/// values or neither, so that a reader of the metadata cannot test guesses of one.
+fn replacement_of(new: &Value, live: &Value, name: &str) -> Value {
+    let values = value_in(new, name).map(|it| (it, &live["data"][name]));
+    json!(Digest::of(&(name, request(new), values)))
+}
+
+/// Reads the [`SUPERSEDED_ANNOTATION`].
+fn superseded(live: &Value) -> Vec<Value> {
+    let text = live["metadata"]["annotations"][SUPERSEDED_ANNOTATION].as_str();
+    text.and_then(|it| serde_json::from_str(it).ok())
+        .unwrap_or_default()
+}
+
+/// Makes a write keep these values. Returns whether it still adds an entry.
+fn keep_in(write: &mut Write, live: &Value, names: &[&str]) -> bool {
+    if !write.object["data"].is_object() {
+        write.object["data"] = json!({});
+    }
+    for name in names {
+        if let Some(Value::Object(texts)) = write.object.get_mut("stringData") {
+            texts.remove(*name);
+        }
+        write.object["data"][*name] = live["data"][*name].clone();
+    }
+    let fields = ["data", "stringData"].map(|it| write.object[it].as_object());
+    let mut entries = fields.into_iter().flatten().flat_map(Map::keys);
+    entries.any(|it| live["data"].get(it).is_none())
+}
+
+/// What becomes of a write to a Secret.
+pub(super) enum Verdict {
+    /// It goes ahead.
+    Write,
+    /// Something else comes first.
+    First(Next),
+    /// The Secret stays as it is, for this reason.
+    Leave(String),
+}
+
 impl ObjectPlan {
     /// Fails if a step would take a value from a Secret that data needs. First asks which claims need it.
-    pub(super) fn spare_key(&self, step: &Step, live: &Value) -> Result<Option<Next>, Failure> {
+    ///
+    /// A cluster that goes back keeps such values instead, because the way back must work. So do the
+    /// later releases of the same manifest.
+    pub(super) fn spare_key(
+        &self,
+        content: &Content,
+        step: &mut Step,
+        live: &Value,
+    ) -> Result<Verdict, Failure> {
+        let may_be_recreated = matches!(step, Step::Create(_))
+            || self.goal.disposal.to_recreate
+            || asks_for_recreation(live);
         let (Step::Create(write) | Step::Update(write)) = step else {
-            return Ok(None);
+            return Ok(Verdict::Write);
         };
         if !is_secret(self.goal.id()) || !Policy::of(&self.goal.labels).is_on() {
-            return Ok(None);
+            return Ok(Verdict::Write);
         }
+        // The write of an update also has the annotations of earlier manifests.
+        let (new, noted) = (content.manifest(), superseded(live));
+        let is_noted = |name: &str| noted.contains(&replacement_of(&new, live, name));
         let mut lost = lost_values(write, live);
-        lost.retain(|name| !self.may_replace(&write.object, live, name));
-        match &self.answers.locked {
-            _ if lost.is_empty() => Ok(None),
-            None => Ok(Some(Next::Locked)),
-            Some(claims) => claims.first().map_or(Ok(None), |claim| {
-                Err(Failure::Adoption(Refusal::Key {
-                    secret: format!("{}/{}", self.goal.meta.namespace, self.goal.meta.name),
-                    values: lost.join(", "),
-                    claim: claim.clone(),
-                }))
-            }),
+        lost.retain(|name| !self.may_replace(&new, live, name, is_noted(name)));
+        if lost.is_empty() {
+            return Ok(Verdict::Write);
         }
+        let Some(claims) = &self.answers.locked else {
+            return Ok(Verdict::First(Next::Locked));
+        };
+        let Some(claim) = claims.first() else {
+            return Ok(Verdict::Write);
+        };
+        let secret = format!("{}/{}", self.goal.meta.namespace, self.goal.meta.name);
+        let values = lost.join(", ");
+        if !lost.iter().all(|name| is_noted(name)) {
+            if !self.goes_back(live, &lost) {
+                return Err(Failure::Adoption(Refusal::Key {
+                    secret,
+                    values,
+                    claim: claim.clone(),
+                }));
+            }
+            let digests = lost.iter().map(|name| replacement_of(&new, live, name));
+            let note = json!({SUPERSEDED_ANNOTATION: digests.collect::<Value>().to_string()});
+            if let Some(first) = self.patch(Step::annotate(live, &note)) {
+                return Ok(Verdict::First(Next::Step(first)));
+            }
+        }
+        // The earlier pods may need an entry that the later manifest has dropped.
+        if !may_be_recreated && keep_in(write, live, &lost) {
+            return Ok(Verdict::Write);
+        }
+        Ok(Verdict::Leave(format!(
+            "Secret {secret} is the key to claim {claim}, and keeps its present values for {values}; \
+             --replace-secret {secret} replaces them"
+        )))
     }
 
-    fn may_replace(&self, new: &Value, live: &Value, name: &str) -> bool {
-        let is_ours = self.goal.record().owns(live) || self.past.was_ours || self.goal.key.is_known;
-        // A repair and the undo of a replacement only restore values that the set had before.
-        let is_return = self.past.is_repeat(&self.goal.want)
-            || self.goal.disposal.to_restore && Replacement::of(live) == Replacement::Any;
-        // A request counts once, and going back to its release does not renew it.
-        let is_spent = request(new)
-            .is_some_and(|it| request(live) == Some(it) || self.goal.disposal.to_restore);
-        match Replacement::of(new) {
-            _ if has_kept_values(new) => true,
-            _ if self.goal.key.is_from_backup && !may_always_change(new) => false,
-            Replacement::Any => !is_spent || !is_of_the_cluster(live, name),
-            // Kept values may never have been in a manifest, so nothing could restore them.
-            _ if !is_ours || has_kept_values(live) || is_of_the_cluster(live, name) => false,
-            // The values that are there came without a request, so before the Secret was a key.
-            Replacement::Own => {
-                !self.goal.disposal.to_restore || Replacement::of(live) != Replacement::Nothing
-            }
-            Replacement::Nothing => is_return,
+    fn is_ours(&self, live: &Value) -> bool {
+        self.goal.record().owns(live) || self.past.was_ours || self.goal.key.is_known
+    }
+
+    /// A rollback goes on reporting a value that someone has changed in the cluster.
+    fn goes_back(&self, live: &Value, lost: &[&str]) -> bool {
+        let is_rollback =
+            self.goal.disposal.to_restore && !lost.iter().any(|name| is_of_the_cluster(live, name));
+        (self.goal.key.is_undone || is_rollback)
+            && self.is_ours(live)
+            && !self.goal.key.is_from_backup
+    }
+
+    fn may_replace(&self, new: &Value, live: &Value, name: &str, is_superseded: bool) -> bool {
+        if has_kept_values(new) || may_always_change(new) {
+            return true;
         }
+        if self.goal.key.is_from_backup || is_superseded {
+            return false;
+        }
+        let (to_restore, is_undone) = (self.goal.disposal.to_restore, self.goal.key.is_undone);
+        // A request counts once, and going back to its release does not renew it.
+        let is_followed = request(new).is_some() && request(new) == request(live);
+        let has_number = request(new).and_then(request_number).is_some();
+        let is_void = is_undone || is_followed && has_number;
+        if request(new).is_some() && !is_void {
+            let is_spent = is_followed || to_restore;
+            return !is_spent || !is_of_the_cluster(live, name);
+        }
+        // Kept values may never have been in a manifest, so nothing could restore them.
+        if !self.is_ours(live) || has_kept_values(live) || is_of_the_cluster(live, name) {
+            return false;
+        }
+        let is_rotation = source_of(new).is_some() && source_of(new) == source_of(live);
+        let is_meant = is_rotation || self.goal.may_overwrite && !is_undone;
+        // The values that are there came without a request, so before the Secret was a key.
+        let is_from_before = to_restore && Replacement::of(live) == Replacement::Nothing;
+        if is_meant && !is_from_before && Replacement::of(new) != Replacement::Nothing {
+            return true;
+        }
+        // A repair and the rollback of a failed replacement restore values that have worked. An undo
+        // does not, because the data has moved on since.
+        let is_rollback = to_restore && Replacement::of(live) == Replacement::Any;
+        !is_undone && (is_rollback || self.past.is_repeat(&self.goal.want))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+
+    #[test]
+    fn a_write_that_keeps_values_is_needed_only_for_a_missing_entry() {
+        let live = json!({"data": {"password": "Yg==", "added": "Yg=="}});
+        for (texts, is_needed) in [
+            (json!({"password": "a"}), false),
+            (json!({"password": "a", "user": "a"}), true),
+        ] {
+            let mut write = Write::plain(json!({"stringData": texts}));
+            let lost = lost_values(&write, &live);
+            assert_eq!(keep_in(&mut write, &live, &lost), is_needed);
+            assert_eq!(lost_values(&write, &live).join(","), "");
+        }
+    }
 
     #[test]
     fn a_value_is_lost_if_it_changes_or_the_write_removes_it() {
