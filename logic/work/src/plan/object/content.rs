@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::key::Verdict;
+use super::key::KeyRuling;
 use super::state::{Failure, Next, ObjectPlan, Phase};
 use crate::apply::server_side::{Intent, IntentPlan, add_owner, keep_values, require_uid};
 use crate::apply::sharing::Sharing;
@@ -64,9 +64,9 @@ impl ObjectPlan {
             return Ok(None);
         };
         match self.spare_key(content, &mut step, live)? {
-            Verdict::Write => {}
-            Verdict::First(next) => return Ok(Some(next)),
-            Verdict::Leave(why) => {
+            KeyRuling::Write => {}
+            KeyRuling::First(next) => return Ok(Some(next)),
+            KeyRuling::Leave(why) => {
                 self.withhold(why);
                 return Ok(None);
             }

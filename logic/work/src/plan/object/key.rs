@@ -83,7 +83,7 @@ fn keep_in(write: &mut Write, live: &Value, names: &[&str]) -> bool {
 }
 
 /// What becomes of a write to a Secret.
-pub(super) enum Verdict {
+pub(super) enum KeyRuling {
     /// It goes ahead.
     Write,
     /// Something else comes first.
@@ -102,15 +102,15 @@ impl ObjectPlan {
         content: &Content,
         step: &mut Step,
         live: &Value,
-    ) -> Result<Verdict, Failure> {
+    ) -> Result<KeyRuling, Failure> {
         let may_be_recreated = matches!(step, Step::Create(_))
             || self.goal.disposal.to_recreate
             || asks_for_recreation(live);
         let (Step::Create(write) | Step::Update(write)) = step else {
-            return Ok(Verdict::Write);
+            return Ok(KeyRuling::Write);
         };
         if !is_secret(self.goal.id()) || !Policy::of(&self.goal.labels).is_on() {
-            return Ok(Verdict::Write);
+            return Ok(KeyRuling::Write);
         }
         // The write of an update also has the annotations of earlier manifests.
         let (new, noted) = (content.manifest(), superseded(live));
@@ -118,13 +118,13 @@ impl ObjectPlan {
         let mut lost = lost_values(write, live);
         lost.retain(|name| !self.may_replace(&new, live, name, is_noted(name)));
         if lost.is_empty() {
-            return Ok(Verdict::Write);
+            return Ok(KeyRuling::Write);
         }
         let Some(claims) = &self.answers.locked else {
-            return Ok(Verdict::First(Next::Locked));
+            return Ok(KeyRuling::First(Next::Locked));
         };
         let Some(claim) = claims.first() else {
-            return Ok(Verdict::Write);
+            return Ok(KeyRuling::Write);
         };
         let secret = format!("{}/{}", self.goal.meta.namespace, self.goal.meta.name);
         let values = lost.join(", ");
@@ -139,14 +139,14 @@ impl ObjectPlan {
             let digests = lost.iter().map(|name| replacement_of(&new, live, name));
             let note = json!({SUPERSEDED_ANNOTATION: digests.collect::<Value>().to_string()});
             if let Some(first) = self.patch(Step::annotate(live, &note)) {
-                return Ok(Verdict::First(Next::Step(first)));
+                return Ok(KeyRuling::First(Next::Step(first)));
             }
         }
         // The earlier pods may need an entry that the later manifest has dropped.
         if !may_be_recreated && keep_in(write, live, &lost) {
-            return Ok(Verdict::Write);
+            return Ok(KeyRuling::Write);
         }
-        Ok(Verdict::Leave(format!(
+        Ok(KeyRuling::Leave(format!(
             "Secret {secret} is the key to claim {claim}, and keeps its present values for {values}; \
              --replace-secret {secret} replaces them"
         )))
@@ -185,7 +185,8 @@ impl ObjectPlan {
         if !self.is_ours(live) || has_kept_values(live) || is_of_the_cluster(live, name) {
             return false;
         }
-        let is_rotation = source_of(new).is_some() && source_of(new) == source_of(live);
+        // A hub of 0.5 has not named the source of the present values.
+        let is_rotation = source_of(new).is_some_and(|it| source_of(live).unwrap_or(it) == it);
         let is_meant = is_rotation || self.goal.may_overwrite && !is_undone;
         // The values that are there came without a request, so before the Secret was a key.
         let is_from_before = to_restore && Replacement::of(live) == Replacement::Nothing;
