@@ -18,6 +18,7 @@ mod releases;
 mod risky_writes;
 mod slips;
 mod stages;
+mod trees;
 mod withheld;
 
 use crate::support::Story;
@@ -41,6 +42,7 @@ pub(crate) fn stories() -> Vec<Story> {
         risky_writes::stories(),
         slips::stories(),
         stages::stories(),
+        trees::stories(),
         withheld::stories(),
     ];
     all.into_iter().flatten().collect()

@@ -144,10 +144,14 @@ async fn a_narrower_placement_shows_its_deletions(
         &format!("PersistentVolumeClaim {name}/data: delete"),
     ];
     has(
-        &bed.exits(1, "diff web -f - -l name=other", MAP).await?,
+        &bed.exits(1, "diff web -f - -l name=other --yes", MAP)
+            .await?,
         &deletions,
     )?;
-    has(&bed.exits(0, "delete web --dry-run", "").await?, &deletions)?;
+    let printed = bed.exits(0, "delete web --dry-run --yes", "").await?;
+    has(&printed, &deletions)?;
+    let kept = format!("PersistentVolumeClaim {name}/data: keep, because it holds data");
+    has(&bed.exits(0, "delete web --dry-run", "").await?, &[&kept])?;
 
     let mut narrow = placement();
     narrow["spec"] = json!({"predicates": [{"requiredClusterSelector":
@@ -158,7 +162,7 @@ async fn a_narrower_placement_shows_its_deletions(
     has(
         &bed.exits(1, "diff mwrs web -f -", &format!("{narrow}{set}"))
             .await?,
-        &deletions,
+        &[deletions[0], &kept],
     )?;
     has(
         &bed.exits(2, "diff mwrs web -f -", MAP).await?,

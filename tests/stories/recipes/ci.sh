@@ -162,8 +162,8 @@ mv apps/payments/books apps/payments/ledger
 echo '--- A deleted folder takes its set along, and leaves its data'
 rm -r apps/payments/ledger
 exits 0 step Diff pull-request
-has 'mwrs payments/ledger is deleted' 'PersistentVolumeClaim payments/data: delete' 'only after a yes'
-grep -q 'only after a yes' summary.md || fail 'the summary hides that the data stays'
+has 'mwrs payments/ledger is deleted' 'PersistentVolumeClaim payments/data: keep, because it holds data'
+grep -q 'payments/data: keep, because it holds data' summary.md || fail 'the summary hides that the data stays'
 exits 3 step Apply main
 has 'PersistentVolumeClaim payments/data: keep'
 exits 1 kubectl get mwrs ledger -n payments

@@ -75,6 +75,9 @@ pub(crate) fn order(all: &[&Traffic], needs: &[Vec<usize>]) -> Result<Vec<usize>
 
 #[cfg(test)]
 mod tests {
+    use rand::rngs::StdRng;
+    use rand::{Rng, SeedableRng};
+
     use super::*;
 
     fn traffic(gained: &str, dropped: &str) -> Traffic {
@@ -94,5 +97,64 @@ mod tests {
         assert!(error.to_string().contains(": x cannot move"), "{error}");
         let error = order(&[&traffic("z", "y"), &other], &[vec![], vec![]]).unwrap_err();
         assert!(error.to_string().contains(": y, z cannot move"), "{error}");
+    }
+
+    /// Writes the sets in this order. Returns whether each has found those that it needs, and each
+    /// object has always had a set. `moves` has the old and the new set of each object.
+    fn is_safe(order: &[usize], moves: &[(usize, usize)], needs: &[Vec<usize>]) -> bool {
+        (1..=order.len()).all(|count| {
+            let written = &order[..count];
+            let has_set = |it: &(usize, usize)| !written.contains(&it.0) || written.contains(&it.1);
+            let own = &needs[order[count - 1]];
+            moves.iter().all(has_set) && own.iter().all(|it| written.contains(it))
+        })
+    }
+
+    fn permutations(count: usize) -> Vec<Vec<usize>> {
+        let mut all = vec![Vec::new()];
+        for next in 0..count {
+            for shorter in std::mem::take(&mut all) {
+                for at in 0..=next {
+                    let mut longer = shorter.clone();
+                    longer.insert(at, next);
+                    all.push(longer);
+                }
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn no_object_is_ever_without_a_set_and_only_a_change_without_a_safe_order_is_refused() {
+        let mut outcomes = BTreeSet::new();
+        for seed in 0..500 {
+            let mut rng = StdRng::seed_from_u64(seed);
+            let count: usize = rng.random_range(1..=5);
+            let moves: Vec<(usize, usize)> = (0..rng.random_range(0..5_usize))
+                .map(|_| (rng.random_range(0..count), rng.random_range(0..count)))
+                .collect();
+            let needs: Vec<Vec<usize>> = (0..count)
+                .map(|at| (0..at).filter(|_| rng.random_bool(0.2)).collect())
+                .collect();
+            let mut all: Vec<_> = (0..count).map(|_| Traffic::default()).collect();
+            for (object, &(from, to)) in moves.iter().enumerate() {
+                if from != to {
+                    all[from].dropped.insert(object.to_string());
+                    all[to].gained.insert(object.to_string());
+                }
+            }
+            let mut safe = permutations(count);
+            safe.retain(|it| is_safe(it, &moves, &needs));
+            let found = order(&Vec::from_iter(&all), &needs);
+            outcomes.insert(found.is_ok());
+            match found {
+                Ok(found) => assert!(safe.contains(&found), "seed {seed}: {found:?}"),
+                Err(error) => assert!(
+                    safe.is_empty() && error.to_string().contains("cannot move"),
+                    "seed {seed}: {error}"
+                ),
+            }
+        }
+        assert_eq!(outcomes.len(), 2);
     }
 }

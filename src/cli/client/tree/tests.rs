@@ -249,6 +249,17 @@ fn a_tree_prunes_from_any_context_and_no_set_of_a_namesake() {
     let stale = read(dir.path()).unwrap().stale("default", &stored).unwrap();
     assert_eq!(stale.to_string(), "  mwrs shop/gone from gone");
 
+    // Both trees have an application named `new`. The founder of most sets counts.
+    let tree = read(dir.path()).unwrap();
+    let mut mixed = stored.to_vec();
+    mixed.push(set("new", "shop/foreign", None));
+    assert_eq!(tree.stale("default", &mixed).unwrap().to_string(), "");
+    std::fs::create_dir(dir.path().join("cart")).unwrap();
+    std::fs::write(dir.path().join("cart/muster.yaml"), "").unwrap();
+    mixed.push(set("cart", "shop/gone", None));
+    let stale = tree.stale("default", &mixed).unwrap();
+    assert_eq!(stale.to_string(), "  mwrs shop/gone from gone");
+
     let tree = read(&dir.path().join("new")).unwrap();
     for (stored, expected) in [(&stored[..], "shop/gone"), (&stored[3..], "shop/new")] {
         let flags = tree.applications[0].flags("default", &tree.founders("default", stored));
