@@ -18,6 +18,7 @@ use muster_fleet::replicaset::{FORMER_PLACEMENTS_ANNOTATION, UNCONFIRMED_ANNOTAT
 use muster_yaml::documents::Document;
 
 use crate::cli::client::confirm::{Answer, Question};
+use crate::cli::client::diff::OtherAgents;
 use crate::cli::client::diff::moves::Traffic;
 use crate::cli::client::diff::refusals::{self, Means};
 use crate::cli::client::interrupt::interruptible;
@@ -48,10 +49,12 @@ impl Change {
         documents: Vec<Document>,
         flags: &SetFlags,
         manner: &Manner,
+        agents: &OtherAgents,
     ) -> Result<Self, CommandError> {
         let mut proposal = Proposal::read(&target, documents, flags, true).await?;
         proposal.message = manner.message.clone().filter(|it| !it.is_empty());
-        let generation = Box::pin(refusals::check(&target, &mut proposal, Means::ALL)).await?;
+        let checked = refusals::check(&target, &mut proposal, Means::ALL, agents);
+        let generation = Box::pin(checked).await?;
         Ok(Self {
             target,
             proposal,

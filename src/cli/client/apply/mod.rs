@@ -21,7 +21,7 @@ use muster_yaml::documents::Document;
 use self::change::{Change, Manner};
 use self::print::PrintArgs;
 use self::promotion::PromotionArgs;
-use super::diff::{Review, Scrutiny, TreeReview};
+use super::diff::{OtherAgents, Review, Scrutiny, TreeReview};
 use super::interrupt::interruptible;
 use super::proposal::{FileArgs, SetFlags};
 use super::set::SetsArgs;
@@ -143,7 +143,9 @@ impl ApplyArgs {
             return outcome.of_dry_run(&target);
         }
         let manner = self.manner();
-        let mut change = Box::pin(Change::check(target, documents, &self.flags, &manner)).await?;
+        let agents = OtherAgents::default();
+        let checked = Change::check(target, documents, &self.flags, &manner, &agents);
+        let mut change = Box::pin(checked).await?;
         Box::pin(change.ask(&manner)).await?;
         let shipped = Box::pin(change.write()).await?;
         if manner.waits {

@@ -15,9 +15,9 @@ use tokio::sync::watch;
 use super::change::{Change, Manner, Shipped};
 use crate::cli::client::confirm::{CANCELLED, Terminal, print_or_refuse};
 use crate::cli::client::delete::Deletion;
-use crate::cli::client::diff::moves;
+use crate::cli::client::diff::{OtherAgents, moves};
 use crate::cli::client::interrupt::interruptible;
-use crate::cli::client::tree::{Loaded, Stale, all_or_errors, in_folder};
+use crate::cli::client::tree::{Loaded, Stale, Tally, all_or_errors, in_folder};
 
 /// How long `--wait` without `--timeout` waits for a deletion, as `muster delete` does.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(600);
@@ -32,11 +32,15 @@ pub(super) async fn apply(
         stale,
     } = loaded;
     let needs: Vec<_> = applications.iter().map(|it| it.needs.clone()).collect();
+    let agents = OtherAgents::default();
+    let mut tally = Tally::new("checked", applications.len());
     let checks = stream::iter(applications).map(async |it| {
-        let checked = Box::pin(Change::check(it.target, it.documents, &it.flags, manner)).await;
+        let checked = Change::check(it.target, it.documents, &it.flags, manner, &agents);
+        let checked = Box::pin(checked).await;
         checked.map_err(|error| in_folder(&it.folder, &error))
     });
-    let changes = all_or_errors(checks.buffered(CONCURRENT_WRITES).collect().await)?;
+    let checks = checks.buffered(CONCURRENT_WRITES).inspect(|_| tally.add());
+    let changes = all_or_errors(checks.collect().await)?;
     let mut traffic = Vec::new();
     for change in &changes {
         traffic.push(Box::pin(change.traffic()).await?);

@@ -4,6 +4,7 @@ mod blind;
 mod command;
 mod dry_runs;
 pub(super) mod moves;
+mod other_agents;
 mod plan;
 pub(super) mod refusals;
 mod rehearsal;
@@ -16,6 +17,7 @@ mod survey;
 mod tree;
 
 pub use self::command::DiffCommand;
+pub(super) use self::other_agents::OtherAgents;
 pub(super) use self::plan::{Plan, decided, protects_data};
 pub(super) use self::report::Report;
 pub(super) use self::review::{Review, Scrutiny, removals};

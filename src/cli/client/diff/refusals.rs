@@ -8,6 +8,7 @@ use muster_fleet::application::{Objects, group_names};
 use muster_fleet::rollout::CANARY;
 
 use super::dry_runs::{self, REMOVALS_TIMEOUT, Scope};
+use super::other_agents::OtherAgents;
 use super::plan::Plan;
 use super::selection;
 use super::survey::refuse_takeovers;
@@ -34,6 +35,7 @@ pub(crate) async fn check(
     target: &Target,
     proposal: &mut Proposal,
     means: Means,
+    agents: &OtherAgents,
 ) -> Result<i64, CommandError> {
     let mut generation = 0;
     if means.may_write {
@@ -43,7 +45,14 @@ pub(crate) async fn check(
     Box::pin(check_keys(target, proposal, means)).await?;
     if means.may_ask {
         let (old, new) = (proposal.existing.as_ref(), &proposal.objects);
-        Box::pin(refuse_takeovers(target, old, new, proposal.takes_over)).await?;
+        Box::pin(refuse_takeovers(
+            target,
+            old,
+            new,
+            proposal.takes_over,
+            agents,
+        ))
+        .await?;
     }
     Ok(generation)
 }

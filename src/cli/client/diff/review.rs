@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 use super::blind;
 use super::dry_runs::{self, REMOVALS_TIMEOUT, Scope};
 use super::moves::Traffic;
+use super::other_agents::OtherAgents;
 use super::plan::Plan;
 use super::refusals::{self, Means};
 use super::rehearsal::Forecast;
@@ -45,6 +46,7 @@ pub(crate) struct Scrutiny<'a> {
     pub(super) skips_unchanged: bool,
     /// By `NAMESPACE/NAME`, the rollouts of the sets that change before this one.
     pub(super) timelines: BTreeMap<String, Timeline>,
+    pub(super) agents: OtherAgents,
 }
 
 impl Scrutiny<'_> {
@@ -54,6 +56,7 @@ impl Scrutiny<'_> {
             timeout: timeout.unwrap_or(DEFAULT_TIMEOUT),
             skips_unchanged: false,
             timelines: BTreeMap::new(),
+            agents: OtherAgents::default(),
         }
     }
 }
@@ -111,7 +114,13 @@ impl Review {
             may_write: !is_previewer && blind::may(target, "patch", blind::SETS).await,
             may_ask: !is_previewer && !scrutiny.timeout.is_zero(),
         };
-        let refusal = Box::pin(refusals::check(target, &mut proposal, means)).await;
+        let refusal = Box::pin(refusals::check(
+            target,
+            &mut proposal,
+            means,
+            &scrutiny.agents,
+        ))
+        .await;
         let (old, new) = (proposal.existing.as_ref(), &proposal.objects);
         match Box::pin(Self::read(target, old, new, is_previewer, scrutiny)).await {
             Ok(review) => Ok(Self {

@@ -4,44 +4,32 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use kube::api::{DeleteParams, ListParams, PostParams};
-use kube::{Api, ResourceExt};
-use muster_api::conditions::{TRUE, find};
-use muster_api::constants::WORK_APPLIED;
+use kube::Api;
+use kube::api::DeleteParams;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::AdoptionPolicy;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
-use muster_contract::annotations::PROTECT_DATA_LABEL;
 use muster_contract::consent::key_of;
 use muster_contract::hook_events;
-use muster_contract::safeguard;
 use muster_ctl::error::CommandError;
 use muster_ctl::target::CONCURRENT_WRITES;
 use muster_ctl::target::Target;
 use muster_fleet::application::Objects;
-use muster_membership::roster::{self, Entry};
-use muster_query::carrier::{self, Purpose};
+use muster_query::carrier::Purpose;
 use muster_work::keys::{Replacement, may_be_key};
 use muster_work::survey::{self, Existing};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
+use super::other_agents::{
+    FIRST_ANSWER, OtherAgents, POLL_INTERVAL, has_other_agent, is_from_other_agent, send,
+};
 use super::plan::{Plan, unrendered};
 use super::selection::selected;
 use super::sides::{Sides, manifests, parse};
 
-/// A cluster counts as having no agent if none has ever reported, and none reacts in this time.
-const FIRST_ANSWER: Duration = Duration::from_secs(3);
 /// OCM's agent looks at objects every ten seconds.
 const FULL_ANSWER: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Returns whether a cluster may have an agent that is not muster's.
-fn may_have_other_agent(cluster: &Entry) -> bool {
-    let available = cluster.available.as_ref();
-    cluster.agent_version.is_none()
-        && (cluster.joined || available.is_none_or(|it| it.status == TRUE))
-}
 
 fn is_upgrade_hook(manifest: &Value) -> bool {
     hook_events::events(manifest)
@@ -56,6 +44,7 @@ pub(in crate::cli::client) async fn refuse_takeovers(
     old: Option<&ManifestWorkReplicaSet>,
     new: &Objects,
     takes_over: bool,
+    agents: &OtherAgents,
 ) -> Result<(), CommandError> {
     let options =
         (new.set.spec.options.clone()).with_annotations(new.set.metadata.annotations.as_ref());
@@ -72,25 +61,29 @@ pub(in crate::cli::client) async fn refuse_takeovers(
             return Ok(());
         }
     }
-    // A member of a team may read neither clusters nor works.
-    let all = roster::read(&target.access.client)
-        .await
-        .unwrap_or_default();
-    let others = all
-        .into_iter()
-        .filter(may_have_other_agent)
-        .map(|it| it.name);
-    let mut others: Vec<_> = others.collect();
+    let client = &target.access.client;
+    let mut others = agents.candidates(client).await;
     if !others.is_empty() {
         let selected = selected(target, new, None).await.unwrap_or_default();
         others.retain(|it| selected.contains(it));
+    }
+    let present = Box::pin(agents.among(client, &others)).await;
+    if present.len() < others.len() {
+        // The refusal of a hook rests on the set's own works, and needs no answer.
+        let all = manifests(&Box::pin(unrendered(target, new)).await?);
+        if !all.iter().any(is_upgrade_hook) {
+            others.retain(|it| present.contains(it));
+        }
     }
     if others.is_empty() {
         return Ok(());
     }
     let plan = Plan::read(target, new, &others).await?;
     let asked = stream::iter(&plan.clusters).map(async |(cluster, sides)| {
-        let problem = blocker(target, cluster, sides, plan.is_protected, takes_over).await;
+        let mut problem = hook_blocker(sides);
+        if problem.is_none() && present.contains(cluster) {
+            problem = blocker(target, cluster, sides, plan.is_protected, takes_over).await;
+        }
         Some((cluster, problem?))
     });
     let answers: BTreeSet<_> = asked.buffer_unordered(CONCURRENT_WRITES).collect().await;
@@ -100,6 +93,24 @@ pub(in crate::cli::client) async fn refuse_takeovers(
             "nothing was changed: cluster {cluster}: {problem}"
         ))),
     }
+}
+
+/// Names a hook that the cluster's agent would have to run, and cannot.
+fn hook_blocker(sides: &Sides) -> Option<String> {
+    let is_changed =
+        sides.orphaned.is_some() && !sides.contents().new.equals(&sides.contents().old);
+    if !is_changed || !sides.runs_hooks {
+        return None;
+    }
+    let new = manifests(&sides.new);
+    let hook = new
+        .iter()
+        .find(|it| is_upgrade_hook(it) && it["kind"] == "Job")?;
+    Some(format!(
+        "the agent cannot run the hook {}; replace the agent with muster's, or render the chart \
+         with --no-hooks",
+        key_of(hook)
+    ))
 }
 
 /// Asks a cluster about the objects that are new to it, and says what stands in the way of the apply.
@@ -115,23 +126,10 @@ async fn blocker(
     let new = manifests(&sides.new);
     let is_added = |it: &&Value| survey::includes(it) && !old.contains(&key_of(it));
     let added: Vec<_> = new.iter().filter(is_added).collect();
-    let is_changed =
-        sides.orphaned.is_some() && !sides.contents().new.equals(&sides.contents().old);
-    let mut hooks = new
-        .iter()
-        .filter(|it| is_upgrade_hook(it) && it["kind"] == "Job");
-    if let Some(hook) = hooks.next().filter(|_| is_changed && sides.runs_hooks) {
-        return Some(format!(
-            "the agent cannot run the hook {}; replace the agent with muster's, or render the chart \
-             with --no-hooks",
-            key_of(hook)
-        ));
-    }
     if added.is_empty() {
         return None;
     }
-    // A status of muster's agent proves nothing, because OCM's may have taken its place since.
-    let is_other = has_other_agent(target, cluster).await == Some(true);
+    let is_other = has_other_agent(&target.access.client, cluster).await;
     let is_key =
         |it: &&&Value| is_protected && may_be_key(it) && Replacement::of(it) != Replacement::Any;
     let refuse_key = |key: &Value, state: &str| {
@@ -172,27 +170,6 @@ async fn blocker(
     Some(refuse_key(key, "it exists"))
 }
 
-/// Returns whether the agent that has reported on a protected work ignores the protection.
-fn is_from_other_agent(work: &RawManifestWork, status: &ManifestWorkStatus) -> Option<bool> {
-    let generation = find(&status.conditions, WORK_APPLIED)?.observed_generation?;
-    Some(safeguard::is_ignored(
-        work.labels(),
-        &status.conditions,
-        generation,
-    ))
-}
-
-/// Returns whether the cluster has another agent than muster's, if one of its works shows that.
-async fn has_other_agent(target: &Target, cluster: &str) -> Option<bool> {
-    let api = Api::<RawManifestWork>::namespaced(target.access.client.clone(), cluster);
-    let protected = format!("{PROTECT_DATA_LABEL}=true");
-    let works = api
-        .list(&ListParams::default().labels(&protected).limit(1))
-        .await;
-    let mut works = works.into_iter().flatten();
-    works.find_map(|it| is_from_other_agent(&it, &parse(it.status.as_deref())))
-}
-
 enum Answer {
     Existing(Vec<Existing>),
     /// The agent is offline, or muster's own.
@@ -203,20 +180,12 @@ enum Answer {
 
 async fn ask(target: &Target, cluster: &str, spec: &Value, timeout: Duration) -> Answer {
     let id = format!("{:016x}", rand::random::<u64>());
-    let mut work = carrier::work(Purpose::DryRun(0), &id, spec);
-    // muster's own agent says that it follows this label, and needs no survey.
-    (work.labels_mut()).insert(PROTECT_DATA_LABEL.to_owned(), "true".to_owned());
     let client = &target.access.client;
-    let carriers = Api::namespaced_with(client.clone(), cluster, &carrier::resource());
-    if carriers
-        .create(&PostParams::default(), &work)
-        .await
-        .is_err()
-    {
+    if !send(client, cluster, &id, spec).await {
         return Answer::Silence;
     }
     let api = Api::<RawManifestWork>::namespaced(client.clone(), cluster);
-    let (name, started) = (work.name_any(), Instant::now());
+    let (name, started) = (Purpose::DryRun(0).name(&id), Instant::now());
     let found = loop {
         let read = api.get(&name).await.ok();
         let status: ManifestWorkStatus = parse(read.as_ref().and_then(|it| it.status.as_deref()));

@@ -10,7 +10,7 @@ use super::moves::{self, Traffic};
 use super::plan::Plan;
 use super::review::{Outcome, Review, Scrutiny, print_for_any_reader};
 use super::{blind, successors};
-use crate::cli::client::tree::{Loaded, Tree};
+use crate::cli::client::tree::{Loaded, Tally, Tree};
 
 /// What an apply would do about one set.
 struct Entry {
@@ -78,6 +78,7 @@ impl TreeReview {
         scrutiny.skips_unchanged = true;
         let needs: Vec<_> = applications.iter().map(|it| it.needs.clone()).collect();
         let mut entries = Vec::new();
+        let mut tally = Tally::new("compared", applications.len());
         for application in applications {
             let (target, flags) = (application.target, &application.flags);
             let review = Review::of_manifests(&target, application.documents, flags, &scrutiny);
@@ -91,6 +92,7 @@ impl TreeReview {
                 is_pruned: false,
                 review,
             });
+            tally.add();
         }
         follow_moves(&mut entries, &needs)?;
         let mut refusal = stale.refuse_majority().err().filter(|_| !yes);

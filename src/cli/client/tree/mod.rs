@@ -14,6 +14,7 @@ mod loading;
 mod order;
 mod pruning;
 mod renderers;
+mod tally;
 #[cfg(test)]
 mod tests;
 
@@ -22,3 +23,4 @@ pub(super) use self::keys::schema;
 pub(super) use self::loading::{Loaded, Tree};
 pub(super) use self::order::after_dependencies;
 pub(super) use self::pruning::Stale;
+pub(super) use self::tally::Tally;
