@@ -39,6 +39,7 @@ impl Forecast {
         new: &Objects,
         plan: &Plan,
         timelines: &BTreeMap<String, Timeline>,
+        now: Timestamp,
     ) -> Result<Option<Self>, CommandError> {
         let Some(blueprint) = plan.blueprint.clone() else {
             return Ok(None);
@@ -47,7 +48,7 @@ impl Forecast {
         set.metadata.namespace = Some(target.access.namespace.clone());
         let client = &target.access.client;
         let (mut fetched, _) = Box::pin(fetch::set_for(client, set, plan.is_preview)).await?;
-        fetched.now = Timestamp::from_second(fetched.now.as_second()).unwrap_or(fetched.now);
+        fetched.now = now;
         let mut scene = fetched.scene(blueprint, &plan.selections);
         scene.replaces_pods = plan.replaces_pods();
         let known = old.and_then(|it| hub_soak(it, &scene));
@@ -61,7 +62,7 @@ impl Forecast {
                 *timeline = Some(earlier.clone());
             }
         }
-        let (rehearsal, now) = (rehearse(&scene), scene.now);
+        let rehearsal = rehearse(&scene);
         let has_effect = rehearsal.release.is_some() || !rehearsal.stages.is_empty();
         Ok((has_effect || rehearsal.stops.is_some()).then_some(Self {
             rehearsal,

@@ -5,6 +5,7 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use kube::ResourceExt;
 use muster_api::placement::Placement;
 use muster_api::set::ManifestWorkReplicaSet;
@@ -46,16 +47,20 @@ pub(crate) struct Scrutiny<'a> {
     pub(super) skips_unchanged: bool,
     /// By `NAMESPACE/NAME`, the rollouts of the sets that change before this one.
     pub(super) timelines: BTreeMap<String, Timeline>,
+    /// When all rehearsals begin, in whole seconds.
+    pub(super) now: Timestamp,
     pub(super) agents: OtherAgents,
 }
 
 impl Scrutiny<'_> {
     pub(crate) fn new(timeout: Option<Duration>) -> Self {
+        let now = Timestamp::now();
         Self {
             clusters: &[],
             timeout: timeout.unwrap_or(DEFAULT_TIMEOUT),
             skips_unchanged: false,
             timelines: BTreeMap::new(),
+            now: Timestamp::from_second(now.as_second()).unwrap_or(now),
             agents: OtherAgents::default(),
         }
     }
@@ -194,7 +199,8 @@ impl Review {
         };
         let mut review = Self::of_plan(target, &plan, scrutiny).await?;
         if is_revised || !rules.is_empty() {
-            let forecast = Forecast::read(target, old, new, &plan, &scrutiny.timelines);
+            let forecast =
+                Forecast::read(target, old, new, &plan, &scrutiny.timelines, scrutiny.now);
             match Box::pin(forecast).await {
                 Ok(forecast) => review.forecast = forecast,
                 Err(error) => print::note(format_args!("{target}: no rehearsal: {error}")),
