@@ -16,13 +16,14 @@ impl Root {
         (found.map(|(folder, entries)| Application::new(folder, &entries))).collect()
     }
 
-    /// Returns the [founders](Origin::founder) of those `stored` sets that are its `applications`.
-    pub(super) fn founders(
+    /// Returns the [founder](Origin::founder) of most of the `stored` sets that are its `applications`, and
+    /// none after a tie. A set with another founder is one that a tree of the same name has too.
+    pub(super) fn founder(
         &self,
         applications: &[Application],
         home: &str,
         stored: &[ObjectMeta],
-    ) -> BTreeSet<String> {
+    ) -> Option<String> {
         let own = applications
             .iter()
             .filter(|it| it.root.as_ref() == Some(self));
@@ -31,10 +32,14 @@ impl Root {
             (set.namespace.as_deref().zip(set.name.as_deref())).is_some_and(|it| own.contains(&it))
         };
         let origins = stored.iter().filter(is_own).filter_map(Origin::read);
-        (origins
-            .filter(|it| it.name == self.name)
-            .map(|it| it.founder))
-        .collect()
+        let mut counts = BTreeMap::<String, usize>::new();
+        for origin in origins.filter(|it| it.name == self.name) {
+            *counts.entry(origin.founder).or_default() += 1;
+        }
+        let most = counts.values().copied().max()?;
+        counts.retain(|_, count| *count == most);
+        let (founder, _) = counts.pop_first()?;
+        counts.is_empty().then_some(founder)
     }
 }
 
@@ -55,9 +60,8 @@ impl Founders {
             };
             // An error in another folder does not stop this one.
             let all = root.applications().ok();
-            let known = root.founders(all.as_deref().unwrap_or(given), home, stored);
+            let founder = root.founder(all.as_deref().unwrap_or(given), home, stored);
             let (namespace, name) = application.id(home);
-            let founder = known.into_iter().next();
             found.insert(
                 root.clone(),
                 founder.unwrap_or_else(|| format!("{namespace}/{name}")),

@@ -55,7 +55,7 @@ impl Stale {
             } = root;
             // A folder may have moved to a part of the tree that the command was not given.
             let all = root.applications()?;
-            let founders = root.founders(&all, home, stored);
+            let own_founder = root.founder(&all, home, stored);
             for set in stored.iter().filter(|it| it.deletion_timestamp.is_none()) {
                 let is_near = |it: &Origin| it.name == *tree && it.home.iter().all(|it| it == home);
                 let Some(Origin {
@@ -64,7 +64,7 @@ impl Stale {
                 else {
                     continue;
                 };
-                let is_own = founders.contains(&founder);
+                let is_own = own_founder.as_ref() == Some(&founder);
                 let [namespace, name] =
                     [&set.namespace, &set.name].map(|it| it.clone().unwrap_or_default());
                 let path = top.join(&folder);
