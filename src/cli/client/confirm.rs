@@ -18,7 +18,7 @@ use muster_work::ownership::Orphans;
 use muster_work::preview::Preview;
 
 use super::agents_set::agent_manifest;
-use super::diff::{self, Plan, Report};
+use super::diff::{self, Plan, Planned, Report};
 use super::interrupt::interruptible;
 
 pub(super) const CANCELLED: &str = "cancelled; nothing was changed";
@@ -87,6 +87,8 @@ pub(super) struct Question<'a> {
     pub(super) generation: i64,
     /// Why the brake would hold the change.
     pub(super) shrinkage: Option<Shrinkage>,
+    /// The applications of the same tree.
+    pub(super) planned: &'a [Planned],
 }
 
 /// What a user has agreed to.
@@ -125,7 +127,7 @@ impl Question<'_> {
         let is_protected = plan.is_protected && protects_data != Some(false);
         let mut previews = BTreeMap::new();
         if terminal.is_some() || is_protected {
-            previews = diff::removals(target, &plan).await?;
+            previews = Box::pin(diff::removals(target, &plan, self.planned)).await?;
         }
         if orphans_all(set) {
             // That option is what keeps the agents running.

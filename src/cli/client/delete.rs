@@ -25,7 +25,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::confirm::Question;
-use super::diff::{self, Plan, Review, Scrutiny};
+use super::diff::{self, Plan, Planned, Review, Scrutiny};
 use super::interrupt::interruptible;
 use super::orphan::{GoneArgs, Orphaning, orphaning_spec, some_of};
 use super::set::SetArgs;
@@ -99,7 +99,7 @@ impl Deletion {
         }
     }
 
-    pub(super) async fn run(&self, target: &Target) -> Result<(), CommandError> {
+    async fn run(&self, target: &Target) -> Result<(), CommandError> {
         let set = match target.get().await {
             Err(missing @ CommandError::NotFound(_)) if self.no_hooks && !self.dry_run => {
                 return interruptible(self.skip_hooks_of_works(target, missing)).await;
@@ -115,19 +115,31 @@ impl Deletion {
             let review = Review::of_plan(target, &plan, &Scrutiny::new(None)).await?;
             return review.print(target, None).await?.of_dry_run(target);
         }
-        let is_first = set.metadata.deletion_timestamp.is_none();
-        if !self.orphan && is_first {
-            Box::pin(self.ask(target, &set)).await?;
+        let mut consent = None;
+        if !self.orphan && set.metadata.deletion_timestamp.is_none() {
+            consent = Box::pin(self.ask(target, &set, &[])).await?;
         }
-        if self.no_hooks || is_first {
-            let value = self.no_hooks.then_some("true");
-            annotate(target, &set, NO_HOOKS_ANNOTATION, value).await?;
-        }
-        interruptible(self.delete(target, &set)).await
+        Box::pin(self.proceed(target, &set, consent.as_deref())).await
     }
 
-    /// Gives the set the consent to delete its data, or takes an earlier one away.
-    async fn ask(&self, target: &Target, set: &ManifestWorkReplicaSet) -> Result<(), CommandError> {
+    /// Deletes a set with the result of an earlier [question](Self::ask).
+    pub(super) async fn run_asked(
+        &self,
+        target: &Target,
+        set: &ManifestWorkReplicaSet,
+        consent: Option<&str>,
+    ) -> Result<(), CommandError> {
+        refuse_with_dependents(target).await?;
+        Box::pin(self.proceed(target, set, consent)).await
+    }
+
+    /// Returns the consent to delete the set's data, if there is one. Changes nothing.
+    pub(super) async fn ask(
+        &self,
+        target: &Target,
+        set: &ManifestWorkReplicaSet,
+        planned: &[Planned],
+    ) -> Result<Option<String>, CommandError> {
         let question = Question {
             target,
             old: set,
@@ -135,9 +147,27 @@ impl Deletion {
             yes: self.yes,
             generation: set.metadata.generation.unwrap_or_default(),
             shrinkage: None,
+            planned,
         };
-        let consent = Box::pin(question.ask()).await?.consent;
-        annotate(target, set, CONSENT_ANNOTATION, consent.as_deref()).await
+        Ok(Box::pin(question.ask()).await?.consent)
+    }
+
+    /// Gives the set the consent, or takes an earlier one away, and deletes it.
+    async fn proceed(
+        &self,
+        target: &Target,
+        set: &ManifestWorkReplicaSet,
+        consent: Option<&str>,
+    ) -> Result<(), CommandError> {
+        let is_first = set.metadata.deletion_timestamp.is_none();
+        if !self.orphan && is_first {
+            annotate(target, set, CONSENT_ANNOTATION, consent).await?;
+        }
+        if self.no_hooks || is_first {
+            let value = self.no_hooks.then_some("true");
+            annotate(target, set, NO_HOOKS_ANNOTATION, value).await?;
+        }
+        interruptible(self.delete(target, set)).await
     }
 
     /// A set that is deleted in the background goes before its works, and cannot tell them.

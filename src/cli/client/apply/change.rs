@@ -18,9 +18,9 @@ use muster_fleet::replicaset::{FORMER_PLACEMENTS_ANNOTATION, UNCONFIRMED_ANNOTAT
 use muster_yaml::documents::Document;
 
 use crate::cli::client::confirm::{Answer, Question};
-use crate::cli::client::diff::OtherAgents;
 use crate::cli::client::diff::moves::Traffic;
 use crate::cli::client::diff::refusals::{self, Means};
+use crate::cli::client::diff::{OtherAgents, Planned};
 use crate::cli::client::interrupt::interruptible;
 use crate::cli::client::proposal::write::{self, Written};
 use crate::cli::client::proposal::{Proposal, SetFlags};
@@ -75,8 +75,16 @@ impl Change {
         Traffic::read(&self.target, old, new).await
     }
 
+    pub(super) fn planned(&self) -> Planned {
+        Planned::new(&self.target, &self.proposal.objects)
+    }
+
     /// Lists what the change would remove, and gives the set what the user agrees to.
-    pub(super) async fn ask(&mut self, manner: &Manner) -> Result<(), CommandError> {
+    pub(super) async fn ask(
+        &mut self,
+        manner: &Manner,
+        planned: &[Planned],
+    ) -> Result<(), CommandError> {
         let proposal = &mut self.proposal;
         let Some(old) = &proposal.existing else {
             return Ok(());
@@ -88,6 +96,7 @@ impl Change {
             yes: manner.yes,
             generation: self.generation,
             shrinkage: proposal.shrinkage(),
+            planned,
         };
         let Answer {
             consent,

@@ -146,7 +146,7 @@ impl ApplyArgs {
         let agents = OtherAgents::default();
         let checked = Change::check(target, documents, &self.flags, &manner, &agents);
         let mut change = Box::pin(checked).await?;
-        Box::pin(change.ask(&manner)).await?;
+        Box::pin(change.ask(&manner, &[])).await?;
         let shipped = Box::pin(change.write()).await?;
         if manner.waits {
             // If the pipe is closed, the rollout's state decides about the exit code.

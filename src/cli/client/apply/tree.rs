@@ -1,4 +1,5 @@
-//! Applies all applications of a tree. Nothing is written until all have passed their checks.
+//! Applies all applications of a tree. Nothing is written until all have passed their checks, and all
+//! questions are answered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -47,26 +48,31 @@ pub(super) async fn apply(
     }
     let order = moves::order(&Vec::from_iter(&traffic), &needs)?;
     confirm_pruning(&stale, manner).await?;
-    let gives = |at: usize| traffic.iter().any(|it| traffic[at].to(it).is_some());
+    let planned: Vec<_> = changes.iter().map(Change::planned).collect();
     let mut changes: Vec<_> = changes.into_iter().enumerate().collect();
     changes.sort_by_cached_key(|it| order.iter().position(|at| *at == it.0));
-    for (at, change) in &mut changes {
+    let mut tally = Tally::new("listed the removals of", changes.len());
+    for (_, change) in &mut changes {
         // A question reads the works of a set, which takes long in a large fleet.
-        if !gives(*at) && (manner.yes || !change.is_stored()) {
-            Box::pin(change.ask(manner)).await?;
+        if manner.yes || !change.is_stored() {
+            Box::pin(change.ask(manner, &planned)).await?;
         }
+        tally.add();
+    }
+    let timeout = manner
+        .waits
+        .then(|| manner.timeout.unwrap_or(DELETION_TIMEOUT));
+    let (deletion, mut pruned) = (Deletion::of_pruning(manner.yes, timeout), Vec::new());
+    for set in &stale.sets {
+        let target = Target::new(client, &set.namespace, &set.name);
+        let set = target.get().await?;
+        let consent = Box::pin(deletion.ask(&target, &set, &planned)).await?;
+        pruned.push((target, set, consent));
     }
     let (total, mut shipped) = (changes.len(), BTreeMap::new());
-    for (at, mut change) in changes {
-        let written = async {
-            // The question leaves out an object only once the hub has the set that gains it.
-            if gives(at) {
-                change.ask(manner).await?;
-            }
-            change.write().await
-        };
+    for (at, change) in changes {
         let left = total - shipped.len();
-        let written = Box::pin(written).await.map_err(|error| {
+        let written = Box::pin(change.write()).await.map_err(|error| {
             CommandError::Refused(format!(
                 "{error}; {left} of {total} applications are not applied"
             ))
@@ -75,14 +81,9 @@ pub(super) async fn apply(
     }
     let shipped: Vec<_> = shipped.into_values().collect();
     // A set that takes the objects of a deleted one over is there first.
-    let timeout = manner
-        .waits
-        .then(|| manner.timeout.unwrap_or(DELETION_TIMEOUT));
-    let deletion = Deletion::of_pruning(manner.yes, timeout);
     let mut results = Vec::new();
-    for set in &stale.sets {
-        let target = Target::new(client, &set.namespace, &set.name);
-        results.push(Box::pin(deletion.run(&target)).await);
+    for (target, set, consent) in &pruned {
+        results.push(Box::pin(deletion.run_asked(target, set, consent.as_deref())).await);
     }
     if manner.waits {
         results.push(interruptible(wait(&shipped, &needs, manner)).await);

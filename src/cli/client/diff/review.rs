@@ -31,7 +31,7 @@ use super::plan::Plan;
 use super::refusals::{self, Means};
 use super::rehearsal::Forecast;
 use super::report::Report;
-use super::successors::{self, Specs};
+use super::successors::{self, Planned, Specs};
 use crate::cli::client::proposal::{Proposal, SetFlags};
 
 /// How long a command waits for dry runs, unless the user says that.
@@ -102,6 +102,8 @@ pub(crate) struct Review {
     pub(super) specs: Specs,
     /// It is read only for a tree.
     pub(super) traffic: Traffic,
+    /// It is kept only for a tree.
+    pub(super) planned: Option<Planned>,
 }
 
 impl Review {
@@ -130,6 +132,7 @@ impl Review {
         match Box::pin(Self::read(target, old, new, is_previewer, scrutiny)).await {
             Ok(review) => Ok(Self {
                 refusal: refusal.err(),
+                planned: scrutiny.skips_unchanged.then(|| Planned::new(target, new)),
                 ..review
             }),
             Err(error) => Err(refusal.err().unwrap_or(error)),
@@ -343,8 +346,11 @@ fn note_failure(target: &Target, old: &ManifestWorkReplicaSet, new: &Objects) {
 pub(crate) async fn removals(
     target: &Target,
     plan: &Plan,
+    planned: &[Planned],
 ) -> Result<BTreeMap<String, Preview>, CommandError> {
-    preview(target, plan, Scope::Data, REMOVALS_TIMEOUT).await
+    let mut previews = preview(target, plan, Scope::Data, REMOVALS_TIMEOUT).await?;
+    Box::pin(successors::keep_planned(target, &mut previews, planned)).await;
+    Ok(previews)
 }
 
 async fn preview(

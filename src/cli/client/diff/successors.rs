@@ -1,5 +1,5 @@
-//! Corrects a preview by the other sets of the namespace. An agent that is offline, or that has yet to
-//! get such a set, cannot say that it wants an object.
+//! Corrects a preview by the other sets of the namespace and of the tree. An agent that is offline, or that
+//! has yet to get such a set, cannot say that it wants an object.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use muster_work::preview::Preview;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::plan::{decided, unrendered};
+use super::plan::{Plan, decided, unrendered};
 use super::sides::manifests;
 use crate::cli::client::pagination::list_each;
 
@@ -45,6 +45,74 @@ pub(super) fn hand_over(
         for key in keys {
             if preview.changes.contains_key(key) {
                 preview.add(key, Effect::Keep(format!("set {set} wants it")));
+            }
+        }
+    }
+}
+
+/// An application of a tree, as the command is about to write it.
+pub(crate) struct Planned {
+    target: Target,
+    objects: Objects,
+}
+
+impl Planned {
+    pub(crate) fn new(target: &Target, objects: &Objects) -> Self {
+        Self {
+            target: Target::new(
+                &target.access.client,
+                &target.access.namespace,
+                &target.name,
+            ),
+            objects: objects.clone(),
+        }
+    }
+}
+
+/// Keeps the data that another application of the tree will have. A consent would delete it if that
+/// application failed before it has reached the cluster.
+pub(super) async fn keep_planned(
+    target: &Target,
+    previews: &mut BTreeMap<String, Preview>,
+    planned: &[Planned],
+) {
+    let id = |it: &Target| format!("{}/{}", it.access.namespace, it.name);
+    let all_keys = |specs: &[Arc<RawValue>]| -> Vec<String> {
+        manifests(specs).iter().flat_map(keys_of).collect()
+    };
+    for Planned {
+        target: other,
+        objects,
+    } in planned
+    {
+        let set = id(other);
+        if set == id(target) || previews.values().all(|it| it.data.is_empty()) {
+            continue;
+        }
+        let written = Box::pin(unrendered(other, objects)).await;
+        let written = all_keys(&written.unwrap_or_default());
+        // A name with a variable differs between the clusters.
+        let may_be_data =
+            |key: &String| key.contains("${") || previews.values().any(|it| it.data.contains(key));
+        if !written.iter().any(may_be_data) {
+            continue;
+        }
+        let with_data = previews.iter_mut().filter(|it| !it.1.data.is_empty());
+        if let Ok(plan) = Box::pin(Plan::read(other, objects, &[])).await {
+            for (cluster, preview) in with_data {
+                match plan.clusters.get(cluster) {
+                    Some(sides) if sides.error.is_some() => preview.keep_wanted(&written, &set),
+                    Some(sides) => preview.keep_wanted(&all_keys(&sides.new), &set),
+                    None => {}
+                }
+            }
+        } else {
+            // A placement without decisions may select any cluster.
+            let clusters = decided(other, &objects.set).await.unwrap_or_default();
+            for (cluster, preview) in with_data {
+                if clusters.is_empty() || clusters.contains(cluster) {
+                    preview.keep_wanted(&written, &set);
+                }
             }
         }
     }

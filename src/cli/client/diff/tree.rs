@@ -109,6 +109,15 @@ impl TreeReview {
                 is_pruned: true,
             });
         }
+        let reviews = entries.iter_mut().flat_map(|it| &mut it.review);
+        let planned: Vec<_> = reviews.filter_map(|it| it.planned.take()).collect();
+        for Entry { target, review, .. } in &mut entries {
+            let Ok(review) = review else { continue };
+            if let Some(report) = &mut review.report {
+                let previews = report.previews_mut();
+                Box::pin(successors::keep_planned(target, previews, &planned)).await;
+            }
+        }
         Ok(Self(entries))
     }
 
