@@ -18,7 +18,7 @@ use muster_work::ownership::Orphans;
 use muster_work::preview::Preview;
 
 use super::agents_set::agent_manifest;
-use super::diff::{self, Plan, Planned, Report};
+use super::diff::{self, Consent, Plan, Planned, Report};
 use super::interrupt::interruptible;
 
 pub(super) const CANCELLED: &str = "cancelled; nothing was changed";
@@ -34,6 +34,15 @@ impl Terminal {
         }
         let opened = File::options().read(true).write(true).open("/dev/tty");
         opened.ok().map(Self)
+    }
+
+    /// Returns whether a command would get a yes, for its preview.
+    pub(super) fn consent(yes: bool) -> Consent {
+        match Self::open(yes) {
+            Some(_) => Consent::Asked,
+            None if yes => Consent::Given,
+            None => Consent::Absent,
+        }
     }
 
     /// Asks whether the listed data may be deleted.

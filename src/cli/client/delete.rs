@@ -24,7 +24,7 @@ use muster_kubeclient::list_each;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::confirm::Question;
+use super::confirm::{Question, Terminal};
 use super::diff::{self, Plan, Planned, Review, Scrutiny};
 use super::interrupt::interruptible;
 use super::orphan::{GoneArgs, Orphaning, orphaning_spec, some_of};
@@ -112,7 +112,8 @@ impl Deletion {
             if self.no_hooks {
                 plan.skip_hooks();
             }
-            let review = Review::of_plan(target, &plan, &Scrutiny::new(None)).await?;
+            let scrutiny = Scrutiny::new(None, Terminal::consent(self.yes));
+            let review = Box::pin(Review::of_plan(target, &plan, &scrutiny)).await?;
             return review.print(target, None).await?.of_dry_run(target);
         }
         let mut consent = None;

@@ -21,6 +21,7 @@ use muster_yaml::documents::Document;
 use self::change::{Change, Manner};
 use self::print::PrintArgs;
 use self::promotion::PromotionArgs;
+use super::confirm::Terminal;
 use super::diff::{OtherAgents, Review, Scrutiny, TreeReview};
 use super::interrupt::interruptible;
 use super::proposal::{FileArgs, SetFlags};
@@ -94,6 +95,10 @@ impl ApplyArgs {
         }
     }
 
+    fn scrutiny(&self) -> Scrutiny<'static> {
+        Scrutiny::new(self.timeout, Terminal::consent(self.yes))
+    }
+
     fn run_for_set(self, name: String) -> Result<(), CommandError> {
         let documents = self.files.read()?;
         if self.print.is_asked() {
@@ -111,12 +116,7 @@ impl ApplyArgs {
         process::block_on(Box::pin(async {
             let access = self.sets.open().await?;
             if self.dry_run {
-                let review = TreeReview::read(
-                    &tree,
-                    &access,
-                    (self.prune, self.yes),
-                    Scrutiny::new(self.timeout),
-                );
+                let review = TreeReview::read(&tree, &access, self.prune, self.scrutiny());
                 let outcome = Box::pin(review).await?.print(None).await?;
                 return outcome.of_dry_run(self.files.names());
             }
@@ -137,7 +137,7 @@ impl ApplyArgs {
             documents = promoted.documents;
         }
         if self.dry_run {
-            let scrutiny = Scrutiny::new(self.timeout);
+            let scrutiny = self.scrutiny();
             let review = Review::of_manifests(&target, documents, &self.flags, &scrutiny);
             let outcome = Box::pin(review).await?.print(&target, None).await?;
             return outcome.of_dry_run(&target);

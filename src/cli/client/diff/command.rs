@@ -16,6 +16,7 @@ use muster_fleet::application::Objects;
 use super::review::{Outcome, Review, Scrutiny};
 use super::tree::TreeReview;
 use crate::cli::client::completion;
+use crate::cli::client::confirm::Terminal;
 use crate::cli::client::proposal::{self, FileArgs, SetFlags};
 use crate::cli::client::set::SetsArgs;
 use crate::cli::client::tree::Tree;
@@ -42,6 +43,9 @@ struct DiffArgs {
     /// For a tree, also show the sets that `muster apply --prune` would delete.
     #[arg(long, conflicts_with = "name")]
     prune: bool,
+    /// Show what `muster apply --yes` would do. Otherwise the diff of a script keeps the data.
+    #[arg(short, long)]
+    yes: bool,
     /// Compare this cluster only (repeatable).
     #[arg(
         long = "cluster", value_name = "CLUSTER", value_parser = cluster_name, requires = "name",
@@ -103,7 +107,7 @@ impl DiffCommand {
         let args = &self.args;
         let scrutiny = Scrutiny {
             clusters: &args.clusters,
-            ..Scrutiny::new(Some(args.timeout))
+            ..Scrutiny::new(Some(args.timeout), Terminal::consent(args.yes))
         };
         let Some(name) = args.sets.name.clone() else {
             if self.names_kind {
@@ -113,13 +117,7 @@ impl DiffCommand {
             }
             let tree = Tree::read(&args.files, &args.flags)?;
             let access = args.sets.open().await?;
-            let review = Box::pin(TreeReview::read(
-                &tree,
-                &access,
-                (args.prune, false),
-                scrutiny,
-            ))
-            .await?;
+            let review = Box::pin(TreeReview::read(&tree, &access, args.prune, scrutiny)).await?;
             return Box::pin(review.print(args.output)).await;
         };
         let access = args.sets.open().await?;
@@ -148,7 +146,7 @@ impl DiffCommand {
                 return Box::pin(Review::of_manifests(target, documents, flags, scrutiny)).await;
             }
         };
-        if *flags != SetFlags::default() {
+        if *flags != SetFlags::default() || self.args.yes {
             return Err(CommandError::usage(
                 "the flags of muster apply need -f with manifests",
             ));

@@ -20,7 +20,7 @@ pub use self::command::DiffCommand;
 pub(super) use self::other_agents::OtherAgents;
 pub(super) use self::plan::{Plan, decided, protects_data};
 pub(super) use self::report::Report;
-pub(super) use self::review::{Review, Scrutiny, removals};
+pub(super) use self::review::{Consent, Review, Scrutiny, removals};
 pub(super) use self::sides::parse;
 pub(super) use self::successors::Planned;
 pub(super) use self::tree::TreeReview;

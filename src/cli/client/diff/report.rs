@@ -40,6 +40,10 @@ impl Report {
         self.0.values().any(|it| !it.data.is_empty())
     }
 
+    pub(super) fn keep_data(&mut self) {
+        self.0.values_mut().for_each(Preview::keep_data);
+    }
+
     /// Returns whether an agent would delete data unasked, because it does not know the protection.
     pub(super) fn has_unprotected_data(&self) -> bool {
         (self.0.values()).any(|it| it.ignores_protection && !it.data.is_empty())

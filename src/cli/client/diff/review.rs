@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kube::ResourceExt;
+use muster_api::constants::REMOVAL_APPROVAL_ANNOTATION;
 use muster_api::placement::Placement;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_ctl::error::{CommandError, failed_to};
@@ -17,7 +18,7 @@ use muster_ctl::{fetch, print};
 use muster_fleet::application::{Objects, RuleChange, changed_rules};
 use muster_fleet::blueprint::template_id;
 use muster_fleet::rehearsal::Timeline;
-use muster_fleet::release::Failure;
+use muster_fleet::release::{Failure, shrinkage_approval};
 use muster_fleet::replicaset::written_hash;
 use muster_work::preview::Preview;
 use muster_yaml::documents::Document;
@@ -37,12 +38,25 @@ use crate::cli::client::proposal::{Proposal, SetFlags};
 /// How long a command waits for dry runs, unless the user says that.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Whether the same invocation of the real command would get a yes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Consent {
+    /// It has `--yes`.
+    Given,
+    /// It would ask on the terminal.
+    Asked,
+    /// It runs in a script.
+    #[default]
+    Absent,
+}
+
 /// How closely a review looks.
 #[derive(Debug)]
 pub(crate) struct Scrutiny<'a> {
     /// The clusters to compare. Empty means all.
     pub(super) clusters: &'a [String],
     pub(super) timeout: Duration,
+    pub(super) consent: Consent,
     /// Whether it asks no cluster about a set that stays as it is.
     pub(super) skips_unchanged: bool,
     /// By `NAMESPACE/NAME`, the rollouts of the sets that change before this one.
@@ -53,11 +67,12 @@ pub(crate) struct Scrutiny<'a> {
 }
 
 impl Scrutiny<'_> {
-    pub(crate) fn new(timeout: Option<Duration>) -> Self {
+    pub(crate) fn new(timeout: Option<Duration>, consent: Consent) -> Self {
         let now = Timestamp::now();
         Self {
             clusters: &[],
             timeout: timeout.unwrap_or(DEFAULT_TIMEOUT),
+            consent,
             skips_unchanged: false,
             timelines: BTreeMap::new(),
             now: Timestamp::from_second(now.as_second()).unwrap_or(now),
@@ -92,6 +107,12 @@ pub(crate) struct Review {
     /// `None` if the set stays as it is, and no cluster was asked.
     pub(super) report: Option<Report>,
     is_protected: bool,
+    /// `None` for a set that a user has written, to which kubectl gives no consent.
+    consent: Option<Consent>,
+    /// Whether the set would leave clusters that it has.
+    leaves_clusters: bool,
+    /// What the change needs besides.
+    notes: Vec<&'static str>,
     /// Whether the set would be created, or get other manifests.
     is_revised: bool,
     rules: Vec<RuleChange>,
@@ -116,7 +137,9 @@ impl Review {
     ) -> Result<Self, CommandError> {
         let is_previewer = Box::pin(blind::is_previewer(target)).await;
         let mut proposal = Proposal::read(target, documents, flags, !is_previewer).await?;
-        proposal.announce_brake();
+        if scrutiny.consent != Consent::Given {
+            proposal.announce_brake();
+        }
         let means = Means {
             may_write: !is_previewer && blind::may(target, "patch", blind::SETS).await,
             may_ask: !is_previewer && !scrutiny.timeout.is_zero(),
@@ -128,6 +151,13 @@ impl Review {
             &scrutiny.agents,
         ))
         .await;
+        if scrutiny.consent == Consent::Given && proposal.shrinkage().is_some() {
+            // The rehearsal passes the brake, as the apply would.
+            let stored = (proposal.existing.as_ref()).and_then(|it| it.metadata.generation);
+            let approval = shrinkage_approval(stored.unwrap_or_default() + 1);
+            let annotations = proposal.objects.set.annotations_mut();
+            annotations.insert(REMOVAL_APPROVAL_ANNOTATION.to_owned(), approval);
+        }
         let (old, new) = (proposal.existing.as_ref(), &proposal.objects);
         match Box::pin(Self::read(target, old, new, is_previewer, scrutiny)).await {
             Ok(review) => Ok(Self {
@@ -148,14 +178,10 @@ impl Review {
         let is_previewer = Box::pin(blind::is_previewer(target)).await;
         let old = fetch::get(&target.sets(), &target.name).await;
         let old = old.map_err(|source| target.failed("read", source))?;
-        Box::pin(Self::read(
-            target,
-            old.as_ref(),
-            new,
-            is_previewer,
-            scrutiny,
-        ))
-        .await
+        let review = Self::read(target, old.as_ref(), new, is_previewer, scrutiny);
+        let mut review = Box::pin(review).await?;
+        review.consent = None;
+        Ok(review)
     }
 
     /// Reviews a plan, without a rollout.
@@ -168,6 +194,7 @@ impl Review {
         Ok(Self {
             report: Some(Report::new(previews)),
             is_protected: plan.is_protected,
+            consent: Some(scrutiny.consent),
             ..Self::default()
         })
     }
@@ -215,6 +242,7 @@ impl Review {
             review.traffic = Box::pin(Traffic::read(target, old, new)).await?;
         }
         review.rules = rules;
+        review.leaves_clusters = !plan.left().is_empty() && !plan.is_move();
         review.specs = plan
             .clusters
             .into_iter()
@@ -249,14 +277,48 @@ impl Review {
         all
     }
 
+    /// Shows the data as kept if nobody would agree to delete it. This comes after the corrections by
+    /// other sets, which look at that data.
+    pub(super) fn follow_consent(&mut self, target: &Target) {
+        if self.leaves_clusters && self.consent == Some(Consent::Absent) {
+            self.notes.push(
+                "without --yes, a removal by another selection waits for muster rollout approve --removal",
+            );
+        }
+        let Some(report) = &mut self.report else {
+            return;
+        };
+        if !self.is_protected || !report.deletes_data() {
+            return;
+        }
+        match (self.consent, report.has_unprotected_data()) {
+            (Some(Consent::Given), _) => {}
+            (Some(Consent::Asked), false) => {
+                (self.notes)
+                    .push("data among these objects is deleted only after a yes, or with --yes");
+            }
+            (Some(Consent::Asked), true) => {
+                (self.notes).push("some agents cannot keep data, so this change needs a yes");
+            }
+            (Some(Consent::Absent), false) => {
+                report.keep_data();
+                (self.notes).push("the data that leaves the set is kept; --yes would delete it");
+            }
+            (Some(Consent::Absent), true) => {
+                let problem = "some agents cannot keep this data; add --yes to delete it, or replace \
+                               those agents with muster's";
+                self.refusal.get_or_insert_with(|| target.refused(problem));
+            }
+            (None, false) => report.keep_data(),
+            (None, true) => self
+                .notes
+                .push("some agents cannot keep data, and would delete it"),
+        }
+    }
+
     /// Says what the change needs besides, on standard error.
     pub(super) fn note(&self) {
-        let report = self.report.as_ref().filter(|_| self.is_protected);
-        if report.is_some_and(Report::has_unprotected_data) {
-            print::note("some agents cannot keep data, so this change needs a yes");
-        } else if report.is_some_and(Report::deletes_data) {
-            print::note("data among these objects is deleted only after a yes, or with --yes");
-        }
+        self.notes.iter().for_each(print::note);
     }
 
     pub(super) const fn refusal(&self) -> Option<&CommandError> {
@@ -265,10 +327,11 @@ impl Review {
 
     /// Prints the review of a command about one set. Fails with the refusal, if there is one.
     pub(crate) async fn print(
-        self,
+        mut self,
         target: &Target,
         format: Option<Format>,
     ) -> Result<Outcome, CommandError> {
+        self.follow_consent(target);
         let text = match format {
             Some(format) => document(&self.as_json(target).await, "the diff", format.into())?,
             None => self.to_string(),

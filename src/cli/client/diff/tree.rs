@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::moves::{self, Traffic};
 use super::plan::Plan;
-use super::review::{Outcome, Review, Scrutiny, print_for_any_reader};
+use super::review::{Consent, Outcome, Review, Scrutiny, print_for_any_reader};
 use super::{blind, successors};
 use crate::cli::client::tree::{Loaded, Tally, Tree};
 
@@ -68,7 +68,7 @@ impl TreeReview {
     pub(crate) async fn read(
         tree: &Tree,
         access: &Access,
-        (prunes, yes): (bool, bool),
+        prunes: bool,
         mut scrutiny: Scrutiny<'_>,
     ) -> Result<Self, CommandError> {
         let Loaded {
@@ -95,7 +95,8 @@ impl TreeReview {
             tally.add();
         }
         follow_moves(&mut entries, &needs)?;
-        let mut refusal = stale.refuse_majority().err().filter(|_| !yes);
+        let is_script = scrutiny.consent == Consent::Absent;
+        let mut refusal = stale.refuse_majority().err().filter(|_| is_script);
         for set in stale.sets {
             let target = Target::new(&access.client, &set.namespace, &set.name);
             let mut review = Box::pin(deletion(&target, &scrutiny, &entries)).await;
@@ -117,6 +118,7 @@ impl TreeReview {
                 let previews = report.previews_mut();
                 Box::pin(successors::keep_planned(target, previews, &planned)).await;
             }
+            review.follow_consent(target);
         }
         Ok(Self(entries))
     }
