@@ -39,14 +39,13 @@ use crate::cli::client::proposal::{Proposal, SetFlags};
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether the same invocation of the real command would get a yes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Consent {
     /// It has `--yes`.
     Given,
     /// It would ask on the terminal.
     Asked,
     /// It runs in a script.
-    #[default]
     Absent,
 }
 

@@ -53,7 +53,7 @@ pub(super) fn hand_over(
 /// An application of a tree, as the command is about to write it.
 pub(crate) struct Planned {
     target: Target,
-    objects: Objects,
+    objects: Box<Objects>,
 }
 
 impl Planned {
@@ -64,7 +64,7 @@ impl Planned {
                 &target.access.namespace,
                 &target.name,
             ),
-            objects: objects.clone(),
+            objects: Box::new(objects.clone()),
         }
     }
 }
