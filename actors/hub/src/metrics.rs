@@ -320,7 +320,7 @@ pub(super) fn finished_work_deleted(result: &'static str) {
     counter!(FINISHED_DELETIONS.name, "result" => result).increment(1);
 }
 
-pub(super) fn query_answered(state: muster_query::State) {
+pub(super) fn query_answered(state: muster_contract::query::State) {
     let result = if state.is_complete() {
         "complete"
     } else {

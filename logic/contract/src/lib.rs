@@ -5,6 +5,7 @@
 //! |---|---|
 //! | To the agent | [`annotations`], [`consent`], [`dry_run`], [`entries`], [`freeze`], [`hook_events`], [`parts`], [`safeguard`], [`wanted`] |
 //! | To the hub | [`conditions::notes`], [`diff`], [`extensions`], [`inventory`], [`kept`] |
+//! | There and back | [`query`] |
 //! | Names and values on which both agree | [`applied_work`], [`event_draft`], [`hash`], [`manifest`], [`secrets`] |
 
 pub mod annotations;
@@ -23,6 +24,7 @@ pub mod inventory;
 pub mod kept;
 pub mod manifest;
 pub mod parts;
+pub mod query;
 pub mod safeguard;
 pub mod secrets;
 pub mod wanted;

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use crate::{Answer, State};
+use muster_contract::query::carrier::HEARTBEAT;
+use muster_contract::query::{Answer, State};
 
-/// An agent repeats the answer of a watch this often, even if nothing has changed.
-pub const HEARTBEAT: Duration = Duration::from_secs(30);
 /// The most questions on their way at once. No work waits behind more than these.
 const WINDOW: usize = 64;
 /// A cluster that takes longer no longer counts as on its way.

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use k8s_openapi::api::authentication::v1::UserInfo;
 use kube::core::{ApiResource, GroupVersionKind};
+use muster_contract::query::carrier::MAX_TIMEOUT;
+use muster_contract::query::{Answer, Question};
 use serde::{Deserialize, Serialize};
-
-use crate::{Answer, Question};
 
 /// The API group.
 pub const GROUP: &str = "muster.dev";
@@ -17,10 +17,6 @@ pub const GROUP: &str = "muster.dev";
 pub const PLURAL: &str = "fleetqueries";
 /// The most clusters of one query.
 pub const MAX_CLUSTERS: usize = 10_000;
-/// The longest wait for one cluster.
-pub const MAX_TIMEOUT: Duration = Duration::from_secs(600);
-/// The longest life of a query.
-pub const MAX_AGE: Duration = Duration::from_secs(3600);
 /// The hub ends a query whose spec has not changed for this long.
 pub const IDLE_LIMIT: Duration = Duration::from_secs(30);
 /// What admission says of a query in the name of another user.

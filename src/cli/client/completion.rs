@@ -93,7 +93,7 @@ async fn names(resource: &ApiResource, scope: Scope) -> Option<Vec<String>> {
         (Scope::Cluster, Some(cluster)) => Api::namespaced_with(client, &cluster, resource),
         _ => Api::all_with(client, resource),
     };
-    let params = ListParams::default().labels(muster_query::carrier::OTHER_WORKS);
+    let params = ListParams::default().labels(muster_contract::query::carrier::OTHER_WORKS);
     let list = api.list_metadata(&params.limit(MAX_OBJECTS)).await.ok()?;
     Some(list.iter().map(ResourceExt::name_any).collect())
 }

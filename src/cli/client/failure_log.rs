@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use kube::{Client, ResourceExt};
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_contract::query::{Question, State};
 use muster_fleet::blueprint::template_id;
 use muster_fleet::release::Failure;
 use muster_fleet::replicaset::{owner_label, revision_hash};
-use muster_query::{Question, State};
 use serde::Serialize;
 
 use muster_ctl::query;

@@ -8,9 +8,9 @@ use kube::api::{ApiResource, DynamicObject, ListParams, TypeMeta};
 use kube::{Api, Client, ResourceExt};
 use muster_api::work::RawManifestWork;
 use muster_apimachinery::age::age;
+use muster_contract::query::carrier::OTHER_WORKS;
 use muster_contract::secrets::mask;
 use muster_inspect::fleet::WorkLine;
-use muster_query::carrier::OTHER_WORKS;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 

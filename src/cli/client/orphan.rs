@@ -18,13 +18,13 @@ use kube::{Client, ResourceExt};
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_contract::annotations::REMOVAL_ANNOTATION;
+use muster_contract::query::carrier::OTHER_WORKS;
 use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::names::cluster_name;
 use muster_ctl::print;
 use muster_ctl::target::CONCURRENT_WRITES;
 use muster_ctl::value_parsers::ValueError;
 use muster_kubeclient::list_each;
-use muster_query::carrier::OTHER_WORKS;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 

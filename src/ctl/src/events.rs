@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use muster_apimachinery::age::age;
-use muster_query::{Form, Question};
+use muster_contract::query::{Form, Question};
 use serde_json::Value;
 
 /// Returns the question for Events, of one type or all, and of one object or all.

@@ -41,7 +41,7 @@ impl Demand {
         report: &mut Report,
     ) -> Option<Self> {
         let mut demand = Self::default();
-        let all = ListParams::default().labels(muster_query::carrier::OTHER_WORKS);
+        let all = ListParams::default().labels(muster_contract::query::carrier::OTHER_WORKS);
         let listed = list_each(&api, &all, |work| demand.add(&work));
         let listed = timeout(LIST_TIMEOUT, Box::pin(listed)).await;
         match listed {

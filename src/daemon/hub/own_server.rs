@@ -67,7 +67,7 @@ impl OwnServer {
         })
         .omit_from_backups(
             "manifestworks.work.open-cluster-management.io",
-            muster_query::carrier::LABEL,
+            muster_contract::query::carrier::LABEL,
         )
         .admission(cluster_admission.clone())
         .admission(Arc::new(ReleaseAdmission))

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use muster_api::work::AppliedManifestWork;
 use muster_contract::consent::{Consent, Scope, key_of};
 use muster_contract::kept::Kept;
-use muster_query::kept::{Action, Entry, Request};
+use muster_contract::query::kept::{Action, Entry, Request};
 use muster_work::executor::Rights;
 use muster_work::ownership::{is_record, references_of};
 use muster_work::plan::departure::Tier;

@@ -6,7 +6,7 @@
 use kube::ResourceExt;
 use muster_api::work::AppliedManifestWork;
 use muster_contract::kept::Kept;
-use muster_query::kept::Request;
+use muster_contract::query::kept::Request;
 use muster_work::ownership::{is_record, references_of};
 use muster_work::protection::Origin;
 

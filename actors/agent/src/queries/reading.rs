@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 
-use muster_query::{
+use muster_contract::query::{
     Answer, Column, Content, Form, Log, MAX_CONTENT_BYTES, MAX_LOG_LINES, Question, Row, State,
-    pods,
 };
+use muster_query::pods;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;

@@ -1,6 +1,6 @@
 //! Reads a list of types, such as `pods,svc` or `all`.
 
-use muster_query::{Answer, Content, MAX_CONTENT_BYTES, Question, State};
+use muster_contract::query::{Answer, Content, MAX_CONTENT_BYTES, Question, State};
 
 use super::reader::Reader;
 
@@ -74,7 +74,7 @@ pub(super) async fn read(
 mod tests {
     use http::{Request, Response};
     use kube::client::Body;
-    use muster_query::Form;
+    use muster_contract::query::Form;
     use serde_json::json;
 
     use super::*;

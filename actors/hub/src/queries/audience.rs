@@ -14,12 +14,12 @@ use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
 use muster_api::constants::{EXECUTOR_LABEL, TEAM_LABEL};
+use muster_contract::query::{Answer, State};
 use muster_fleet::cluster_sets::Membership;
 use muster_fleet::teams::{Bindings, executor};
 use muster_inspect::explain::agent_verdict;
 use muster_kubeclient::list_each;
 use muster_query::fleet_query::{Clusters, Spec};
-use muster_query::{Answer, State};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 

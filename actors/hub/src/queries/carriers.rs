@@ -1,4 +1,4 @@
-//! Creates and removes [carriers](muster_query::carrier).
+//! Creates and removes [carriers](muster_contract::query::carrier).
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use kube::api::{
 use kube::core::PartialObjectMeta;
 use kube::{Api, Client, ResourceExt};
 use muster_api::work::ManifestWork;
+use muster_contract::query::carrier::{self, LABEL, Purpose};
 use muster_kubeclient::list_each;
-use muster_query::carrier::{self, LABEL, Purpose};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -146,7 +146,7 @@ pub(crate) async fn expire(client: Client, now: Timestamp) -> kube::Result<()> {
 #[cfg(test)]
 mod tests {
     use muster_apiserver::ApiServer;
-    use muster_query::fleet_query::MAX_AGE;
+    use muster_contract::query::carrier::MAX_AGE;
 
     use super::*;
 

@@ -18,6 +18,7 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
+use muster_contract::query::{Answer, State, carrier};
 use muster_inspect::explain::agent_verdict;
 use muster_kubeclient::api_text::text;
 use muster_kubeclient::list_each;
@@ -25,7 +26,6 @@ use muster_query::kept::{
     ANSWER_LABEL, FLEET_NAMESPACE, Order, PROGRESS_ANNOTATION, Page, REQUEST_LABEL, RequestState,
     page_name,
 };
-use muster_query::{Answer, State, carrier};
 use muster_runtime::supervision::{Snapshot, Stop};
 use muster_runtime::watching::{WatchEvent, watch};
 use serde::Deserialize;

@@ -19,7 +19,7 @@ use actix::{
 use kube::api::DynamicObject;
 use kube::runtime::watcher;
 use kube::{Api, ResourceExt};
-use muster_query::carrier::Purpose;
+use muster_contract::query::carrier::Purpose;
 use muster_query::fleet_query::resource;
 use muster_runtime::supervision::{Snapshot, Stop, Timer};
 use muster_runtime::watching::{WatchEvent, watch};

@@ -16,6 +16,7 @@ use muster_contract::annotations::{
     ADOPTION_POLICY_LABEL, HOOKS_LABEL, MIN_SUCCESS_ANNOTATION, PROTECT_DATA_LABEL,
     ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION, TAKE_OVER_LABEL,
 };
+use muster_contract::query::carrier::{self, Purpose};
 use muster_contract::secrets::mask;
 use muster_fleet::application::STAGED_LABEL;
 use muster_fleet::blueprint::Stamp;
@@ -23,7 +24,6 @@ use muster_fleet::release::RELEASE_ANNOTATION;
 use muster_fleet::replicaset::owner_label;
 use muster_kubeclient::api_text::text;
 use muster_kubeclient::list_each;
-use muster_query::carrier::{self, Purpose};
 use muster_query::kept::page_name;
 use muster_query::relay::{self, Action, Cluster, DryRuns, Order, Tried, View, Work};
 use muster_work::apply::raw_spec_hash;

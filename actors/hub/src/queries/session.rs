@@ -11,11 +11,13 @@ use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
 use muster_apimachinery::validation::is_dns_subdomain;
+use muster_contract::query::carrier::MAX_AGE;
+use muster_contract::query::{Answer, State, carrier};
 use muster_kubeclient::api_text::text;
+use muster_query::Fanout;
 use muster_query::fleet_query::{
-    Batch, Clusters, FOREIGN_USER, IDLE_LIMIT, MAX_AGE, MAX_CLUSTERS, Spec, resource,
+    Batch, Clusters, FOREIGN_USER, IDLE_LIMIT, MAX_CLUSTERS, Spec, resource,
 };
-use muster_query::{Answer, Fanout, State, carrier};
 use muster_work::health::hub_rules::HubRule;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -226,7 +228,7 @@ impl Session {
             reached.clone().count(),
             spec.timeout(),
         );
-        let rules = Arc::clone(&self.health_rules);
+        let rules: Vec<_> = self.health_rules.iter().map(HubRule::entry).collect();
         let mut fanout = Fanout::new(reached, spec.timeout(), spec.question.watch);
         for (cluster, answer) in audience
             .iter()

@@ -4,13 +4,14 @@ use std::fmt;
 use std::time::Duration;
 
 use kube::Client;
+use muster_contract::query::{Content, Form, Log, Question};
 use muster_ctl::events::event_cells;
 use muster_ctl::events::events_of;
 use muster_ctl::fetch::Notes;
 use muster_ctl::query;
 use muster_ctl::table::one_line;
 use muster_inspect::explain::{Node, first_cause};
-use muster_query::{Content, Form, Log, Question, pods};
+use muster_query::pods;
 use serde::Serialize;
 
 const LOG_LINES: u32 = 20;

@@ -45,7 +45,7 @@ pub(super) async fn work(access: &Access, name: &str) -> Result<Explanation, Com
     let cluster = &access.namespace;
     let what = format!("work {cluster}/{name}");
     let work: RawManifestWork = get_object(access, name, &what).await?;
-    if muster_query::carrier::Purpose::of(&work.metadata).is_some() {
+    if muster_contract::query::carrier::Purpose::of(&work.metadata).is_some() {
         return Err(CommandError::NotFound(what));
     }
     let work = FetchedWork::read(work);

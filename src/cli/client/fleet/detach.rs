@@ -15,6 +15,7 @@ use muster_api::constants::{
 };
 use muster_api::work::ManifestWork;
 use muster_contract::annotations::REMOVAL_ANNOTATION;
+use muster_contract::query::carrier::OTHER_WORKS;
 use muster_ctl::access::HubArgs;
 use muster_ctl::error::{CommandError, failed_to, finish};
 use muster_ctl::names::cluster_name;
@@ -23,7 +24,6 @@ use muster_ctl::print;
 use muster_ctl::value_parsers::duration;
 use muster_fleet::departures::AbandonReason;
 use muster_kubeclient::list_each;
-use muster_query::carrier::OTHER_WORKS;
 use muster_registration::cluster::was_accepted;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};

@@ -17,6 +17,8 @@ use muster_contract::consent::object_key;
 use muster_contract::dry_run::Effect;
 use muster_contract::kept::Kept;
 use muster_contract::manifest::Gvk;
+use muster_contract::query::carrier::OTHER_WORKS;
+use muster_contract::query::kept::{Action, Entry, MAX_UIDS, Request};
 use muster_ctl::access::{Access, AccessArgs};
 use muster_ctl::error::{CommandError, finish};
 use muster_ctl::names::{cluster_name, set_name};
@@ -26,8 +28,7 @@ use muster_ctl::value_parsers::duration;
 use muster_ctl::{print, process};
 use muster_fleet::replicaset::owner_label;
 use muster_kubeclient::list_each;
-use muster_query::carrier::OTHER_WORKS;
-use muster_query::kept::{Action, Entry, MAX_UIDS, Order, Request};
+use muster_query::kept::Order;
 use muster_work::preview::{Manifests, Preview};
 use serde_json::json;
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use kube::Api;
 use kube::api::{DeleteParams, PostParams};
-use muster_query::kept::{Entry, FLEET_NAMESPACE, Order, Page, page_name};
+use muster_contract::query::kept::Entry;
+use muster_query::kept::{FLEET_NAMESPACE, Order, Page, page_name};
 use serde::Deserialize;
 use serde_json::json;
 

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use muster_apimachinery::labels::Selector;
-use muster_query::fleet_query::{Clusters, MAX_TIMEOUT};
-use muster_query::{Content, Question, State};
+use muster_contract::query::carrier::MAX_TIMEOUT;
+use muster_contract::query::{Content, Question, State};
+use muster_query::fleet_query::Clusters;
 
 use super::tally::Tally;
 use crate::cli::client::completion;

@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::Read;
 
 use muster_apimachinery::jsonpath::{EvalError, JsonPath, MAX_PATH_BYTES, ParseError};
+use muster_contract::query::Form;
 use muster_ctl::output::Output;
-use muster_query::Form;
 use serde_json::Value;
 
 /// The most that is read of a file with a template or columns.

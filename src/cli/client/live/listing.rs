@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use muster_contract::query::{Column, Content, Row};
 use muster_ctl::error::CommandError;
 use muster_ctl::events::EVENT_HEADERS;
 use muster_ctl::events::event_cells;
 use muster_ctl::output::{Output, document, print_line};
 use muster_ctl::print;
 use muster_ctl::table::one_line;
-use muster_query::{Column, Content, Row};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

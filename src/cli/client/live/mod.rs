@@ -9,12 +9,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use muster_contract::query::{Form, Log, MAX_LOG_LINES, Question};
 use muster_ctl::error::{CommandError, finish};
 use muster_ctl::events::events_of;
 use muster_ctl::output::print_line;
 use muster_ctl::value_parsers::duration;
 use muster_ctl::{print, process};
-use muster_query::{Form, Log, MAX_LOG_LINES, Question};
 
 use self::audience::{AudienceArgs, Sink};
 use self::format::Format;
@@ -174,7 +174,7 @@ impl Sink for Logs {
         &mut self,
         cluster: &str,
         _: bool,
-        content: muster_query::Content,
+        content: muster_contract::query::Content,
     ) -> Result<(), CommandError> {
         let source = format!("{cluster}/{}", content.source);
         if !self.is_prefixed && !content.source.is_empty() {

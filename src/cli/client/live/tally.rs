@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write, stderr};
 
-use muster_query::{Answer, State};
+use muster_contract::query::{Answer, State};
 
 use muster_ctl::error::CommandError;
 use muster_ctl::print;

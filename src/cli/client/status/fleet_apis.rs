@@ -84,7 +84,8 @@ impl Apis {
         .map_err(|source| failed("ManifestWorkReplicaSets", source))?;
         let listed = list_each(
             &self.works,
-            &all.clone().labels(muster_query::carrier::OTHER_WORKS),
+            &all.clone()
+                .labels(muster_contract::query::carrier::OTHER_WORKS),
             |work| {
                 fleet.works.extend([work_line(&work)]);
             },

@@ -156,7 +156,7 @@ fn events(apis: &Apis) -> impl Stream<Item = FleetEvent> + use<> {
     let sets = watch(apis.sets.clone(), config()).default_backoff();
     let works = watch(
         apis.works.clone(),
-        config().labels(muster_query::carrier::OTHER_WORKS),
+        config().labels(muster_contract::query::carrier::OTHER_WORKS),
     )
     .default_backoff();
     let clusters = watch(apis.clusters.clone(), config()).default_backoff();

@@ -47,7 +47,7 @@ impl Ours {
         let has = |label: &str| object.labels().contains_key(label);
         match &*kind.plural {
             "controllerrevisions" => has(REPLICA_SET_REVISION_LABEL) || has(PART_OF_LABEL),
-            "manifestworks" => !has(muster_query::carrier::LABEL),
+            "manifestworks" => !has(muster_contract::query::carrier::LABEL),
             "secrets" => {
                 has(SNAPSHOT_OF_LABEL)
                     || has(PART_OF_LABEL)

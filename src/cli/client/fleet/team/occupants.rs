@@ -10,10 +10,10 @@ use muster_api::constants::{
 };
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::{Manifest, ManifestWork};
+use muster_contract::query::carrier::OTHER_WORKS;
 use muster_fleet::application::target_namespace;
 use muster_fleet::teams::EXECUTORS_NAMESPACE;
 use muster_kubeclient::list_each;
-use muster_query::carrier::OTHER_WORKS;
 use serde_json::Value;
 
 /// Names the sets in a namespace of the hub.

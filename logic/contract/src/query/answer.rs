@@ -7,10 +7,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::read::{DeflateDecoder, DeflateEncoder};
-use muster_contract::secrets::mask;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
+
+use crate::secrets::mask;
 
 /// The most JSON in the content of one answer.
 pub const MAX_CONTENT_BYTES: usize = 8 << 20;

@@ -11,20 +11,24 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use kube::api::{ApiResource, DynamicObject, ObjectMeta};
+use kube::core::{ApiResource, DynamicObject, ObjectMeta};
 use muster_api::work::ManifestWork;
-use muster_contract::conditions::{self, Status};
-use muster_work::health::hub_rules::HubRule;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::fleet_query::{MAX_AGE, MAX_TIMEOUT};
-use crate::{Answer, InvalidQuestion, Question, State};
+use super::{Answer, InvalidQuestion, Question, State};
+use crate::conditions::{self, Status};
 
 /// Label on a short-lived work that carries a query or a dry run: the ID of the request.
 pub const LABEL: &str = "muster.dev/query";
 /// A label selector for all other works.
 pub const OTHER_WORKS: &str = "!muster.dev/query";
+/// The longest wait for one cluster.
+pub const MAX_TIMEOUT: Duration = Duration::from_secs(600);
+/// The longest life of a query.
+pub const MAX_AGE: Duration = Duration::from_secs(3600);
+/// An agent repeats the answer of a watch this often, even if nothing has changed.
+pub const HEARTBEAT: Duration = Duration::from_secs(30);
 /// The most packed bytes of one answer. A status of that size passes the default limits of brokers.
 pub const MAX_ANSWER_BYTES: usize = 12 * PART_BYTES;
 /// The most packed bytes of all answers to a query, which the hub may have to store at once.
@@ -32,8 +36,8 @@ const MAX_QUERY_BYTES: usize = 64 << 20;
 /// The limit of a condition's message.
 const PART_BYTES: usize = 32 << 10;
 /// A longer spec is not searched for a question.
-pub(crate) const MAX_SPEC_BYTES: usize = 64 << 10;
-pub(crate) const API_VERSION: &str = "muster.dev/v1alpha1";
+pub(super) const MAX_SPEC_BYTES: usize = 64 << 10;
+pub(super) const API_VERSION: &str = "muster.dev/v1alpha1";
 const KIND: &str = "ClusterQuery";
 const ANSWERED: &str = "Answered";
 /// For a hub that does not say how long it waits.
@@ -113,14 +117,15 @@ impl Request {
     }
 }
 
-/// Returns the spec of a carrier. Only the agent knows which kinds are meant, so it gets all rules.
-pub fn spec(request: &Request, executor: Option<&Value>, health_rules: &[HubRule]) -> Value {
+/// Returns the spec of a carrier. Only the agent knows which kinds are meant, so it gets the entries
+/// of all [health rules](crate::entries::HEALTH_RULES).
+pub fn spec(request: &Request, executor: Option<&Value>, health_rules: &[Value]) -> Value {
     let mut spec = json!({"workload": {"manifests": [{
         "apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "query"},
         "question": request.question, "maxBytes": request.max_bytes,
         "timeoutSeconds": request.timeout.as_secs()}]}});
     if request.question.unhealthy && !health_rules.is_empty() {
-        spec["manifestConfigs"] = health_rules.iter().map(HubRule::entry).collect();
+        spec["manifestConfigs"] = json!(health_rules);
     }
     if let Some(executor) = executor {
         spec["executor"] = executor.clone();
