@@ -22,9 +22,9 @@ use muster_cloudevents::client::{
 use muster_cloudevents::resync::Resource;
 use muster_cloudevents::work::{Form, SOURCE_LABEL, WorkCodec, status_hash};
 use muster_cloudevents::{Agent, Dialect, Topics};
+use muster_contract::objects::{CA_CONFIG_MAP, CA_NAMESPACE};
 use muster_grpc::client::{Grpc, GrpcOptions};
 use muster_membership::{Member, MemberDeps, probe};
-use muster_registration::names;
 use muster_runtime::supervision::{Health, Io, Registry};
 use muster_runtime::watching::{WatchEvent, watch};
 use muster_workclient::events::copy_digest;
@@ -79,11 +79,11 @@ pub(super) fn start(cluster: &str, driver: Driver, hub: &Client, link: &Arc<Link
     let hub = hub.clone();
     tokio::spawn(async move {
         let _keep = (member, subscription);
-        let maps = Api::<ConfigMap>::namespaced(hub.clone(), names::CA_NAMESPACE);
+        let maps = Api::<ConfigMap>::namespaced(hub.clone(), CA_NAMESPACE);
         sleep(CHECK_INTERVAL.mul_f64(rand::random())).await;
         loop {
             let _ = probe(&hub, "/api").await;
-            let _ = Box::pin(maps.get(names::CA_CONFIG_MAP)).await;
+            let _ = Box::pin(maps.get(CA_CONFIG_MAP)).await;
             sleep(CHECK_INTERVAL).await;
         }
     });

@@ -31,10 +31,11 @@ use muster_contract::freeze::{FROZEN_UNTIL_ANNOTATION, WorkFreeze};
 use muster_contract::manifest::ParsedManifest;
 use muster_contract::parts::{Header, split_name};
 use muster_contract::query::{carrier, kept};
+use muster_contract::restore::Restore;
 use muster_contract::wanted::Wanted;
 use muster_work::apply::Digest;
 use muster_work::executor::Rights;
-use muster_work::lineage::{Author, Lineage, Offer, Restore};
+use muster_work::lineage::{Author, Lineage, Offer};
 use muster_work::protection::Policy;
 use serde_json::value::RawValue;
 

@@ -2,6 +2,7 @@
 
 use metrics::{counter, gauge};
 use muster_api::constants as names;
+use muster_contract::reasons::{REASON_PART_REMOVED, REASON_WORK_REPLACED};
 use muster_fleet::replicaset::{RemovalCause, SetHealth};
 use muster_metrics::{Label, Metric};
 
@@ -182,10 +183,10 @@ const WORK_DELETIONS: Metric = Metric::counter(
             "no placement selects the cluster anymore",
         ),
         (
-            names::REASON_WORK_REPLACED,
+            REASON_WORK_REPLACED,
             "another work of the set holds its objects",
         ),
-        (names::REASON_PART_REMOVED, "the template has fewer parts"),
+        (REASON_PART_REMOVED, "the template has fewer parts"),
     ],
 )]);
 const PENDING_REMOVALS: Metric = Metric::gauge(

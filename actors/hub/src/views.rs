@@ -434,7 +434,7 @@ mod tests {
         let mut view = work(2, &json!({}));
         let whole = OwnedWork::new(view.clone()).unwrap();
         let mut condition = view.status.conditions[0].clone();
-        condition.type_ = names::STATUS_TRUNCATED.into();
+        condition.type_ = muster_contract::reasons::STATUS_TRUNCATED.into();
         view.status.conditions.push(condition);
         let truncated = OwnedWork::new(view).unwrap();
 

@@ -12,6 +12,7 @@ use muster_api::constants::{
     MANAGED_CLUSTER_CONDITION_AVAILABLE, MANAGED_CLUSTER_CONDITION_CLOCK_SYNCED,
 };
 use muster_api::{Condition, conditions};
+use muster_contract::lease;
 use muster_kubeclient::list_each;
 use muster_registration::request::AgentRequest;
 use muster_registration::{cluster, liveness, names};
@@ -116,12 +117,12 @@ impl Entry {
         let renewed = liveness::renewed(lease).filter(|_| self.joined);
         // A clock that counts as in sync can still be a little ahead.
         self.last_seen = renewed.and_then(|it| Some(self.by_hub_clock(it)?.min(now)));
-        self.agent_version = annotation(names::AGENT_VERSION).map(str::to_owned);
-        let release = annotation(names::AGENT_RELEASE).and_then(|it| it.parse().ok());
-        self.behind = self.agent_version.is_some() && release < Some(names::RELEASE);
-        self.certificate_issuer = annotation(names::CERTIFICATE_ISSUER).map(str::to_owned);
+        self.agent_version = annotation(lease::AGENT_VERSION).map(str::to_owned);
+        let release = annotation(lease::AGENT_RELEASE).and_then(|it| it.parse().ok());
+        self.behind = self.agent_version.is_some() && release < Some(lease::RELEASE);
+        self.certificate_issuer = annotation(lease::CERTIFICATE_ISSUER).map(str::to_owned);
         self.certificate_expiry =
-            annotation(names::CERTIFICATE_EXPIRY).and_then(|time| time.parse().ok());
+            annotation(lease::CERTIFICATE_EXPIRY).and_then(|time| time.parse().ok());
     }
 }
 

@@ -40,8 +40,6 @@ pub const MANIFEST_COMPLETE: &str = "Complete";
 /// Manifest condition: feedback values are up to date. A bare string in Go
 /// (`pkg/work/spoke/controllers/statuscontroller`).
 pub const STATUS_FEEDBACK_SYNCED: &str = "StatusFeedbackSynced";
-/// Work condition: some or all manifests are left out of the status. Not in upstream.
-pub const STATUS_TRUNCATED: &str = "StatusTruncated";
 /// Condition an agent sends over events once the work is gone. Go: `ManifestsDeleted` of
 /// `sdk-go/pkg/cloudevents/clients/common`.
 pub const MANIFESTS_DELETED: &str = "Deleted";
@@ -85,8 +83,6 @@ pub const NO_STATUS_FEEDBACK_SYNCED: &str = "NoStatusFeedbackSynced";
 pub const STATUS_FEEDBACK_SYNCED_REASON: &str = "StatusFeedbackSynced";
 /// StatusFeedbackSynced is False. A bare string in Go.
 pub const STATUS_FEEDBACK_SYNC_FAILED: &str = "StatusFeedbackSyncFailed";
-/// `StatusTruncated` is True: the full status could not be delivered. Not in upstream.
-pub const STATUS_NOT_SENDABLE: &str = "StatusNotSendable";
 /// The rule was evaluated. Go: `ConditionRuleEvaluated`.
 pub const CONDITION_RULE_EVALUATED: &str = "ConditionRuleEvaluated";
 /// The rule is of an unknown type. Go: `ConditionRuleInvalid`.
@@ -161,10 +157,6 @@ pub const REASON_ROLLOUT_FAILED: &str = "RolloutFailed";
 pub const REASON_ROLLING_BACK: &str = "RollingBack";
 /// The template has failed, and its rollback has ended. Not in upstream.
 pub const REASON_ROLLED_BACK: &str = "RolledBack";
-/// The reason of conditions from the health rules. Not in upstream.
-pub const HEALTH_EVALUATED: &str = "HealthEvaluated";
-/// Manifest condition: applying the manifest would change the object. Not in upstream.
-pub const MANIFEST_DRIFTED: &str = "Drifted";
 /// Progressing is True: works are being rolled out. Not in upstream.
 pub const REASON_ROLLING_OUT_TO_CLUSTERS: &str = "RollingOutToClusters";
 /// Progressing is True: nothing is in flight, and clusters are waiting. Not in upstream.
@@ -232,10 +224,6 @@ pub const DEFAULT_FIELD_MANAGER: &str = "work-agent";
 /// Label on a ControllerRevision that holds manifests of a large set: the set, in the format of the
 /// owner label of works.
 pub const PART_OF_LABEL: &str = "muster.dev/part-of";
-/// Applied is Unknown: a hook has not finished.
-pub const REASON_WAITING_FOR_HOOK: &str = "WaitingForHook";
-/// Applied is False: the manifest would replace the values of a Secret that data needs.
-pub const REASON_KEY_PROTECTED: &str = "KeyProtected";
 
 // --- Removal of a set's works (not in upstream) -----------------------------------------------
 
@@ -258,10 +246,6 @@ pub const REASON_SET_DELETED: &str = "SetDeleted";
 pub const REASON_NAMESPACE_DELETED: &str = "NamespaceDeleted";
 /// A work is deleted because its cluster is no longer selected.
 pub const REASON_CLUSTER_DESELECTED: &str = "ClusterDeselected";
-/// A work is deleted because another work of its set holds its objects.
-pub const REASON_WORK_REPLACED: &str = "WorkReplaced";
-/// A work is deleted because its set has fewer parts.
-pub const REASON_PART_REMOVED: &str = "PartRemoved";
 
 // --- Offline clusters and maintenance windows (not in upstream) --------------------------------
 
@@ -359,15 +343,9 @@ pub const REASON_SINK_FAILING: &str = "SinkFailing";
 
 // --- Restores, teams and Secrets (not in upstream) --------------------------------------------
 
-/// Applied is Unknown: a restore of the hub has brought the spec back, and the cluster stays as it is.
-pub const REASON_HELD_AFTER_RESTORE: &str = "HeldAfterRestore";
-/// Applied is False: the cluster has works from the same hub under another name.
-pub const REASON_CLUSTER_HAS_ANOTHER_NAME: &str = "ClusterHasAnotherName";
 /// Label on a namespace of the hub: the service account that its sets run as on the clusters, as
-/// `NAMESPACE.NAME`, or `NAMESPACE` for the name [`DEFAULT_EXECUTOR`].
+/// `NAMESPACE.NAME`, or `NAMESPACE` for the name `muster-executor`.
 pub const EXECUTOR_LABEL: &str = "muster.dev/executor";
-/// The name of a team's service account.
-pub const DEFAULT_EXECUTOR: &str = "muster-executor";
 /// Condition of a Placement, only present while True: it matches clusters that it may not use.
 pub const PLACEMENT_CONDITION_CLUSTERS_NOT_BOUND: &str = "ClustersNotBound";
 /// Annotation on a Secret in the input of `muster apply`: the Secret on the hub that has its data.

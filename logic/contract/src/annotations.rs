@@ -65,6 +65,8 @@ pub const GUARD_LABEL: &str = "muster.dev/keep-foreign-values";
 /// cluster. Write `"true"` for a Secret that may always change. `muster apply` writes `"requested"` for
 /// `--replace-secret`, and `"false"` for other new values.
 pub const REPLACE_ANNOTATION: &str = "muster.dev/replace-values";
+/// How the value of [`REPLACE_ANNOTATION`] starts after `--replace-secret`. The rest tells requests apart.
+pub const REQUESTED: &str = "requested";
 /// Annotation on a work: when the release of its spec has started.
 pub const RELEASED_ANNOTATION: &str = "muster.dev/released";
 /// Annotation on a work: the generation of its set when that has written the spec.

@@ -6,7 +6,7 @@
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use muster_api::constants::{CONDITION_RULE_EVALUATED, MANIFEST_DRIFTED, WORK_COMPLETE};
+use muster_api::constants::{CONDITION_RULE_EVALUATED, WORK_COMPLETE};
 use muster_api::work::{ConditionRule, ConditionRuleType, ManifestWorkSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use crate::conditions::{self, Status};
 use crate::diff::Diff;
 use crate::inventory::Item;
+use crate::reasons::MANIFEST_DRIFTED;
 
 const API_VERSION: &str = "muster.dev/v1alpha1";
 const KIND: &str = "DryRun";

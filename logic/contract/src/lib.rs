@@ -3,10 +3,12 @@
 //!
 //! | Direction | Modules |
 //! |---|---|
-//! | To the agent | [`annotations`], [`consent`], [`dry_run`], [`entries`], [`freeze`], [`hook_events`], [`parts`], [`safeguard`], [`wanted`] |
-//! | To the hub | [`conditions::notes`], [`diff`], [`extensions`], [`inventory`], [`kept`] |
-//! | There and back | [`query`] |
+//! | To the agent | [`annotations`], [`consent`], [`dry_run`], [`entries`], [`freeze`], [`hook_events`], [`objects`], [`parts`], [`restore`], [`safeguard`], [`wanted`] |
+//! | To the hub | [`conditions::notes`], [`diff`], [`extensions`], [`inventory`], [`kept`], [`lease`] |
+//! | There and back | [`query`], [`reasons`] |
 //! | Names and values on which both agree | [`applied_work`], [`event_draft`], [`hash`], [`manifest`], [`secrets`] |
+//!
+//! How a transport encodes all this is in its own crate, which has both ends.
 
 pub mod annotations;
 pub mod applied_work;
@@ -22,9 +24,13 @@ pub mod hash;
 pub mod hook_events;
 pub mod inventory;
 pub mod kept;
+pub mod lease;
 pub mod manifest;
+pub mod objects;
 pub mod parts;
 pub mod query;
+pub mod reasons;
+pub mod restore;
 pub mod safeguard;
 pub mod secrets;
 pub mod wanted;

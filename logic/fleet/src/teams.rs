@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use muster_api::constants::{DEFAULT_EXECUTOR, EXECUTOR_LABEL, TEAM_LABEL, WORK_GROUP_NAME};
+use muster_api::constants::{EXECUTOR_LABEL, TEAM_LABEL, WORK_GROUP_NAME};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_contract::annotations::KEEP_ANNOTATION;
+use muster_contract::objects::DEFAULT_EXECUTOR;
 use serde_json::{Value, json};
 
 use crate::cluster_sets::Membership;

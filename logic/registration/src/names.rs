@@ -29,22 +29,6 @@ pub const SELECTOR: &str =
 pub const AUTO_ACCEPTED_ON: &str = "open-cluster-management.io/automatically-accepted-on";
 /// Annotation on a ManagedCluster: the UID of the request for which it was accepted automatically.
 pub const AUTO_ACCEPTED_FOR: &str = "muster.dev/accepted-request";
-/// Annotation on a Lease: the agent's version.
-pub const AGENT_VERSION: &str = "muster.dev/agent-version";
-/// Annotation on a Lease: the agent's [`RELEASE`].
-pub const AGENT_RELEASE: &str = "muster.dev/agent-release";
-/// Counts muster's releases, so that a hub can tell which agents are behind.
-pub const RELEASE: u32 = 6;
-/// Annotation on a Lease: the key ID of the CA that signed the agent's certificate.
-pub const CERTIFICATE_ISSUER: &str = "muster.dev/certificate-issuer";
-/// Annotation on a Lease: when the agent's certificate expires (RFC 3339).
-pub const CERTIFICATE_EXPIRY: &str = "muster.dev/certificate-expiry";
-/// The namespace of [`CA_CONFIG_MAP`].
-pub const CA_NAMESPACE: &str = "kube-public";
-/// The ConfigMap in which an embedded hub publishes its CAs during and after a rotation.
-pub const CA_CONFIG_MAP: &str = "muster-ca";
-/// Its key. The last CA signs new certificates.
-pub const CA_KEY: &str = "ca.crt";
 
 /// Returns whether a cluster can have this name, which is also that of its namespace. Three names
 /// are reserved, because the cluster's group or ClusterRole would be one that all agents share.

@@ -4,6 +4,7 @@ use k8s_openapi::api::rbac::v1::{
     ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use muster_contract::objects::CA_CONFIG_MAP;
 
 use crate::names::{self, REGISTRATION, WORK, metadata};
 
@@ -168,9 +169,9 @@ pub fn bootstrap() -> (ClusterRole, ClusterRoleBinding) {
     (role(named(BOOTSTRAP), rules), binding)
 }
 
-/// Returns the right of all agents to read [`names::CA_CONFIG_MAP`].
+/// Returns the right of all agents to read [`CA_CONFIG_MAP`].
 pub fn ca_reader() -> (Role, RoleBinding) {
-    let name = names::CA_CONFIG_MAP;
+    let name = CA_CONFIG_MAP;
     let role = Role {
         metadata: named(name),
         rules: Some(vec![only(name, rule("", "configmaps", "get"))]),

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use muster_api::constants::DATA_FROM_ANNOTATION;
-use muster_contract::annotations::REPLACE_ANNOTATION;
+use muster_contract::annotations::{REPLACE_ANNOTATION, REQUESTED};
 use muster_contract::manifest::Gvk;
 use muster_contract::secrets::is_secret;
 use serde_json::{Map, Value};
@@ -20,8 +20,6 @@ use crate::protection::{PROTECTED_ANNOTATION, Policy};
 pub const KEY_ANNOTATION: &str = "muster.dev/key-to";
 /// Annotation on a Secret: digests of the values that an undo or a rollback has not brought back.
 pub const SUPERSEDED_ANNOTATION: &str = "muster.dev/superseded-values";
-/// How the value of [`REPLACE_ANNOTATION`] starts after `--replace-secret`. The rest tells requests apart.
-pub const REQUESTED: &str = "requested";
 
 /// A Secret with more claims counts as the key to every claim of its namespace.
 const MAX_CLAIMS: usize = 100;

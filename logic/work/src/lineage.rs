@@ -8,6 +8,7 @@
 use jiff::Timestamp;
 use muster_api::work::AppliedManifestResourceMeta;
 use muster_contract::manifest::Gvk;
+use muster_contract::restore::Restore;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -21,27 +22,6 @@ pub const MISSING_ANNOTATION: &str = "muster.dev/missing-since";
 
 /// After this many releases, the hub's last good one is taken to be newer than the backup.
 const MAX_WAY_BACK: usize = 8;
-
-/// The value of [`EPOCH_ANNOTATION`](muster_contract::annotations::EPOCH_ANNOTATION).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Restore(pub String);
-
-impl Restore {
-    /// Returns the annotation's value for a work that was restored to a generation.
-    pub fn new(generation: i64, time: Timestamp) -> Self {
-        Self(format!("{generation}@{time}"))
-    }
-
-    /// Returns the generation in the backup.
-    pub fn generation(&self) -> Option<i64> {
-        self.0.split_once('@')?.0.parse().ok()
-    }
-
-    /// Returns the time of the restore. Version 0.5 has noted none.
-    pub fn time(&self) -> Option<Timestamp> {
-        self.0.split_once('@')?.1.parse().ok()
-    }
-}
 
 /// One spec of a work, and where it comes from. Times are by the hub's clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use muster_api::conditions::{FALSE, TRUE, find};
-use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_DRIFTED, REASON_KEY_PROTECTED};
+use muster_api::constants::MANIFEST_APPLIED;
 use muster_api::work::{FieldValue, ManifestCondition, ManifestWorkSpec, ManifestWorkStatus};
+use muster_contract::reasons::{MANIFEST_DRIFTED, REASON_KEY_PROTECTED};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 

@@ -3,9 +3,9 @@
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
+use muster_contract::objects::{CA_CONFIG_MAP, CA_KEY, CA_NAMESPACE};
 use muster_membership::create_if_absent;
 use muster_pki::Certificate;
-use muster_registration::names::{CA_CONFIG_MAP, CA_KEY, CA_NAMESPACE};
 use muster_registration::rbac;
 use serde_json::json;
 

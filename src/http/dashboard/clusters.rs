@@ -16,6 +16,7 @@ use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY a
 use muster_api::work::RawManifestWork;
 use muster_api::{conditions, constants as names};
 use muster_contract::query::carrier::OTHER_WORKS;
+use muster_contract::reasons::MANIFEST_DRIFTED;
 use muster_ctl::error::failed_to;
 use muster_ctl::fetch::{Notes, optional};
 use muster_fleet::blueprint::template_id;
@@ -351,7 +352,7 @@ async fn read_works(
             cell.message = verdict.message;
         }
         cell.is_pending |= !conditions::is_true_for(all, names::WORK_APPLIED, generation);
-        cell.has_drifted |= conditions::is_true(all, names::MANIFEST_DRIFTED);
+        cell.has_drifted |= conditions::is_true(all, MANIFEST_DRIFTED);
         cell.images.extend(images);
     }
     Ok(())

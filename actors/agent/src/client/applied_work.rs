@@ -15,8 +15,9 @@ use muster_api::constants::{
 };
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork, AppliedManifestWorkSpec};
 use muster_contract::applied_work::applied_work_name;
+use muster_contract::restore::Restore;
 use muster_work::apply::ledger::{LEDGER_ANNOTATION, Ledger};
-use muster_work::lineage::{LINEAGE_ANNOTATION, Lineage, MISSING_ANNOTATION, Restore};
+use muster_work::lineage::{LINEAGE_ANNOTATION, Lineage, MISSING_ANNOTATION};
 use muster_work::ownership::Owner;
 use serde_json::{Value, json};
 use tracing::warn;

@@ -1,9 +1,9 @@
 //! Compares a work with the [lineage](muster_work::lineage) on its record, before anything is applied.
 
 use jiff::Timestamp;
-use muster_api::constants::{REASON_CLUSTER_HAS_ANOTHER_NAME, REASON_HELD_AFTER_RESTORE};
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_contract::annotations::SEND_BACK_ANNOTATION;
+use muster_contract::reasons::{REASON_CLUSTER_HAS_ANOTHER_NAME, REASON_HELD_AFTER_RESTORE};
 use muster_work::apply::ledger::LEDGER_ANNOTATION;
 use muster_work::conditions::Status;
 use muster_work::lineage::{Admission, LINEAGE_ANNOTATION, Lineage, Offer, drops_most_workloads};

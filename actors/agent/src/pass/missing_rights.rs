@@ -1,6 +1,6 @@
 //! Names the flag of `muster join --install` that would let the agent apply a refused object.
 
-use muster_api::constants::DEFAULT_EXECUTOR;
+use muster_contract::objects::DEFAULT_EXECUTOR;
 use muster_work::executor::could_escalate;
 
 use crate::apply_error::ApplyError;

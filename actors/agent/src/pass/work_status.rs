@@ -6,8 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions as read;
 use muster_api::constants::{
-    MANIFEST_COMPLETE, MANIFEST_DRIFTED, STATUS_TRUNCATED, WORK_APPLIED, WORK_AVAILABLE,
-    WORK_COMPLETE, WORK_DEGRADED, WORK_PROGRESSING,
+    MANIFEST_COMPLETE, WORK_APPLIED, WORK_AVAILABLE, WORK_COMPLETE, WORK_DEGRADED, WORK_PROGRESSING,
 };
 use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
@@ -16,6 +15,7 @@ use muster_contract::conditions::notes::{
     AUTOSCALED, CONTESTED, EDITED, EXECUTOR_UNUSABLE, NOT_JUDGED, OPTION_IGNORED, PODS_REPLACED,
     WARNING, WITHHELD,
 };
+use muster_contract::reasons::{MANIFEST_DRIFTED, STATUS_TRUNCATED};
 use muster_work::availability::{FetchOutcome, manifest_available};
 use muster_work::conditions::{
     self, ApplyFailure, Status, aggregate, manifest_applied, merge_manifest_conditions,

@@ -8,6 +8,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::PostParams;
 use kube::{Api, Client};
 use muster_api::cluster::ManagedCluster;
+use muster_contract::lease;
 use muster_kubeclient::api_text::text;
 use muster_registration::names::{self, LEASE};
 use muster_registration::rbac::CLUSTER_GROUP;
@@ -47,7 +48,7 @@ pub async fn check_eligibility(hub: &Client, cluster: &str) -> Result<(), Inelig
     }
     let leases: Api<Lease> = Api::namespaced(hub.clone(), cluster);
     match leases.get_opt(LEASE).await? {
-        Some(lease) if names::annotation(&lease.metadata, names::AGENT_VERSION).is_none() => {
+        Some(lease) if names::annotation(&lease.metadata, lease::AGENT_VERSION).is_none() => {
             return Err(Ineligible::ForeignLease);
         }
         Some(_) => {}

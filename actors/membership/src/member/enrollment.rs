@@ -15,6 +15,7 @@ use kube::config::{Kubeconfig, KubeconfigError, NamedCluster};
 use kube::{Api, Client, Config};
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants::CLUSTER_NAME_LABEL_KEY;
+use muster_contract::objects::{CA_CONFIG_MAP, CA_KEY, CA_NAMESPACE};
 use muster_kubeclient::api_text::{text, with_cause};
 use muster_pki::{Certificate, PkiError};
 use muster_registration::request::{self, State};
@@ -302,12 +303,12 @@ impl Enrollment {
     /// Adopts the CAs that the hub publishes, and returns whether the certificate is from a CA that
     /// is being replaced.
     async fn follow_ca(&self, own: &Connection) -> Result<bool, EnrollmentError> {
-        let maps: Api<ConfigMap> = Api::namespaced(own.client.clone(), names::CA_NAMESPACE);
-        let bundle = match maps.get(names::CA_CONFIG_MAP).await {
+        let maps: Api<ConfigMap> = Api::namespaced(own.client.clone(), CA_NAMESPACE);
+        let bundle = match maps.get(CA_CONFIG_MAP).await {
             Ok(map) => map
                 .data
                 .unwrap_or_default()
-                .remove(names::CA_KEY)
+                .remove(CA_KEY)
                 .unwrap_or_default(),
             Err(kube::Error::Api(status)) if status.is_forbidden() || status.is_not_found() => {
                 return Ok(false);

@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use kube::api::PostParams;
 use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
+use muster_contract::lease;
 use muster_kubeclient::api_text::text;
 use muster_net::packing::RENEWAL;
 use muster_pki::Certificate;
@@ -177,12 +178,12 @@ impl Heartbeat {
 /// Returns what an agent says about itself on its lease.
 fn annotations(certificate: Option<&Certificate>) -> Vec<(&'static str, String)> {
     let mut all = vec![
-        (names::AGENT_VERSION, env!("CARGO_PKG_VERSION").to_owned()),
-        (names::AGENT_RELEASE, names::RELEASE.to_string()),
+        (lease::AGENT_VERSION, env!("CARGO_PKG_VERSION").to_owned()),
+        (lease::AGENT_RELEASE, lease::RELEASE.to_string()),
     ];
     if let Some(certificate) = certificate {
-        all.push((names::CERTIFICATE_ISSUER, certificate.issuer_key_id()));
-        all.push((names::CERTIFICATE_EXPIRY, certificate.not_after.to_string()));
+        all.push((lease::CERTIFICATE_ISSUER, certificate.issuer_key_id()));
+        all.push((lease::CERTIFICATE_EXPIRY, certificate.not_after.to_string()));
     }
     all
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
+use muster_contract::lease;
 use muster_metrics::{Label, Metric, Sample};
 use muster_registration::names;
 
@@ -45,11 +46,11 @@ pub(super) struct AgentClaims {
 impl AgentClaims {
     pub(super) fn read(lease: &Lease) -> Self {
         let annotation = |key| names::annotation(&lease.metadata, key);
-        let version = annotation(names::AGENT_VERSION).filter(|it| it.len() <= MAX_VERSION_BYTES);
+        let version = annotation(lease::AGENT_VERSION).filter(|it| it.len() <= MAX_VERSION_BYTES);
         Self {
             version: version.map(Box::from),
-            release: annotation(names::AGENT_RELEASE).and_then(|it| it.parse().ok()),
-            certificate_expiry: annotation(names::CERTIFICATE_EXPIRY)
+            release: annotation(lease::AGENT_RELEASE).and_then(|it| it.parse().ok()),
+            certificate_expiry: annotation(lease::CERTIFICATE_EXPIRY)
                 .and_then(|it| it.parse().ok()),
         }
     }

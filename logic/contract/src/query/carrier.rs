@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 
 use super::{Answer, InvalidQuestion, Question, State};
 use crate::conditions::{self, Status};
+use crate::reasons::{NOT_SENDABLE, STATUS_TRUNCATED};
 
 /// Label on a short-lived work that carries a query or a dry run: the ID of the request.
 pub const LABEL: &str = "muster.dev/query";
@@ -209,14 +210,14 @@ pub fn answer(status: &Value) -> Option<Answer> {
         condition["message"].as_str().unwrap_or_default()
     }
     let find = |type_: &str| list(&status["conditions"]).find(|it| it["type"] == type_);
-    if find("StatusTruncated").is_some() {
+    if find(STATUS_TRUNCATED).is_some() {
         let why = "the answer is larger than the broker accepts; ask for less";
         return Some(Answer::empty(State::CutOff, why));
     }
     let Some(answered) = find(ANSWERED) else {
         let applied = find("Applied")?;
         let why = match applied["reason"].as_str() {
-            Some("NotSendable") => message(applied),
+            Some(NOT_SENDABLE) => message(applied),
             _ => "its agent knows no queries; it is OCM's",
         };
         return Some(Answer::empty(State::Failed, why));

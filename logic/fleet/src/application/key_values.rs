@@ -4,8 +4,8 @@
 //! Secret says whether its last change was requested, until its values change again.
 
 use muster_api::set_options::Override;
-use muster_contract::annotations::{KEEP_VALUES_ANNOTATION, REPLACE_ANNOTATION};
-use muster_work::keys::{REQUESTED, Replacement, request, request_number, source_of};
+use muster_contract::annotations::{KEEP_VALUES_ANNOTATION, REPLACE_ANNOTATION, REQUESTED};
+use muster_work::keys::{Replacement, request, request_number, source_of};
 use muster_work::protection::has_kept_values;
 use serde_json::Value;
 

@@ -6,6 +6,7 @@ use muster_api::{conditions, constants as names};
 use muster_contract::conditions::notes::{
     ASSEMBLED, CONTESTED, KEPT, NOT_RESTORED, OBSERVING, PODS_REPLACED,
 };
+use muster_contract::reasons::{HEALTH_EVALUATED, REASON_HELD_AFTER_RESTORE};
 
 /// Truth value of a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,12 +99,12 @@ impl WorkConditions {
             progressing: unrestored.or_else(|| find(names::WORK_PROGRESSING)),
             degraded: unrestored.or_else(|| find(names::WORK_DEGRADED)),
             has_health: conditions::find(all, names::WORK_PROGRESSING)
-                .is_some_and(|it| it.reason == names::HEALTH_EVALUATED),
+                .is_some_and(|it| it.reason == HEALTH_EVALUATED),
             has_replaced_pods: PODS_REPLACED.find(all).is_some(),
             is_observed: OBSERVING.find(all).is_some(),
             observed_seconds: 0,
             is_held: conditions::find(all, names::WORK_APPLIED)
-                .is_some_and(|it| it.reason == names::REASON_HELD_AFTER_RESTORE),
+                .is_some_and(|it| it.reason == REASON_HELD_AFTER_RESTORE),
             is_contested: CONTESTED.find(all).is_some(),
             has_kept_objects: KEPT.find(all).is_some(),
             assembled: ASSEMBLED.find(all).and_then(|it| it.observed_generation),

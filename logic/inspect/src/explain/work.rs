@@ -9,10 +9,12 @@ use muster_contract::annotations::{PART_LABEL, ROLLOUT_STARTED_ANNOTATION};
 use muster_contract::conditions::notes::{
     CONTESTED, KEPT, NOT_JUDGED, NOT_RESTORED, PRUNING_DEFERRED, is_note,
 };
+use muster_contract::reasons::{
+    CONDITION_RULES_REFUSED, HEALTH_EVALUATED, REASON_HELD_AFTER_RESTORE, STATUS_TRUNCATED,
+};
 use muster_fleet::blueprint::Stamp;
 use muster_fleet::replicaset::{ProblemKind, WorkProblem};
 use muster_work::apply::raw_spec_hash;
-use muster_work::condition_rules::CONDITION_RULES_REFUSED;
 use muster_work::conditions::is_wait;
 
 use super::node::{Node, NodeState, State};
@@ -84,12 +86,12 @@ fn problem_condition(all: &[Condition], generation: i64) -> Option<(ProblemKind,
     let degraded = find_current(names::WORK_DEGRADED, TRUE);
     if let Some(applied) = find_current(names::WORK_APPLIED, FALSE) {
         // The health of a failed hook also has what its pod said.
-        let health = degraded.filter(|it| it.reason == names::HEALTH_EVALUATED);
+        let health = degraded.filter(|it| it.reason == HEALTH_EVALUATED);
         return Some((ProblemKind::Failed, health.unwrap_or(applied)));
     }
     let is_applied = find_current(names::WORK_APPLIED, TRUE).is_some();
     // Health also counts while other manifests wait for a hook.
-    let degraded = degraded.filter(|it| is_applied || it.reason == names::HEALTH_EVALUATED);
+    let degraded = degraded.filter(|it| is_applied || it.reason == HEALTH_EVALUATED);
     degraded
         .or_else(|| NOT_RESTORED.find(all).filter(|_| is_applied))
         .or_else(|| CONTESTED.find(all).filter(|_| is_applied))
@@ -131,13 +133,13 @@ pub fn work_wait(all: &[Condition], generation: i64) -> Option<WorkProblem> {
     let waits = all.iter().find(|it| {
         let is_wait = match &*it.type_ {
             names::WORK_APPLIED => is_wait(it),
-            names::WORK_PROGRESSING => it.reason == names::HEALTH_EVALUATED && it.status == TRUE,
+            names::WORK_PROGRESSING => it.reason == HEALTH_EVALUATED && it.status == TRUE,
             _ => false,
         };
         is_wait && it.observed_generation == Some(generation)
     })?;
     let kind = match &*waits.reason {
-        names::REASON_HELD_AFTER_RESTORE => ProblemKind::Held,
+        REASON_HELD_AFTER_RESTORE => ProblemKind::Held,
         _ => ProblemKind::Waiting,
     };
     Some(WorkProblem::new(kind, &waits.reason, &waits.message))
@@ -203,7 +205,7 @@ fn manifest_verdict(all: &[Condition]) -> NodeState {
     let find_status =
         |type_: &str, status: &str| find(type_).filter(|found| found.status == status);
     let degraded = find_status(names::MANIFEST_DEGRADED, TRUE);
-    if let Some(failed) = (degraded.filter(|it| it.reason == names::HEALTH_EVALUATED))
+    if let Some(failed) = (degraded.filter(|it| it.reason == HEALTH_EVALUATED))
         .or_else(|| find_status(names::MANIFEST_APPLIED, FALSE))
         .or(degraded)
         .or_else(|| find_status(names::MANIFEST_AVAILABLE, FALSE))
@@ -283,8 +285,7 @@ pub(super) fn explain_work(work: &FetchedWork) -> Node {
     // Manifest status is irrelevant if it is stale or the work is being deleted.
     if [reasons::NOT_SEEN, reasons::DELETING].contains(&verdict.reason.as_str()) {
         children.clear();
-    } else if let Some(truncated) =
-        conditions::find(&work.status.conditions, names::STATUS_TRUNCATED)
+    } else if let Some(truncated) = conditions::find(&work.status.conditions, STATUS_TRUNCATED)
         && truncated.status == TRUE
     {
         node.warnings.push(warning(truncated));

@@ -15,6 +15,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::constants as names;
 use muster_api::work::{ConditionRule, ConditionRuleType};
+use muster_contract::reasons::{CONDITION_RULES_REFUSED, STATUS_TRUNCATED};
 use regex::Regex;
 use serde_json::Value as Json;
 
@@ -46,18 +47,12 @@ const MESSAGE_ENVIRONMENT: Environment = Environment {
     ..RULE_ENVIRONMENT
 };
 
-/// Type of the muster-specific condition that lists skipped rules. It is True while there are any.
-///
-/// Differs from upstream: there, a rule may set one of the agent's own conditions, and the two
-/// overwrite each other on every sync.
-pub const CONDITION_RULES_REFUSED: &str = "ConditionRulesRefused";
-
 /// Conditions that the agent itself sets on a manifest or a work.
 const RESERVED_CONDITIONS: [&str; 6] = [
     names::MANIFEST_APPLIED,
     names::WORK_AVAILABLE,
     names::STATUS_FEEDBACK_SYNCED,
-    names::STATUS_TRUNCATED,
+    STATUS_TRUNCATED,
     names::WORK_DELETING,
     CONDITION_RULES_REFUSED,
 ];

@@ -1,8 +1,7 @@
 //! Built-in condition rules for well-known kinds.
 
-use muster_api::constants::{
-    MANIFEST_DEGRADED, MANIFEST_DRIFTED, MANIFEST_PROGRESSING, WORK_COMPLETE,
-};
+use muster_api::constants::{MANIFEST_DEGRADED, MANIFEST_PROGRESSING, WORK_COMPLETE};
+use muster_contract::reasons::MANIFEST_DRIFTED;
 
 use muster_contract::manifest::Gvk;
 

@@ -4,13 +4,14 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::constants::{
     APPLIED_MANIFEST_COMPLETE, APPLIED_MANIFEST_FAILED, APPLIED_MANIFEST_SSA_IGNORE_FIELD_ERROR,
-    MANIFEST_APPLIED, REASON_KEY_PROTECTED, REASON_WAITING_FOR_HOOK,
+    MANIFEST_APPLIED,
+};
+use muster_contract::reasons::{
+    REASON_HELD_AFTER_RESTORE, REASON_KEY_PROTECTED, REASON_WAITING_FOR_CLUSTER,
+    REASON_WAITING_FOR_HOOK,
 };
 
 use super::{Status, new};
-
-/// Applied is Unknown: the cluster has yet to serve a new type, or to remove an earlier object.
-const REASON_WAITING_FOR_CLUSTER: &str = "WaitingForCluster";
 
 /// Message prefix for a manifest that failed to apply.
 pub(super) const APPLY_FAILED: &str = "Failed to apply manifest: ";
@@ -43,8 +44,12 @@ impl ApplyFailure {
 
 /// Returns whether an `Applied` condition says that a manifest only waits.
 pub fn is_wait(applied: &Condition) -> bool {
-    let held = muster_api::constants::REASON_HELD_AFTER_RESTORE;
-    [REASON_WAITING_FOR_HOOK, REASON_WAITING_FOR_CLUSTER, held].contains(&&*applied.reason)
+    [
+        REASON_WAITING_FOR_HOOK,
+        REASON_WAITING_FOR_CLUSTER,
+        REASON_HELD_AFTER_RESTORE,
+    ]
+    .contains(&&*applied.reason)
 }
 
 /// Returns the manifest's `Applied` condition. A failed `outcome` holds the step and the message.

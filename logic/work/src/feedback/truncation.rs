@@ -9,10 +9,9 @@ use std::collections::HashSet;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions as read;
-use muster_api::constants::{
-    self as names, MANIFEST_COMPLETE, STATUS_NOT_SENDABLE, STATUS_TRUNCATED,
-};
+use muster_api::constants::{self as names, MANIFEST_COMPLETE};
 use muster_api::work::{ManifestCondition, ManifestWorkStatus};
+use muster_contract::reasons::{STATUS_NOT_SENDABLE, STATUS_TRUNCATED};
 
 use crate::conditions::{self, Status};
 

@@ -3,10 +3,11 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use muster_api::conditions::{FALSE, TRUE, find};
-use muster_api::constants::{HEALTH_EVALUATED, WORK_AVAILABLE, WORK_DEGRADED, WORK_PROGRESSING};
+use muster_api::constants::{WORK_AVAILABLE, WORK_DEGRADED, WORK_PROGRESSING};
 use muster_api::work::{FeedbackValue, ManifestResourceMeta};
 use muster_contract::annotations::HEALTH_ANNOTATION;
 use muster_contract::manifest::Gvk;
+use muster_contract::reasons::HEALTH_EVALUATED;
 use serde_json::{Value, json};
 
 use super::state::Health;

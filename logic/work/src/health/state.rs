@@ -3,7 +3,8 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions::{TRUE, find};
-use muster_api::constants::{HEALTH_EVALUATED, MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
+use muster_api::constants::{MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
+use muster_contract::reasons::HEALTH_EVALUATED;
 
 use super::cause::Cause;
 use crate::conditions;

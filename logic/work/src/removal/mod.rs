@@ -19,6 +19,7 @@ use crate::protection::{
     is_container, is_custom, is_namespace, is_storage, keep_annotation, may_hold_data,
 };
 use muster_contract::consent::{Consent, Scope};
+use muster_contract::reasons::REASON_PART_ROLLED_BACK;
 
 /// Annotation on a record that the agent deletes: the cause of the deletion.
 pub const CAUSE_ANNOTATION: &str = "muster.dev/deletion-cause";
@@ -62,7 +63,7 @@ impl Cause {
         match self {
             Self::WorkDeleted => "WorkDeleted",
             Self::ManifestRemoved => "ManifestRemoved",
-            Self::RolledBack => "RolledBack",
+            Self::RolledBack => REASON_PART_ROLLED_BACK,
             Self::Evicted => "Evicted",
             Self::Recreated => "Recreated",
             Self::HookFinished => "HookFinished",

@@ -5,7 +5,8 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::work::ConditionRule;
 use muster_contract::manifest::Gvk;
-use muster_work::condition_rules::{CONDITION_RULES_REFUSED, MANIFEST_BUDGET, RulePlan};
+use muster_contract::reasons::CONDITION_RULES_REFUSED;
+use muster_work::condition_rules::{MANIFEST_BUDGET, RulePlan};
 use serde_json::Value;
 
 use crate::records::{check_all, expect_same, load, section, text};

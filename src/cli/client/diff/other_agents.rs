@@ -14,7 +14,7 @@ use muster_contract::safeguard;
 use muster_ctl::print;
 use muster_ctl::target::CONCURRENT_WRITES;
 use muster_membership::roster::{self, Entry};
-use muster_query::carrier::{self, LABEL, Purpose};
+use muster_contract::query::carrier::{self, LABEL, Purpose};
 use muster_work::survey;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, OnceCell};

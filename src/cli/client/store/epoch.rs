@@ -12,12 +12,12 @@ use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
 use muster_contract::annotations::{CONSENT_ANNOTATION, EPOCH_ANNOTATION, SEND_BACK_ANNOTATION};
 use muster_contract::query::carrier::OTHER_WORKS;
+use muster_contract::restore::Restore;
 use muster_ctl::access::HubArgs;
 use muster_ctl::error::{CommandError, failed_to, finish};
 use muster_ctl::output::print_line;
 use muster_ctl::target::CONCURRENT_WRITES;
 use muster_fleet::release::OUTDATED_ANNOTATION;
-use muster_work::lineage::Restore;
 use serde_json::{Value, json};
 
 use super::kinds::{SETS, WORKS, resource};

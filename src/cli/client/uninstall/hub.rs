@@ -8,6 +8,7 @@ use muster_api::constants::{
     MANAGED_CLUSTER_FINALIZER, MANIFEST_WORK_FINALIZER, MANIFEST_WORK_REPLICA_SET_FINALIZER,
     PART_OF_LABEL, PAUSED_ANNOTATION, WORK_GROUP_NAME,
 };
+use muster_contract::lease;
 use muster_ctl::error::CommandError;
 use muster_ctl::output::print_line;
 use muster_registration::rbac::{self, CLUSTER_GROUP, WORK_BINDING_FINALIZER};
@@ -81,7 +82,7 @@ async fn refuse_with_agents(remover: &Remover) -> Result {
         let renewed = it.data["spec"]["renewTime"]
             .as_str()
             .and_then(|it| it.parse().ok());
-        it.annotations().contains_key(names::AGENT_VERSION)
+        it.annotations().contains_key(lease::AGENT_VERSION)
             && renewed > Some(Timestamp::now() - ALIVE)
     };
     let leases = remover.list(LEASES, "", names::SELECTOR).await?;

@@ -16,11 +16,10 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
-use muster_api::constants::{
-    MANIFEST_WORK_FINALIZER, MANIFESTS_DELETED, STATUS_NOT_SENDABLE, STATUS_TRUNCATED,
-};
+use muster_api::constants::{MANIFEST_WORK_FINALIZER, MANIFESTS_DELETED};
 use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus};
 use muster_contract::annotations::{EPOCH_ANNOTATION, NO_HOOKS_ANNOTATION};
+use muster_contract::reasons::{STATUS_NOT_SENDABLE, STATUS_TRUNCATED};
 
 pub use codec_error::{CodecError, MAX_METADATA_BYTES};
 pub use form::Form;

@@ -8,6 +8,7 @@ use muster_contract::annotations::{
     CONSENT_ANNOTATION, HOOKS_LABEL, PART_LABEL, PROTECT_DATA_LABEL, REMOVAL_ANNOTATION,
 };
 use muster_contract::consent::{Consent, MAX_OBJECTS, Scope};
+use muster_contract::reasons::REASON_PART_ROLLED_BACK;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -179,7 +180,7 @@ impl RemovalOrder<'_> {
     ) -> Option<Value> {
         let is_rollback = self.goes_back && self.cause == RemovalCause::PartRemoved;
         let (cause, consent) = if is_rollback {
-            (muster_work::removal::Cause::RolledBack.as_str(), None)
+            (REASON_PART_ROLLED_BACK, None)
         } else {
             let consent = self
                 .consent

@@ -21,6 +21,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use muster_api::ClusterName;
 use muster_api::constants as names;
+use muster_contract::reasons::{REASON_PART_REMOVED, REASON_WORK_REPLACED};
 
 use super::peaks::Peaks;
 use crate::rollout::saturating_add;
@@ -62,8 +63,8 @@ impl RemovalCause {
             Self::NamespaceDeleted => names::REASON_NAMESPACE_DELETED,
             Self::DefinitionDeleted => "DefinitionDeleted",
             Self::ClusterDeselected => names::REASON_CLUSTER_DESELECTED,
-            Self::WorkReplaced => names::REASON_WORK_REPLACED,
-            Self::PartRemoved => names::REASON_PART_REMOVED,
+            Self::WorkReplaced => REASON_WORK_REPLACED,
+            Self::PartRemoved => REASON_PART_REMOVED,
         }
     }
 }

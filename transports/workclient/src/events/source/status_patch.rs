@@ -11,14 +11,12 @@ use muster_api::conditions::FALSE;
 use muster_api::constants::WORK_APPLIED;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_api::{ClusterName, ResourceId, WorkName};
+use muster_contract::reasons::NOT_SENDABLE;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::finalizer;
 use crate::events::digest::status_digest;
-
-/// The reason of a work that cannot be sent.
-pub(super) const NOT_SENDABLE: &str = "NotSendable";
 
 /// A pending write to a work in the hub API.
 #[derive(Debug)]

@@ -7,10 +7,10 @@ use muster_api::constants::{ABANDONED, ABANDONED_CLUSTER_DELETED};
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_api::{ClusterName, ResourceId, WorkName};
 use muster_cloudevents::work::status_hash;
+use muster_contract::reasons::NOT_SENDABLE;
 use serde_json::value::RawValue;
 
 use super::finalizer;
-use super::status_patch::NOT_SENDABLE;
 use crate::events::copy_digest::metadata_digest;
 use crate::events::digest::{digest, status_digest};
 
