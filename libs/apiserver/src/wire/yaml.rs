@@ -109,6 +109,13 @@ mod tests {
     }
 
     #[test]
+    fn a_body_means_what_it_means_to_kube_apiserver() {
+        let body = "on: oN\nmode: 0400\nreplicas: 2.0\nm: {a: 1, <<: {a: 2}}\n";
+        let expected = json!({"true": "oN", "mode": 256, "replicas": 2, "m": {"a": 2}});
+        assert_eq!(parse(body.as_bytes()).unwrap(), (expected, None));
+    }
+
+    #[test]
     fn the_last_duplicate_key_wins_and_is_reported() {
         for body in [
             "data:\n  a: \"1\"\n  a: \"2\"\n",

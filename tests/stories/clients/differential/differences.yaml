@@ -20,7 +20,7 @@
     - ': (patch of a wrong type|strict patch) @ /body/(message|details/causes)'
     - ': unknown before duplicate @ /warnings/'
 - id: yaml-keys
-  at: [': YAML boolean key @ .*[/:](on|true)$', 'configmaps\?limit.* @ .*/f:(on|true)$', ': YAML anchors @ /warnings']
+  at: [': YAML anchors @ /warnings']
 - id: quantity-spelling
   at: ['Pod: quantities @ .*/limits/ephemeral-storage']
 - id: not-acceptable
