@@ -2,7 +2,8 @@
 //!
 //! Kubernetes, MQTT, gRPC and plain HTTP all connect here, so that one proxy setting means the same for
 //! each. `reqwest` would serve only the last. The matcher of `hyper-util` knows no ports in `NO_PROXY`, and
-//! takes a malformed proxy URL for no proxy, which would bypass the proxy.
+//! takes a malformed proxy URL for no proxy, which would bypass the proxy. Its tunnel drops the proxy's
+//! status code, and any bytes of the server that arrive together with the proxy's answer.
 //!
 //! ```no_run
 //! # async fn example() -> std::io::Result<()> {
