@@ -1,20 +1,21 @@
 //! Converts between YAML and JSON.
 
+use muster_yaml::documents::{Body, Limits, ReadError};
 use serde::Serialize;
 use serde_json::Value;
-use serde_saphyr::options::DuplicateKeyPolicy;
 
-/// The parser's nesting limit. The stricter limit for objects is checked later.
-const MAX_DEPTH: usize = 120;
-/// The parser's stack size. Only touched pages use memory.
-const PARSER_STACK_BYTES: usize = 32 << 20;
-/// The memory that parsing takes at the library's limit of 250,000 nodes.
+/// The stricter limit for the depth of objects is checked later.
+const LIMITS: Limits = Limits {
+    depth: 120,
+    nodes: 250_000,
+};
+/// The memory that parsing takes at the limit of nodes.
 const MAX_PARSER_BYTES: usize = 96 << 20;
 
 /// A body is not valid YAML.
 #[derive(Debug, thiserror::Error)]
 #[error("error converting YAML to JSON: yaml: {0}")]
-pub(crate) struct YamlError(String);
+pub(crate) struct YamlError(ReadError);
 
 /// Returns an upper estimate of the memory that [`parse`] takes, in bytes.
 pub(crate) fn parser_bytes(text: &[u8]) -> usize {
@@ -26,56 +27,11 @@ pub(crate) fn parser_bytes(text: &[u8]) -> usize {
 }
 
 /// Returns the document and a warning for the first duplicate key. The last value of a key wins.
-///
-/// This uses a dedicated thread, because in debug builds the recursive parser can overflow a
-/// default stack.
 pub(crate) fn parse(text: &[u8]) -> Result<(Value, Option<String>), YamlError> {
-    std::thread::scope(|threads| {
-        std::thread::Builder::new()
-            .name("yaml-parser".into())
-            .stack_size(PARSER_STACK_BYTES)
-            .spawn_scoped(threads, || parse_here(text))
-            .map_err(|error| YamlError(error.to_string()))?
-            .join()
-            .unwrap_or_else(|_| Err(YamlError("the parser panicked".to_owned())))
-    })
-}
-
-fn parse_here(text: &[u8]) -> Result<(Value, Option<String>), YamlError> {
-    let text = str::from_utf8(text).map_err(|_| YamlError("invalid UTF-8".to_owned()))?;
-    if text.trim().is_empty() {
-        return Ok((Value::Null, None));
-    }
-    let options = |policy| {
-        serde_saphyr::options! {
-            budget: serde_saphyr::budget! { max_depth: MAX_DEPTH },
-            duplicate_keys: policy,
-            legacy_octal_numbers: true,
-        }
-    };
-    let mut result = serde_saphyr::from_str_with_options(text, options(DuplicateKeyPolicy::Error));
-    let mut duplicate = None;
-    if let Err(error) = &result
-        && let serde_saphyr::Error::DuplicateMappingKey { key, location } = error.without_snippet()
-    {
-        let (line, key) = (location.line(), key.as_deref().unwrap_or_default());
-        duplicate = Some(format!("line {line}: key {key:?} already set in map"));
-        result = serde_saphyr::from_str_with_options(text, options(DuplicateKeyPolicy::LastWins));
-    }
-    let mut value = result.map_err(|error| YamlError(error.without_snippet().to_string()))?;
-    convert_whole_floats(&mut value);
-    Ok((value, duplicate))
-}
-
-fn convert_whole_floats(value: &mut Value) {
-    match value {
-        Value::Array(items) => items.iter_mut().for_each(convert_whole_floats),
-        Value::Object(fields) => fields.values_mut().for_each(convert_whole_floats),
-        Value::Number(number) if number.is_f64() => {
-            *value = super::json::number(number.as_f64().unwrap_or_default());
-        }
-        _ => {}
-    }
+    let Body { value, duplicate } = Body::read(text, LIMITS).map_err(YamlError)?;
+    let warning =
+        |(line, key): (usize, String)| format!("line {line}: key {key:?} already set in map");
+    Ok((value, duplicate.map(warning)))
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
@@ -103,8 +59,15 @@ mod tests {
             let before = vec![format!("*a{}", at - 1); 10].join(", ");
             let _ = writeln!(laughs, "a{at}: &a{at} [{before}]");
         }
-        for body in [nested(200), nested(100_000), laughs] {
-            assert!(parse(body.as_bytes()).is_err(), "{body:.80}");
+        assert!(parse(nested(100_000).as_bytes()).is_err());
+        let too_large = "has more than 250000 keys and values";
+        for (body, problem) in [
+            (nested(200), "nests more than 120 levels deep"),
+            (laughs, too_large),
+            ("- 1\n".repeat(LIMITS.nodes), too_large),
+        ] {
+            let error = parse(body.as_bytes()).unwrap_err().to_string();
+            assert!(error.ends_with(problem), "{error}");
         }
     }
 

@@ -24,9 +24,15 @@ pub enum Problem {
     /// The parser's message.
     #[error("{0}")]
     Syntax(String),
-    /// See [`MAX_DEPTH`].
-    #[error("nests more than {MAX_DEPTH} levels deep")]
-    TooDeep,
+    /// It exceeds this depth, which is [`MAX_DEPTH`] for a file.
+    #[error("nests more than {0} levels deep")]
+    TooDeep(usize),
+    /// It exceeds this number of nodes.
+    #[error("has more than {0} keys and values")]
+    TooLarge(usize),
+    /// The body of a request goes on after its document.
+    #[error("expected a single document")]
+    SeveralDocuments,
     /// See [`MAX_ALIAS_BYTES`].
     #[error("anchors and aliases expand to more than {} MiB", MAX_ALIAS_BYTES >> 20)]
     Aliases,

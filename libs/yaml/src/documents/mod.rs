@@ -4,6 +4,7 @@
 //! bytes ─► text (UTF-8, UTF-16) ─► values (JSON, or YAML 1.1) ─► objects (Lists are flattened)
 //! ```
 
+mod body;
 mod error;
 mod keys;
 mod scalar;
@@ -18,7 +19,9 @@ use std::fmt;
 
 use serde_json::{Map, Value};
 
+pub use self::body::Body;
 pub use self::error::{MAX_ALIAS_BYTES, MAX_DEPTH, Problem, ReadError};
+pub use self::tree::Limits;
 
 /// The most bytes of all the input of one command. Indented YAML takes three times as many as the
 /// JSON of the largest application.

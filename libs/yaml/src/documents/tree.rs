@@ -15,15 +15,32 @@ use super::text::line_after;
 /// About what a value takes in memory, besides its text.
 const NODE_BYTES: usize = 64;
 
+/// How large the YAML of one text may be.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// How deep a document may nest.
+    pub depth: usize,
+    /// The most keys and values, with the copies that anchors and aliases make.
+    pub nodes: usize,
+}
+
+impl Limits {
+    /// A user's files are limited by their size.
+    pub(super) const OF_FILES: Self = Self {
+        depth: MAX_DEPTH,
+        nodes: usize::MAX,
+    };
+}
+
 /// Returns each document with its first line.
 pub(super) fn parse(text: &str) -> Result<Vec<(usize, Value)>, AtLine> {
     let Some(inside) = text.trim_start().strip_prefix('{') else {
-        return yaml(text);
+        return yaml(text, Limits::OF_FILES);
     };
     // YAML can start with a brace too. The first key shows which error the user expects.
     json(text).or_else(|of_json| {
         let is_json = inside.trim_start().starts_with('"');
-        yaml(text).map_err(|of_yaml| if is_json { of_json } else { of_yaml })
+        yaml(text, Limits::OF_FILES).map_err(|of_yaml| if is_json { of_json } else { of_yaml })
     })
 }
 
@@ -47,7 +64,7 @@ fn json(text: &str) -> Result<Vec<(usize, Value)>, AtLine> {
 
 fn normalize(value: &mut Value, depth: usize) -> Result<(), Problem> {
     match value {
-        _ if depth > MAX_DEPTH => Err(Problem::TooDeep),
+        _ if depth > MAX_DEPTH => Err(Problem::TooDeep(MAX_DEPTH)),
         Value::Array(all) => all.iter_mut().try_for_each(|it| normalize(it, depth + 1)),
         Value::Object(all) => all.values_mut().try_for_each(|it| normalize(it, depth + 1)),
         Value::Number(number) if number.is_f64() => {
@@ -58,12 +75,17 @@ fn normalize(value: &mut Value, depth: usize) -> Result<(), Problem> {
     }
 }
 
-fn yaml(text: &str) -> Result<Vec<(usize, Value)>, AtLine> {
+/// Like [`parse`], without trying JSON.
+pub(super) fn yaml(text: &str, limits: Limits) -> Result<Vec<(usize, Value)>, AtLine> {
     let mut builder = Builder {
         parser: Parser::new_from_str(text),
         line: 1,
         anchors: HashMap::new(),
-        bytes_left: MAX_ALIAS_BYTES,
+        budget: Budget {
+            limits,
+            nodes: 0,
+            bytes_left: MAX_ALIAS_BYTES,
+        },
     };
     builder.all().map_err(|problem| (builder.line, problem))
 }
@@ -98,7 +120,7 @@ struct Builder<'a> {
     /// The line of the last event.
     line: usize,
     anchors: HashMap<usize, Node>,
-    bytes_left: usize,
+    budget: Budget,
 }
 
 impl<'a> Builder<'a> {
@@ -137,9 +159,7 @@ impl<'a> Builder<'a> {
     }
 
     fn node(&mut self, event: Event<'a>, depth: usize) -> Result<Node, Problem> {
-        if depth > MAX_DEPTH {
-            return Err(Problem::TooDeep);
-        }
+        self.budget.count(1, depth)?;
         let anchor = event.anchor_id();
         let node = match event {
             Event::Scalar(text, style, _, tag) => {
@@ -158,14 +178,11 @@ impl<'a> Builder<'a> {
             alias => {
                 let node = alias.alias_id().and_then(|id| self.anchors.get(&id));
                 let node = node.ok_or(Problem::Cycle)?;
-                if depth + node.height > MAX_DEPTH {
-                    return Err(Problem::TooDeep);
-                }
-                return copy(node, &mut self.bytes_left);
+                return self.budget.copy(node, depth);
             }
         };
         if let Some(id) = anchor {
-            self.anchors.insert(id, copy(&node, &mut self.bytes_left)?);
+            self.anchors.insert(id, self.budget.copy(&node, depth)?);
         }
         Ok(node)
     }
@@ -209,7 +226,30 @@ impl<'a> Builder<'a> {
     }
 }
 
-fn copy(node: &Node, bytes_left: &mut usize) -> Result<Node, Problem> {
-    *bytes_left = bytes_left.checked_sub(node.bytes).ok_or(Problem::Aliases)?;
-    Ok(node.clone())
+/// What a text has used of its limits.
+struct Budget {
+    limits: Limits,
+    nodes: usize,
+    /// For anchors and aliases.
+    bytes_left: usize,
+}
+
+impl Budget {
+    fn count(&mut self, nodes: usize, depth: usize) -> Result<(), Problem> {
+        self.nodes += nodes;
+        if depth > self.limits.depth {
+            Err(Problem::TooDeep(self.limits.depth))
+        } else if self.nodes > self.limits.nodes {
+            Err(Problem::TooLarge(self.limits.nodes))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn copy(&mut self, node: &Node, depth: usize) -> Result<Node, Problem> {
+        self.count(node.bytes / NODE_BYTES, depth + node.height)?;
+        let left = self.bytes_left.checked_sub(node.bytes);
+        self.bytes_left = left.ok_or(Problem::Aliases)?;
+        Ok(node.clone())
+    }
 }
