@@ -15,7 +15,6 @@ use muster_api::constants::{
 };
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork, AppliedManifestWorkSpec};
 use muster_contract::applied_work::applied_work_name;
-use muster_contract::restore::Restore;
 use muster_work::apply::ledger::{LEDGER_ANNOTATION, Ledger};
 use muster_work::lineage::{LINEAGE_ANNOTATION, Lineage, MISSING_ANNOTATION};
 use muster_work::ownership::Owner;
@@ -23,34 +22,15 @@ use serde_json::{Value, json};
 use tracing::warn;
 
 use crate::client::calls::{ApiError, Lookup};
+use crate::client::lineage_annotations;
 use crate::client::served::Served;
 use crate::client::spoke::{Spoke, Target};
 use crate::gate::writer::Writer;
 use crate::work::Work;
 
-/// What version 0.5 has noted in place of a lineage: the generation, a digest, the UID and the restore
-/// of a work, when that was created, and since when the cluster has had objects that the hub has lost.
-pub(crate) const FORMER_ANNOTATIONS: [&str; 3] = [
-    "muster.dev/work-state",
-    "muster.dev/work-created",
-    "muster.dev/lost-since",
-];
-
 /// Returns which spec the cluster has. OCM's agent notes none.
 pub(crate) fn lineage(record: &AppliedManifestWork) -> Option<Lineage> {
-    let [state, created, lost] = FORMER_ANNOTATIONS.map(|key| annotation(record, key));
-    let Some(state) = state else {
-        return serde_json::from_str(annotation(record, LINEAGE_ANNOTATION)?).ok();
-    };
-    let mut fields = state.splitn(4, ' ');
-    Some(Lineage {
-        generation: fields.next()?.parse().ok()?,
-        uid: fields.nth(1)?.to_owned(),
-        restore: fields.next().map(|it| Restore(it.to_owned())),
-        created: created.and_then(|it| it.parse().ok()),
-        is_ahead: lost.is_some(),
-        ..Lineage::default()
-    })
+    lineage_annotations::read(record.annotations())
 }
 
 /// Returns the name under which the cluster gets the record's work, unless that is `own`.

@@ -6,13 +6,13 @@ use muster_contract::annotations::SEND_BACK_ANNOTATION;
 use muster_contract::reasons::{REASON_CLUSTER_HAS_ANOTHER_NAME, REASON_HELD_AFTER_RESTORE};
 use muster_work::apply::ledger::LEDGER_ANNOTATION;
 use muster_work::conditions::Status;
-use muster_work::lineage::{Admission, LINEAGE_ANNOTATION, Lineage, Offer, drops_most_workloads};
+use muster_work::lineage::{Admission, Lineage, Offer, drops_most_workloads};
 use muster_work::removal::{CAUSE_ANNOTATION, Cause};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
-use crate::client::applied_work::{self, FORMER_ANNOTATIONS};
 use crate::client::calls::ApiError;
 use crate::client::spoke::{Detail, Target};
+use crate::client::{applied_work, lineage_annotations};
 use crate::env::Env;
 use crate::pass::part::Part;
 use crate::work::Work;
@@ -158,8 +158,7 @@ pub(super) async fn admit(
     let noted = offer.note(&applied.clone().unwrap_or_default(), admission);
     let mut changes = Map::new();
     if applied.as_ref() != Some(&noted) {
-        changes.insert(LINEAGE_ANNOTATION.into(), json!(noted).to_string().into());
-        changes.extend(FORMER_ANNOTATIONS.map(|key| (key.into(), Value::Null)));
+        changes.extend(lineage_annotations::patch(&noted));
     }
     if admission == Admission::Unchanged {
         let mut ledger = applied_work::ledger(record);
