@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use super::ocm_flags::{Mapping, OcmFlags};
-use super::{ConfigArgs, commands};
+use super::ocm_flags::{CODEC, Mapping, OcmFlags, entries, parse_bool};
+use super::{ConfigArgs, commands, ocm_warnings};
 use crate::daemon::Roles;
 use muster_settings::{
     Cluster, ClusterAccess, Driver, Problem, Settings, SettingsError, Sources, check_name,
@@ -16,10 +16,6 @@ use muster_settings::{
 
 /// The path at which OCM's agent deployment mounts the hub kubeconfig.
 const HUB_KUBECONFIG: &str = "/spoke/hub-kubeconfig/kubeconfig";
-/// Maximum size of a raw JSON feedback value in OCM's CRD.
-const CRD_JSON_BYTES: u32 = 1024;
-/// The CloudEvents codec of OCM's agent.
-const CODEC: &str = "manifestbundle";
 /// Port of the probes in OCM's deployment.
 const HEALTH_PORT: u16 = 8443;
 
@@ -32,12 +28,10 @@ pub struct AgentArgs {
     ocm: OcmFlags,
 }
 
-/// Errors and warnings collected while translating flags.
+/// Errors collected while translating flags.
 #[derive(Default)]
 struct Diagnostics {
     problems: Vec<Problem>,
-    /// Warnings to log at startup.
-    notes: Vec<String>,
 }
 
 impl Diagnostics {
@@ -81,21 +75,8 @@ impl AgentArgs {
         if settings.hub.kubeconfig.is_none() && Path::new(HUB_KUBECONFIG).exists() {
             settings.hub.kubeconfig = Some(HUB_KUBECONFIG.into());
         }
-        if self.ocm.value("max-json-raw-length").is_some()
-            && settings.feedback.max_json_raw_bytes.get() > CRD_JSON_BYTES
-        {
-            diagnostics.notes.push(format!(
-                "--max-json-raw-length: OCM's ManifestWork CRD allows {CRD_JSON_BYTES} bytes; a \
-                 hub with that CRD rejects a status with a longer value"
-            ));
-        }
-        if self.ocm.value("cloudevents-client-id").is_some()
-            && settings.transport.driver == Driver::Kube
-        {
-            let note = "--cloudevents-client-id: has no effect with the driver kube";
-            diagnostics.notes.push(note.to_owned());
-        }
-        Ok((settings, diagnostics.notes))
+        let warnings = ocm_warnings::of(&self.ocm, &settings);
+        Ok((settings, warnings))
     }
 
     fn sources(&self, diagnostics: &mut Diagnostics) -> Sources {
@@ -148,17 +129,10 @@ impl AgentArgs {
                 Vec::new()
             }
             "cloudevents-client-codecs" => {
-                let codecs = values.iter().flat_map(|value| value.split(','));
-                for codec in codecs.map(str::trim).filter(|codec| !codec.is_empty()) {
-                    match codec {
-                        CODEC | "[]" => {}
-                        "manifest" => diagnostics.notes.push(format!(
-                            "--{name}: {codec} has no effect: all works are encoded as {CODEC}"
-                        )),
-                        _ => {
-                            let message = format!("unknown codec {codec:?} (expected {CODEC})");
-                            diagnostics.reject(name, message);
-                        }
+                for codec in entries(values) {
+                    if ![CODEC, "manifest", "[]"].contains(&codec) {
+                        let message = format!("unknown codec {codec:?} (expected {CODEC})");
+                        diagnostics.reject(name, message);
                     }
                 }
                 Vec::new()
@@ -184,7 +158,6 @@ impl AgentArgs {
             }
             "feature-gates" => match raw_json(values) {
                 Ok(raw_json) => {
-                    diagnostics.notes.extend(idle_gates(values));
                     raw_json.map_or_else(Vec::new, |it| one("feedback.raw_json", &it.to_string()))
                 }
                 Err(problems) => {
@@ -294,15 +267,6 @@ impl AgentArgs {
     }
 }
 
-/// Parses a boolean like Go's `strconv.ParseBool`.
-fn parse_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
-}
-
 /// An invalid entry in `--feature-gates`.
 #[derive(Debug, thiserror::Error)]
 enum GateError {
@@ -319,8 +283,7 @@ enum GateError {
 /// All gates of OCM's agent are alpha, so `AllAlpha` applies to any gate that is not named.
 fn raw_json(values: &[String]) -> Result<Option<bool>, Vec<GateError>> {
     let (mut named, mut all, mut problems) = (None, None, Vec::new());
-    let gates = values.iter().flat_map(|value| value.split(','));
-    for gate in gates.map(str::trim).filter(|gate| !gate.is_empty()) {
+    for gate in entries(values) {
         let Some((name, value)) = gate.split_once('=') else {
             problems.push(GateError::MissingValue(gate.to_owned()));
             continue;
@@ -346,26 +309,6 @@ fn raw_json(values: &[String]) -> Result<Option<bool>, Vec<GateError>> {
     } else {
         Err(problems)
     }
-}
-
-/// Returns a warning for each feature gate that asks for something that the agent does not do.
-fn idle_gates(values: &[String]) -> Vec<String> {
-    let warning = |gate: &str| {
-        let (name, value) = gate.trim().split_once('=')?;
-        let why = match (name, parse_bool(value)?) {
-            ("ExecutorValidatingCaches", false) => {
-                "permissions are always cached, and checked again after an RBAC change"
-            }
-            ("ManifestWorkApplyLogs", true) => "the agent has its own logs",
-            ("ManifestWorkApplyMetrics", true) => "the agent has its own metrics",
-            _ => return None,
-        };
-        Some(format!(
-            "--feature-gates: {name}={value} has no effect: {why}"
-        ))
-    };
-    let gates = values.iter().flat_map(|value| value.split(','));
-    gates.filter_map(warning).collect()
 }
 
 #[cfg(test)]

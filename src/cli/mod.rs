@@ -11,6 +11,7 @@ mod join;
 #[cfg(any(test, not(feature = "client")))]
 mod no_client;
 mod ocm_flags;
+mod ocm_warnings;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 use clap::error::Error;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
+/// The CloudEvents codec of OCM's agent.
+pub(super) const CODEC: &str = "manifestbundle";
+
 /// The mapping of a flag to settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mapping {
@@ -149,6 +152,21 @@ impl OcmFlags {
     pub(super) fn value(&self, name: &str) -> Option<&str> {
         let last = self.0.get(name)?.last()?;
         Some(last.as_str()).filter(|value| !value.is_empty())
+    }
+}
+
+/// Returns the entries of a flag that takes comma-separated lists.
+pub(super) fn entries(values: &[String]) -> impl Iterator<Item = &str> {
+    let all = values.iter().flat_map(|value| value.split(','));
+    all.map(str::trim).filter(|entry| !entry.is_empty())
+}
+
+/// Parses a boolean like Go's `strconv.ParseBool`.
+pub(super) fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
+        _ => None,
     }
 }
 
