@@ -4,15 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::{Client, Config};
+use kube::Client;
 use serde_json::json;
 use tokio::process::Command;
 
 use crate::support::live::LIMIT;
 use crate::support::muster::hub_kubeconfig;
 use crate::support::own_process::OwnProcess;
-use crate::support::{Rest, Servers, Story, eventually, namespaces, unique_name};
+use crate::support::{
+    Rest, Servers, Story, config_without_retries, eventually, namespaces, unique_name,
+};
 
 pub(crate) fn stories() -> Vec<Story> {
     once![a_hub_reports_a_full_disk_and_recovers_without_a_restart]
@@ -58,11 +59,7 @@ async fn a_hub_reports_a_full_disk_and_recovers_without_a_restart(
     readiness(&hub, 200).await?;
     let pid = hub.id()?.to_string();
     let kubeconfig = hub_kubeconfig(Path::new(&format!("/proc/{pid}/root{dir}")));
-    let kubeconfig = Kubeconfig::read_from(kubeconfig)?;
-    let options = KubeConfigOptions::default();
-    let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
-    // The client would otherwise retry a 503 instead of returning it.
-    config.default_retry = false;
+    let config = config_without_retries(&kubeconfig).await?;
     let rest = Rest::new(Client::try_from(config)?);
     let create = async |number: usize| {
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap",

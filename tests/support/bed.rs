@@ -430,7 +430,13 @@ async fn run_at(kubeconfig: &Path, line: &str, input: &str) -> Result<Ended> {
     run_with(&words.collect::<Vec<_>>(), input).await
 }
 
-async fn exits_at(kubeconfig: &Path, code: i32, line: &str, input: &str) -> Result<String> {
+/// Like [`Bed::exits`], with any kubeconfig.
+pub(crate) async fn exits_at(
+    kubeconfig: &Path,
+    code: i32,
+    line: &str,
+    input: &str,
+) -> Result<String> {
     let ended = run_at(kubeconfig, line, input).await?;
     ensure!(ended.code == Some(code), "muster {line}: {ended:#?}");
     Ok(ended.stdout + &ended.stderr)

@@ -193,10 +193,20 @@ fn is_remark(line: &str) -> bool {
 
 /// A client of the API that a kubeconfig leads to.
 pub(crate) async fn client_of(file: &Path) -> Result<Client> {
+    Ok(Client::try_from(config_of(file).await?)?)
+}
+
+/// Returns the settings of a client that returns a 503 or a 504 instead of trying again.
+pub(crate) async fn config_without_retries(file: &Path) -> Result<Config> {
+    let mut config = config_of(file).await?;
+    config.default_retry = false;
+    Ok(config)
+}
+
+async fn config_of(file: &Path) -> Result<Config> {
     let kubeconfig = Kubeconfig::read_from(file)?;
     let options = KubeConfigOptions::default();
-    let config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
-    Ok(Client::try_from(config)?)
+    Ok(Config::from_custom_kubeconfig(kubeconfig, &options).await?)
 }
 
 /// Returns a name that starts with `stem` and that no other story of this run has. Servers

@@ -57,7 +57,7 @@ pub(crate) mod works;
 mod world;
 
 pub(crate) use api_server::RealApiServer;
-pub(crate) use cluster::{Cluster, client_of, kubectl_at, unique_name};
+pub(crate) use cluster::{Cluster, client_of, config_without_retries, kubectl_at, unique_name};
 pub(crate) use control_plane::ControlPlane;
 pub(crate) use definitions::{initialize_storage, install_definitions};
 pub(crate) use driver::Driver;

@@ -3,15 +3,14 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::{Client, Config};
+use kube::Client;
 use serde_json::Value;
 
 use crate::support::live::LIMIT;
 use crate::support::muster::hub_kubeconfig;
 use crate::support::own_process::OwnProcess;
 use crate::support::parts::Parts;
-use crate::support::{Cluster, Rest, eventually};
+use crate::support::{Cluster, Rest, config_without_retries, eventually};
 
 pub(super) const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
@@ -37,13 +36,7 @@ impl Hub {
         })?;
         process.says("muster is up").await?;
         let file = hub_kubeconfig(dir);
-        let mut config = Config::from_custom_kubeconfig(
-            Kubeconfig::read_from(&file)?,
-            &KubeConfigOptions::default(),
-        )
-        .await?;
-        config.default_retry = false;
-        let client = Client::try_from(config)?;
+        let client = Client::try_from(config_without_retries(&file).await?)?;
         let cluster = Cluster::new(client.clone(), Rest::new(client), file, &Parts::find()?);
         Ok(Self { process, cluster })
     }

@@ -6,17 +6,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::{Client, Config};
+use kube::Client;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
+use crate::stories::rollouts::rollout::placement;
 use crate::support::bed::{Bed, EDGE, HubKind, Setup};
 use crate::support::live::{LIMIT, Live, state};
 use crate::support::muster::{Muster, run_to_end};
 use crate::support::parts::Part;
 use crate::support::postgres::Postgres;
-use crate::support::{Driver, Rest, Servers, Story, eventually};
+use crate::support::{Driver, Rest, Servers, Story, config_without_retries, eventually};
 
 pub(crate) fn stories() -> Vec<Story> {
     let mut stories = on_each_driver![
@@ -49,12 +49,10 @@ struct Site {
 impl Site {
     async fn start(servers: &Servers, setup: Setup<'_>) -> Result<Self> {
         let bed = Bed::start(servers, setup).await?;
-        let placement = json!({"apiVersion": "cluster.open-cluster-management.io/v1beta1",
-            "kind": "Placement", "metadata": {"name": "all"}, "spec": {}});
         let placements =
             "/apis/cluster.open-cluster-management.io/v1beta1/namespaces/default/placements";
         let hub = bed.hub_rest().await?;
-        hub.post(placements, &placement).await?.created()?;
+        hub.post(placements, &placement()).await?.created()?;
         let namespace = bed.cluster().namespace().await?;
         Ok(Self { bed, namespace })
     }
@@ -197,10 +195,7 @@ impl Site {
         eventually(LIMIT, "the hub to answer 503", || async {
             let (code, reason) = hub.get("/readyz").await?;
             ensure!(code == 503 && reason.contains(advice), "{reason}");
-            let file = Kubeconfig::read_from(self.bed.hub_file())?;
-            let options = KubeConfigOptions::default();
-            let mut config = Config::from_custom_kubeconfig(file, &options).await?;
-            config.default_retry = false;
+            let config = config_without_retries(self.bed.hub_file()).await?;
             let answer = Rest::new(Client::try_from(config)?).get(SETS).await?;
             ensure!(answer.code == 503, "{answer:?}");
             Ok(())

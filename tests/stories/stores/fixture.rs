@@ -4,15 +4,15 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::{Client, Config};
+use kube::Client;
 use serde_json::{Value, json};
 
 use crate::support::live::LIMIT;
 use crate::support::muster::{Muster, hub_kubeconfig, run_to_end};
 use crate::support::postgres::Postgres;
 use crate::support::{
-    Cluster, EmbeddedApiServer, Mosquitto, MosquittoConf, Rest, Servers, eventually, unique_name,
+    Cluster, EmbeddedApiServer, Mosquitto, MosquittoConf, Rest, Servers, config_without_retries,
+    eventually, unique_name,
 };
 
 pub(super) const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -78,12 +78,10 @@ impl Hub {
     pub(super) async fn client(&self) -> Result<Client> {
         let settings = muster::settings::Sources::default().with_file(self.dir.join("muster.toml"));
         let hub = muster::settings::Settings::load(&settings)?.hub;
-        let file = Kubeconfig::read_from(hub_kubeconfig(&hub.data_dir.context("no data_dir")?))?;
-        let mut config =
-            Config::from_custom_kubeconfig(file, &KubeConfigOptions::default()).await?;
+        let file = hub_kubeconfig(&hub.data_dir.context("no data_dir")?);
+        let mut config = config_without_retries(&file).await?;
         // The kubeconfig names whichever hub has started last.
         config.cluster_url = format!("https://{}", hub.listen).parse()?;
-        config.default_retry = false;
         Ok(Client::try_from(config)?)
     }
 

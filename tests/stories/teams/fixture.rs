@@ -3,10 +3,9 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use crate::support::bed::{Bed, EDGE, HubKind, Setup};
+use crate::support::bed::{Bed, EDGE, HubKind, Setup, exits_at};
 use crate::support::docs::{Shell, section};
 use crate::support::live::{LIMIT, Live};
-use crate::support::muster::run_with;
 use crate::support::{Rest, Servers, eventually};
 
 pub(crate) const CLUSTERS: &str = "/apis/cluster.open-cluster-management.io/v1/managedclusters";
@@ -109,11 +108,7 @@ impl Site {
 
     /// Like [`Self::runs`], with the file `ann.kubeconfig` that the page on teams writes.
     pub(crate) async fn member(&self, code: i32, line: &str, input: &str) -> Result<String> {
-        let file = self.bed.dir().join("ann.kubeconfig").display().to_string();
-        let words = line.split_whitespace().chain(["--kubeconfig", &file]);
-        let ended = run_with(&words.collect::<Vec<_>>(), input).await?;
-        ensure!(ended.code == Some(code), "muster {line}: {ended:#?}");
-        Ok(ended.stdout + &ended.stderr)
+        exits_at(&self.bed.dir().join("ann.kubeconfig"), code, line, input).await
     }
 
     /// Runs the first example of the page on teams. The team has the name of the story's namespace.
