@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
+use muster_contract::hash::Digest;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -145,11 +146,11 @@ async fn an_incident_is_handled_in_the_browser(servers: Arc<Servers>) -> Result<
         "x-muster-dashboard: 1\r\nauthorization: Bearer {}\r\n",
         token.trim()
     );
-    let stale = json!({"set": "default/web", "action": "approve-removal", "clusters": ["other"]});
+    let stale = json!({"set": "default/web", "action": "approve-removal", "digest": Digest::of(&["other"])});
     let response = desk.post("steer", &headers, &stale).await?;
     ensure!(response.contains("the clusters have changed"), "{response}");
     let stale = json!({"set": "default/web", "action": "approve-removal", "template": "0",
-        "clusters": ["east", "edge", "west"]});
+        "digest": Digest::of(&["east", "edge", "west"])});
     let response = desk.post("steer", &headers, &stale).await?;
     ensure!(response.contains("the release has changed"), "{response}");
     desk.act("approve-removal", "").await?;
@@ -200,7 +201,7 @@ async fn only_a_user_with_the_right_acts(desk: &Desk) -> Result<String> {
         let response = desk.post("steer", &headers, &pause).await?;
         ensure!(response.contains(refusal), "{response}");
     }
-    let stale = json!({"set": "default/web", "action": "approve", "clusters": ["east"]});
+    let stale = json!({"set": "default/web", "action": "approve", "digest": Digest::of(&["east"])});
     let response = desk.post("steer", &(bearer(&oncall) + own), &stale).await?;
     ensure!(response.contains("the clusters have changed"), "{response}");
     Ok(oncall)

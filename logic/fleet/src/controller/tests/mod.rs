@@ -8,4 +8,5 @@ mod incidents;
 mod model;
 mod rehearsals;
 mod users;
+mod views;
 mod waves;
