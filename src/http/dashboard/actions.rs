@@ -108,8 +108,8 @@ pub(super) struct Steering {
     template: String,
     release: Option<u32>,
     removal: String,
-    /// The clusters that the dialog of an approval has shown.
-    clusters: Vec<String>,
+    /// The digest of the clusters for which the dialog of an approval was opened.
+    digest: String,
     cluster: Option<String>,
     group: Option<String>,
     revision: Option<u32>,
@@ -159,15 +159,15 @@ pub(super) async fn steer(
             name,
         };
         let shown = match action {
-            Action::Approve { .. } => Some("/view/affected/approve"),
-            Action::ApproveRemoval(_) => Some("/view/leaving"),
+            Action::Approve { .. } => Some("/view/scopes/approve/digest"),
+            Action::ApproveRemoval(_) => Some("/view/scopes/removal/digest"),
             _ => None,
         };
         if let Some(path) = shown {
             // Only a user who may read the set learns whether the list is right.
             target.get().await?;
             let overview = feed.fresh().await;
-            if set_in(&overview, &asked.set).pointer(path) != Some(&json!(asked.clusters)) {
+            if set_in(&overview, &asked.set).pointer(path) != Some(&json!(asked.digest)) {
                 let why = "the clusters have changed since you looked; nothing was done";
                 return Err(Refusal(StatusCode::CONFLICT, why.to_owned()));
             }

@@ -10,7 +10,7 @@ import { Dialog, closeButton, command, submitted } from "./parts.js";
  * @typedef {import("./model.js").Dropped} Dropped
  * @typedef {{action: string, group?: string, to?: number, revision?: number, cluster?: string}} Choice
  *   An undo or a retry ships the manifests of the release `to`. An undo names it only as `revision`.
- * @typedef {{template?: string, release?: number, removal?: string, clusters?: string[]}} Subject
+ * @typedef {{template?: string, release?: number, removal?: string, clusters?: string[], digest?: string}} Subject
  */
 
 /**
@@ -58,8 +58,8 @@ export const offered = (set) => (set.view?.offers ?? []).map(({ action, of }) =>
 function subjectOf(set, { action }) {
   const [template, release] = [set.view?.template, set.view?.release?.[0]];
   switch (action) {
-    case "approve-removal": case "abort-removal": return { template, release, removal: condition(set, "RemovalPending")?.message, clusters: set.view?.leaving };
-    case "approve": return { template, release, clusters: set.view?.affected.approve };
+    case "approve-removal": case "abort-removal": return { template, release, removal: condition(set, "RemovalPending")?.message, clusters: set.view?.leaving, digest: set.view?.scopes.removal.digest };
+    case "approve": return { template, release, clusters: set.view?.affected.approve, digest: set.view?.scopes.approve.digest };
     case "abort": case "retry": case "undo": return { template, release };
     default: return {};
   }
@@ -118,7 +118,7 @@ function Confirmation({ name: set, choice: { to, ...choice }, moved, dropped, ef
   if (verb === "freeze") words.push("--for", length);
   const confirm = () => {
     setSent(true);
-    call("steer", { set, ...choice, ...shown, ...(verb === "approve" && { clusters }), length }).then(
+    call("steer", { set, ...choice, ...shown, length }).then(
       ({ message }) => {
         onDone(message);
         document.querySelector("dialog")?.close();

@@ -23,6 +23,7 @@
  * @property {{action: string, of?: string | number}[]} offers
  * @property {Record<string, {action: string}>} clusterOffers By cluster, or else under `*`.
  * @property {{approve: string[], abort: string[], restore: Record<number, string[]>}} affected
+ * @property {Record<"approve" | "removal", {count: number, digest: string}>} scopes All clusters of each approval.
  *
  * @typedef {object} ReplicaSet The snapshot of a set's aggregator.
  * @property {string} actor NAMESPACE/NAME

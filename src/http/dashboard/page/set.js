@@ -46,14 +46,14 @@ function clusters(set) {
  * @param {import("./model.js").Revision[]} [revisions]
  */
 function running(set, revisions) {
-  const { running: all = [], leaving = [] } = set.view ?? {};
+  const [all, leaving] = [set.view?.running ?? [], set.view?.scopes.removal.count ?? 0];
   // A message starts with the releases only if the clusters differ.
   const line = set.lead ?? all.map((it) => `release ${it.release} in ${count(it.clusters, "cluster")}`).join(", ");
   const withImages = line.replace(/release (\d+)/g, (words, release) => {
     const images = revisions?.find((it) => it.number === Number(release))?.images;
     return images?.length === 1 ? `${words} (${images[0]})` : words;
   });
-  return line && html`<p class="message running">${withImages}${leaving.length > 0 && `, waiting for removal in ${number(leaving.length)}`}</p>`;
+  return line && html`<p class="message running">${withImages}${leaving > 0 && `, waiting for removal in ${number(leaving)}`}</p>`;
 }
 
 /** @param {{set: ReplicaSet, user?: string}} props */

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use muster_contract::freeze;
+use muster_contract::hash::Digest;
 use serde::Serialize;
 
 use super::cluster_phase::{ClusterPhase, ClusterStatus};
@@ -16,9 +17,8 @@ use crate::replicaset::inputs::is_paused;
 use crate::replicaset::state::{Course, ReplicaSet};
 use crate::rollout::RolloutPhase;
 
-/// The most clusters that the view names for an approval.
-const MAX_APPROVED: usize = 500;
-/// The most for any other action. That is one more than a dialog names, so it can say "and more".
+/// The most clusters that the view names for an action. That is one more than a dialog names, so it
+/// can say "and more".
 const MAX_MOVED: usize = 21;
 
 /// The releases of a set in its stages and clusters.
@@ -47,6 +47,35 @@ pub struct View {
     pub cluster_offers: BTreeMap<String, Offer>,
     /// The clusters that the actions would change.
     pub affected: Affected,
+    /// What an approval is compared with, however many clusters it has.
+    pub scopes: Scopes,
+}
+
+/// All clusters of each approval.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Scopes {
+    /// Those of the stage at the gate that lack the current release.
+    pub approve: Scope,
+    /// Those from which a removal is announced.
+    pub removal: Scope,
+}
+
+/// Stands for a list of clusters.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Scope {
+    /// Their number.
+    pub count: usize,
+    /// The digest of their sorted names.
+    pub digest: Digest,
+}
+
+impl Scope {
+    fn of(sorted: &[String]) -> Self {
+        Self {
+            count: sorted.len(),
+            digest: Digest::of(&sorted),
+        }
+    }
 }
 
 /// The first clusters, by name, that each action would change.
@@ -293,6 +322,7 @@ impl ReplicaSet {
         offers
     }
 
+    /// Names all clusters of an approval, and the first ones of the other actions.
     fn affected(&self, stages: &[StageView], clusters: &[ClusterView]) -> Affected {
         let Some(releases) = self.policy.releases.as_deref() else {
             return Affected::default();
@@ -317,7 +347,7 @@ impl ReplicaSet {
             restore.insert(release.number, moved);
         }
         Affected {
-            approve: names(MAX_APPROVED, &|it: &ClusterView| {
+            approve: names(usize::MAX, &|it: &ClusterView| {
                 it.runs != current && it.stage.as_ref().is_some_and(|own| gated.contains(&own))
             }),
             abort: names(MAX_MOVED, &|it: &ClusterView| it.runs == current),
@@ -368,6 +398,8 @@ impl ReplicaSet {
                 })
             });
         let leaving = self.removal.unwanted().filter(|_| set.is_leaving);
+        let mut leaving: Vec<String> = leaving.map(ToString::to_string).collect();
+        leaving.sort();
         let mut stages = Vec::new();
         for (_, placement) in self.referenced() {
             stages.extend(placement.stages.filled.iter().map(|(name, waves)| {
@@ -385,14 +417,21 @@ impl ReplicaSet {
             }));
         }
         let state = self.state(clusters.first().map(|it| it.state).unwrap_or_default());
+        let mut affected = self.affected(&stages, &clusters);
+        let scopes = Scopes {
+            approve: Scope::of(&affected.approve),
+            removal: Scope::of(&leaving),
+        };
+        affected.approve.truncate(MAX_MOVED);
         View {
             state,
             since: self.state_since(state, &clusters),
             cluster_offers: self.cluster_offers(),
-            affected: self.affected(&stages, &clusters),
+            affected,
+            scopes,
             template: steering.revision,
             running: running.collect(),
-            leaving: leaving.map(ToString::to_string).collect(),
+            leaving,
             release: releases.map(|it| (it.current.number, it.current.state)),
             stages,
             clusters,
