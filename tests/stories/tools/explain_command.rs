@@ -183,7 +183,7 @@ async fn a_set_waits_for_its_placement_and_for_who_paused_it(world: World) -> Re
         )
         .await?;
         ensure!(
-            paused.contains("ManagedCluster simulated  waiting, Paused: it has no work"),
+            paused.contains("ManagedCluster simulated  paused, Paused: it has no work"),
             "{paused}"
         );
         Ok(())
@@ -216,7 +216,7 @@ async fn a_cluster_without_an_agent_holds_up_the_next(world: World) -> Result<()
     );
     ensure!(
         unseen.contains(
-            "ManagedCluster simulated  waiting, WaitsForTurn: it has no work, and it is waiting \
+            "ManagedCluster simulated  behind, WaitsForTurn: it has no work, and it is waiting \
              until lonely is done"
         ),
         "{unseen}"

@@ -137,6 +137,18 @@ async fn scripts_get_the_same_facts(bed: &Bed) -> Result<()> {
             .is_some_and(|it| it.contains(MIXED)),
         "{explained}"
     );
+    ensure!(
+        explained.contains("ManagedCluster east  behind"),
+        "{explained}"
+    );
+    let works = "get manifestworks -n east -o jsonpath={.items[0].metadata.name}";
+    let work = bed.kubectl(works, "").await?;
+    let line = format!("explain work {} --cluster east", work.trim());
+    let explained = bed.exits(0, &line, "").await?;
+    ensure!(
+        explained.starts_with("waiting: ManagedCluster east: it has release 1 of 2 (Behind)"),
+        "{explained}"
+    );
     let labels = r#"set="default/web",reason="Approval""#;
     bed.hub()?
         .metric_is("muster_mwrs_waiting", labels, 1.0)
