@@ -7,7 +7,8 @@ use muster_api::blockers::{Blocker, BlockerReason};
 use muster_api::cluster::ManagedCluster;
 use muster_api::conditions::{self, TRUE};
 use muster_api::constants as names;
-use muster_fleet::replicaset::{Pause, ReplicaSet};
+use muster_fleet::release::{Mark, Pin, Releases, RevisionId};
+use muster_fleet::replicaset::{ClusterState, Pause, ReplicaSet};
 use muster_fleet::rollout::RolloutPhase;
 
 use super::node::{Node, NodeState, State};
@@ -352,6 +353,28 @@ pub fn explain_work_on_cluster(
     Node::new("ManagedCluster", "", cluster)
         .with_verdict(offline.unwrap_or_default())
         .with_children(vec![work])
+}
+
+/// Gives the node of a cluster a cause if it has none, and the set has a newer release than this work.
+pub fn mark_behind(node: Node, releases: Option<&Releases>, work: Option<&FetchedWork>) -> Node {
+    let lag = || {
+        // The works of another hub have other numbers.
+        let (releases, work) = (releases.filter(|it| !it.is_inherited)?, work?);
+        let own = releases.shown_for(Pin {
+            revision: RevisionId::of(&work.spec_hash),
+            release: Mark::read(work.metadata.annotations.as_ref()?).release,
+        })?;
+        Some((own.number, releases.ahead_of(Some(own))?))
+    };
+    let Some((own, ahead)) = lag().filter(|_| node.state == State::Ok) else {
+        return node;
+    };
+    let message = format!("it has release {own} of {}", ahead.number);
+    let verdict = NodeState::new(State::Waiting, reasons::BEHIND, message).since(ahead.time);
+    Node {
+        cluster_state: Some(ClusterState::Behind),
+        ..node.with_verdict(verdict)
+    }
 }
 
 /// Formats as `c1 is`, `c1, c2 are` or `c1, c2, c3 and 4 more are`.

@@ -17,7 +17,7 @@ mod set;
 mod work;
 
 pub use cause::{Cause, first_cause};
-pub use cluster::{agent_verdict, explain_work_on_cluster};
+pub use cluster::{agent_verdict, explain_work_on_cluster, mark_behind};
 pub use node::{Node, NodeState, State};
 pub use rule::{FetchedRule, explain_rule};
 pub use set::{FetchedSet, Lookup, explain_owner, explain_set};

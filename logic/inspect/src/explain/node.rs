@@ -144,6 +144,18 @@ impl Node {
         self.children.iter_mut().map(narrow).sum()
     }
 
+    /// Returns the one word for the node. A cluster has that of the lists of clusters, unless the tree
+    /// knows of something worse.
+    pub fn shown_state(&self) -> ClusterState {
+        match (self.state, self.cluster_state) {
+            (State::Ok, Some(listed))
+            | (State::Waiting, Some(listed @ (ClusterState::Behind | ClusterState::Paused))) => {
+                listed
+            }
+            (own, _) => own.into(),
+        }
+    }
+
     /// Creates a healthy node without children.
     pub(super) fn new(
         kind: impl Into<String>,

@@ -14,6 +14,8 @@ pub const NOT_WRITTEN: &str = "NotWritten";
 pub const NOT_BOUND: &str = "NotBound";
 /// The hub's API server refused the work.
 pub const WRITE_REFUSED: &str = "WriteRefused";
+/// The set has a newer release than the cluster.
+pub const BEHIND: &str = "Behind";
 /// Other clusters go first.
 pub const WAITS_FOR_TURN: &str = "WaitsForTurn";
 /// Other clusters must finish soaking first.

@@ -18,6 +18,7 @@ use muster_fleet::controller::{
     ValuesByCluster,
 };
 use muster_fleet::rehearsal::Scene;
+use muster_fleet::release::Releases;
 use muster_fleet::replicaset::{
     self, Decision, DeclaredGroup, Defaults, Dependencies, Neighbour, Pause, PlacementFacts,
     PlacementRef, Presence, Progress, Revision, WorkFacts, WorkKey, deferred_clusters, is_paused,
@@ -25,7 +26,7 @@ use muster_fleet::replicaset::{
 };
 use muster_fleet::rollout::Maintenance;
 
-use super::cluster::{ClustersAhead, PlacementContext, agent_verdict, cluster_node};
+use super::cluster::{ClustersAhead, PlacementContext, agent_verdict, cluster_node, mark_behind};
 use super::node::{Node, NodeState, State};
 use super::reasons;
 use super::work::FetchedWork;
@@ -460,6 +461,7 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
     let blockers = &fetched.blockers;
     let verdict = set_verdict(&fetched.set, blockers);
     let parts = fetched.parts();
+    let releases = Releases::read(meta.annotations.as_ref());
     let views = set.cluster_views().into_iter();
     let states: BTreeMap<_, _> = views.map(|it| (it.name, it.state)).collect();
     let clusters_of = |works: &BTreeMap<&str, &FetchedWork>, selected: &BTreeSet<ClusterName>| {
@@ -485,7 +487,8 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
         let clusters: BTreeSet<&str> = selected.chain(works.keys().copied()).collect();
         let nodes = clusters.into_iter().map(|cluster| {
             let work = works.get(cluster).copied();
-            let mut node = cluster_node(&context, cluster, work, fetched.clusters.get(cluster));
+            let node = cluster_node(&context, cluster, work, fetched.clusters.get(cluster));
+            let mut node = mark_behind(node, releases.as_ref(), work);
             // The view lacks the clusters that the set is leaving.
             node.cluster_state = states.get(cluster).copied().or(Some(node.state.into()));
             node

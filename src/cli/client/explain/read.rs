@@ -13,10 +13,12 @@ use muster_ctl::error::CommandError;
 use muster_ctl::fetch;
 use muster_ctl::names::RuleArg;
 use muster_ctl::target::Target;
+use muster_fleet::release::Releases;
 use muster_fleet::replicaset::blockers_of;
 use muster_fleet::replicaset::owner_label;
 use muster_inspect::explain::{
     FetchedRule, FetchedWork, explain_owner, explain_rule, explain_set, explain_work_on_cluster,
+    mark_behind,
 };
 use serde::de::DeserializeOwned;
 
@@ -59,10 +61,12 @@ pub(super) async fn work(access: &Access, name: &str) -> Result<Explanation, Com
     let label = work.label(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY);
     let set = owner(access, label, &mut notes).await?;
     let blockers = set.as_ref().map(blockers_of).unwrap_or_default();
+    let releases = (set.as_ref()).and_then(|it| Releases::read(it.metadata.annotations.as_ref()));
+    let tree = explain_work_on_cluster(&work, managed.as_ref(), &blockers);
     Ok(Explanation {
         failure_log: None,
         pod: None,
-        tree: explain_work_on_cluster(&work, managed.as_ref(), &blockers),
+        tree: mark_behind(tree, releases.as_ref(), Some(&work)),
         owner: set.map(|set| explain_owner(&set, &blockers, &work)),
         notes,
     })

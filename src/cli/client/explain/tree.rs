@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 
 use jiff::Timestamp;
 use muster_apimachinery::age::age;
-use muster_inspect::explain::{Node, State, first_cause};
+use muster_fleet::replicaset::ClusterState;
+use muster_inspect::explain::{Node, first_cause};
 
 use super::explanation::Explanation;
 use muster_ctl::table::one_line;
@@ -104,11 +105,15 @@ fn since(node: &Node, now: Timestamp) -> String {
 }
 
 /// The key that groups similar siblings: state, reason of the first cause, and first warning.
-type GroupKey<'a> = (State, &'a str, &'a str);
+type GroupKey<'a> = (ClusterState, &'a str, &'a str);
 
 fn group_key(node: &Node) -> GroupKey<'_> {
     let cause = first_cause(node).map_or("", |cause| &cause.node.reason);
-    (node.state, cause, first_warning(node).unwrap_or_default())
+    (
+        node.shown_state(),
+        cause,
+        first_warning(node).unwrap_or_default(),
+    )
 }
 
 fn first_warning(node: &Node) -> Option<&str> {
@@ -136,7 +141,7 @@ struct Writer<'a> {
 impl Writer<'_> {
     /// Writes a subtree. `first` prefixes its first line and `rest` all others.
     fn node(&mut self, node: &Node, first: &str, rest: &str) {
-        let _ = write!(self.text, "{first}{node}  {}", node.state); // infallible
+        let _ = write!(self.text, "{first}{node}  {}", node.shown_state()); // infallible
         if !node.reason.is_empty() {
             if node.own_state != node.state {
                 // A descendant is in a worse state, so show which state the reason belongs to.
@@ -188,7 +193,7 @@ impl Writer<'_> {
             let key = group_key(child);
             let seen = group_sizes.entry(key).or_default();
             *seen += 1;
-            let healthy = key == (State::Ok, "", "");
+            let healthy = key == (ClusterState::Ok, "", "");
             let is_cause = self.cause.is_some_and(|cause| contains_node(child, cause));
             if is_cause || (!healthy && *seen <= MAX_SIMILAR) {
                 shown.push(child);
@@ -233,8 +238,9 @@ impl Omitted<'_> {
         };
         let (state, reason, warning) = self.group_key;
         let description = match (state, reason) {
-            (State::Ok, _) if warning.is_empty() => "fine".to_owned(),
-            (State::Ok, _) => format!("ok, with the warning {}", one_line(warning)),
+            (ClusterState::Ok, _) if warning.is_empty() => "fine".to_owned(),
+            (ClusterState::Ok, _) => format!("ok, with the warning {}", one_line(warning)),
+            (state, "") => state.to_string(),
             (state, reason) => format!("{state}, {reason}"),
         };
         format!("{} {more}{kind}{s} {verb} {description}", self.number)
