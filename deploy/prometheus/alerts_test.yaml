@@ -280,6 +280,8 @@ tests:
         values: '1x70'
       - series: 'muster_mwrs_waiting{namespace="muster-hub", job="muster-hub", instance="hub-0:9090", set="shop/db", reason="Approval"}'
         values: '1x70'
+      - series: 'muster_mwrs_phase{namespace="muster-hub", job="muster-hub", instance="hub-0:9090", set="shop/idle", phase="Empty"}'
+        values: '1x70'
     alert_rule_test:
       - alertname: MusterRolloutBlocked
         eval_time: 55m
@@ -295,6 +297,16 @@ tests:
             exp_annotations:
               summary: "the rollout of shop/web is blocked"
               description: "shop/web has waited for an hour, with the reason Dependency."
+              runbook_url: docs/troubleshooting.md#musterrolloutblocked
+          - exp_labels:
+              severity: warning
+              namespace: muster-hub
+              job: muster-hub
+              set: shop/idle
+              reason: NoClusters
+            exp_annotations:
+              summary: "the rollout of shop/idle is blocked"
+              description: "shop/idle has waited for an hour, with the reason NoClusters."
               runbook_url: docs/troubleshooting.md#musterrolloutblocked
   - name: MusterMassRemovalPending
     interval: 1m

@@ -163,22 +163,60 @@ fn an_offline_agent_makes_its_cluster_unknown() {
     }
 }
 
+const HELD: &str = "2026-01-02T00:00:00Z";
+
+fn held_set(annotations: &Value, conditions: &Value) -> SetLine {
+    let set = json!({"metadata": {"annotations": annotations}, "spec": {},
+        "status": {"conditions": conditions}});
+    SetLine::read(&serde_json::from_value(set).unwrap())
+}
+
 #[test]
-fn a_paused_cluster_has_the_time_of_its_annotation() {
-    let entry = |key: &str, time: &str| json!({"time": time, "fieldsV1": {"f:metadata": {"f:annotations": {key: {}}}}});
-    let since = "2026-01-02T00:00:00Z";
-    let entries = [
-        entry("f:other", "2026-01-01T00:00:00Z"),
-        entry("f:muster.dev/paused", since),
-    ];
-    let cluster = json!({"spec": {}, "metadata": {
-        "annotations": {"muster.dev/paused": "true"}, "managedFields": entries}});
+fn a_paused_cluster_has_the_time_that_the_hub_has_recorded() {
+    let cluster = json!({"spec": {}, "metadata": {"annotations": {"muster.dev/paused": "true"}}});
     let line = ClusterLine::read(&serde_json::from_value(cluster).unwrap());
-    let row = ClusterRow::new("c1", Some(&line));
+    let mut fleet = fleet();
+    fleet.clusters.insert("c1".to_owned(), line);
+    let annotations = json!({"muster.dev/held-since": json!({"c1": HELD}).to_string()});
+    let web = held_set(&annotations, &json!([]));
+    fleet.sets.insert(("default".into(), "web".into()), web);
+    let rows = fleet.report(None).clusters;
+    let row = rows.iter().find(|it| it.name == "c1").unwrap();
     assert_eq!(
         (row.state, row.since),
-        (ClusterState::Paused, since.parse().ok())
+        (ClusterState::Paused, HELD.parse().ok())
     );
+}
+
+#[test]
+fn a_paused_frozen_braked_or_clusterless_set_says_since_when() {
+    let holds = json!({"*": HELD}).to_string();
+    let frozen = "*=2126-01-01T00:00:00Z";
+    let mut empty = condition(
+        names::MANIFEST_WORK_REPLICA_SET_CONDITION_PLACEMENT_VERIFIED,
+        "False",
+        HELD,
+    );
+    empty["reason"] = json!(names::REASON_PLACEMENT_DECISION_EMPTY);
+    for (annotations, conditions) in [
+        (
+            json!({"muster.dev/paused": "true", "muster.dev/held-since": holds}),
+            json!([]),
+        ),
+        (
+            json!({"muster.dev/frozen": frozen, "muster.dev/held-since": holds}),
+            json!([]),
+        ),
+        (
+            json!({}),
+            json!([condition("RemovalPending", "True", HELD)]),
+        ),
+        (json!({}), json!([empty])),
+    ] {
+        let row = held_set(&annotations, &conditions).row(&Id::default(), 0);
+        assert_eq!(row.since, HELD.parse().ok(), "{annotations} {conditions}");
+    }
+    assert_eq!(fleet().report(None).sets[0].since, None);
 }
 
 #[test]

@@ -241,6 +241,7 @@ mod tests {
                 message: "so\n and so".to_owned(),
                 releases: Vec::new(),
                 waits_for: None,
+                since,
             }],
             clusters: vec![ClusterRow {
                 name: "c1".to_owned(),
@@ -284,8 +285,8 @@ mod tests {
         let now = "2026-01-02T00:12:00Z".parse().unwrap();
         let notes = ["clusters could not be read".to_owned()];
         let shown = text(&report(), None, &notes, false, now);
-        let expected = "NAMESPACE SET PHASE DESIRED UPDATED AVAILABLE FAILED MESSAGE
-                        default web Progressing 3 2 1 1 so and so
+        let expected = "NAMESPACE SET PHASE DESIRED UPDATED AVAILABLE FAILED SINCE MESSAGE
+                        default web Progressing 3 2 1 1 12m so and so
 
                         CLUSTER STATE WORKS APPLIED AVAILABLE FAILING SINCE
                         c1 failed 4 3 2 1 12m

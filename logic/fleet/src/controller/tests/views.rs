@@ -1,9 +1,20 @@
 //! What the view says about the clusters of an approval, and about times.
 
+use muster_api::constants::PAUSED_ANNOTATION;
 use muster_contract::hash::Digest;
 use serde_json::json;
 
 use super::hub::Hub;
+use crate::replicaset::{ClusterState, HELD_SINCE_ANNOTATION, Holds, SetState};
+
+/// Returns a set whose clusters `a` and `b` are about to get a new image.
+fn two_clusters() -> Hub {
+    Hub::new(
+        json!({"type": "All"}),
+        &json!({}),
+        &[("0", "", &["a", "b"][..])],
+    )
+}
 
 #[test]
 fn an_approval_covers_all_its_clusters() {
@@ -15,4 +26,26 @@ fn an_approval_covers_all_its_clusters() {
     hub.finish();
     let scope = hub.controller.view().unwrap().scopes.approve;
     assert_eq!((scope.count, scope.digest), (501, Digest::of(&names)));
+}
+
+#[test]
+fn a_pause_keeps_the_time_at_which_it_has_begun() {
+    let mut hub = two_clusters();
+    hub.annotate(PAUSED_ANNOTATION, Some("true".to_owned()));
+    hub.write();
+    hub.wait(60);
+    let began = hub.now;
+    let holds = Holds::default().renewed(hub.set(), began);
+    hub.annotate(HELD_SINCE_ANNOTATION, holds.annotation());
+    hub.wait(60);
+    assert_eq!(holds.renewed(hub.set(), hub.now), holds);
+    let view = hub.controller.view().unwrap();
+    assert_eq!((view.state, view.since), (SetState::Paused, Some(began)));
+    let first = &view.clusters[0];
+    assert_eq!(
+        (first.state, first.since),
+        (ClusterState::Paused, Some(began))
+    );
+    hub.annotate(PAUSED_ANNOTATION, None);
+    assert_eq!(holds.renewed(hub.set(), hub.now).annotation(), None);
 }

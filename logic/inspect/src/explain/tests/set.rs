@@ -186,7 +186,8 @@ fn each_kind_of_pause_is_named() {
         "ManifestWorkReplicaSet default/web @- waiting Paused: paused by annotation \
          muster.dev/paused since ?",
     );
-    fleet.set["status"]["conditions"][1]["reason"] = json!("Paused");
+    fleet.set["metadata"]["annotations"]["muster.dev/held-since"] =
+        json!({"*": SINCE}).to_string().into();
     assert_cause(
         &fleet,
         "ManifestWorkReplicaSet default/web @- waiting Paused: paused by annotation \
