@@ -97,6 +97,12 @@ pub(super) const SET_WAITING: Metric = Metric::gauge(
         ],
     ),
 ]);
+pub(super) const SET_HELD: Metric = Metric::gauge(
+    "muster_mwrs_held_timestamp_seconds",
+    "Since when a pause, a freeze, an approval, a removal or the lack of clusters holds each set up, in seconds since the Unix epoch. Other sets have no series.",
+)
+.in_seconds()
+.labels(&[SET]);
 pub(super) const SET_REMOVALS: Metric = Metric::gauge(
     "muster_mwrs_pending_removal_clusters",
     "The clusters from which the removal of each set is announced and waiting.",
@@ -254,6 +260,7 @@ pub const METRICS: &[Metric] = &[
     SET_PHASE,
     SET_CLUSTERS,
     SET_WAITING,
+    SET_HELD,
     SET_REMOVALS,
     SET_KEPT,
     DRIFT_REPAIRS,

@@ -22,7 +22,6 @@ use muster_ctl::fetch::{Notes, optional};
 use muster_fleet::blueprint::template_id;
 use muster_fleet::replicaset::{ClusterState, is_paused, owner_label};
 use muster_inspect::explain::{FetchedWork, agent_verdict, work_verdict};
-use muster_inspect::fleet::paused_since;
 use muster_inspect::images::images;
 use muster_kubeclient::list_each;
 use serde::{Deserialize, Serialize};
@@ -233,7 +232,9 @@ pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) 
                         && known.own.state < ClusterState::Paused
                     {
                         known.own.state = ClusterState::Paused;
-                        known.own.since = paused_since(&it);
+                        let paused =
+                            (known.sets.values()).filter(|cell| cell.state == ClusterState::Paused);
+                        known.own.since = paused.filter_map(|cell| cell.since).min();
                     }
                     known.labels = it.metadata.labels.unwrap_or_default();
                 },

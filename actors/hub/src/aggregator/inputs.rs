@@ -8,7 +8,7 @@ use muster_api::{conditions, constants as names};
 use muster_contract::freeze::Freeze;
 use muster_fleet::controller::{Controller, Input, Lane, Notice, SetView, Surroundings};
 use muster_fleet::release::Releases;
-use muster_fleet::replicaset::Peaks;
+use muster_fleet::replicaset::{Holds, Peaks};
 use tracing::warn;
 
 use super::state::{Listing, Reconcile, ReplicaSetAggregator};
@@ -100,6 +100,7 @@ impl ReplicaSetAggregator {
         if known.is_none() {
             self.status.stored = view.status.clone();
             self.lookups.peaks.stored = Peaks::read(annotations);
+            self.lookups.holds.known = Holds::read(annotations);
             let kind = names::MANIFEST_WORK_REPLICA_SET_CONDITION_READY;
             let ready = conditions::find(&view.status.conditions, kind);
             if ready.is_some_and(|it| it.observed_generation == meta.generation) {

@@ -15,6 +15,7 @@
 mod deletion;
 mod freezing;
 mod history;
+mod holds;
 mod inputs;
 mod keeping;
 mod lookup;
@@ -88,9 +89,10 @@ impl ReplicaSetAggregator {
         if self.can_reconcile() {
             let status = self.controller.status();
             self.status.phase_gauge.observe(&status);
+            let held = self.controller.held_since(&self.status.stored);
             self.status
                 .phase_gauge
-                .export(&self.id, self.controller.set());
+                .export(&self.id, self.controller.set(), held);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Counts a set in the gauges `muster_mwrs_sets` and `muster_mwrs_pending_removals`, and exports the
 //! series that name it.
 
+use jiff::Timestamp;
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONDITION_REMOVAL_PENDING;
 use muster_api::replicaset::WaitsFor;
 use muster_fleet::replicaset::{ReplicaSet, SetHealth, StatusDraft, SummaryDraft};
@@ -8,7 +9,9 @@ use muster_fleet::rollout::Tally;
 use muster_metrics::TransientGauges;
 use tokio::time::Instant;
 
-use crate::metrics::{self, SET_CLUSTERS, SET_KEPT, SET_PHASE, SET_REMOVALS, SET_WAITING};
+use crate::metrics::{
+    self, SET_CLUSTERS, SET_HELD, SET_KEPT, SET_PHASE, SET_REMOVALS, SET_WAITING,
+};
 use crate::views::ObjectName;
 
 /// What the series of a set show.
@@ -19,6 +22,7 @@ struct Exported {
     tally: Tally,
     removals: usize,
     kept: u32,
+    held: Option<Timestamp>,
 }
 
 /// One set's contribution to the gauge. Dropping it, on deletion or restart, removes the set.
@@ -83,7 +87,7 @@ impl PhaseGauge {
     }
 
     /// Updates the series that name the set, with the phase that was last observed.
-    pub(super) fn export(&mut self, id: &ObjectName, set: &ReplicaSet) {
+    pub(super) fn export(&mut self, id: &ObjectName, set: &ReplicaSet, held: Option<Timestamp>) {
         let Some(phase) = self.phase else { return };
         let now = Exported {
             waits_for: self.waits_for.clone(),
@@ -91,6 +95,7 @@ impl PhaseGauge {
             tally: set.tally(),
             removals: set.pending_removals(),
             kept: set.clusters_with_kept_objects(),
+            held,
         };
         if self.exported.replace(now.clone()).as_ref() == Some(&now) {
             return;
@@ -113,6 +118,7 @@ impl PhaseGauge {
             SET_KEPT.sample(&[id], now.kept),
         ];
         series.extend((now.waits_for).map(|it| SET_WAITING.sample(&[id, it.as_str()], 1)));
+        series.extend(held.map(|it| SET_HELD.sample(&[id], it.as_second())));
         self.series.set(series);
     }
 }

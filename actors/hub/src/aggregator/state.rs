@@ -13,7 +13,7 @@ use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_contract::freeze::Freeze;
 use muster_fleet::blueprint::Keeping;
 use muster_fleet::controller::{Controller, SetView, Settings};
-use muster_fleet::replicaset::{Peaks, WorkKey};
+use muster_fleet::replicaset::{Holds, Peaks, WorkKey};
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Running, Timer};
 use muster_workqueue::TokenBucket;
 use serde_json::{Value, json};
@@ -67,6 +67,15 @@ pub(super) struct Lookups {
     pub(super) no_hooks: NoHooks,
     pub(super) peaks: StoredPeaks,
     pub(super) keeping: StoredKeeping,
+    pub(super) holds: StoredHolds,
+}
+
+/// Writes since when the set and its clusters are paused.
+#[derive(Debug, Default)]
+pub(super) struct StoredHolds {
+    pub(super) lookup: Lookup,
+    /// What the annotation should say.
+    pub(super) known: Holds,
 }
 
 /// Deletes the revisions of a set that is being deleted.

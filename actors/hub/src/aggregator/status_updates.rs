@@ -70,10 +70,13 @@ impl ReplicaSetAggregator {
         self.status.dirty = false;
         let draft = self.controller.status();
         self.status.phase_gauge.observe(&draft);
+        let next = build_status(draft, &self.status.stored, Timestamp::now());
+        let held = self.controller.held_since(&next);
         self.status
             .phase_gauge
-            .export(&self.id, self.controller.set());
-        let next = build_status(draft, &self.status.stored, Timestamp::now());
+            .export(&self.id, self.controller.set(), held);
+        // Here, the budget of the status also limits how often the paused clusters are compared.
+        self.store_holds(ctx);
         if self.is_written(&next) {
             return;
         }

@@ -15,6 +15,7 @@ use muster_api::work::RawManifestWork;
 use muster_fleet::controller::{Compiled, SetView};
 use muster_fleet::release::{PROVENANCE_ANNOTATION, RELEASE_ANNOTATION};
 use muster_fleet::replicaset::Defaults;
+use muster_fleet::replicaset::HELD_SINCE_ANNOTATION;
 use muster_fleet::replicaset::WorkKey;
 use muster_fleet::teams::TeamRules;
 use muster_runtime::watching::{WatchEvent, watch, watch_steps};
@@ -91,10 +92,17 @@ impl Compiler {
     }
 }
 
-/// Returns the annotations of a set, except the hub's own record of its releases.
+/// Returns the annotations of a set, except the hub's own records.
 fn options(set: &ObjectMeta) -> impl Iterator<Item = (&String, &String)> {
     let all = set.annotations.iter().flatten();
-    all.filter(|(key, _)| ![RELEASE_ANNOTATION, PROVENANCE_ANNOTATION].contains(&key.as_str()))
+    all.filter(|(key, _)| {
+        ![
+            RELEASE_ANNOTATION,
+            PROVENANCE_ANNOTATION,
+            HELD_SINCE_ANNOTATION,
+        ]
+        .contains(&key.as_str())
+    })
 }
 
 /// Starts watching sets, placements, decisions, works that belong to a set, clusters and teams.

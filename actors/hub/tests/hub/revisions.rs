@@ -43,7 +43,7 @@ impl Hub {
         .await;
     }
 
-    async fn annotate(&self, name: &str, value: Value) {
+    pub(super) async fn annotate(&self, name: &str, value: Value) {
         self.patch_set("web", json!({"metadata": {"annotations": {name: value}}}))
             .await;
     }

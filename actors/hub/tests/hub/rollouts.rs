@@ -384,35 +384,34 @@ async fn a_cluster_that_is_paused_for_all_sets_is_left_alone() {
     hub.stop().await;
 }
 
+/// Waits until the set records the pauses of these clusters, and returns their times.
+async fn holds_of(hub: &Hub, keys: &[&str]) -> serde_json::Map<String, Value> {
+    for _ in 0..1_000 {
+        let set = hub.sets().get("web").await.unwrap();
+        let all = set.metadata.annotations.unwrap_or_default();
+        let text = all
+            .get("muster.dev/held-since")
+            .map_or("{}", String::as_str);
+        let holds: serde_json::Map<String, Value> = serde_json::from_str(text).unwrap();
+        if holds.keys().map(String::as_str).eq(keys.iter().copied()) {
+            return holds;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    panic!("the set does not record the pauses of {keys:?}");
+}
+
 #[actix::test]
 async fn the_hub_records_when_each_pause_has_begun() {
     let hub = Hub::with_strategy(2, json!({"type": "All"})).await;
-    let holds_of = async |keys: &[&str]| {
-        let wait = async {
-            loop {
-                let set = hub.sets().get("web").await.unwrap();
-                let all = set.metadata.annotations.unwrap_or_default();
-                let text = all
-                    .get("muster.dev/held-since")
-                    .map_or("{}", String::as_str);
-                let holds: serde_json::Map<String, Value> = serde_json::from_str(text).unwrap();
-                if holds.keys().map(String::as_str).eq(keys.iter().copied()) {
-                    return holds;
-                }
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-        };
-        let holds = tokio::time::timeout(std::time::Duration::from_secs(30), wait).await;
-        holds.expect("the annotation names what is paused")
-    };
     hub.annotate(names::PAUSED_CLUSTERS_ANNOTATION, json!("c2,c9"))
         .await;
-    let first = holds_of(&["c2"]).await;
+    let first = holds_of(&hub, &["c2"]).await;
     hub.annotate(names::PAUSED_ANNOTATION, json!("true")).await;
-    assert_eq!(holds_of(&["*", "c2"]).await["c2"], first["c2"]);
+    assert_eq!(holds_of(&hub, &["*", "c2"]).await["c2"], first["c2"]);
     hub.annotate(names::PAUSED_ANNOTATION, Value::Null).await;
     hub.annotate(names::PAUSED_CLUSTERS_ANNOTATION, Value::Null)
         .await;
-    holds_of(&[]).await;
+    holds_of(&hub, &[]).await;
     hub.stop().await;
 }

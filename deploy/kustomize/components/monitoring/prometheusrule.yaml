@@ -152,7 +152,7 @@ spec:
             runbook_url: docs/troubleshooting.md#musterrolloutstalled
         # Approvals, pauses, soaks and windows are waits that someone has asked for.
         - alert: MusterRolloutBlocked
-          expr: max by (namespace, job, set, reason) (muster_mwrs_waiting{reason=~"Condition|Dependency|Agents"}) > 0
+          expr: max by (namespace, job, set, reason) (muster_mwrs_waiting{reason=~"Condition|Dependency|Agents"} or label_replace(muster_mwrs_phase{phase="Empty"}, "reason", "NoClusters", "", "")) > 0
           for: 1h
           labels:
             severity: warning

@@ -7,6 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use muster_api::ClusterName;
 use muster_api::constants::REVISION_HISTORY_LIMIT_ANNOTATION;
+use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_apimachinery::interner::Interner;
 use muster_work::kind_rules::KindRules;
 
@@ -17,8 +18,8 @@ use crate::application::secret_prefix;
 use crate::blueprint::{Blueprint, ClusterValues};
 use crate::release::{Clusters, Provenance, RevisionId, Steering, UndoOrder};
 use crate::replicaset::{
-    HistoryLimitError, HubState, RemovalRules, ReplicaSet, Revision, StatusDraft, View, WorkKey,
-    history_limit,
+    HistoryLimitError, Holds, HubState, RemovalRules, ReplicaSet, Revision, StatusDraft, View,
+    WorkKey, held_since, history_limit,
 };
 use crate::teams::TeamRules;
 
@@ -284,9 +285,16 @@ impl Controller {
         })
     }
 
+    /// Returns since when the set is held up, if it has this status.
+    pub fn held_since(&self, status: &ManifestWorkReplicaSetStatus) -> Option<Timestamp> {
+        held_since(self.annotations(), status)
+    }
+
     /// Returns what runs where. Costs O(clusters log clusters).
     pub fn view(&self) -> Option<View> {
         let set = self.set.undo_facts(secret_prefix, self.annotations());
-        Some(self.set.view(&self.steering()?, &set))
+        let holds = Holds::read(self.annotations());
+        let since = self.held_since(&self.object()?.status);
+        Some(self.set.view(&self.steering()?, &set, &holds, since))
     }
 }

@@ -64,6 +64,7 @@ pub use state::ReplicaSet;
 pub use status::cluster_phase::{ClusterPhase, ClusterStatus};
 pub use status::draft::{ConditionDraft, StatusDraft, SummaryDraft};
 pub use status::feedback_report::{Report, ResourceKey, Value};
+pub use status::holds::{HELD_SINCE_ANNOTATION, Holds, held_since};
 pub use status::milestones::{Milestone, Milestones};
 pub(crate) use status::phrases::OFFLINE_SINCE;
 pub use status::problems::{MAX_PROBLEM_BYTES, ProblemKind, WorkProblem};

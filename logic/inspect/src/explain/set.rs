@@ -20,9 +20,10 @@ use muster_fleet::controller::{
 use muster_fleet::rehearsal::Scene;
 use muster_fleet::release::Releases;
 use muster_fleet::replicaset::{
-    self, Decision, DeclaredGroup, Defaults, Dependencies, Neighbour, Pause, PlacementFacts,
-    PlacementRef, Presence, Progress, Revision, WorkFacts, WorkKey, deferred_clusters, is_paused,
-    pending_removal, placement_label, progress_text, revision_hash, what_runs,
+    self, ClusterState, Decision, DeclaredGroup, Defaults, Dependencies, Holds, Neighbour, Pause,
+    PlacementFacts, PlacementRef, Presence, Progress, Revision, WorkFacts, WorkKey,
+    deferred_clusters, is_paused, pending_removal, placement_label, progress_text, revision_hash,
+    what_runs,
 };
 use muster_fleet::rollout::Maintenance;
 
@@ -397,14 +398,9 @@ fn set_verdict(set: &ManifestWorkReplicaSet, blockers: &[Blocker]) -> NodeState 
     }
     let has_failed = held_back.iter().any(|it| it.state == State::Failed);
     if progress != Progress::Ready && pause.all && !has_failed {
-        let progressing = conditions::find(
-            &status.conditions,
-            names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING,
-        );
-        let since = progressing.filter(|found| found.reason == names::REASON_PAUSED);
         let message = format!("{lead}paused by annotation {}", pause.annotation());
         return NodeState::new(State::Waiting, reasons::PAUSED, message)
-            .since(since.map(|found| found.last_transition_time.0));
+            .since(Holds::read(meta.annotations.as_ref()).of_all());
     }
     held_back.unwrap_or_else(|| NodeState {
         message: progress_text(set),
@@ -462,8 +458,8 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
     let verdict = set_verdict(&fetched.set, blockers);
     let parts = fetched.parts();
     let releases = Releases::read(meta.annotations.as_ref());
-    let views = set.cluster_views().into_iter();
-    let states: BTreeMap<_, _> = views.map(|it| (it.name, it.state)).collect();
+    let views = set.cluster_views(&Holds::read(meta.annotations.as_ref()));
+    let views: BTreeMap<_, _> = views.iter().map(|it| (it.name.as_str(), it)).collect();
     let clusters_of = |works: &BTreeMap<&str, &FetchedWork>, selected: &BTreeSet<ClusterName>| {
         let context = PlacementContext {
             set,
@@ -490,7 +486,10 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
             let node = cluster_node(&context, cluster, work, fetched.clusters.get(cluster));
             let mut node = mark_behind(node, releases.as_ref(), work);
             // The view lacks the clusters that the set is leaving.
-            node.cluster_state = states.get(cluster).copied().or(Some(node.state.into()));
+            let view = views.get(cluster);
+            node.cluster_state = view.map(|it| it.state).or(Some(node.state.into()));
+            let paused = view.filter(|it| it.state == ClusterState::Paused);
+            node.since = node.since.or(paused.and_then(|it| it.since));
             node
         });
         nodes.collect::<Vec<Node>>()

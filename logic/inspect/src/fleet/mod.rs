@@ -18,7 +18,7 @@ use muster_contract::conditions::notes::PRUNING_DEFERRED;
 use muster_contract::freeze::Freeze;
 use muster_fleet::release::{Mark, Pin, Releases};
 use muster_fleet::replicaset::{
-    self, ClusterState, Pause, Progress, is_paused, owner_label, pending_removal,
+    self, ClusterState, Holds, Pause, Progress, held_since, is_paused, owner_label, pending_removal,
 };
 use serde::{Deserialize, Serialize};
 
@@ -116,6 +116,8 @@ pub struct SetLine {
     message: String,
     freeze: Option<String>,
     pause: Pause,
+    holds: Holds,
+    since: Option<Timestamp>,
     record: Option<Box<Releases>>,
     releases: Vec<ReleaseCount>,
     waits_for: Option<WaitsFor>,
@@ -147,22 +149,6 @@ impl DecisionLine {
 pub struct ClusterLine {
     agent: NodeState,
     is_paused: bool,
-    paused_since: Option<Timestamp>,
-}
-
-/// Returns when a cluster was paused for all sets. The annotation has no time, so this is the last
-/// write of the field manager that has set it.
-pub fn paused_since(cluster: &ManagedCluster) -> Option<Timestamp> {
-    let key = format!("f:{}", names::PAUSED_ANNOTATION);
-    let entries = cluster.metadata.managed_fields.iter().flatten();
-    let times = entries.filter_map(|entry| {
-        let annotations = &entry.fields_v1.as_ref()?.0["f:metadata"]["f:annotations"];
-        annotations
-            .get(&key)
-            .and(entry.time.as_ref())
-            .map(|it| it.0)
-    });
-    times.min()
 }
 
 impl ClusterLine {
@@ -171,7 +157,6 @@ impl ClusterLine {
         Self {
             agent: agent_verdict(cluster),
             is_paused: is_paused(cluster.metadata.annotations.as_ref()),
-            paused_since: paused_since(cluster),
         }
     }
 }
@@ -202,6 +187,8 @@ impl SetLine {
             message: message(&status),
             freeze: Freeze::read(set.metadata.annotations.as_ref()).describe(Timestamp::now()),
             pause: Pause::with_freeze(set.metadata.annotations.as_ref()),
+            holds: Holds::read(set.metadata.annotations.as_ref()),
+            since: held_since(set.metadata.annotations.as_ref(), &status),
             record: Releases::read(set.metadata.annotations.as_ref()).map(Box::new),
             releases: status.releases,
             waits_for: status.waits_for,
@@ -229,10 +216,14 @@ impl SetLine {
             None => Some(&it.current),
         });
         let since = ahead.and_then(|it| it.time);
+        let paused = self.holds.of_cluster(&row.name, since);
         if self.pause.clusters.contains(&*row.name) || self.pause.all && ahead.is_some() {
-            row.take(ClusterState::Paused, since, || {
+            row.take(ClusterState::Paused, paused, || {
                 format!("set {name} is paused or frozen")
             });
+        } else if row.state == ClusterState::Paused && self.holds.names(&row.name) {
+            // The cluster is paused for all sets, and only they know since when.
+            row.since = row.since.into_iter().chain(paused).min();
         }
         if let Some(ahead) = ahead {
             let newest = ahead.number;
@@ -337,6 +328,9 @@ pub struct SetRow {
     /// What keeps the rollout from going on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<WaitsFor>,
+    /// Since when a removal, an approval, a freeze, a pause or the lack of clusters holds it up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<Timestamp>,
 }
 
 /// How far a cluster is behind in one set.
@@ -412,7 +406,7 @@ impl ClusterRow {
         if let Some(cluster) = cluster {
             row.merge("", &cluster.agent);
             if cluster.is_paused {
-                row.take(ClusterState::Paused, cluster.paused_since, || {
+                row.take(ClusterState::Paused, None, || {
                     "it is paused for all sets".to_owned()
                 });
             }
@@ -617,6 +611,7 @@ impl SetLine {
             message,
             releases: self.releases.clone(),
             waits_for: self.waits_for.clone(),
+            since: self.since,
         }
     }
 }

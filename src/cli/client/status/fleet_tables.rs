@@ -90,7 +90,7 @@ fn text(
     wide: bool,
     now: Timestamp,
 ) -> String {
-    let mut parts = vec![sets(&report.sets, namespace)];
+    let mut parts = vec![sets(&report.sets, namespace, now)];
     if !report.clusters.is_empty() {
         parts.push(clusters(&report.clusters, wide, now));
     }
@@ -123,7 +123,7 @@ fn surplus(row: &SurplusRow) -> String {
     )
 }
 
-fn sets(rows: &[SetRow], namespace: Option<&str>) -> String {
+fn sets(rows: &[SetRow], namespace: Option<&str>, now: Timestamp) -> String {
     if rows.is_empty() {
         let scope = namespace.map_or_else(String::new, |name| format!(" in namespace {name}"));
         return format!("no ManifestWorkReplicaSets found{scope}");
@@ -136,6 +136,7 @@ fn sets(rows: &[SetRow], namespace: Option<&str>) -> String {
         "UPDATED",
         "AVAILABLE",
         "FAILED",
+        "SINCE",
         "MESSAGE",
     ];
     let row = |row: &SetRow| {
@@ -148,6 +149,7 @@ fn sets(rows: &[SetRow], namespace: Option<&str>) -> String {
             row.updated.to_string(),
             row.available.to_string(),
             row.failed.to_string(),
+            since(row.since, now),
             one_line(&row.message),
         ]
     };

@@ -12,20 +12,22 @@ fn two_clusters() -> Hub {
     Hub::new(
         json!({"type": "All"}),
         &json!({}),
-        &[("0", "", &["a", "b"][..])],
+        &[("", "0", &["a", "b"][..])],
     )
 }
 
 #[test]
-fn an_approval_covers_all_its_clusters() {
-    let names: Vec<String> = (0..501).map(|it| format!("p{it:03}")).collect();
+fn an_approval_also_covers_the_clusters_that_it_does_not_name() {
+    let names: Vec<String> = (0..30).map(|it| format!("p{it:03}")).collect();
     let prod: Vec<&str> = names.iter().map(String::as_str).collect();
     let gates = json!({"gates": [{"type": "Manual", "before": "prod"}]});
-    let groups = [("0", "canary", &["a"][..]), ("1", "prod", &prod[..])];
+    let groups = [("canary", "0", &["a"][..]), ("prod", "1", &prod[..])];
     let mut hub = Hub::new(json!({"type": "ProgressivePerGroup"}), &gates, &groups);
     hub.finish();
-    let scope = hub.controller.view().unwrap().scopes.approve;
-    assert_eq!((scope.count, scope.digest), (501, Digest::of(&names)));
+    let view = hub.controller.view().unwrap();
+    assert_eq!(view.affected.approve, names[..21]);
+    let scope = view.scopes.approve;
+    assert_eq!((scope.count, scope.digest), (30, Digest::of(&names)));
 }
 
 #[test]

@@ -6,6 +6,7 @@ pub(super) mod compute;
 pub(super) mod counts;
 pub(super) mod draft;
 pub(super) mod feedback_report;
+pub(super) mod holds;
 pub(super) mod milestones;
 pub(super) mod overlap;
 pub(super) mod phrases;

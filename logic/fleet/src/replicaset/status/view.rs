@@ -9,6 +9,7 @@ use muster_contract::hash::Digest;
 use serde::Serialize;
 
 use super::cluster_phase::{ClusterPhase, ClusterStatus};
+use super::holds::Holds;
 use super::states::{ClusterState, SetState};
 use crate::release::{Releases, RevisionId, State, Steering, Target, UndoFacts, Way};
 use crate::replicaset::delivery::transit::Leg;
@@ -214,7 +215,7 @@ impl ReplicaSet {
         })
     }
 
-    fn cluster_view(&self, status: &ClusterStatus<'_>) -> ClusterView {
+    fn cluster_view(&self, status: &ClusterStatus<'_>, holds: &Holds) -> ClusterView {
         let (releases, name) = (self.policy.releases.as_deref(), status.cluster.into());
         let work = self.first_work(&name);
         let own = work.and_then(|it| releases?.shown_for(it.pin()));
@@ -229,7 +230,8 @@ impl ReplicaSet {
         let state = self.cluster_state(status, work.is_none() || ahead.is_some());
         let since = match state {
             ClusterState::Unknown => self.offline.get(&name).copied(),
-            ClusterState::Behind | ClusterState::Paused => ahead.and_then(|it| it.time),
+            ClusterState::Behind => ahead.and_then(|it| it.time),
+            ClusterState::Paused => holds.of_cluster(status.cluster, ahead.and_then(|it| it.time)),
             _ => status.since,
         };
         ClusterView {
@@ -240,7 +242,6 @@ impl ReplicaSet {
             runs: own.map(|it| it.number),
             is_unconfirmed: work.is_some_and(|it| !it.is_seen) && self.offline.contains_key(&name),
             should_run: due.map(|it| it.1).or(own.map(|it| it.number)),
-            // The hub does not know when a pause has begun.
             since: since
                 .or(wait.as_ref().and_then(|it| it.1))
                 .or(status.since.filter(|_| state != ClusterState::Paused)),
@@ -249,9 +250,12 @@ impl ReplicaSet {
     }
 
     /// Returns the selected clusters, worst first. Costs O(clusters log clusters).
-    pub fn cluster_views(&self) -> Vec<ClusterView> {
+    pub fn cluster_views(&self, holds: &Holds) -> Vec<ClusterView> {
         let statuses = self.cluster_statuses();
-        let mut clusters: Vec<_> = statuses.iter().map(|it| self.cluster_view(it)).collect();
+        let mut clusters: Vec<_> = statuses
+            .iter()
+            .map(|it| self.cluster_view(it, holds))
+            .collect();
         clusters.sort_by_key(|it| Reverse(it.state));
         clusters
     }
@@ -355,8 +359,13 @@ impl ReplicaSet {
         }
     }
 
-    /// Returns when the set has come into this state.
-    fn state_since(&self, state: SetState, clusters: &[ClusterView]) -> Option<Timestamp> {
+    /// Returns when the set has come into this state. `held` is since when it is held up, if it is.
+    fn state_since(
+        &self,
+        state: SetState,
+        clusters: &[ClusterView],
+        held: Option<Timestamp>,
+    ) -> Option<Timestamp> {
         let first = |wanted: ClusterState| {
             let all = clusters.iter().filter(|it| it.state == wanted);
             all.filter_map(|it| it.since).min()
@@ -371,19 +380,25 @@ impl ReplicaSet {
             | SetState::Failing => {
                 (self.failure().map(|it| it.time)).or_else(|| first(ClusterState::Failed))
             }
-            SetState::RemovalPending => self.removal.announced,
+            SetState::RemovalPending => self.removal.announced.or(held),
             SetState::AtAGate | SetState::Waiting => self.wait().map(|it| it.since).or(last_change),
             SetState::AgentsOffline => first(ClusterState::Unknown),
             SetState::Progressing => started,
             SetState::Ready => last_change,
-            SetState::Paused | SetState::Frozen | SetState::NoClusters => None,
+            SetState::Paused | SetState::Frozen | SetState::NoClusters => held,
         }
     }
 
     /// Costs O(clusters log clusters).
-    pub(crate) fn view(&self, steering: &Steering<'_>, set: &UndoFacts) -> View {
+    pub(crate) fn view(
+        &self,
+        steering: &Steering<'_>,
+        set: &UndoFacts,
+        holds: &Holds,
+        held: Option<Timestamp>,
+    ) -> View {
         let releases = self.policy.releases.as_deref();
-        let clusters = self.cluster_views();
+        let clusters = self.cluster_views(holds);
         let running = self
             .running
             .by_release(releases)
@@ -425,7 +440,7 @@ impl ReplicaSet {
         affected.approve.truncate(MAX_MOVED);
         View {
             state,
-            since: self.state_since(state, &clusters),
+            since: self.state_since(state, &clusters, held),
             cluster_offers: self.cluster_offers(),
             affected,
             scopes,
