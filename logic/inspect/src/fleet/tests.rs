@@ -259,3 +259,33 @@ fn an_invalid_status_is_unknown() {
             .starts_with("failed to parse its status")
     );
 }
+
+#[test]
+fn the_times_of_an_agent_with_a_wrong_clock_are_shown_by_the_clock_of_the_hub() {
+    for (direction, written) in [
+        ("ahead", "2026-01-01T14:00:00Z"),
+        ("behind", "2026-01-01T10:00:00Z"),
+    ] {
+        let mut clock = condition(
+            "ManagedClusterConditionClockSynced",
+            "False",
+            "2026-01-01T00:00:00Z",
+        );
+        clock["message"] = json!(format!("Out of sync. The agent's clock is 2h {direction}."));
+        let cluster = json!({"metadata": {}, "spec": {}, "status": {"conditions": [clock]}});
+        let line = ClusterLine::read(&serde_json::from_value(cluster).unwrap());
+        let failed = json!([condition("Applied", "False", written)]);
+        let fleet = Fleet {
+            works: BTreeMap::from([work("c1", "own", None, &failed)]),
+            clusters: BTreeMap::from([("c1".to_owned(), line)]),
+            ..Fleet::default()
+        };
+        let report = fleet.report(None);
+        let expected = "2026-01-01T12:00:00Z".parse::<Timestamp>().ok();
+        assert_eq!(
+            [report.clusters[0].since, report.works[0].since],
+            [expected; 2],
+            "{direction}"
+        );
+    }
+}

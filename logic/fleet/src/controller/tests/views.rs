@@ -1,11 +1,14 @@
 //! What the view says about the clusters of an approval, and about times.
 
+use jiff::SignedDuration;
 use muster_api::constants::PAUSED_ANNOTATION;
 use muster_contract::hash::Digest;
 use serde_json::json;
 
 use super::hub::Hub;
+use crate::replicaset::tests::basics::key;
 use crate::replicaset::{ClusterState, HELD_SINCE_ANNOTATION, Holds, SetState};
+use crate::rollout::Truth;
 
 /// Returns a set whose clusters `a` and `b` are about to get a new image.
 fn two_clusters() -> Hub {
@@ -50,4 +53,22 @@ fn a_pause_keeps_the_time_at_which_it_has_begun() {
     );
     hub.annotate(PAUSED_ANNOTATION, None);
     assert_eq!(holds.renewed(hub.set(), hub.now).annotation(), None);
+}
+
+#[test]
+fn a_state_counts_from_its_report_whatever_the_clock_of_the_agent_says() {
+    for hours in [-2, 2] {
+        let mut hub = two_clusters();
+        hub.finish();
+        hub.wait(60);
+        let written = hub.now + SignedDuration::from_hours(hours);
+        hub.edit(&key("a"), |it| {
+            let progressing = it.conditions.progressing.as_mut().unwrap();
+            (progressing.status, progressing.transition) = (Truth::True, written);
+        });
+        hub.write();
+        let view = hub.controller.view().unwrap();
+        let own = view.clusters.iter().find(|it| it.name == "a").unwrap();
+        assert_eq!(own.since, Some(hub.now), "{hours}");
+    }
 }

@@ -287,3 +287,22 @@ fn a_single_work_is_shown_with_its_cluster_and_owner() {
         ["the work does not match the current template"]
     );
 }
+
+#[test]
+fn the_time_of_a_failure_is_corrected_by_the_difference_of_the_clocks() {
+    let mut failed = condition("Applied", "False", 1, "R", "why");
+    failed["lastTransitionTime"] = json!("2026-01-02T02:05:00Z");
+    let message = "Out of sync. The agent's clock is 2h ahead.";
+    let clock = condition(
+        "ManagedClusterConditionClockSynced",
+        "False",
+        1,
+        "R",
+        message,
+    );
+    let managed = json!({"metadata": {}, "spec": {}, "status": {"conditions": [clock]}});
+    let managed = serde_json::from_value(managed).unwrap();
+    let tree = explain_work_on_cluster(&read(&work("c1", &[failed])), Some(&managed), &[]);
+    let cause = cause(&tree);
+    assert!(cause.ends_with("failed R: why since 00:05"), "{cause}");
+}
