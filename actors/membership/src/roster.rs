@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::ListParams;
@@ -13,13 +13,11 @@ use muster_api::constants::{
 };
 use muster_api::{Condition, conditions};
 use muster_contract::lease;
+use muster_contract::clock::{AgentClock, difference};
 use muster_kubeclient::list_each;
 use muster_registration::request::AgentRequest;
 use muster_registration::{cluster, liveness, names};
 use serde::Serialize;
-
-/// How far the recorded difference of the clocks may be off, by rounding and by the network.
-const SKEW_TOLERANCE: SignedDuration = SignedDuration::from_secs(10);
 
 /// One cluster. The fields from its lease are the agent's own claims.
 #[derive(Debug, Default, Serialize)]
@@ -45,6 +43,9 @@ pub struct Entry {
     pub clock_out_of_sync: bool,
     /// By how much, if the hub has recorded it.
     pub clock_difference: Option<String>,
+    /// What the hub knows about the agent's clock.
+    #[serde(skip)]
+    pub clock: AgentClock,
     /// The version of its API server.
     pub kubernetes_version: Option<String>,
     /// The last heartbeat, corrected by the difference of the clocks. An unknown difference gives none.
@@ -76,8 +77,9 @@ impl Entry {
             available: conditions::find(all, MANAGED_CLUSTER_CONDITION_AVAILABLE).cloned(),
             clock_out_of_sync: conditions::is_false(all, MANAGED_CLUSTER_CONDITION_CLOCK_SYNCED),
             clock_difference: conditions::find(all, MANAGED_CLUSTER_CONDITION_CLOCK_SYNCED)
-                .and_then(liveness::clock_difference)
+                .and_then(difference)
                 .map(str::to_owned),
+            clock: AgentClock::of(cluster),
             kubernetes_version: version.map(|version| version.kubernetes.clone()),
             ..Self::default()
         };
@@ -86,37 +88,22 @@ impl Entry {
         entry
     }
 
-    /// Converts a time of the agent's clock to the hub's.
-    fn by_hub_clock(&self, time: Timestamp) -> Option<Timestamp> {
-        if !self.clock_out_of_sync {
-            return Some(time);
-        }
-        let skew = liveness::skew(self.clock_difference.as_deref()?)?;
-        time.checked_sub(skew).ok()
-    }
-
     /// Returns when the availability has last changed.
     fn transition(&self, created: Option<Timestamp>, now: Timestamp) -> Option<Timestamp> {
         let condition = self.available.as_ref()?;
         let written = condition.last_transition_time.0;
         // Only the hub writes Unknown.
-        if condition.status == conditions::UNKNOWN || !self.clock_out_of_sync {
+        if condition.status == conditions::UNKNOWN {
             return Some(written.min(now));
         }
-        // The agent's clock may still have been right when it wrote the condition.
-        let is_possible = |time: &Timestamp| {
-            time.duration_since(now) <= SKEW_TOLERANCE
-                && created.is_none_or(|it| it.duration_since(*time) <= SKEW_TOLERANCE)
-        };
-        let mut times = self.by_hub_clock(written).into_iter().chain([written]);
-        Some(times.find(is_possible)?.min(now))
+        Some(self.clock.earlier(written, created, Some(now))?.min(now))
     }
 
     fn add_lease(&mut self, lease: &Lease, now: Timestamp) {
         let annotation = |key| names::annotation(&lease.metadata, key);
         let renewed = liveness::renewed(lease).filter(|_| self.joined);
         // A clock that counts as in sync can still be a little ahead.
-        self.last_seen = renewed.and_then(|it| Some(self.by_hub_clock(it)?.min(now)));
+        self.last_seen = renewed.and_then(|it| Some(self.clock.recent(it)?.min(now)));
         self.agent_version = annotation(lease::AGENT_VERSION).map(str::to_owned);
         let release = annotation(lease::AGENT_RELEASE).and_then(|it| it.parse().ok());
         self.behind = self.agent_version.is_some() && release < Some(lease::RELEASE);
@@ -132,15 +119,24 @@ impl Entry {
 ///
 /// Fails if clusters, leases or certificate requests cannot be listed.
 pub async fn read(client: &Client) -> kube::Result<Vec<Entry>> {
+    read_at(client, Timestamp::now()).await
+}
+
+/// Like [`read`], for a caller whose clock may differ from the hub's. `now` is the hub's time.
+///
+/// # Errors
+///
+/// Fails if clusters, leases or certificate requests cannot be listed.
+pub async fn read_at(client: &Client, now: Timestamp) -> kube::Result<Vec<Entry>> {
     let mut entries = BTreeMap::new();
     let add = |cluster: ManagedCluster| {
-        drop(entries.insert(cluster.name_any(), Entry::new(&cluster, Timestamp::now())));
+        drop(entries.insert(cluster.name_any(), Entry::new(&cluster, now)));
     };
     list_each(&Api::all(client.clone()), &ListParams::default(), add).await?;
     let params = ListParams::default().fields(&format!("metadata.name={}", names::LEASE));
     let add = |lease: Lease| {
         if let Some(entry) = entries.get_mut(&lease.namespace().unwrap_or_default()) {
-            entry.add_lease(&lease, Timestamp::now());
+            entry.add_lease(&lease, now);
         }
     };
     list_each(&Api::all(client.clone()), &params, add).await?;
@@ -168,6 +164,7 @@ pub async fn pending_requests(client: &Client) -> kube::Result<Vec<AgentRequest>
 
 #[cfg(test)]
 mod tests {
+    use jiff::SignedDuration;
     use serde_json::json;
 
     use super::*;

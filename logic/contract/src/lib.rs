@@ -6,12 +6,13 @@
 //! | To the agent | [`annotations`], [`consent`], [`dry_run`], [`entries`], [`freeze`], [`hook_events`], [`objects`], [`parts`], [`restore`], [`safeguard`], [`wanted`] |
 //! | To the hub | [`conditions::notes`], [`diff`], [`extensions`], [`inventory`], [`kept`], [`lease`] |
 //! | There and back | [`query`], [`reasons`] |
-//! | Names and values on which both agree | [`applied_work`], [`event_draft`], [`hash`], [`manifest`], [`secrets`] |
+//! | Names and values on which both agree | [`applied_work`], [`clock`], [`event_draft`], [`hash`], [`manifest`], [`secrets`] |
 //!
 //! How a transport encodes all this is in its own crate, which has both ends.
 
 pub mod annotations;
 pub mod applied_work;
+pub mod clock;
 pub mod conditions;
 pub mod consent;
 pub mod diff;

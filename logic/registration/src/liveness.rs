@@ -12,6 +12,7 @@ use muster_api::constants::{
     MANAGED_CLUSTER_CONDITION_AVAILABLE as AVAILABLE, MANAGED_CLUSTER_CONDITION_CLOCK_SYNCED,
     MANAGED_CLUSTER_CONDITION_JOINED,
 };
+use muster_contract::clock::DIFFERENCE;
 use muster_contract::conditions::{Status, new};
 
 use crate::names;
@@ -20,8 +21,6 @@ use crate::names;
 pub const FAILURE_THRESHOLD: Duration = Duration::from_secs(20);
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
 const MISSED_BEATS: u32 = 5;
-/// Introduces what muster adds to upstream's message.
-const DIFFERENCE: &str = " The agent's clock is ";
 const SKIP_CLOCK_CHECK: &str = "registration.open-cluster-management.io/skip-clock-sync-check";
 
 /// Returns the time between two renewals of a cluster's lease.
@@ -97,26 +96,6 @@ pub fn clock(cluster: &ManagedCluster, skew: SignedDuration, now: Timestamp) -> 
         None,
         now,
     )
-}
-
-/// Returns the difference in a condition from [`clock`], such as `1h 5s ahead`.
-pub fn clock_difference(condition: &Condition) -> Option<&str> {
-    condition
-        .message
-        .split_once(DIFFERENCE)?
-        .1
-        .strip_suffix('.')
-}
-
-/// Returns by how much the agent's clock is ahead, from a [`clock_difference`].
-pub fn skew(difference: &str) -> Option<SignedDuration> {
-    let (amount, direction) = difference.rsplit_once(' ')?;
-    let amount: SignedDuration = amount.parse().ok()?;
-    match direction {
-        "ahead" => Some(amount),
-        "behind" => amount.checked_neg(),
-        _ => None,
-    }
 }
 
 /// Returns the agent's condition for its first report.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use jiff::Timestamp;
 use kube::api::{Api, ListParams};
 use kube::core::Status;
 use kube::{Client, ResourceExt};
@@ -198,7 +197,7 @@ async fn own_objects(
     ))
     .await?;
     let revisions = revisions(client, &set, &mut notes).await?;
-    let now = Timestamp::now();
+    let now = crate::clock::hub_time(client).await;
     Ok((
         FetchedSet {
             set,

@@ -5,6 +5,7 @@
 #![allow(missing_docs, reason = "clap would print a type's comment as its help")]
 
 pub mod access;
+pub mod clock;
 pub mod config_args;
 pub mod error;
 pub mod events;

@@ -17,11 +17,12 @@ use muster_api::work::RawManifestWork;
 use muster_api::{conditions, constants as names};
 use muster_contract::query::carrier::OTHER_WORKS;
 use muster_contract::reasons::MANIFEST_DRIFTED;
+use muster_contract::clock::AgentClock;
 use muster_ctl::error::failed_to;
 use muster_ctl::fetch::{Notes, optional};
 use muster_fleet::blueprint::template_id;
 use muster_fleet::replicaset::{ClusterState, is_paused, owner_label};
-use muster_inspect::explain::{FetchedWork, agent_verdict, work_verdict};
+use muster_inspect::explain::{FetchedWork, WorkStart, agent_verdict, work_verdict};
 use muster_inspect::images::images;
 use muster_kubeclient::list_each;
 use serde::{Deserialize, Serialize};
@@ -71,6 +72,8 @@ struct Cluster {
     own: Cell,
     sets: Cells,
     works: Cells,
+    #[serde(skip)]
+    clock: AgentClock,
 }
 
 impl Cluster {
@@ -236,6 +239,7 @@ pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) 
                             (known.sets.values()).filter(|cell| cell.state == ClusterState::Paused);
                         known.own.since = paused.filter_map(|cell| cell.since).min();
                     }
+                    known.clock = AgentClock::of(&it);
                     known.labels = it.metadata.labels.unwrap_or_default();
                 },
             )
@@ -347,7 +351,9 @@ async fn read_works(
         }
         // The conditions do not tell when a pause has begun.
         if is_worse || cell.since.is_none() && cell.state != ClusterState::Paused {
-            cell.since = verdict.since.or(changed);
+            let start = WorkStart::of(&work.metadata);
+            let since = start.of_verdict(cluster.clock, &verdict.reason, verdict.since);
+            cell.since = since.or_else(|| start.of_condition(cluster.clock, changed?));
         }
         if is_worse || cell.message.is_empty() {
             cell.message = verdict.message;

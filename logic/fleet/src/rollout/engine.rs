@@ -232,6 +232,11 @@ impl Rollout {
             // An earlier hub may have seen it return.
             member.returned.get_or_insert(now);
         }
+        member.changed = match member.report {
+            Some(last) if last.state != reported.state => Some(now),
+            Some(_) if member.started == started => member.changed,
+            _ => None,
+        };
         (member.report, member.started) = (report, started);
         self.update_phase(cluster, since, now);
     }
@@ -404,6 +409,11 @@ impl Rollout {
     /// Returns a cluster's phase, or `None` if it is not part of this rollout.
     pub fn phase_of(&self, cluster: &str) -> Option<RolloutPhase> {
         self.members.get(cluster).map(|member| member.phase)
+    }
+
+    /// Returns when a report has last changed the state of a cluster, if this hub has seen that.
+    pub fn changed_at(&self, cluster: &str) -> Option<Timestamp> {
+        self.members.get(cluster)?.changed
     }
 
     /// Returns the cluster counts by phase.

@@ -123,6 +123,8 @@ pub(super) struct Member {
     pub(super) started: Option<Timestamp>,
     /// Start of the current phase. Soak time and deadline count from here.
     pub(super) since: Option<Timestamp>,
+    /// When a report has last changed its state, if this hub has seen that. Only views use it.
+    pub(super) changed: Option<Timestamp>,
     /// When its soak was first interrupted. Further interruptions do not move its deadline.
     pub(super) interrupted: Option<Timestamp>,
     /// When it came back online. No deadline counts from earlier.
@@ -143,6 +145,7 @@ impl Member {
             apply_failed: false,
             started: None,
             since: None,
+            changed: None,
             interrupted: None,
             returned: None,
             wake: None,

@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_api::ClusterName;
 use muster_api::blockers::{Blocker, BlockerReason};
 use muster_api::cluster::ManagedCluster;
-use muster_api::conditions::{self, TRUE};
+use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
+use muster_contract::clock::AgentClock;
 use muster_fleet::release::{Mark, Pin, Releases, RevisionId};
 use muster_fleet::replicaset::{ClusterState, Pause, ReplicaSet};
 use muster_fleet::rollout::RolloutPhase;
 
+use super::clock::WorkStart;
 use super::node::{Node, NodeState, State};
 use super::reasons;
 use super::work::{FetchedWork, explain_work};
@@ -23,14 +25,24 @@ pub fn agent_verdict(cluster: &ManagedCluster) -> NodeState {
     let status = cluster.status.as_ref();
     let conditions = status.map_or(&[][..], |status| &status.conditions);
     let available = conditions::find(conditions, names::MANAGED_CLUSTER_CONDITION_AVAILABLE);
-    match available.filter(|found| found.status != TRUE) {
-        Some(found) => NodeState {
-            reason: reasons::AGENT_AWAY.to_owned(),
-            message: format!("its agent is offline: {}", found.message),
-            ..NodeState::from_condition(State::Unknown, found)
-        },
-        None => NodeState::default(),
-    }
+    let Some(found) = available.filter(|found| found.status != TRUE) else {
+        return NodeState::default();
+    };
+    let written = found.last_transition_time.0;
+    let created = cluster.metadata.creation_timestamp.as_ref().map(|it| it.0);
+    let is_by_agent = found.status == FALSE && found.reason != names::REASON_AGENT_AWAY;
+    let corrected = AgentClock::of(cluster).earlier(written, created, None);
+    let message = format!("its agent is offline: {}", found.message);
+    NodeState::new(State::Unknown, reasons::AGENT_AWAY, message)
+        .since(corrected.filter(|_| is_by_agent).unwrap_or(written))
+}
+
+/// Explains a work, with its times by the hub's clock.
+fn work_node_of(work: &FetchedWork, managed: Option<&ManagedCluster>) -> Node {
+    let mut node = explain_work(work);
+    let clock = managed.map(AgentClock::of).unwrap_or_default();
+    WorkStart::of(&work.metadata).convert(clock, &mut node);
+    node
 }
 
 /// The clusters that the rest of the placement is waiting for.
@@ -107,7 +119,7 @@ pub(super) fn cluster_node(
     work: Option<&FetchedWork>,
     managed: Option<&ManagedCluster>,
 ) -> Node {
-    let work_node = work.map(explain_work);
+    let work_node = work.map(|it| work_node_of(it, managed));
     let pending_write = context.pending_write(cluster, work);
     let mut waits_for = Vec::new();
     let verdict = if let Some(pending) = pending_write {
@@ -131,7 +143,10 @@ pub(super) fn cluster_node(
         NodeState::default()
     };
     let parts = context.parts.get(cluster).filter(|_| work.is_some());
-    let parts = parts.into_iter().flatten().map(|part| explain_work(part));
+    let parts = parts
+        .into_iter()
+        .flatten()
+        .map(|part| work_node_of(part, managed));
     let mut node = Node::new("ManagedCluster", "", cluster)
         .with_verdict(verdict)
         .with_children(work_node.into_iter().chain(parts).collect());
@@ -347,7 +362,7 @@ pub fn explain_work_on_cluster(
     blockers: &[Blocker],
 ) -> Node {
     let cluster = work.cluster();
-    let work = explain_work(work);
+    let work = work_node_of(work, managed);
     let offline = offline_verdict(cluster, managed, blockers)
         .filter(|_| offline_takes_precedence(Some(&work)));
     Node::new("ManagedCluster", "", cluster)

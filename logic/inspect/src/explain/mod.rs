@@ -9,6 +9,7 @@
 //! [`first_cause`] finds its root cause. [`work_verdict`] summarizes a single work.
 
 mod cause;
+mod clock;
 mod cluster;
 mod node;
 pub mod reasons;
@@ -17,6 +18,7 @@ mod set;
 mod work;
 
 pub use cause::{Cause, first_cause};
+pub use clock::WorkStart;
 pub use cluster::{agent_verdict, explain_work_on_cluster, mark_behind};
 pub use node::{Node, NodeState, State};
 pub use rule::{FetchedRule, explain_rule};

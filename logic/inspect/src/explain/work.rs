@@ -1,11 +1,10 @@
 //! Explains a work and the objects of its manifests.
 
-use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::work::{ManifestCondition, ManifestWorkStatus, RawManifestWork};
-use muster_contract::annotations::{PART_LABEL, ROLLOUT_STARTED_ANNOTATION};
+use muster_contract::annotations::PART_LABEL;
 use muster_contract::conditions::notes::{
     CONTESTED, KEPT, NOT_JUDGED, NOT_RESTORED, PRUNING_DEFERRED, is_note,
 };
@@ -17,6 +16,7 @@ use muster_fleet::replicaset::{ProblemKind, WorkProblem};
 use muster_work::apply::raw_spec_hash;
 use muster_work::conditions::is_wait;
 
+use super::clock::started;
 use super::node::{Node, NodeState, State};
 use super::reasons;
 
@@ -67,13 +67,6 @@ impl FetchedWork {
         let value = labels.and_then(|labels| labels.get(name));
         value.map(String::as_str).unwrap_or_default()
     }
-}
-
-/// Returns when a work received its template, if the hub recorded it.
-fn started(metadata: &ObjectMeta) -> Option<Timestamp> {
-    let annotations = metadata.annotations.as_ref()?;
-    let started = annotations.get(ROLLOUT_STARTED_ANNOTATION)?;
-    started.parse().ok()
 }
 
 /// Returns the condition that reports the worst problem at this generation.
@@ -146,7 +139,7 @@ pub fn work_wait(all: &[Condition], generation: i64) -> Option<WorkProblem> {
 }
 
 /// Returns the verdict on a work. Like [`cluster_state`](muster_fleet::rollout::cluster_state), it ignores
-/// conditions from other generations.
+/// conditions from other generations. [`WorkStart`](super::WorkStart) converts its time to the hub's clock.
 pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> NodeState {
     let generation = metadata.generation.unwrap_or_default();
     let created = metadata.creation_timestamp.as_ref().map(|time| time.0);
@@ -186,7 +179,7 @@ pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> NodeState {
     let Some(available) = find(names::WORK_AVAILABLE) else {
         let message = "it is applied, but its agent has not checked the objects yet";
         return NodeState::new(State::Waiting, reasons::NOT_SEEN, message)
-            .since(applied.last_transition_time.0);
+            .since(started(metadata).or(created.filter(|_| generation == 1)));
     };
     if available.status != TRUE {
         return NodeState::from_condition(State::Unknown, available);

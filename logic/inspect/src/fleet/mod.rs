@@ -14,6 +14,7 @@ use muster_api::replicaset::{
 };
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
+use muster_contract::clock::AgentClock;
 use muster_contract::conditions::notes::PRUNING_DEFERRED;
 use muster_contract::freeze::Freeze;
 use muster_fleet::release::{Mark, Pin, Releases};
@@ -22,7 +23,7 @@ use muster_fleet::replicaset::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::explain::{NodeState, State, agent_verdict, reasons, work_verdict};
+use crate::explain::{NodeState, State, WorkStart, agent_verdict, reasons, work_verdict};
 
 /// Namespace and name of an object; the namespace of a work is its cluster.
 pub type Id = (String, String);
@@ -36,8 +37,10 @@ pub struct WorkLine {
     pub release: u32,
     /// The release that its cluster ran before, if its agent has not reported on this one.
     pub before_unreported: Option<u32>,
-    /// Its state, and the reason for it.
+    /// Its state, and the reason for it. Its time may be by the agent's clock.
     pub verdict: NodeState,
+    /// Converts that time.
+    pub start: WorkStart,
     /// Whether its current generation is applied.
     pub applied: bool,
     /// Whether its current generation is available.
@@ -47,6 +50,15 @@ pub struct WorkLine {
 }
 
 impl WorkLine {
+    fn verdict_by_hub_clock(&self, cluster: Option<&ClusterLine>) -> NodeState {
+        let (clock, own) = (
+            cluster.map(|it| it.clock).unwrap_or_default(),
+            &self.verdict,
+        );
+        own.clone()
+            .since(self.start.of_verdict(clock, &own.reason, own.since))
+    }
+
     /// Summarizes a work, parsing only the conditions of its status.
     pub fn read(work: &RawManifestWork) -> Self {
         #[derive(Default, Deserialize)]
@@ -82,6 +94,7 @@ impl WorkLine {
                     release,
                     before_unreported: mark.before.filter(|_| !is_seen).map(|it| it.release),
                     verdict: work_verdict(meta, &all),
+                    start: WorkStart::of(meta),
                     applied: is_true(names::WORK_APPLIED),
                     available: is_true(names::WORK_AVAILABLE),
                     surplus: PRUNING_DEFERRED.find(&all).map(|it| it.message.clone()),
@@ -94,6 +107,7 @@ impl WorkLine {
                     release,
                     before_unreported: None,
                     verdict: NodeState::new(State::Unknown, reasons::NOT_READ, message),
+                    start: WorkStart::default(),
                     applied: false,
                     available: false,
                     surplus: None,
@@ -148,6 +162,7 @@ impl DecisionLine {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterLine {
     agent: NodeState,
+    clock: AgentClock,
     is_paused: bool,
 }
 
@@ -156,6 +171,7 @@ impl ClusterLine {
     pub fn read(cluster: &ManagedCluster) -> Self {
         Self {
             agent: agent_verdict(cluster),
+            clock: AgentClock::of(cluster),
             is_paused: is_paused(cluster.metadata.annotations.as_ref()),
         }
     }
@@ -523,7 +539,8 @@ impl Fleet {
             row.works += 1;
             row.applied += usize::from(work.applied);
             row.available += usize::from(work.available);
-            row.merge(&format!("{name}: "), &work.verdict);
+            let verdict = work.verdict_by_hub_clock(self.clusters.get(cluster));
+            row.merge(&format!("{name}: "), &verdict);
             if work.verdict.state == State::Failed {
                 row.failing += 1;
                 if let Some(set) = owner {
@@ -534,7 +551,6 @@ impl Fleet {
                 SurplusRow::add(&mut surplus, owner, cluster, name, message);
             }
             if owner.is_none() {
-                let verdict = work.verdict.clone();
                 works.push(WorkRow {
                     cluster: cluster.as_str().into(),
                     name: name.clone(),

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use muster_ctl::access::{Access, AccessArgs};
+use muster_ctl::clock::hub_time;
 use muster_ctl::error::{CommandError, finish};
 use muster_ctl::exit::{USAGE_ERROR, fail};
 use muster_ctl::names::{RuleArg, cluster_name, rule_name, work_name};
@@ -144,7 +145,8 @@ impl ExplainCommand {
             let (tree, notes) = (&explanation.tree, &mut explanation.notes);
             explanation.pod =
                 Box::pin(evidence::gather(&hub.client, &hub.namespace, tree, notes)).await;
-            render::print(&explanation, output)
+            let now = hub_time(&hub.client).await;
+            render::print(&explanation, output, now)
         }))
     }
 }

@@ -48,8 +48,11 @@ struct CauseDocument<'a> {
     since: Option<Timestamp>,
 }
 
-pub(super) fn print(explanation: &Explanation, output: Option<Output>) -> Result<(), CommandError> {
-    let now = Timestamp::now();
+pub(super) fn print(
+    explanation: &Explanation,
+    output: Option<Output>,
+    now: Timestamp,
+) -> Result<(), CommandError> {
     match output {
         Some(output @ (Output::Json | Output::Yaml)) => print_line(document(
             &to_document(explanation, now),

@@ -100,7 +100,7 @@ fn owner(explanation: &Explanation) -> String {
 fn since(node: &Node, now: Timestamp) -> String {
     node.since.map_or_else(String::new, |since| {
         let at = since.strftime("%Y-%m-%dT%H:%M:%SZ");
-        format!(", since {at} ({} ago)", age(since, now))
+        format!(", since {at} ({} ago)", age(since.min(now), now))
     })
 }
 

@@ -9,6 +9,7 @@ use muster_membership::roster::{self, Entry};
 
 use crate::daemon;
 use muster_ctl::access::HubArgs;
+use muster_ctl::clock::hub_time;
 use muster_ctl::error::{failed_to, finish};
 use muster_ctl::output::{Output, document, print_line};
 use muster_ctl::table::table;
@@ -36,7 +37,9 @@ pub(in crate::cli) struct ClustersArgs {
 impl ClustersArgs {
     pub(in crate::cli) fn run(self) -> ExitCode {
         finish(daemon::block_on(async {
-            let entries = roster::read(&self.hub.client().await?)
+            let client = self.hub.client().await?;
+            let now = hub_time(&client).await;
+            let entries = roster::read_at(&client, now)
                 .await
                 .map_err(failed_to("list the clusters"))?;
             let extra = match self.output {
@@ -47,14 +50,14 @@ impl ClustersArgs {
             let header = [&HEADER[..], &WIDE_HEADER[..extra]].concat();
             let rows = entries
                 .into_iter()
-                .map(|entry| row(entry)[..HEADER.len() + extra].to_vec());
+                .map(|entry| row(entry, now)[..HEADER.len() + extra].to_vec());
             print_line(table(header, rows))
         }))
     }
 }
 
-fn row(entry: Entry) -> [String; 10] {
-    let ago = |time| age(time, Timestamp::now());
+fn row(entry: Entry, now: Timestamp) -> [String; 10] {
+    let ago = |time| age(time, now);
     let note = if entry.deleting {
         Some("being deleted".to_owned())
     } else if entry.pending_requests.is_empty() {

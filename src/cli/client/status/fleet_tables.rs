@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal as _;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use muster_apimachinery::age::age;
 use muster_fleet::replicaset::ClusterState;
 use muster_inspect::explain::State;
@@ -23,6 +23,8 @@ pub(super) struct Printer {
     namespace: Option<String>,
     /// The only state of clusters to list.
     pub(super) state: Option<String>,
+    /// How far the hub's clock is ahead of this machine's.
+    pub(super) lead: SignedDuration,
     terminal: bool,
     shown: Option<(FleetReport, Vec<String>)>,
 }
@@ -33,6 +35,7 @@ impl Printer {
             output,
             namespace,
             state: None,
+            lead: SignedDuration::ZERO,
             terminal: std::io::stdout().is_terminal(),
             shown: None,
         }
@@ -69,7 +72,7 @@ impl Printer {
             None | Some(Output::Wide) => {
                 let wide = self.output == Some(Output::Wide);
                 let namespace = self.namespace.as_deref();
-                text(report, namespace, notes, wide, Timestamp::now())
+                text(report, namespace, notes, wide, Timestamp::now() + self.lead)
             }
         };
         let before = match (is_update, self.terminal) {
@@ -214,7 +217,7 @@ fn works(rows: &[WorkRow], wide: bool, now: Timestamp) -> String {
 }
 
 fn since(since: Option<Timestamp>, now: Timestamp) -> String {
-    since.map_or_else(String::new, |since| age(since, now))
+    since.map_or_else(String::new, |since| age(since.min(now), now))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ mod follow;
 use std::process::ExitCode;
 
 use clap::Args;
+use jiff::Timestamp;
 use kube::api::{Api, ListParams};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::replicaset::ClusterState;
@@ -16,6 +17,7 @@ use muster_inspect::fleet::FleetReport;
 use fleet_apis::Apis;
 use fleet_tables::Printer;
 use muster_ctl::access::{Access, HubArgs, missing_namespace_error};
+use muster_ctl::clock::hub_time;
 use muster_ctl::error::{CommandError, finish};
 use muster_ctl::names::namespace;
 use muster_ctl::output::Output;
@@ -70,6 +72,7 @@ impl StatusArgs {
             let mut printer = Printer::new(self.output, namespace.map(str::to_owned));
             printer.state.clone_from(&self.state);
             let client = access.client.clone();
+            printer.lead = hub_time(&client).await.duration_since(Timestamp::now());
             if self.watch {
                 return follow::follow(client, namespace, &mut printer).await;
             }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_contract::freeze::{ALL, FROZEN_ANNOTATION, Freeze, MAX_DURATION};
-use muster_kubeclient::probe::probe;
 use serde_json::json;
 
 use super::pause::clusters_exist;
 use super::update::{Change, annotate, update_set};
+use crate::clock::hub_time;
 use crate::error::CommandError;
 use crate::target::Target;
 
@@ -25,13 +25,6 @@ fn change(freeze: &Freeze, message: String) -> Change {
     Change { patch, message }
 }
 
-/// Returns the time by the hub's clock, which ends the freeze.
-async fn hub_time(target: &Target) -> Timestamp {
-    let response = probe(&target.access.client, "/version").await;
-    let (second, now) = (response.ok().and_then(|it| it.time), Timestamp::now());
-    second.map_or(now, |it| now.clamp(it, it + Duration::from_secs(1)))
-}
-
 /// Freezes these clusters, or all if there are none.
 pub(super) async fn freeze(
     target: &Target,
@@ -45,7 +38,8 @@ pub(super) async fn freeze(
         )));
     }
     clusters_exist(target, clusters).await?;
-    let end = Timestamp::from_second((hub_time(target).await + length).as_second() + 1);
+    let end =
+        Timestamp::from_second((hub_time(&target.access.client).await + length).as_second() + 1);
     let end = end.map_err(CommandError::usage)?;
     update_set(target, async |set: &ManifestWorkReplicaSet| {
         let mut freeze = Freeze::read(set.metadata.annotations.as_ref());

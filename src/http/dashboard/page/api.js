@@ -9,6 +9,13 @@ const MIN_REFRESH_MS = 2000;
 const IDLE_RATIO = 10;
 /** The process sends a sign of life every four seconds. */
 const SILENCE_MS = 12000;
+/** The header `Date` has whole seconds, and takes time to arrive. */
+const CLOCK_TOLERANCE_MS = 3000;
+
+/** How far the clock of the process is ahead of the browser's. */
+let leadMs = 0;
+/** Returns the time by the clock of the process, from which the times on the page come. */
+export const now = () => Date.now() + leadMs;
 
 /** @param {string} token Empty to log out. */
 export const setToken = (token) => sessionStorage.setItem(TOKEN, token);
@@ -23,6 +30,8 @@ async function send(path, options) {
   const headers = new Headers({ "x-muster-dashboard": "1", "content-type": "application/json" });
   if (hasToken()) headers.set("authorization", `Bearer ${sessionStorage.getItem(TOKEN)}`);
   const response = await fetch(`dashboard/${path}`, { ...options, headers });
+  const lead = Date.parse(response.headers.get("date") ?? "") - Date.now();
+  if (!Number.isNaN(lead)) leadMs = Math.abs(lead) > CLOCK_TOLERANCE_MS ? lead : 0;
   if (response.status === 401) dispatchEvent(new Event("unauthorized"));
   if (!response.ok) throw new Error((await response.text()) || `HTTP status ${response.status}`, { cause: response.status });
   return response;

@@ -1,5 +1,6 @@
 // The small components that all pages use.
 
+import { now } from "./api.js";
 import { html, useEffect, useRef, useState } from "./libraries.js";
 import { CLUSTER_STATES, PHASES } from "./model.js";
 
@@ -32,7 +33,7 @@ export function Age({ time }) {
     const timer = setInterval(() => setNow(Date.now()), 1000);
     return () => clearInterval(timer);
   }, []);
-  return time && html`<time datetime=${time} title=${time}>${duration(Date.now() - Date.parse(time))}</time>`;
+  return time && html`<time datetime=${time} title=${time}>${duration(now() - Date.parse(time))}</time>`;
 }
 
 /** @type {(kind: string, text?: string) => View} */

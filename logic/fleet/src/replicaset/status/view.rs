@@ -215,6 +215,22 @@ impl ReplicaSet {
         })
     }
 
+    /// Returns when the phase of a cluster has begun, by the hub's clock.
+    fn phase_since(&self, status: &ClusterStatus<'_>) -> Option<Timestamp> {
+        use ClusterPhase::{Failed, NotApplied, Progressing, Soaking, Succeeded};
+        let written = status.since?;
+        let seen = match status.phase {
+            Failed | Progressing | Soaking | Succeeded => {
+                (self.rollout_of(status.cluster)).and_then(|it| it.changed_at(status.cluster))
+            }
+            NotApplied => None,
+            _ => return Some(written),
+        };
+        // Otherwise there is only the agent's time, which must lie between the write of the work and now.
+        let started = status.work.and_then(|it| it.started);
+        seen.or_else(|| (written <= self.now).then_some(written).max(started))
+    }
+
     fn cluster_view(&self, status: &ClusterStatus<'_>, holds: &Holds) -> ClusterView {
         let (releases, name) = (self.policy.releases.as_deref(), status.cluster.into());
         let work = self.first_work(&name);
@@ -228,11 +244,12 @@ impl ReplicaSet {
         let wait = self.wait_of(&name, due.is_some());
         let ahead = releases.and_then(|it| it.ahead_of(own));
         let state = self.cluster_state(status, work.is_none() || ahead.is_some());
+        let began = self.phase_since(status);
         let since = match state {
             ClusterState::Unknown => self.offline.get(&name).copied(),
             ClusterState::Behind => ahead.and_then(|it| it.time),
             ClusterState::Paused => holds.of_cluster(status.cluster, ahead.and_then(|it| it.time)),
-            _ => status.since,
+            _ => began,
         };
         ClusterView {
             name: status.cluster.to_owned(),
@@ -244,7 +261,7 @@ impl ReplicaSet {
             should_run: due.map(|it| it.1).or(own.map(|it| it.number)),
             since: since
                 .or(wait.as_ref().and_then(|it| it.1))
-                .or(status.since.filter(|_| state != ClusterState::Paused)),
+                .or(began.filter(|_| state != ClusterState::Paused)),
             wait: wait.map(|it| it.0),
         }
     }
