@@ -183,7 +183,8 @@ async fn a_set_waits_for_its_placement_and_for_who_paused_it(world: World) -> Re
         )
         .await?;
         ensure!(
-            paused.contains("ManagedCluster simulated  paused, Paused: it has no work"),
+            paused.contains("ManagedCluster simulated  paused, Paused, since ")
+                && paused.contains(": it has no work"),
             "{paused}"
         );
         Ok(())
