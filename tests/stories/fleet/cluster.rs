@@ -7,6 +7,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::Secret;
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
@@ -15,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::history::{Event, Health, History};
+use super::inputs::Inputs;
 use super::shape::ClusterId;
 use super::version::{NAME, Pods, Quality, REVERSAL, Version};
 use crate::support::{EmbeddedApiServer, Rest, Servers};
@@ -41,6 +43,7 @@ impl SimulatedCluster {
         let server = servers.own_embedded().await?;
         let (faults, client) = (watch::Sender::default(), server.cluster().client());
         let deployments = changes(Api::<Deployment>::all(client.clone()));
+        let secrets = changes(Api::<Secret>::all(client.clone()));
         let jobs = changes(Api::<Job>::all(client));
         let controller = Controller {
             id,
@@ -48,10 +51,11 @@ impl SimulatedCluster {
             rest: server.cluster().rest(),
             faults: faults.subscribe(),
             workload: None,
+            inputs: None,
             finished: Vec::new(),
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn(controller.run(deployments, jobs));
+        tasks.spawn(controller.run(deployments, jobs, secrets));
         Ok(Self {
             server,
             faults,
@@ -92,6 +96,7 @@ struct Controller {
     rest: Rest,
     faults: watch::Receiver<Faults>,
     workload: Option<Workload>,
+    inputs: Option<Inputs>,
     /// The UIDs of the Jobs that have run.
     finished: Vec<Option<String>>,
 }
@@ -101,12 +106,14 @@ impl Controller {
         mut self,
         mut deployments: BoxStream<'static, Deployment>,
         mut jobs: BoxStream<'static, Job>,
+        mut secrets: BoxStream<'static, Secret>,
     ) {
         loop {
             let starts_at = self.workload.as_ref().and_then(|it| it.starts_at);
             tokio::select! {
                 Some(job) = jobs.next() => self.finish(&job).await,
                 Some(deployment) = deployments.next() => self.observe(&deployment),
+                Some(secret) = secrets.next() => self.configure(&secret),
                 Ok(()) = self.faults.changed() => {}
                 () = sleep_until(starts_at.unwrap_or_else(Instant::now)), if starts_at.is_some() => {
                     if let Some(workload) = &mut self.workload {
@@ -139,6 +146,14 @@ impl Controller {
         let path = format!("/apis/batch/v1/namespaces/default/jobs/{name}/status");
         // The Job may be gone.
         let _ = self.rest.merge_patch(&path, &change).await;
+    }
+
+    fn configure(&mut self, secret: &Secret) {
+        if let Some(inputs) = Inputs::of(secret)
+            && self.inputs.replace(inputs) != Some(inputs)
+        {
+            self.history.push(Event::Configured(self.id, inputs));
+        }
     }
 
     fn observe(&mut self, deployment: &Deployment) {

@@ -1,11 +1,16 @@
 //! Histories whose judgement is known, so that each rule is seen to accept and to reject.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::history::{Ending, Event, Health};
+use super::inputs::Inputs;
+use super::outcomes::{all_catch_up, none_stays_broken};
 use super::rules::judge;
 use super::shape::{ClusterId, LAST, Shape};
+use super::status::Status;
 use super::step::Step;
 use super::version::{Pods, Version, bad, good};
 
@@ -65,16 +70,39 @@ impl Example {
         self.gets(id, version).and(healthy)
     }
 
+    fn has(&self, id: ClusterId, password: u32, region: u32) -> Self {
+        self.and(Event::Configured(id, Inputs { password, region }))
+    }
+
+    /// Rotates the password, which then reaches every cluster.
+    fn rotated(&self, password: u32) -> Self {
+        let begun = self.step(Step::RotatePassword(password));
+        (1..=LAST).fold(begun, |all, id| all.has(id, password, 0))
+    }
+
+    /// Judges the end of a set that is ready, in which the first so many clusters have a work.
+    fn ends(&self, works: ClusterId) -> Result<()> {
+        let known = judge(self.shape, &self.events)?;
+        let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+        let works: BTreeMap<_, _> = (1..=works).map(|id| (format!("c{id}"), good(2))).collect();
+        none_stays_broken(&known)?;
+        all_catch_up(Status(&status), &known, &works)
+    }
+
     fn passes(&self) -> Result<()> {
         judge(self.shape, &self.events).map(drop)
     }
 
     fn fails(&self, text: &str) -> Result<()> {
-        let found = self.passes().err().map(|it| format!("{it:#}"));
-        let is_named = found.as_ref().is_some_and(|it| it.contains(text));
-        ensure!(is_named, "expected {text:?}, found {found:?}");
-        Ok(())
+        is_error(self.passes(), text)
     }
+}
+
+fn is_error(result: Result<()>, text: &str) -> Result<()> {
+    let found = result.err().map(|it| format!("{it:#}"));
+    let is_named = found.as_ref().is_some_and(|it| it.contains(text));
+    ensure!(is_named, "expected {text:?}, found {found:?}");
+    Ok(())
 }
 
 pub(super) fn are_judged_rightly() -> Result<()> {
@@ -115,5 +143,42 @@ pub(super) fn are_judged_rightly() -> Result<()> {
             .gets(1, good(3))
             .fails(text)?;
     }
-    Ok(())
+    refusals_and_lost_works()?;
+    passwords_and_values()
+}
+
+fn refusals_and_lost_works() -> Result<()> {
+    let begun = Example::new(Shape::CANARY).step(Step::Apply(bad(3)));
+    let refuse = |it: &Example| it.step(Step::BreakSpec).step(Step::History);
+    refuse(&begun).gets(1, bad(3)).fails("refused the spec")?;
+    let failing = refuse(&begun.gets(1, bad(3))).and(Event::Became(1, Health::Failing));
+    is_error(failing.ends(LAST), "c1 stays broken")?;
+    failing.runs(1, good(2)).ends(LAST)?;
+
+    let complete = Example::new(Shape::MANUAL);
+    let lost = complete.step(Step::LoseWork(LAST));
+    lost.gets(LAST, good(1)).fails("was complete")?;
+    is_error(lost.ends(LAST - 1), "c6 has no work")?;
+    let ahead = complete.step(Step::Apply(good(3))).runs(1, good(3));
+    ahead.step(Step::LoseWork(1)).gets(1, good(2)).passes()
+}
+
+fn passwords_and_values() -> Result<()> {
+    let complete = Event::Seen(Ending::Complete);
+    let installed = Example::new(Shape::CANARY.with_inputs()).rotated(1);
+    let installed = installed.and(complete.clone());
+    installed.ends(LAST)?;
+
+    let rotated = installed.rotated(2);
+    rotated.step(Step::Abort).has(1, 1, 0).passes()?;
+    let undone = rotated.and(complete).step(Step::Undo);
+    undone.has(1, 1, 0).fails("password 2 was complete")?;
+    let unsent = installed.step(Step::RotatePassword(2));
+    is_error(unsent.ends(LAST), "c1 lacks its present values")?;
+
+    let moved = installed.step(Step::Move(2, 1));
+    is_error(moved.ends(LAST), "c2 lacks its present values")?;
+    moved.has(2, 1, 1).ends(LAST)?;
+    let paused = installed.step(Step::Pause(Some(2))).step(Step::Move(2, 1));
+    paused.has(2, 1, 1).fails("paused")
 }

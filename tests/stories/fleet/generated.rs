@@ -1,11 +1,13 @@
 //! Turns a seed into a plan. Nothing but the seed decides it.
 
+use std::time::Duration;
+
 use rand::rngs::StdRng;
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 
 use super::shape::{ClusterId, DEADLINE, LAST, NEWCOMER, SOAK, Shape};
-use super::step::{Expected, KEEP_NO_HISTORY, LOSE_RECORD, Plan, Step};
+use super::step::{Expected, KEEP_NO_HISTORY, LOSE_RECORD, Plan, Scope, Step};
 use super::version::{Extra, Version, bad, good, hanging};
 
 /// Consecutive seeds take these in turn.
@@ -34,7 +36,19 @@ const SHAPES: [Shape; 7] = [
 const SHORT_DEADLINE: &str = "--progress-deadline 3s";
 const LONG_DEADLINE: &str = "--progress-deadline 10m";
 
-const ACTIONS: usize = 24;
+/// How long the hub waits for a change of the set after one of a Secret.
+const ROTATION_DELAY: Duration = Duration::from_secs(3);
+
+/// The number of random actions in a plan.
+const ACTIONS: usize = 16;
+/// Each plan also has each of these once, at a random place, so that a few seeds cover them all.
+const EPISODES: [fn(&mut Writer); 5] = [
+    Writer::rotate,
+    Writer::refuse,
+    Writer::relabel,
+    Writer::lose_work,
+    Writer::freeze,
+];
 /// More faults at a time would leave no release able to do anything.
 const MAX_FAULTS: usize = 3;
 /// The clusters that can go offline. Each needs a process.
@@ -50,12 +64,20 @@ pub(super) fn plan(seed: u64) -> Plan {
     };
     let mut writer = Writer {
         rng,
-        plan: Plan::installed(SHAPES[position].with(extra)),
+        plan: Plan::installed(SHAPES[position].with(extra).with_inputs()),
         versions: vec![good(1)],
         repairs: Vec::new(),
     };
-    for _ in 0..ACTIONS {
-        writer.act();
+    let mut actions = EPISODES.to_vec();
+    actions.resize(EPISODES.len() + ACTIONS, Writer::act);
+    actions.shuffle(&mut writer.rng);
+    for action in actions {
+        action(&mut writer);
+        // The comparison waits for soaks and deadlines, which other steps should interrupt too.
+        let is_compared = writer.plan.steps.last() == Some(&Step::Expect(Expected::Agreement));
+        if !is_compared && writer.rng.random_bool(0.4) {
+            writer.push(Step::Expect(Expected::Agreement));
+        }
     }
     writer.finish()
 }
@@ -108,13 +130,87 @@ impl Writer {
             }
             _ => self.disturb(),
         }
-        // The comparison waits for soaks and deadlines, which other steps should interrupt too.
-        if self.rng.random_bool(0.4) {
-            self.push(Step::Expect(Expected::Agreement));
+    }
+
+    fn rotate(&mut self) {
+        self.push(Step::RotatePassword(2));
+        self.push(Step::Sleep(ROTATION_DELAY));
+    }
+
+    /// A release fails while the hub refuses the spec. The refusal lasts until the next apply at most.
+    fn refuse(&mut self) {
+        let version = bad(self.next_number());
+        self.versions.push(version);
+        self.make_writable(1);
+        self.begin(Step::Stall(1), Step::EndStall(1));
+        self.apply(version);
+        self.begin(Step::BreakSpec, Step::FixSpec);
+        self.end(Step::EndStall(1));
+        self.push(Step::Expect(Expected::Agreement));
+    }
+
+    fn relabel(&mut self) {
+        let id = self.cluster();
+        self.push(Step::Move(id, 1));
+    }
+
+    fn lose_work(&mut self) {
+        let id = self.cluster();
+        self.make_writable(id);
+        self.push(Step::LoseWork(id));
+        self.push(Step::Expect(Expected::Printed("deleted")));
+    }
+
+    fn freeze(&mut self) {
+        let id = self.cluster();
+        let scope = self.scope(id);
+        if !self.is_frozen() {
+            self.begin(Step::Freeze(scope), Step::Unfreeze(scope));
+        }
+    }
+
+    /// The canary matters most.
+    fn cluster(&mut self) -> ClusterId {
+        self.rng.random_range(0..=LAST).max(1)
+    }
+
+    fn scope(&mut self, id: ClusterId) -> Scope {
+        self.rng.random_bool(0.75).then_some(id)
+    }
+
+    fn is_frozen(&self) -> bool {
+        (self.repairs.iter()).any(|it| matches!(it, Step::Unfreeze(_)))
+    }
+
+    /// Begins a fault, unless it lasts already.
+    fn begin(&mut self, fault: Step, repair: Step) {
+        if !self.repairs.contains(&repair) {
+            self.push(fault);
+            self.repairs.push(repair);
+        }
+    }
+
+    /// Ends a fault, if it lasts.
+    fn end(&mut self, repair: Step) {
+        if self.repairs.contains(&repair) {
+            self.repairs.retain(|it| *it != repair);
+            self.push(repair);
+        }
+    }
+
+    /// Ends all that keeps the hub from changing a cluster.
+    fn make_writable(&mut self, id: ClusterId) {
+        for scope in [None, Some(id)] {
+            self.end(Step::Resume(scope));
+            self.end(Step::Unfreeze(scope));
+        }
+        for repair in [Step::FixSpec, Step::OpenWindow(id), Step::Reconnect(id)] {
+            self.end(repair);
         }
     }
 
     fn apply(&mut self, version: Version) {
+        self.end(Step::FixSpec);
         let shape = self.plan.shape;
         let flags = if shape.has_deadline {
             SHORT_DEADLINE
@@ -145,12 +241,10 @@ impl Writer {
     }
 
     fn disturb(&mut self) {
-        // The canary matters most.
-        let id = self.rng.random_range(0..=LAST).max(1);
-        let scope = Some(id).filter(|_| self.rng.random_bool(0.75));
-        let is_frozen = (self.repairs.iter()).any(|it| matches!(it, Step::Unfreeze(_)));
+        let id = self.cluster();
+        let scope = self.scope(id);
         let [fault, repair] = match self.rng.random_range(0..9) {
-            0 if !is_frozen => [Step::Freeze(scope), Step::Unfreeze(scope)],
+            0 if !self.is_frozen() => [Step::Freeze(scope), Step::Unfreeze(scope)],
             0 | 1 => [Step::Pause(scope), Step::Resume(scope)],
             2 => [Step::CloseWindow(id), Step::OpenWindow(id)],
             3 => {
@@ -165,8 +259,7 @@ impl Writer {
         if self.repairs.contains(&repair) {
             return;
         }
-        self.push(fault);
-        self.repairs.push(repair);
+        self.begin(fault, repair);
         if let Step::Disconnect(id) = fault
             && self.rng.random_bool(0.5)
         {

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::inputs::Inputs;
 use super::shape::ClusterId;
 use super::step::Step;
 use super::version::{Pods, Version};
@@ -33,6 +34,7 @@ pub(super) enum Event {
         spec: Option<Version>,
     },
     Got(ClusterId, Pods),
+    Configured(ClusterId, Inputs),
     Became(ClusterId, Health),
     Migrated(ClusterId, Version),
     /// The cluster has run the hook for a rollback to this version.
@@ -55,6 +57,7 @@ impl fmt::Display for Event {
         match self {
             Self::Step { step, .. } => write!(f, "{step:?}"),
             Self::Got(id, pods) => write!(f, "c{id} got {pods}"),
+            Self::Configured(id, inputs) => write!(f, "c{id} got {inputs}"),
             Self::Became(id, health) => write!(f, "c{id} is {health:?}"),
             Self::Migrated(id, version) => write!(f, "c{id} migrated to {version}"),
             Self::Reverted(id, version) => write!(f, "c{id} ran the rollback hook of {version}"),

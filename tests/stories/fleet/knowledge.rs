@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::history::{Ending, Event, Health};
+use super::inputs::Inputs;
 use super::shape::{ClusterId, LAST, NEWCOMER, Shape};
 use super::step::{Scope, Step};
 use super::version::{Pods, Version};
@@ -79,6 +80,13 @@ pub(super) struct Member {
     pub(super) offline: Span,
     pub(super) sick: Span,
     pub(super) stalled: Span,
+    /// It holds only in the step that deletes its work.
+    pub(super) lost: Span,
+    /// The number of the region in its label.
+    pub(super) region: u32,
+    pub(super) inputs: Option<Inputs>,
+    /// The newest password that it has got with a complete release.
+    pub(super) final_password: u32,
     pub(super) stays: Vec<Stay>,
     /// Whether it has run a migration since it got its pods.
     pub(super) has_migrated: bool,
@@ -94,13 +102,14 @@ impl Member {
     }
 
     /// The reasons for which a release goes on without it.
-    const fn absences(&self) -> [Span; 5] {
+    const fn absences(&self) -> [Span; 6] {
         [
             self.outside,
             self.paused,
             self.frozen,
             self.closed,
             self.offline,
+            self.lost,
         ]
     }
 
@@ -130,6 +139,10 @@ pub(super) struct Knowledge {
     /// Of the whole set.
     pub(super) paused: Span,
     pub(super) frozen: Span,
+    pub(super) refused: Span,
+    /// The number of the password on the hub.
+    pub(super) password: u32,
+    /// The last restart or rotation. Each releases the same manifests again.
     pub(super) last_restart: Option<usize>,
     /// The first request of the newest version that was complete, unless an undo has followed.
     pub(super) stable_since: Option<usize>,
@@ -152,6 +165,8 @@ impl Knowledge {
             members: (1..=NEWCOMER).map(member).collect(),
             paused: Span::default(),
             frozen: Span::default(),
+            refused: Span::default(),
+            password: 0,
             last_restart: None,
             stable_since: None,
         }
@@ -162,8 +177,14 @@ impl Knowledge {
         self.records.get(&self.spec?)
     }
 
-    pub(super) const fn is_suspended(&self) -> bool {
+    /// Returns whether even a rollback has to wait.
+    pub(super) const fn is_halted(&self) -> bool {
         self.paused.is_on() || self.frozen.is_on()
+    }
+
+    /// Returns whether the hub may not have begun the release in the spec.
+    pub(super) const fn is_suspended(&self) -> bool {
+        self.is_halted() || self.refused.is_on()
     }
 
     /// Returns whether a request explains that a cluster gets these pods. Otherwise it goes back.
@@ -191,9 +212,11 @@ impl Knowledge {
                 if *is_accepted {
                     self.learn_request(*step, *spec);
                     self.learn_state(*step);
+                    self.learn_inputs(*step);
                 }
             }
             Event::Got(id, pods) => self.learn_pods(*id, pods),
+            Event::Configured(id, inputs) => self.member(*id).inputs = Some(*inputs),
             Event::Became(id, health) => self.learn_health(*id, *health),
             Event::Migrated(id, _) => self.member(*id).has_migrated = true,
             Event::Reverted(..) => {}
@@ -208,7 +231,6 @@ impl Knowledge {
     fn learn_request(&mut self, step: Step, spec: Option<Version>) {
         let (before, now) = (std::mem::replace(&mut self.spec, spec), self.now);
         if step == Step::Abort && self.is_suspended() {
-            // The hub may not have begun the release in the spec.
             for record in self.records.values_mut() {
                 record.last_fault = Some(now);
             }
@@ -223,7 +245,7 @@ impl Knowledge {
         let follows_another = before != spec || self.last_restart >= Some(record.last_request);
         let is_by_name = matches!(step, Step::Retry | Step::UndoTo(_))
             || (step.version().is_some() && follows_another);
-        if is_by_name || matches!(step, Step::Undo | Step::Restart) {
+        if is_by_name || matches!(step, Step::Undo | Step::Restart | Step::RotatePassword(_)) {
             record.may_be_good |= record.first_request < now && !record.is_failed;
             record.last_request = now;
         }
@@ -232,7 +254,7 @@ impl Knowledge {
             Step::Approve | Step::ApproveRelease(_) => record.is_approved = true,
             Step::Abort => record.last_fault = Some(now),
             Step::Undo | Step::UndoTo(_) | Step::Annotate(_) => self.stable_since = None,
-            Step::Restart => self.last_restart = Some(now),
+            Step::Restart | Step::RotatePassword(_) => self.last_restart = Some(now),
             _ => {}
         }
     }
@@ -244,6 +266,12 @@ impl Knowledge {
             Step::Resume(scope) => (self.pause(scope), false),
             Step::Freeze(scope) => (self.freeze(scope), true),
             Step::Unfreeze(scope) => (self.freeze(scope), false),
+            Step::BreakSpec => (&mut self.refused, true),
+            Step::FixSpec => (&mut self.refused, false),
+            Step::LoseWork(id) => {
+                self.member(id).lost.set(true, now);
+                (&mut self.member(id).lost, false)
+            }
             Step::CloseWindow(id) => (&mut self.member(id).closed, true),
             Step::OpenWindow(id) => (&mut self.member(id).closed, false),
             Step::AddCanary(id) => (&mut self.member(id).canary, true),
@@ -258,6 +286,20 @@ impl Knowledge {
             _ => return,
         };
         span.set(is_on, now);
+    }
+
+    fn learn_inputs(&mut self, step: Step) {
+        match step {
+            Step::RotatePassword(number) => self.password = number,
+            Step::Move(id, region) => self.member(id).region = region,
+            // Without its record or its history, the hub may not know which release was complete.
+            Step::Annotate(_) => {
+                for member in self.members.values_mut() {
+                    member.final_password = 0;
+                }
+            }
+            _ => {}
+        }
     }
 
     fn pause(&mut self, scope: Scope) -> &mut Span {
@@ -344,6 +386,19 @@ impl Knowledge {
             self.stable_since = Some(record.first_request);
             for stay in stays {
                 stay.is_final = true;
+            }
+            self.learn_final_password(since);
+        }
+    }
+
+    /// The complete release may be the one before a rotation, unless its clusters have the password.
+    fn learn_final_password(&mut self, since: usize) {
+        let (password, members) = (self.password, self.members.values_mut());
+        let needed: Vec<_> = members.filter(|it| it.is_needed_since(since)).collect();
+        let has_it = |it: &&mut Member| it.inputs.is_some_and(|it| it.password == password);
+        if needed.iter().all(has_it) {
+            for member in needed {
+                member.final_password = password;
             }
         }
     }

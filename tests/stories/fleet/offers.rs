@@ -22,6 +22,7 @@ const ACTIONS: [&str; 6] = [
 /// The actions that always change a set if they are offered. An unfreeze does not: it is offered until
 /// the works know that a freeze has ended.
 const SWITCHES: [&str; 3] = ["pause", "resume", "freeze"];
+const UNFREEZE: &str = "unfreeze";
 
 /// Returns the actions that the hub offers.
 pub(super) async fn read(site: &Site) -> Result<Vec<&'static str>> {
@@ -61,7 +62,7 @@ pub(super) async fn try_out(
     Ok(())
 }
 
-/// Pauses or resumes the set, and freezes it, as the hub offers.
+/// Pauses or resumes the set, and freezes and unfreezes it, as the hub offers.
 pub(super) async fn try_switches(site: &Site, terminal: &Terminal) -> Result<()> {
     let is_paused = site.set().await?["metadata"]["annotations"]["muster.dev/paused"] == "true";
     let done = if is_paused { "pause" } else { "resume" };
@@ -74,13 +75,25 @@ pub(super) async fn try_switches(site: &Site, terminal: &Terminal) -> Result<()>
     for action in &offered {
         try_out(site, terminal, action, &offered).await?;
     }
-    Ok(())
+    if !offered.contains(&"freeze") {
+        return Ok(());
+    }
+    let offered = eventually(LIMIT, "the offers to follow the freeze", || async {
+        let offered = among(site, &["freeze", UNFREEZE]).await?;
+        ensure!(offered == [UNFREEZE], "the hub offers {offered:?}");
+        Ok(offered)
+    })
+    .await?;
+    try_out(site, terminal, UNFREEZE, &offered).await
 }
 
 /// Tries each action that is not offered.
 pub(super) async fn try_others(site: &Site, terminal: &Terminal, offered: &[&str]) -> Result<()> {
     for action in ACTIONS.iter().filter(|it| !offered.contains(it)) {
         try_out(site, terminal, action, offered).await?;
+    }
+    if among(site, &[UNFREEZE]).await?.is_empty() {
+        try_out(site, terminal, UNFREEZE, offered).await?;
     }
     Ok(())
 }

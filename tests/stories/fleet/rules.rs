@@ -19,6 +19,15 @@ pub(super) fn judge(shape: Shape, events: &[Event]) -> Result<Knowledge> {
 }
 
 fn check(known: &Knowledge, event: &Event) -> Result<()> {
+    if let Event::Configured(id, inputs) = event {
+        let member = &known.members[id];
+        ensure!(
+            inputs.password >= member.final_password,
+            "a release with password {} was complete there",
+            member.final_password
+        );
+        return is_writable(known, member);
+    }
     let Some(id) = event.touched() else {
         return Ok(());
     };
@@ -40,7 +49,7 @@ fn check(known: &Knowledge, event: &Event) -> Result<()> {
         Event::Migrated(_, version) => may_begin(known, member, *version),
         Event::Reverted(_, version) => {
             let has_left = member.version() != Some(*version) || member.has_migrated;
-            let may_have_left = has_left || known.last_restart.is_some();
+            let may_have_left = has_left || known.last_restart.is_some() || member.region > 0;
             ensure!(may_have_left, "it has never begun another release");
             Ok(())
         }
@@ -75,6 +84,12 @@ fn may_begin(known: &Knowledge, member: &Member, version: Version) -> Result<()>
     if member.has_had(version) {
         return Ok(());
     }
+    // An agent that has been offline may deliver what the hub wrote before it refused the spec.
+    let is_refused = |it: usize| it < known.now && !member.offline.has_held_since(it);
+    ensure!(
+        known.spec != Some(version) || !known.refused.since.is_some_and(is_refused),
+        "the hub has refused the spec"
+    );
     let closed = member.closed.since;
     let is_closed = closed.is_some_and(|it| it < record.first_request);
     ensure!(!is_closed, "its maintenance window is closed");
@@ -115,7 +130,8 @@ fn has_a_slot(known: &Knowledge, id: ClusterId, pods: &Pods) -> Result<()> {
     let member = &known.members[&id];
     let requested = known.records[&pods.version].last_request;
     let is_new = member.stays.iter().all(|it| it.pods != *pods);
-    let is_replaced = member.stays.last().is_some_and(|it| !it.was_healthy);
+    let is_down = |it: &Stay| !it.was_healthy || member.lost.has_held_since(it.began);
+    let is_replaced = member.stays.last().is_some_and(is_down);
     if !is_new || is_replaced || member.offline.has_held_since(requested) {
         return Ok(());
     }
@@ -158,10 +174,12 @@ fn may_go_back(known: &Knowledge, member: &Member, version: Version) -> Result<(
     let mut later = (known.records.values()).filter(|it| it.last_request > last.request);
     let is_unseen = !last.is_final && member.offline.has_held_since(last.began);
     let is_in_doubt = last.was_failing || !last.was_healthy || is_unseen;
+    // A cluster without a work gets the stable release, whatever it has had.
+    let is_lost = member.lost.has_held_since(last.began);
     if !(is_in_doubt && later.any(may_have_failed)) {
         ensure!(!last.is_final, "the release of {left} was complete");
         ensure!(
-            may_have_failed(&known.records[&left]),
+            is_lost || may_have_failed(&known.records[&left]),
             "{left} has neither failed nor been aborted"
         );
     }
@@ -169,7 +187,7 @@ fn may_go_back(known: &Knowledge, member: &Member, version: Version) -> Result<(
         let has_own = earlier
             .iter()
             .any(|it| it.is_final && it.pods.version != left);
-        ensure!(!has_own, "it has never had that version");
+        ensure!(is_lost || !has_own, "it has never had that version");
         return Ok(());
     };
     if let Some(good) = last_good(known, member).filter(|it| *it > position) {

@@ -111,7 +111,9 @@ impl Session {
     async fn offers_at_rest(&self) -> Result<Option<Vec<&'static str>>> {
         let (set, known) = (self.site.set().await?, self.known()?);
         let (status, mut members) = (Status::of(&set), known.members.values());
-        let has_ended = status.is("Ready") || status.is("Settled") || status.is_at_gate();
+        // A refused spec is settled, while the release before it can still fail.
+        let is_settled = status.is("Settled") && !known.refused.is_on();
+        let has_ended = status.is("Ready") || is_settled || status.is_at_gate();
         if !has_ended || members.any(|it| it.sick.is_on() || it.stalled.is_on()) {
             return Ok(None);
         }
@@ -154,9 +156,11 @@ impl Session {
         match step {
             // The next step may have to come before the hub misses an agent.
             Step::Expect(_) | Step::Mark | Step::Stall(_) | Step::Disconnect(_) => {}
-            Step::Pause(_) | Step::Freeze(_) | Step::CloseWindow(_) | Step::Reconnect(_) => {
-                self.settle(LONG_QUIET).await?;
-            }
+            Step::Pause(_)
+            | Step::Freeze(_)
+            | Step::CloseWindow(_)
+            | Step::Reconnect(_)
+            | Step::BreakSpec => self.settle(LONG_QUIET).await?,
             _ => self.settle(QUIET).await?,
         }
         let set = self.site.set().await?;

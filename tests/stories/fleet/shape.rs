@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::inputs;
 use super::version::{Extra, NAME, Version};
 
 /// A cluster, by the number in its name.
@@ -48,6 +49,8 @@ pub(super) struct Shape {
     pub(super) max_failures: Option<&'static str>,
     /// Whether the releases between the first and the last have only [`DEADLINE`].
     pub(super) has_deadline: bool,
+    /// Whether the manifests have a referenced password, and a value for each cluster.
+    pub(super) has_inputs: bool,
     pub(super) hand_written: HandWritten,
     pub(super) extra: Extra,
 }
@@ -60,6 +63,7 @@ impl Shape {
         max_concurrency: None,
         max_failures: None,
         has_deadline: false,
+        has_inputs: false,
         hand_written: HandWritten::Nothing,
         extra: Extra::Nothing,
     };
@@ -78,6 +82,13 @@ impl Shape {
 
     pub(super) const fn with(self, extra: Extra) -> Self {
         Self { extra, ..self }
+    }
+
+    pub(super) const fn with_inputs(self) -> Self {
+        Self {
+            has_inputs: true,
+            ..self
+        }
     }
 
     pub(super) const fn limited_to(self, clusters: usize) -> Self {
@@ -103,13 +114,15 @@ impl Shape {
             gate,
             (self.max_concurrency).map(|it| format!("--max-concurrency {it}")),
             self.max_failures.map(|it| format!("--max-failures {it}")),
+            self.has_inputs.then(|| "--substitute".to_owned()),
         ];
         flags.into_iter().flatten().collect::<Vec<_>>().join(" ")
     }
 
     /// Returns the objects in the file of a version.
     pub(super) fn input(self, version: Version) -> Vec<Value> {
-        let manifests = version.manifests(self.extra);
+        let mut manifests = version.manifests(self.extra);
+        manifests.extend(self.has_inputs.then(inputs::manifest));
         if self.hand_written != HandWritten::Set {
             return manifests;
         }

@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 
 use super::cluster::SimulatedCluster;
 use super::history::History;
+use super::inputs::REGION;
 use super::shape::{ClusterId, LAST, NEWCOMER};
 use super::step::{Plan, Step};
-use super::version::NAME;
+use super::version::{NAME, Version};
 use crate::support::live::{LIMIT, Live};
 use crate::support::manifests::{config_map, object};
 use crate::support::muster::{Muster, hub_kubeconfig};
@@ -22,6 +23,7 @@ use crate::support::{
 const CLUSTERS: &str = "/apis/cluster.open-cluster-management.io/v1/managedclusters";
 const SETS: &str =
     "/apis/work.open-cluster-management.io/v1alpha1/namespaces/default/manifestworkreplicasets";
+const WORKS: &str = "/apis/work.open-cluster-management.io/v1/manifestworks";
 const RBAC: &str = "rbac.authorization.k8s.io/v1";
 
 pub(super) struct Site {
@@ -107,6 +109,7 @@ impl Site {
         let mut cluster = object(api, "ManagedCluster", &name);
         let lease = if has_short_lease { 1 } else { 60 };
         cluster["spec"] = json!({"hubAcceptsClient": true, "leaseDurationSeconds": lease});
+        cluster["metadata"]["labels"][REGION] = json!("r0");
         if id <= LAST {
             cluster["metadata"]["labels"]["env"] = json!("prod");
         }
@@ -145,6 +148,17 @@ impl Site {
             return Ok(Value::Null);
         }
         answer.ok()
+    }
+
+    /// Returns the version in the set's work of each cluster, by the name of the cluster.
+    pub(super) async fn versions(&self) -> Result<BTreeMap<String, Version>> {
+        let listed = self.rest.get(WORKS).await?.ok()?;
+        let entry = |work: &Value| {
+            let cluster = work["metadata"]["namespace"].as_str()?;
+            Some((cluster.to_owned(), Version::in_work(work)?))
+        };
+        let items = listed["items"].as_array().into_iter().flatten();
+        Ok(items.filter_map(entry).collect())
     }
 
     /// Waits until the hub counts an agent as online, or as offline.

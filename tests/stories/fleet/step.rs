@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
+use super::inputs::REGION;
 use super::shape::{ClusterId, Gate, HandWritten, Shape};
 use super::version::{LOGIN, NAME, Version, good};
 
@@ -37,6 +38,9 @@ pub(super) enum Step {
     ApproveRelease(u32),
     /// `kubectl annotate` of the set, with this argument.
     Annotate(&'static str),
+    /// Makes the set depend on itself. Each kind of hub stores that spec, and then refuses it.
+    BreakSpec,
+    FixSpec,
     History,
     Pause(Scope),
     Resume(Scope),
@@ -47,6 +51,10 @@ pub(super) enum Step {
     AddCanary(ClusterId),
     RemoveCanary(ClusterId),
     Join(ClusterId),
+    /// Changes the label that feeds a variable to the region with this number.
+    Move(ClusterId, u32),
+    /// Deletes the work of a cluster by hand, and waits until its agent has removed the objects.
+    LoseWork(ClusterId),
     RotatePassword(u32),
     /// Changes the image in a frozen cluster by hand.
     Hotfix(ClusterId, Version),
@@ -138,6 +146,11 @@ impl Step {
         let edit = |verb: &str, cluster: ClusterId, change: &str| {
             format!("kubectl {verb} --overwrite managedcluster c{cluster} {change}")
         };
+        let depend_on = |sets: &str| {
+            format!(
+                r#"kubectl patch mwrs {NAME} --type merge -p '{{"spec":{{"dependsOn":{sets}}}}}'"#
+            )
+        };
         Some(match self {
             Self::Apply(version) => apply(version, ""),
             Self::ApplyWith(version, flags) => apply(version, flags),
@@ -160,6 +173,8 @@ impl Step {
                 format!("{} --release {number}", rollout("approve", None))
             }
             Self::Annotate(change) => format!("kubectl annotate --overwrite mwrs {NAME} {change}"),
+            Self::BreakSpec => depend_on(&format!(r#"["{NAME}"]"#)),
+            Self::FixSpec => depend_on("null"),
             Self::History => rollout("history", None),
             Self::Pause(scope) => rollout("pause", scope),
             Self::Resume(scope) => rollout("resume", scope),
@@ -170,6 +185,10 @@ impl Step {
             Self::AddCanary(cluster) => edit("label", cluster, "tier=canary"),
             Self::RemoveCanary(cluster) => edit("label", cluster, "tier-"),
             Self::Join(cluster) => edit("label", cluster, "env=prod"),
+            Self::Move(cluster, region) => edit("label", cluster, &format!("{REGION}=r{region}")),
+            Self::LoseWork(cluster) => {
+                format!("kubectl delete manifestworks -n c{cluster} -l {SET_LABEL}=default.{NAME}")
+            }
             Self::RotatePassword(number) => format!(
                 "kubectl create secret generic {LOGIN} --from-literal password={number} \
                  --dry-run=client -o yaml | kubectl apply -f -"
@@ -196,6 +215,7 @@ impl Step {
     }
 }
 
+const SET_LABEL: &str = "work.open-cluster-management.io/manifestworkreplicaset";
 const WINDOW: &str = "muster.dev/maintenance-window";
 
 fn closed_window() -> String {
@@ -223,7 +243,9 @@ impl Plan {
     /// Returns a plan that begins with a good version 1 in every cluster.
     pub(super) fn installed(shape: Shape) -> Self {
         let has_placement = shape.hand_written != HandWritten::Nothing;
-        Self::new(shape, has_placement.then_some(Step::CreatePlacement)).released(good(1))
+        let plan = Self::new(shape, has_placement.then_some(Step::CreatePlacement));
+        let password = shape.has_inputs.then_some(Step::RotatePassword(1));
+        plan.then(password).released(good(1))
     }
 
     /// Adds the steps that take a good version to every cluster.

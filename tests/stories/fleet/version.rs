@@ -58,6 +58,11 @@ pub(super) const fn hanging(number: u32) -> Version {
     Version { number, quality }
 }
 
+/// Returns the manifest of a Secret whose values come from [`LOGIN`].
+pub(super) fn login() -> Value {
+    annotated(object("v1", "Secret", LOGIN), "muster.dev/data-from", LOGIN)
+}
+
 /// What the manifests have besides the Deployment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Extra {
@@ -87,6 +92,12 @@ impl Version {
         manifests.iter().find_map(Self::of)
     }
 
+    /// Returns the version of the Deployment in a work.
+    pub(super) fn in_work(work: &Value) -> Option<Self> {
+        let manifests = work["spec"]["workload"]["manifests"].as_array()?;
+        Self::of(manifests.iter().find(|it| it["kind"] == "Deployment")?)
+    }
+
     pub(super) fn file(self) -> String {
         format!("{}-{}.json", self.quality.name(), self.number)
     }
@@ -102,10 +113,7 @@ impl Version {
                 hook(job(MIGRATION, &image), "pre-install,pre-upgrade"),
                 hook(job(REVERSAL, &image), "pre-rollback"),
             ],
-            Extra::Password => {
-                let secret = object("v1", "Secret", LOGIN);
-                vec![web, annotated(secret, "muster.dev/data-from", LOGIN)]
-            }
+            Extra::Password => vec![web, login()],
             Extra::NewSelector if self.number > 1 => {
                 let labels = json!({"app": format!("{NAME}-{}", self.number)});
                 web["spec"]["selector"]["matchLabels"] = labels.clone();

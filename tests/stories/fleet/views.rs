@@ -1,28 +1,33 @@
 //! Checks that all views of a set tell one story, and that the clusters bear it out.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::history::Health;
 use super::knowledge::{Knowledge, Member};
+use super::outcomes::{all_catch_up, none_stays_broken};
 use super::shape::Gate;
 use super::site::Site;
 use super::status::Status;
 use super::terminal::Terminal;
-use super::version::NAME;
+use super::version::{NAME, Version};
 
 /// Views can differ for a moment, so the caller repeats this until it succeeds.
 pub(super) async fn agree(site: &Site, terminal: &Terminal, known: &Knowledge) -> Result<()> {
     let set = site.set().await?;
-    let status = Status::of(&set);
+    let (status, works) = (Status::of(&set), site.versions().await?);
     let all = async {
         conditions(status)?;
         clusters(status, known)?;
-        has_ended(status, known)?;
+        none_stays_broken(known)?;
+        has_ended(status, known, &works)?;
         releases(status, site).await?;
         telemetry(&set, site, known).await?;
         cluster_page(site).await?;
-        Box::pin(documents(status, terminal)).await?;
+        let history = Box::pin(documents(status, terminal)).await?;
+        shows_the_works(site, known, &history, &works).await?;
         commands(status, terminal, known).await
     };
     all.await.with_context(|| status.summary())
@@ -67,7 +72,11 @@ fn clusters(status: Status<'_>, known: &Knowledge) -> Result<()> {
 }
 
 /// A release or a rollback must end if no cluster is busy, and nothing else holds it up.
-fn has_ended(status: Status<'_>, known: &Knowledge) -> Result<()> {
+fn has_ended(
+    status: Status<'_>,
+    known: &Knowledge,
+    works: &BTreeMap<String, Version>,
+) -> Result<()> {
     let members = || known.members.values();
     let has_fault = |it: &Member| it.sick.is_on() || it.stalled.is_on();
     let offline = members().filter(|it| it.offline.is_on()).count();
@@ -111,6 +120,10 @@ fn has_ended(status: Status<'_>, known: &Knowledge) -> Result<()> {
         status.phase() != "Progressing" || is_at_gate || !members().any(can_start),
         "the release does not end, although every cluster is healthy"
     );
+    // New values need a canary too.
+    if members().any(can_start) {
+        all_catch_up(status, known, works)?;
+    }
     Ok(())
 }
 
@@ -165,13 +178,42 @@ async fn cluster_page(site: &Site) -> Result<()> {
     Ok(())
 }
 
+/// The release that the dashboard shows for a cluster has the version that is in its work.
+async fn shows_the_works(
+    site: &Site,
+    known: &Knowledge,
+    history: &Value,
+    works: &BTreeMap<String, Version>,
+) -> Result<()> {
+    let overview: Value = serde_json::from_str(&site.hub()?.get("/dashboard/overview").await?.1)?;
+    let clusters = &overview["actors"]["ReplicaSetAggregator"][0]["state"]["clusters"];
+    for cluster in list(clusters) {
+        let version = works.get(cluster["name"].as_str().unwrap_or_default());
+        let runs = &cluster["runs"];
+        // A set that has lost its record or its history may not know a release, or its images.
+        let release = list(history).iter().find(|it| it["number"] == *runs);
+        let images = list(release.map_or(&Value::Null, |it| &it["images"]));
+        let is_right = match version {
+            None => runs.is_null(),
+            Some(_) if runs.is_null() => known.stable_since.is_none(),
+            Some(it) => images.is_empty() || images.contains(&Value::from(it.to_string())),
+        };
+        ensure!(
+            is_right,
+            "a work has {version:?}, but the dashboard has {cluster}, with {images:?}"
+        );
+    }
+    Ok(())
+}
+
 /// An empty list may be absent.
 fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[][..], Vec::as_slice)
 }
 
-/// The JSON of the commands has the releases and the wait of the status.
-async fn documents(status: Status<'_>, terminal: &Terminal) -> Result<()> {
+/// The JSON of the commands has the releases and the wait of the status. Returns the history.
+async fn documents(status: Status<'_>, terminal: &Terminal) -> Result<Value> {
+    let mut history = Value::Null;
     let of_set = format!("rollout status {NAME} --watch=false");
     for (command, path) in [(of_set.as_str(), ""), ("status", "/sets/0")] {
         let line = format!("muster {command} -o json");
@@ -183,8 +225,11 @@ async fn documents(status: Status<'_>, terminal: &Terminal) -> Result<()> {
                 && it["waitsFor"] == status.0["waitsFor"]
         });
         ensure!(agrees, "{line}: {ended:?}");
+        if path.is_empty() {
+            history.clone_from(&document["history"]);
+        }
     }
-    Ok(())
+    Ok(history)
 }
 
 async fn telemetry(set: &Value, site: &Site, known: &Knowledge) -> Result<()> {

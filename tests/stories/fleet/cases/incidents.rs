@@ -3,12 +3,13 @@
 use crate::stories::fleet::case::Case;
 use crate::stories::fleet::shape::{NEWCOMER, Shape};
 use crate::stories::fleet::step::Expected::{
-    AtGate, Declined, Everywhere, Failed, Printed, Ready, RolledBack, Runs, Stays,
+    Agreement, AtGate, Declined, Everywhere, Failed, Printed, Ready, RolledBack, Runs, Stays,
 };
 use crate::stories::fleet::step::Plan;
 use crate::stories::fleet::step::Step::{
-    Abort, Apply, ApplyWith, Approve, ApproveRelease, CloseWindow, EndStall, Expect, Heal, History,
-    Join, OpenWindow, RemoveCanary, Retry, RotatePassword, Sicken, Stall, Undo,
+    Abort, Apply, ApplyWith, Approve, ApproveRelease, BreakSpec, CloseWindow, EndStall, Expect,
+    FixSpec, Heal, History, Join, LoseWork, Move, OpenWindow, RemoveCanary, Retry, RotatePassword,
+    Sicken, Stall, Undo,
 };
 use crate::stories::fleet::version::{Extra, bad, good, hanging};
 
@@ -22,6 +23,8 @@ pub(super) fn cases() -> Vec<Case> {
         a_first_release_goes_on_once_its_canary_has_recovered,
         an_empty_canary_lets_nothing_through,
         an_approval_is_for_one_release_and_opens_a_soak,
+        a_refused_spec_stops_no_deadline,
+        a_lost_work_and_an_undo_keep_the_present_values,
     ]
 }
 
@@ -172,5 +175,39 @@ fn an_approval_is_for_one_release_and_opens_a_soak() -> Plan {
         Expect(Stays("311111")),
         ApproveRelease(3),
         Expect(Everywhere(good(3))),
+    ])
+}
+
+fn a_refused_spec_stops_no_deadline() -> Plan {
+    let shape = Shape {
+        has_deadline: true,
+        ..Shape::CANARY
+    };
+    Plan::installed(shape).then([
+        ApplyWith(hanging(2), "--progress-deadline 3s"),
+        BreakSpec,
+        Expect(Failed),
+        Expect(Runs("111111")),
+        FixSpec,
+        Expect(RolledBack),
+    ])
+}
+
+fn a_lost_work_and_an_undo_keep_the_present_values() -> Plan {
+    Plan::installed(Shape::MANUAL.with_inputs()).then([
+        Apply(good(2)),
+        Expect(AtGate),
+        Move(6, 1),
+        LoseWork(6),
+        Expect(Agreement),
+        Expect(Runs("211111")),
+        Approve,
+        Expect(Everywhere(good(2))),
+        RotatePassword(2),
+        Expect(AtGate),
+        Approve,
+        Expect(Ready),
+        Undo,
+        Expect(Everywhere(good(1))),
     ])
 }
