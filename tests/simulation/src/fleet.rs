@@ -17,7 +17,7 @@ use crate::invariants::{self, History, State, Writes};
 use crate::ledger::{Intent, Ledger};
 use crate::link::{Link, Outage};
 use crate::lock::Lock;
-use crate::objects::cluster_name;
+use crate::objects::{Fields, SETS, cluster_name};
 use crate::observer::Change;
 use crate::plan::{
     Action, CLUSTERS, Event, Fault, Mishap, Plan, Reference, Role, Settings, Side, Step,
@@ -44,6 +44,7 @@ pub(crate) struct Summary {
     pub(crate) faults: u64,
     pub(crate) seconds: u64,
     pub(crate) recovery_seconds: u64,
+    pub(crate) has_rolled_back: bool,
 }
 
 pub(crate) struct Fleet {
@@ -360,6 +361,8 @@ impl Fleet {
         tracing::debug!("{line}");
         (self.now, line).hash(&mut self.trace);
         self.summary.writes += 1;
+        self.summary.has_rolled_back |= change.resource == SETS
+            && change.object.condition("Progressing")["reason"] == "RolledBack";
         invariants::check_change(&self.state, &change)?;
         invariants::check_cause(&mut self.state, &change, self.now)?;
         self.state.history.record(change);

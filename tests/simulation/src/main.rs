@@ -134,10 +134,11 @@ fn search(
 ) -> Result<()> {
     ensure!(cfg!(target_os = "linux"), "the simulation needs Linux");
     let outcomes = search::search(seeds, limit, None)?;
-    let (mut total, mut failed) = (Summary::default(), 0);
+    let (mut total, mut failed, mut rolled_back) = (Summary::default(), 0, 0);
     for (seed, outcome) in &outcomes {
         match outcome {
             Ok(summary) => {
+                rolled_back += u64::from(summary.has_rolled_back);
                 total.faults += summary.faults;
                 total.writes += summary.writes;
                 total.seconds += summary.seconds;
@@ -157,7 +158,7 @@ fn search(
         }
     }
     println!(
-        "simulation: {} seeds, {} faults, {} writes checked, {} simulated minutes, slowest recovery {} s",
+        "simulation: {} seeds, {rolled_back} with a rollback, {} faults, {} writes checked, {} simulated minutes, slowest recovery {} s",
         outcomes.len(),
         total.faults,
         total.writes,

@@ -250,10 +250,17 @@ impl Plan {
             };
             Step { at, event }
         });
+        let mut steps: Vec<_> = steps.collect();
+        // By chance alone, a failing release rarely follows a complete one.
+        if settings.has_deadline {
+            for (position, healthy) in [(0, true), (2 * steps.len() / 3, false)] {
+                steps[position].event = Event::Action(Action::PutSet { healthy });
+            }
+        }
         Self {
             seed,
             settings,
-            steps: steps.collect(),
+            steps,
         }
     }
 

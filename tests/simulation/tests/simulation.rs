@@ -21,7 +21,11 @@ fn simulate(args: &[&str]) -> Result<String> {
 
 #[test]
 fn the_first_seeds_keep_all_invariants() -> Result<()> {
-    simulate(&["search", "--seeds", "40"]).map(drop)
+    let output = simulate(&["search", "--seeds", "40"])?;
+    let mut counts = output.split(", ");
+    let rollbacks = counts.find_map(|it| it.strip_suffix(" with a rollback")?.parse::<u32>().ok());
+    ensure!(rollbacks >= Some(4), "too few seeds roll back: {output}");
+    Ok(())
 }
 
 #[test]
