@@ -6,13 +6,14 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::data::{APPLY, Site, uid};
-use super::fixture::has;
-use crate::support::manifests::{annotated, config_map, documents, job};
+use super::fixture::{App, WAIT, has};
+use crate::support::manifests::{annotated, claim, config_map, documents, job, secret};
 use crate::support::{Driver, Servers, Story};
 
 pub(super) fn stories() -> Vec<Story> {
     once![
         a_helm_release_with_the_name_of_the_set_is_not_taken_over,
+        a_first_release_that_fails_gives_back_what_it_took_over,
         what_a_set_has_let_go_is_foreign_until_a_takeover,
         marks_against_pruning_hold_and_hooks_of_argo_cd_wait_for_their_event,
     ]
@@ -45,6 +46,46 @@ async fn a_helm_release_with_the_name_of_the_set_is_not_taken_over(
     site.exits(0, DELETE, "").await?;
     uid(&ours).await?;
     uid(&theirs).await.map(drop)
+}
+
+async fn a_first_release_that_fails_gives_back_what_it_took_over(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let app = App::start(&servers).await?;
+    let data = annotated(claim("data"), "muster.dev/health", "ignore");
+    let history = secret("sh.helm.release.v1.app.v1", "history");
+    let mut installed = Vec::new();
+    for object in [&config_map("app", "old"), &data, &history] {
+        let live = app.live(object);
+        let object = of_release(object.clone(), "app", &app.namespace);
+        let created = live.create_as("helm", &object).await?;
+        installed.push((live, created["metadata"]["uid"].clone()));
+    }
+    let good = [config_map("app", "new"), data];
+    let map = app.live(&good[0]);
+    let mut refused = config_map("refused", "a");
+    refused["data"] = json!({"not a key": "a"});
+    let bad = documents(&[good[0].clone(), good[1].clone(), refused]);
+    let flags = format!("--take-over --progress-deadline 15s {WAIT}");
+    let target = format!("--all-clusters --target-namespace {}", app.namespace);
+    let line = format!("apply app -f - {target} {flags}");
+    let printed = app.bed.exits(3, &line, &bad).await?;
+    has(&printed, &["the takeover is undone in 1 of 1 clusters"])?;
+    map.has_data(json!({"text": "old"})).await?;
+
+    app.bed.exits(0, "rollout retry app", "").await?;
+    map.has_data(json!({"text": "new"})).await?;
+    let status = "rollout status app --timeout 2m";
+    app.bed.exits(3, status, "").await?;
+    map.has_data(json!({"text": "old"})).await?;
+
+    app.apply(&format!("--take-over --progress-deadline 2m {WAIT}"), &good)
+        .await?;
+    map.has_data(json!({"text": "new"})).await?;
+    for (live, before) in &installed {
+        ensure!(uid(live).await? == *before);
+    }
+    Ok(())
 }
 
 async fn what_a_set_has_let_go_is_foreign_until_a_takeover(servers: Arc<Servers>) -> Result<()> {
