@@ -22,6 +22,7 @@ use muster_contract::annotations::{
     MIN_SUCCESS_ANNOTATION, NO_HOOKS_ANNOTATION, PART_LABEL, RELEASED_ANNOTATION,
     REMOVAL_ANNOTATION, ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION, SEND_BACK_ANNOTATION,
     SET_GENERATION_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_AFTER_FAILURE, UNDO_ANNOTATION,
+    UNDO_TAKEOVER_LABEL,
     WANTED_ANNOTATION,
 };
 use muster_contract::conditions::notes::EXTENSIONS;
@@ -285,6 +286,11 @@ impl Work {
     /// Returns whether it has stubs for objects that leave it for another part of its set.
     pub(crate) fn is_handing_over(&self) -> bool {
         self.labels.contains_key(HANDOVER_LABEL)
+    }
+
+    /// Returns whether its set wants the objects given back that it has taken over.
+    pub(crate) fn undoes_takeover(&self) -> bool {
+        self.set().is_some() && self.labels.contains_key(UNDO_TAKEOVER_LABEL)
     }
 
     /// Decodes the status. An invalid one counts as empty and will be overwritten.

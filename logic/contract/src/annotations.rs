@@ -50,6 +50,9 @@ pub const EPOCH_ANNOTATION: &str = "muster.dev/epoch";
 pub const PROTECT_DATA_LABEL: &str = "muster.dev/protect-data";
 /// Label on a work: the value of its set's `takeOver`.
 pub const TAKE_OVER_LABEL: &str = "muster.dev/take-over";
+/// Label on a work: `true` while its takeover has failed, and its set has no release to go back to. The
+/// agent applies nothing, and gives back the objects that it has taken over.
+pub const UNDO_TAKEOVER_LABEL: &str = "muster.dev/undo-takeover";
 /// Annotation on a work that is about to be deleted: why. The objects of a protected set's work
 /// stay if it is deleted without this.
 pub const REMOVAL_ANNOTATION: &str = "muster.dev/removal";

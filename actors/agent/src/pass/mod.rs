@@ -39,5 +39,6 @@ mod removal;
 pub(crate) mod report;
 mod state;
 mod steps;
+mod takeover;
 mod volumes;
 pub(crate) mod work_status;

@@ -40,17 +40,22 @@ fn is_healthy(report: &ManifestReport) -> bool {
         && read::find(derived, MANIFEST_PROGRESSING).is_none_or(|it| it.status == read::FALSE)
 }
 
-/// Adds the conditions that name the objects that were not deleted.
-pub(super) fn report(pruning: &Pruning, status: &mut ManifestWorkStatus, generation: i64) {
-    let (conditions, now) = (&mut status.conditions, Timestamp::now());
-    PRUNING_DEFERRED.set(conditions, &pruning.deferred, generation, now);
-    let unrestored = (!pruning.unrestored.is_empty()).then(|| {
+/// Names the objects that lack their values from before a takeover, if there are any.
+pub(super) fn describe_unrestored(pruning: &Pruning) -> Option<String> {
+    (!pruning.unrestored.is_empty()).then(|| {
         format!(
             "the values from before the takeover are not restored in {}: restore them, and remove \
              the annotation {BEFORE_TAKEOVER_ANNOTATION}",
             shorten(&pruning.unrestored.join(", "))
         )
-    });
+    })
+}
+
+/// Adds the conditions that name the objects that were not deleted.
+pub(super) fn report(pruning: &Pruning, status: &mut ManifestWorkStatus, generation: i64) {
+    let (conditions, now) = (&mut status.conditions, Timestamp::now());
+    PRUNING_DEFERRED.set(conditions, &pruning.deferred, generation, now);
+    let unrestored = describe_unrestored(pruning);
     NOT_RESTORED.set(conditions, &unrestored.unwrap_or_default(), generation, now);
     let leaving: Vec<_> = pruning.leaving.iter().map(|it| &it.1).collect();
     let leaving = (!leaving.is_empty()).then(|| serde_json::json!(leaving).to_string());
@@ -262,7 +267,8 @@ async fn list(
     }))
 }
 
-async fn sweep(
+/// Removes what is leaving from the listings, as far as possible now.
+pub(super) async fn sweep(
     pass: &mut Pass<'_>,
     cause: Cause,
     listings: &mut [Listing],

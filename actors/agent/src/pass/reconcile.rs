@@ -41,9 +41,9 @@ use crate::pass::observation::Observer;
 use crate::pass::outcome::Outcome;
 use crate::pass::part::{Decoded, Manifests, Part};
 use crate::pass::record::{Record, Records};
-use crate::pass::state::{Pass, Tally};
+use crate::pass::state::{Object, Pass, Tally};
 use crate::pass::work_status::{self, ManifestReport};
-use crate::pass::{confirmation, hooks, manifest, preview, prune, refusals};
+use crate::pass::{confirmation, hooks, manifest, preview, prune, refusals, takeover};
 use crate::requeue::RequeueReasons;
 use crate::work::Work;
 
@@ -212,6 +212,11 @@ impl Job<'_> {
             observer,
             tally,
         };
+        if first.work.undoes_takeover() && dry_run.is_none() && pass.tally.stopped.is_none() {
+            let result = Box::pin(takeover::undo(&mut pass, &manifests.inventories)).await;
+            outcome.requeue = pass.tally.requeue;
+            return Box::pin(self.report_undoing(result, outcome)).await;
+        }
         if let Err(error) = Box::pin(hooks::begin_release(&mut pass, &manifests)).await {
             pass.tally.failed(&error);
             pass.tally.stopped = Some(error.to_string());
@@ -232,15 +237,9 @@ impl Job<'_> {
             pass.tally.requeue.retry(&error);
             outcome.error = Some(format!("failed to record the applied objects: {error}"));
         }
-        let mut reports: Vec<Vec<ManifestReport>> = parts.iter().map(|_| Vec::new()).collect();
-        let stubs = places
-            .iter()
-            .filter(|it| is_assembled && it.is_stub)
-            .count();
-        let is_read = pass.tally.reads.len() + stubs == objects.len();
-        for object in objects {
-            reports[object.part].push(object.report);
-        }
+        let stubs = places.iter().filter(|it| is_assembled && it.is_stub);
+        let is_read = pass.tally.reads.len() + stubs.count() == objects.len();
+        let mut reports = reports_by_part(objects, parts.len());
         if let Some(dry_run) = dry_run {
             Box::pin(preview::try_removals(
                 &mut pass,
@@ -281,6 +280,34 @@ impl Job<'_> {
             status
         };
         outcome.written(env, 0, env.hub.patch_status(first.work, compose).await);
+        outcome.memory.subscriptions.clear();
+        outcome.memory.forget_records();
+        outcome.memory.reconciled_generation = None;
+        outcome
+    }
+
+    /// Writes to each part how far its takeover is undone. No manifest counts as applied afterwards.
+    async fn report_undoing(
+        self,
+        (reason, message): (&'static str, String),
+        mut outcome: Outcome,
+    ) -> Outcome {
+        for (at, member) in self.application.members.iter().enumerate() {
+            if member.is_surplus {
+                continue;
+            }
+            let (work, now) = (&member.work, Timestamp::now());
+            let (status, generation) = (conditions::Status::False, Some(work.generation));
+            let applied = conditions::new(WORK_APPLIED, status, reason, &*message, generation, now);
+            let compose = |before: &ManifestWorkStatus| {
+                let mut status = work_status::held(before, applied.clone());
+                status.resource_status.manifests.clear();
+                work.report_extensions(&mut status, now);
+                status
+            };
+            let written = self.env.hub.patch_status(work, compose).await;
+            outcome.written(self.env, at, written);
+        }
         outcome.memory.subscriptions.clear();
         outcome.memory.forget_records();
         outcome.memory.reconciled_generation = None;
@@ -452,6 +479,14 @@ pub(super) fn limits<'a>(
         is_restored: parts.iter().any(|it| it.work.is_restored()),
         is_dry_run,
     }
+}
+
+fn reports_by_part(objects: Vec<Object>, parts: usize) -> Vec<Vec<ManifestReport>> {
+    let mut reports: Vec<Vec<ManifestReport>> = (0..parts).map(|_| Vec::new()).collect();
+    for object in objects {
+        reports[object.part].push(object.report);
+    }
+    reports
 }
 
 /// The objects that could not be applied, by any of the manifests.

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use muster_contract::annotations::{
     CONSENT_ANNOTATION, PROTECT_DATA_LABEL, REMOVAL_ANNOTATION, ROLLBACK_ANNOTATION,
-    TAKE_OVER_LABEL,
+    TAKE_OVER_LABEL, UNDO_TAKEOVER_LABEL,
 };
 use muster_contract::consent::{Consent, Scope, key_of};
 
@@ -225,6 +225,31 @@ async fn a_rollback_undoes_a_takeover_or_names_the_object() {
     world.polls(1).await;
     world.work("w", |it| named(it).is_empty()).await;
     assert!(world.get(db).await.is_some());
+    world.end().await;
+}
+
+#[actix::test]
+async fn a_takeover_is_undone_without_a_new_spec_as_often_as_it_is_tried() {
+    let world = AgentFixture::with_garbage_collector().await;
+    world.put(cm("theirs"), &map("theirs")).await;
+    let set = MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
+    let labels = json!({set: "default.w", PROTECT_DATA_LABEL: "true", TAKE_OVER_LABEL: "true"});
+    let manifests = [map("own"), config_map("theirs", json!({"a": "x"}))];
+    (world.create_labelled("w", labels, applied(&manifests))).await;
+    let label = |value: Value| json!({"metadata": {"labels": {UNDO_TAKEOVER_LABEL: value}}});
+    let is_undone =
+        |it: &ManifestWork| work_message(it, WORK_APPLIED).ends_with("earlier values again");
+    for _ in 0..2 {
+        world.settled("w").await;
+        assert_eq!(world.get(cm("theirs")).await.unwrap()["data"]["a"], "x");
+        world.patch_work("w", label(json!("true"))).await;
+        world.work("w", is_undone).await;
+        world.is_released(cm("theirs")).await;
+        assert_eq!(world.get(cm("theirs")).await.unwrap()["data"]["a"], "b");
+        assert!(world.get(cm("own")).await.is_some());
+        world.patch_work("w", label(Value::Null)).await;
+    }
+    world.settled("w").await;
     world.end().await;
 }
 

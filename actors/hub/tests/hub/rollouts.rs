@@ -386,7 +386,10 @@ async fn a_cluster_that_is_paused_for_all_sets_is_left_alone() {
 
 /// Waits until the set records the pauses of these clusters, and returns their times.
 async fn holds_of(hub: &Hub, keys: &[&str]) -> serde_json::Map<String, Value> {
-    for _ in 0..1_000 {
+    let mut tries = 0;
+    loop {
+        tries += 1;
+        assert!(tries < 1_000, "the set does not record the pauses of {keys:?}");
         let set = hub.sets().get("web").await.unwrap();
         let all = set.metadata.annotations.unwrap_or_default();
         let text = all
@@ -398,7 +401,6 @@ async fn holds_of(hub: &Hub, keys: &[&str]) -> serde_json::Map<String, Value> {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    panic!("the set does not record the pauses of {keys:?}");
 }
 
 #[actix::test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use muster_api::ClusterName;
 use muster_api::constants::CATCH_UP_LABEL;
-use muster_contract::annotations::{HANDOVER_LABEL, PART_LABEL};
+use muster_contract::annotations::{HANDOVER_LABEL, PART_LABEL, UNDO_TAKEOVER_LABEL};
 use muster_contract::wanted::Wanted;
 
 use super::messages::{Failed, Notice, Request, WorkPatch, WorkRequest, WorkWrite, WriteOutcome};
@@ -171,6 +171,12 @@ impl Controller {
             && !stale_labels.contains(&catch_up)
         {
             stale_labels.push(catch_up);
+        }
+        // The label goes in the write of the next spec, or the agent would apply the failed one again.
+        if template.is_none() && set.undoes_takeover(&action.key().cluster, facts) {
+            labels.insert(UNDO_TAKEOVER_LABEL.to_owned(), "true".to_owned());
+        } else if facts.labels.contains_key(UNDO_TAKEOVER_LABEL) {
+            stale_labels.push(UNDO_TAKEOVER_LABEL.to_owned());
         }
         let only_rules = template.as_ref().is_some_and(|it| {
             let inputs = || it.blueprint.inputs(it.values.as_deref());

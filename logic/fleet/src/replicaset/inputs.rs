@@ -13,7 +13,7 @@ use muster_api::replicaset::LocalPlacementReference;
 use muster_api::rollout::RolloutStrategy;
 use muster_contract::annotations::{
     CONSENT_ANNOTATION, HOOK_EVENT_ANNOTATION, MIN_SUCCESS_ANNOTATION, ROLLBACK_ANNOTATION,
-    ROLLOUT_STARTED_ANNOTATION, RULES_CHANGED_ANNOTATION,
+    ROLLOUT_STARTED_ANNOTATION, RULES_CHANGED_ANNOTATION, UNDO_TAKEOVER_LABEL,
 };
 use muster_contract::conditions::notes::DRIFT_REPAIRED;
 use muster_contract::consent::{Consent, Scope};
@@ -466,9 +466,11 @@ pub struct Inputs {
 }
 
 impl Inputs {
-    /// Returns whether a cluster's work is what the template would give it now.
+    /// Returns whether a cluster's work is what the template would give it now. One whose takeover is
+    /// undone is not, so a retry writes it again, in its turn and with a new deadline.
     pub(super) fn is_current(&self, template: &Template, cluster: &str, work: &WorkFacts) -> bool {
         work.spec_hash == template.spec_hash
+            && !work.labels.contains_key(UNDO_TAKEOVER_LABEL)
             && (self.are_unknown
                 || work.inputs == *self.by_cluster.get(cluster).unwrap_or(&self.default))
     }

@@ -194,6 +194,9 @@ fn combine_conditions(works: &[&WorkFacts], is_complete: bool) -> WorkConditions
         is_held: works.iter().any(|work| work.conditions.is_held),
         is_contested: works.iter().any(|work| work.conditions.is_contested),
         has_kept_objects: works.iter().any(|work| work.conditions.has_kept_objects),
+        is_takeover_undone: works
+            .first()
+            .and_then(|it| it.conditions.is_takeover_undone),
         ..WorkConditions::default()
     };
     let has_failed = |work: &&WorkFacts| has_apply_failed(work.generation, &work.conditions);

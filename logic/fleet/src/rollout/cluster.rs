@@ -79,6 +79,8 @@ pub struct WorkConditions {
     pub is_contested: bool,
     /// Whether objects have left the work, and stay on the cluster.
     pub has_kept_objects: bool,
+    /// Whether the agent has undone all of a takeover, if it has tried.
+    pub is_takeover_undone: Option<bool>,
 }
 
 impl WorkConditions {
@@ -107,6 +109,13 @@ impl WorkConditions {
                 .is_some_and(|it| it.reason == REASON_HELD_AFTER_RESTORE),
             is_contested: CONTESTED.find(all).is_some(),
             has_kept_objects: KEPT.find(all).is_some(),
+            is_takeover_undone: match conditions::find(all, names::WORK_APPLIED)
+                .map(|it| &*it.reason)
+            {
+                Some(names::REASON_TAKEOVER_UNDONE) => Some(true),
+                Some(names::REASON_UNDOING_TAKEOVER) => Some(false),
+                _ => None,
+            },
             assembled: ASSEMBLED.find(all).and_then(|it| it.observed_generation),
         }
     }

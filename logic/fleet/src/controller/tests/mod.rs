@@ -7,6 +7,7 @@ mod hub;
 mod incidents;
 mod model;
 mod rehearsals;
+mod takeover;
 mod users;
 mod views;
 mod waves;

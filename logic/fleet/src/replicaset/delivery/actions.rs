@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::constants::CATCH_UP_LABEL;
 use muster_api::{ClusterName, WorkName};
-use muster_contract::annotations::PART_LABEL;
+use muster_contract::annotations::{PART_LABEL, UNDO_TAKEOVER_LABEL};
 
 use super::targets::Delivery;
 use crate::release::Move;
@@ -399,6 +399,8 @@ impl Writer<'_> {
         let mut wanted = self.placement.labels.iter();
         let is_labelled = wanted.all(|(key, value)| work.labels.get(key) == Some(value))
             && self.set.stale_labels(&work.labels).next().is_none()
+            && work.labels.contains_key(UNDO_TAKEOVER_LABEL)
+                == self.set.undoes_takeover(&key.cluster, work)
             && (work.labels.contains_key(PART_LABEL)
                 || work.labels.get(CATCH_UP_LABEL)
                     == (self.set.catch_up_label(&key.cluster, self.delivery)).as_ref());

@@ -236,6 +236,7 @@ impl Clusters for ReplicaSet {
                 self.phase_of(cluster),
                 Some(Started | Progressing | Failed | TimedOut)
             )
+            && !self.has_undone_takeover()
     }
 
     fn review(&mut self) -> Option<(u32, Review)> {

@@ -10,6 +10,7 @@ pub(super) mod returns;
 pub(super) mod scheduling;
 pub(super) mod stages;
 mod standing;
+mod takeover;
 pub(super) mod targets;
 pub(super) mod transit;
 pub(super) mod work_progress;

@@ -173,9 +173,13 @@ impl ReplicaSet {
 
     /// Returns when the next tick is due.
     pub fn wake_at(&self) -> Option<Timestamp> {
-        let timers = [self.rollout_wake_at(), self.transit.wake_at()]
-            .into_iter()
-            .flatten();
+        let timers = [
+            self.rollout_wake_at(),
+            self.transit.wake_at(),
+            self.awaits_undoing_until(),
+        ]
+        .into_iter()
+        .flatten();
         let timers = timers.filter(|_| !self.is_being_deleted());
         timers.chain(self.removal.wake_at()).min()
     }

@@ -145,7 +145,9 @@ impl ReplicaSet {
             Course::Invalid => Verdict::Invalid,
             Course::Back { .. } if self.policy.invalid.is_some() => Verdict::Invalid,
             Course::Unread => Verdict::Stopped { is_final: false },
-            Course::Stopped | Course::Stranded => Verdict::Stopped { is_final: true },
+            Course::Stopped | Course::Stranded => Verdict::Stopped {
+                is_final: self.awaits_undoing_until().is_none(),
+            },
             Course::Back { .. } if self.transit.pending_returns() > 0 => Verdict::RollingBack,
             Course::Back { .. } if self.transit.at(Leg::Stuck).len() > 0 => {
                 Verdict::RollbackIncomplete
@@ -377,9 +379,9 @@ impl ReplicaSet {
             }
             (Verdict::Stopped { .. }, course) => {
                 let end = if course == Course::Stranded {
-                    NO_ROLLBACK_TARGET
+                    (self.describe_undoing()).unwrap_or_else(|| NO_ROLLBACK_TARGET.to_owned())
                 } else {
-                    ""
+                    String::new()
                 };
                 (
                     names::REASON_ROLLOUT_FAILED,

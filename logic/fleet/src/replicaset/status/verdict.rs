@@ -26,7 +26,8 @@ pub enum Verdict {
     },
     /// The release has failed, and its clusters keep it.
     Stopped {
-        /// False while the hub has yet to read the revisions to go back to.
+        /// False while the hub has yet to read the revisions to go back to, or waits for agents to
+        /// undo a takeover.
         is_final: bool,
     },
     /// The release has failed, and its clusters are going back.
