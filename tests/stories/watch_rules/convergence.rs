@@ -62,11 +62,20 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
     let mut workloads = to_git("workloads");
     workloads["spec"]["rules"] = json!([{"apiGroups": ["apps"], "resources": ["deployments"]}]);
     ruled.create_rule(&workloads).await?;
-    eventually(LIMIT, "the file of an earlier version to go", || async {
-        ensure!(!repository.files()?.contains(&moved), "{moved} is there");
-        Ok(())
-    })
-    .await?;
+    lacks(&repository, &moved).await?;
+    // One is in a namespace that exists, and the other in the folder of a cluster inside this one's.
+    let (root, kept) = (
+        format!("clusters/{}/", ruled.agent.name()),
+        "metadata: {name: app}",
+    );
+    let unselected = ["v1/configmaps/default", "inner/v1/configmaps/lost-0"]
+        .map(|it| format!("{root}{it}/app.yaml"));
+    for file in &unselected {
+        eventually(LIMIT, "the push", || async {
+            repository.push(file, Some(kept))
+        })
+        .await?;
+    }
     for seed in 0..number("MUSTER_SINK_ROUNDS", 4) {
         let mut rng = StdRng::seed_from_u64(seed);
         let killed_at = rng.random_range(0..STEPS);
@@ -104,6 +113,10 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
                 ),
             }
         }
+        // What a WatchRule leaves that went with its namespace while the agent was down.
+        let lost = format!("{root}v1/configmaps/lost-{seed}/app.yaml");
+        let text = config_map("app", "lost").to_string();
+        repository.push(&lost, Some(&text))?;
         if seed % 2 == 1 {
             std::fs::remove_dir_all(&state)?;
         }
@@ -119,12 +132,24 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
         }
         ruled.agent.run().await?;
         agrees(&repository, &folder, &cluster).await?;
+        lacks(&repository, &lost).await?;
+    }
+    for file in &unselected {
+        repository.file_is(file, |it| it == kept).await?;
     }
     for file in &foreign {
         repository.file_is(file, |it| it == "theirs").await?;
     }
     repository.file_is(&first, |it| it == own).await?;
     Ok(())
+}
+
+async fn lacks(repository: &Repository, file: &str) -> Result<()> {
+    eventually(LIMIT, &format!("{file} to go"), || async {
+        ensure!(!repository.files()?.contains(file), "it is there");
+        Ok(())
+    })
+    .await
 }
 
 async fn agrees(
