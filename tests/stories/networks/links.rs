@@ -11,16 +11,21 @@ use crate::support::middleboxes::Middlebox;
 use crate::support::{Servers, Story};
 
 pub(super) fn stories() -> Vec<Story> {
-    once![changes_pass_a_plain_nginx, a_wiped_status_returns_over_grpc]
+    once![
+        changes_pass_a_plain_nginx,
+        changes_pass_an_nginx_that_buffers,
+        a_wiped_status_returns_over_grpc
+    ]
 }
 
-async fn changes_pass_a_plain_nginx(servers: Arc<Servers>) -> Result<()> {
-    let site = Site::start(&servers, &[], "").await?;
+/// Sends changes through an nginx with these directives. Returns the watches of works that have ended.
+async fn pass_changes(servers: &Servers, directives: &str) -> Result<Vec<String>> {
+    let site = Site::start(servers, &[], "").await?;
     let pass = format!(
-        "location / {{ proxy_pass https://127.0.0.1:{}; }}",
+        "{directives} location / {{ proxy_pass https://127.0.0.1:{}; }}",
         site.ports[0]
     );
-    let nginx = Middlebox::nginx(&servers, &site.dir, &pass).await?;
+    let nginx = Middlebox::nginx(servers, &site.dir, &pass).await?;
     let server = format!("https://127.0.0.1:{}", nginx.port);
     let cluster = json!({"server": server, "certificate-authority": "nginx-ca.pem"});
     let file = site.kubeconfig(&cluster, &json!({"token": site.token("agent").await?}))?;
@@ -31,9 +36,21 @@ async fn changes_pass_a_plain_nginx(servers: Arc<Servers>) -> Result<()> {
         site.put(0, text).await?;
         site.applied(1, LIMIT).await?;
     }
-    // nginx logs a watch when it ends, which would also flush what it has buffered.
-    let ended = nginx.lines("manifestworks?&watch=true")?;
+    nginx.lines("manifestworks?&watch=true")
+}
+
+async fn changes_pass_a_plain_nginx(servers: Arc<Servers>) -> Result<()> {
+    // The end of a watch would also flush what nginx has buffered.
+    let ended = pass_changes(&servers, "").await?;
     ensure!(ended.is_empty(), "{ended:?}");
+    Ok(())
+}
+
+/// By default, nginx does that before kube-apiserver, which does not send this header.
+async fn changes_pass_an_nginx_that_buffers(servers: Arc<Servers>) -> Result<()> {
+    let ended = pass_changes(&servers, "proxy_ignore_headers X-Accel-Buffering;").await?;
+    let is_brief = |it: &String| it.contains("timeoutSeconds=4&");
+    ensure!(ended.iter().any(is_brief), "{ended:?}");
     Ok(())
 }
 
