@@ -30,11 +30,12 @@ use tracing::{info, warn};
 use crate::area_router::{Observed, QueueMailbox, Superseded};
 use crate::catch_up::{Action, CatchUp};
 use crate::cluster_reader::ClusterReader;
+use crate::gone_namespaces::in_gone_namespaces;
 use crate::metrics::SinkMetrics;
 use crate::sink_buffer::{EventCounts, SinkBuffer};
 use crate::sink_routes::{SetRoutes, SinkRoutes};
 use crate::sink_task::SinkTask;
-use crate::sinks::{Sink, SinkError};
+use crate::sinks::{Sink, SinkError, Stored};
 use crate::state_file::{Delivered, StateFile, StateFileError};
 
 /// A batch costs a commit or a write, so large batches pay off.
@@ -127,6 +128,7 @@ enum Save {
 }
 
 /// Buffers the events of one sink and delivers them.
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct EventQueue {
     deps: QueueDeps,
     sink: Arc<str>,
@@ -143,6 +145,7 @@ pub(crate) struct EventQueue {
     namespace_check: Option<SpawnHandle>,
     task: SinkTask,
     task_busy: bool,
+    keeps_objects: bool,
     window: Duration,
     delivery: Delivery,
     delivery_backoff: Backoff,
@@ -178,6 +181,7 @@ impl EventQueue {
             relist_backoff: Backoff::new(RELIST_BACKOFF),
             is_comparison_due: false,
             namespace_check: None,
+            keeps_objects: sink.keeps_objects(),
             window: sink.window(),
             delivery: Delivery::Idle,
             delivery_backoff: Backoff::new(RETRY_BACKOFF),
@@ -219,7 +223,9 @@ impl EventQueue {
         self.deliver(ctx);
         self.save(ctx);
         self.compare(ctx);
-        self.search_gone_types(ctx);
+        if self.keeps_objects {
+            self.search_unwatched(ctx);
+        }
         self.report(ctx);
         self.metrics.queue(self.buffer.pending());
         if let Some(flush) = self.stopping.as_mut().filter(|_| !self.task_busy) {
@@ -323,22 +329,24 @@ impl EventQueue {
         }));
     }
 
-    /// Reads the sink for objects whose type went while no state file recorded them.
-    fn search_gone_types(&mut self, ctx: &mut Context<Self>) {
+    /// Reads the sink for objects whose type or namespace went while no state file recorded them.
+    fn search_unwatched(&mut self, ctx: &mut Context<Self>) {
         if self.task_busy || self.stopping.is_some() || self.delivery == Delivery::BackingOff {
             return;
         }
-        let Some(catalog) = self.routes.take_search(&self.sink) else {
+        let Some(catalog) = self.routes.take_search() else {
             return;
         };
         self.task_busy = true;
-        let contents = self.task.contents_of_gone_types(catalog).into_actor(self);
+        let areas = self.routes.active().keys().cloned().collect();
+        let contents = (self.task.unwatched_contents(catalog, areas)).into_actor(self);
         ctx.spawn(contents.map(|contents, actor, ctx| {
             actor.task_busy = false;
             match contents {
                 Ok(None) => {}
                 Ok(Some(stored)) => {
-                    (actor.routes).delete_gone(&actor.sink, stored, &mut actor.buffer);
+                    (actor.routes).delete_gone(&actor.sink, &stored, &mut actor.buffer);
+                    actor.delete_of_gone_namespaces(stored, ctx);
                     actor.schedule_comparison(ctx);
                 }
                 Err(error) if error.lost => actor.delivery_failed(error, ctx),
@@ -350,6 +358,20 @@ impl EventQueue {
                     });
                 }
             }
+            actor.advance(ctx);
+        }));
+    }
+
+    fn delete_of_gone_namespaces(&self, mut stored: Vec<Stored>, ctx: &mut Context<Self>) {
+        stored.retain(|it| self.routes.is_unselected(&self.sink, it));
+        if stored.is_empty() {
+            return;
+        }
+        let check = in_gone_namespaces(Arc::clone(&self.deps.reader), stored);
+        let check = self.deps.io.run(check).into_actor(self);
+        ctx.spawn(check.map(|gone, actor, ctx| {
+            let gone = gone.unwrap_or_default();
+            (actor.routes).delete_unselected(&actor.sink, gone, &mut actor.buffer);
             actor.advance(ctx);
         }));
     }

@@ -29,6 +29,7 @@ mod cluster_reader;
 mod config;
 mod discovery;
 mod event_queue;
+mod gone_namespaces;
 mod gone_types;
 mod informer_commands;
 mod metrics;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use actix::Message;
 use muster_informers::Area;
-use muster_watchrules::watch_rules::{Catalog, Exclusions, RuleSnapshot};
+use muster_watchrules::watch_rules::{Catalog, Exclusions, RuleNames, RuleSnapshot};
 
 use crate::area_router::{Routers, Superseded};
+use crate::gone_namespaces::is_unselected;
 use crate::gone_types::{deleting_rules, is_gone};
 use crate::observation::Route;
 use crate::sink_buffer::SinkBuffer;
@@ -37,8 +38,9 @@ pub(crate) struct SetRoutes {
 pub(crate) struct SinkRoutes {
     desired: SetRoutes,
     active: BTreeMap<Area, Arc<Route>>,
-    /// The revision of the rules for which the sink was last searched for types that are gone.
-    searched: Option<u64>,
+    /// The revision of the rules for which the sink was last searched for what no watch covers, and
+    /// whether the catalog had settled.
+    searched: Option<(u64, bool)>,
 }
 
 impl SinkRoutes {
@@ -102,15 +104,17 @@ impl SinkRoutes {
         }
     }
 
-    /// Returns the catalog, if the sink is due to be searched for types that it lacks.
-    pub(crate) fn take_search(&mut self, sink: &str) -> Option<Arc<Catalog>> {
-        let snapshot = &self.desired.snapshot;
-        if !self.desired.catalog_settled || self.searched == Some(snapshot.revision) {
+    /// Returns the catalog, if the sink is due to be searched for what no watch covers. That includes
+    /// a sink without rules, because its last one may have gone with a namespace.
+    pub(crate) fn take_search(&mut self) -> Option<Arc<Catalog>> {
+        let desired = &self.desired;
+        let state = Some((desired.snapshot.revision, desired.catalog_settled));
+        // The rules are unknown before the first plan.
+        if !desired.catalog.is_loaded() || self.searched == state {
             return None;
         }
-        self.searched = Some(snapshot.revision);
-        let has_rules = snapshot.rules.values().any(|it| *it.destination == *sink);
-        has_rules.then(|| Arc::clone(&self.desired.catalog))
+        self.searched = state;
+        Some(Arc::clone(&desired.catalog))
     }
 
     /// Makes that search due again.
@@ -118,16 +122,39 @@ impl SinkRoutes {
         self.searched = None;
     }
 
-    /// Deletes what the search has found, as far as the rules select that.
-    pub(crate) fn delete_gone(&self, sink: &str, stored: Vec<Stored>, buffer: &mut SinkBuffer) {
+    /// Deletes what the search has found of types that are gone, as far as the rules select that.
+    pub(crate) fn delete_gone(&self, sink: &str, stored: &[Stored], buffer: &mut SinkBuffer) {
         let desired = &self.desired;
         // The type may have returned during the search.
-        let gone = stored.into_iter().filter_map(|it| {
-            let rules = deleting_rules(&desired.snapshot, &desired.exclusions, sink, &it);
-            let is_due = !rules.is_empty() && is_gone(&desired.catalog, &it.key.resource);
-            is_due.then_some((it.key, rules))
+        let gone = stored.iter().filter_map(|it| {
+            let rules = deleting_rules(&desired.snapshot, &desired.exclusions, sink, it);
+            let is_due = desired.catalog_settled
+                && !rules.is_empty()
+                && is_gone(&desired.catalog, &it.key.resource);
+            is_due.then(|| (it.key.clone(), rules))
         });
         buffer.delete_unwatched(gone.collect());
+    }
+
+    /// Returns whether an object that the search has found goes if its namespace has.
+    pub(crate) fn is_unselected(&self, sink: &str, stored: &Stored) -> bool {
+        is_unselected(&self.desired.snapshot, &self.desired.catalog, sink, stored)
+    }
+
+    /// Deletes objects of namespaces that are gone, unless a rule has come to select them.
+    pub(crate) fn delete_unselected(
+        &self,
+        sink: &str,
+        stored: Vec<Stored>,
+        buffer: &mut SinkBuffer,
+    ) {
+        let unselected = stored.into_iter().filter(|it| self.is_unselected(sink, it));
+        let deletions = unselected.map(|Stored { key, .. }| {
+            // An event needs a rule, and the name of this one went with its namespace.
+            let rules: RuleNames = Arc::new([Arc::<str>::from(format!("{}/", key.namespace))]);
+            (key, rules)
+        });
+        buffer.delete_unwatched(deletions.collect());
     }
 
     /// Fails if the router of this generation has been replaced.

@@ -27,8 +27,9 @@ enum Job {
         Vec<Area>,
         oneshot::Sender<Result<Option<Vec<Stored>>, SinkError>>,
     ),
-    ReadGone(
+    ReadUnwatched(
         Arc<Catalog>,
+        Vec<Area>,
         oneshot::Sender<Result<Option<Vec<Stored>>, SinkError>>,
     ),
     Save {
@@ -69,12 +70,13 @@ impl SinkTask {
         self.submit(|reply| Job::Read(areas, reply))
     }
 
-    /// Reads what the sink has of types that the catalog lacks.
-    pub(crate) fn contents_of_gone_types(
+    /// Reads what the sink has of types that the catalog lacks, and outside these areas.
+    pub(crate) fn unwatched_contents(
         &self,
         catalog: Arc<Catalog>,
+        areas: Vec<Area>,
     ) -> impl Future<Output = Result<Option<Vec<Stored>>, SinkError>> + use<> {
-        self.submit(|reply| Job::ReadGone(catalog, reply))
+        self.submit(|reply| Job::ReadUnwatched(catalog, areas, reply))
     }
 
     /// Writes records to the state file, or only buffers them unless `write` is set. The job
@@ -136,8 +138,8 @@ impl Owner {
                 Job::Read(areas, reply) => {
                     drop(reply.send(guarded(async { self.sink.contents(areas).await }).await));
                 }
-                Job::ReadGone(catalog, reply) => {
-                    let read = async { self.sink.contents_of_gone_types(catalog).await };
+                Job::ReadUnwatched(catalog, areas, reply) => {
+                    let read = async { self.sink.unwatched_contents(catalog, areas).await };
                     drop(reply.send(guarded(read).await));
                 }
                 Job::Save {

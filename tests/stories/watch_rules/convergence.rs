@@ -24,6 +24,13 @@ pub(crate) fn stories() -> Vec<Story> {
 
 const OBJECTS: u32 = 8;
 const STEPS: u32 = 16;
+const APP: &str = "metadata: {name: app}";
+
+fn to_git(name: &str) -> Value {
+    let mut rule = rule(name, &["configmaps"]);
+    rule["spec"]["destination"] = json!("git");
+    rule
+}
 
 /// Each round changes objects, rules, the branch and the agent's state while the agent is up or down.
 async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) -> Result<()> {
@@ -36,11 +43,6 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
     );
     let mut ruled = RuleFixture::with(&world, &settings).await?;
     let folder = format!("clusters/{0}/v1/configmaps/{0}/", ruled.agent.name());
-    let to_git = |name: &str| {
-        let mut rule = rule(name, &["configmaps"]);
-        rule["spec"]["destination"] = json!("git");
-        rule
-    };
     ruled.create_rule(&to_git("maps")).await?;
     let mut cluster = BTreeMap::from([("first".to_owned(), "0".to_owned())]);
     ruled.apply(&config_map("first", "0")).await?;
@@ -63,19 +65,8 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
     workloads["spec"]["rules"] = json!([{"apiGroups": ["apps"], "resources": ["deployments"]}]);
     ruled.create_rule(&workloads).await?;
     lacks(&repository, &moved).await?;
-    // One is in a namespace that exists, and the other in the folder of a cluster inside this one's.
-    let (root, kept) = (
-        format!("clusters/{}/", ruled.agent.name()),
-        "metadata: {name: app}",
-    );
-    let unselected = ["v1/configmaps/default", "inner/v1/configmaps/lost-0"]
-        .map(|it| format!("{root}{it}/app.yaml"));
-    for file in &unselected {
-        eventually(LIMIT, "the push", || async {
-            repository.push(file, Some(kept))
-        })
-        .await?;
-    }
+    let root = format!("clusters/{}/", ruled.agent.name());
+    let unselected = push_unselected(&repository, &root).await?;
     for seed in 0..number("MUSTER_SINK_ROUNDS", 4) {
         let mut rng = StdRng::seed_from_u64(seed);
         let killed_at = rng.random_range(0..STEPS);
@@ -115,8 +106,7 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
         }
         // What a WatchRule leaves that went with its namespace while the agent was down.
         let lost = format!("{root}v1/configmaps/lost-{seed}/app.yaml");
-        let text = config_map("app", "lost").to_string();
-        repository.push(&lost, Some(&text))?;
+        repository.push(&lost, Some(APP))?;
         if seed % 2 == 1 {
             std::fs::remove_dir_all(&state)?;
         }
@@ -135,13 +125,24 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
         lacks(&repository, &lost).await?;
     }
     for file in &unselected {
-        repository.file_is(file, |it| it == kept).await?;
+        repository.file_is(file, |it| it == APP).await?;
     }
     for file in &foreign {
         repository.file_is(file, |it| it == "theirs").await?;
     }
     repository.file_is(&first, |it| it == own).await?;
     Ok(())
+}
+
+/// One file is of a namespace that exists, and the other of a cluster whose folder is inside `root`.
+async fn push_unselected(repository: &Repository, root: &str) -> Result<[String; 2]> {
+    let folders = ["v1/configmaps/default", "inner/v1/configmaps/lost-0"];
+    let files = folders.map(|it| format!("{root}{it}/app.yaml"));
+    for file in &files {
+        let push = || async { repository.push(file, Some(APP)) };
+        eventually(LIMIT, "the push", push).await?;
+    }
+    Ok(files)
 }
 
 async fn lacks(repository: &Repository, file: &str) -> Result<()> {

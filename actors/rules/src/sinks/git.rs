@@ -154,6 +154,10 @@ impl Sink for GitSink {
         self.window
     }
 
+    fn keeps_objects(&self) -> bool {
+        true
+    }
+
     fn contents(
         &mut self,
         areas: Vec<Area>,
@@ -161,11 +165,15 @@ impl Sink for GitSink {
         self.read(move |key| git_contents::is_in(&areas, key))
     }
 
-    fn contents_of_gone_types(
+    fn unwatched_contents(
         &mut self,
         catalog: Arc<Catalog>,
+        areas: Vec<Area>,
     ) -> BoxFuture<'_, Result<Option<Vec<Stored>>, SinkError>> {
-        self.read(move |key| is_gone(&catalog, &key.resource))
+        self.read(move |key| {
+            is_gone(&catalog, &key.resource)
+                || !key.namespace.is_empty() && !git_contents::is_in(&areas, key)
+        })
     }
 }
 
@@ -479,7 +487,12 @@ mod tests {
         world.deliver(&[widget.clone(), map]).await.unwrap();
         let mut sink = world.sink(&world.url());
         let catalog = Arc::new(crate::tests::catalog());
-        let found = sink.contents_of_gone_types(catalog).await.unwrap().unwrap();
+        let maps = Area {
+            resource: Resource::new("", "v1", "configmaps"),
+            namespace: None,
+        };
+        let found = sink.unwatched_contents(catalog, vec![maps]).await;
+        let found = found.unwrap().unwrap();
         let keys: Vec<_> = found.into_iter().map(|it| it.key).collect();
         assert_eq!(keys, [widget.key]);
     }

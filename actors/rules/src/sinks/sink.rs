@@ -36,6 +36,11 @@ pub trait Sink: Send + 'static {
         Duration::ZERO
     }
 
+    /// Returns whether it keeps objects, and not only events.
+    fn keeps_objects(&self) -> bool {
+        false
+    }
+
     /// Returns the objects that it has in these areas, in any API version. A sink that keeps only events
     /// returns `None`.
     ///
@@ -49,14 +54,16 @@ pub trait Sink: Send + 'static {
         Box::pin(async { Ok(None) })
     }
 
-    /// Like [`Self::contents`], for the types of which the catalog has no version.
+    /// Like [`Self::contents`], for the types of which the catalog has no version, and for the
+    /// namespaced objects outside these areas.
     ///
     /// # Errors
     ///
     /// After an error, it is asked again with backoff.
-    fn contents_of_gone_types(
+    fn unwatched_contents(
         &mut self,
         _catalog: Arc<Catalog>,
+        _areas: Vec<Area>,
     ) -> BoxFuture<'_, Result<Option<Vec<Stored>>, SinkError>> {
         Box::pin(async { Ok(None) })
     }

@@ -188,8 +188,8 @@ fn the_objects_of_a_type_that_is_gone_are_deleted_if_a_rule_selects_them() {
     let mut buffer = SinkBuffer::new(metrics, QueueCapacity::default(), Delivered::new());
     let mut routes = SinkRoutes::default();
     routes.set(command, "git", &mut buffer);
-    assert!(routes.take_search("git").is_some());
-    assert!(routes.take_search("git").is_none());
+    assert!(routes.take_search().is_some());
+    assert!(routes.take_search().is_none());
 
     let files = [
         ("example.io", "widgets", "a", "gone"),
@@ -197,6 +197,7 @@ fn the_objects_of_a_type_that_is_gone_are_deleted_if_a_rule_selects_them() {
         ("other.io", "widgets", "a", "unselected"),
         ("", "configmaps", "a", "served"),
         ("", "pods", "a", "excluded"),
+        ("", "configmaps", "b", "abandoned"),
     ];
     let stored = files.map(|(group, resource, namespace, name)| Stored {
         key: ObjectKey {
@@ -207,8 +208,10 @@ fn the_objects_of_a_type_that_is_gone_are_deleted_if_a_rule_selects_them() {
         labels: BTreeMap::new(),
         hash: None,
     });
-    routes.delete_gone("git", stored.to_vec(), &mut buffer);
+    routes.delete_gone("git", &stored, &mut buffer);
+    // If their namespaces are gone, so are the objects of served types that no rule selects.
+    routes.delete_unselected("git", stored.to_vec(), &mut buffer);
     let events = buffer.next_batch(10, 1 << 20);
     let names: Vec<&str> = events.iter().map(|it| &*it.key.name).collect();
-    assert_eq!(names, ["gone"]);
+    assert_eq!(names, ["gone", "abandoned"]);
 }
