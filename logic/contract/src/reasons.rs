@@ -34,6 +34,6 @@ pub const REASON_PART_REMOVED: &str = "PartRemoved";
 /// A work is deleted because a rollback has fewer parts.
 pub const REASON_PART_ROLLED_BACK: &str = "RolledBack";
 /// Applied is False: the release has failed, and the objects that it took over have their values back.
-pub const TAKEOVER_UNDONE: &str = "TakeoverUndone";
+pub const REASON_TAKEOVER_UNDONE: &str = "TakeoverUndone";
 /// Applied is False: some of those objects lack their earlier values.
-pub const UNDOING_TAKEOVER: &str = "UndoingTakeover";
+pub const REASON_UNDOING_TAKEOVER: &str = "UndoingTakeover";

@@ -112,8 +112,8 @@ impl WorkConditions {
             is_takeover_undone: match conditions::find(all, names::WORK_APPLIED)
                 .map(|it| &*it.reason)
             {
-                Some(names::REASON_TAKEOVER_UNDONE) => Some(true),
-                Some(names::REASON_UNDOING_TAKEOVER) => Some(false),
+                Some(muster_contract::reasons::REASON_TAKEOVER_UNDONE) => Some(true),
+                Some(muster_contract::reasons::REASON_UNDOING_TAKEOVER) => Some(false),
                 _ => None,
             },
             assembled: ASSEMBLED.find(all).and_then(|it| it.observed_generation),
