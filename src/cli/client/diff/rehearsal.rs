@@ -83,7 +83,7 @@ impl Forecast {
         write!(f, "\n  stage {}, ", stage.name)?;
         match stage.returns_to {
             Some(release) => write!(f, "which returns to release {release} after a failure:")?,
-            None => f.write_str("which has no way back after a failure:")?,
+            None => f.write_str("which has no release to return to after a failure:")?,
         }
         (stage.gates.iter()).try_for_each(|it| write!(f, "\n    waits for {it}"))?;
         let (shown, more) = stage.steps.split_at(stage.steps.len().min(MAX_LINES));
