@@ -12,8 +12,8 @@ use muster_api::constants::{
     MANAGED_CLUSTER_CONDITION_AVAILABLE, MANAGED_CLUSTER_CONDITION_CLOCK_SYNCED,
 };
 use muster_api::{Condition, conditions};
-use muster_contract::lease;
 use muster_contract::clock::{AgentClock, difference};
+use muster_contract::lease;
 use muster_kubeclient::list_each;
 use muster_registration::request::AgentRequest;
 use muster_registration::{cluster, liveness, names};

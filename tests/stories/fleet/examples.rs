@@ -11,7 +11,7 @@ use super::outcomes::{all_catch_up, none_stays_broken};
 use super::rules::judge;
 use super::shape::{ClusterId, LAST, Shape};
 use super::status::Status;
-use super::step::Step;
+use super::step::{LOSE_RECORD, Step};
 use super::version::{Pods, Version, bad, good};
 
 /// A history that is being written.
@@ -153,6 +153,7 @@ fn refusals_and_lost_works() -> Result<()> {
     refuse(&begun).gets(1, bad(3)).fails("refused the spec")?;
     let failing = refuse(&begun.gets(1, bad(3))).and(Event::Became(1, Health::Failing));
     is_error(failing.ends(LAST), "c1 stays broken")?;
+    is_error(failing.step(LOSE_RECORD).ends(LAST), "c1 stays broken")?;
     failing.runs(1, good(2)).ends(LAST)?;
 
     let complete = Example::new(Shape::MANUAL);

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::history::{Ending, Event, Health};
 use super::inputs::Inputs;
 use super::shape::{ClusterId, LAST, NEWCOMER, Shape};
-use super::step::{Scope, Step};
+use super::step::{LOSE_RECORD, Scope, Step};
 use super::version::{Pods, Version};
 
 /// When a state has last held.
@@ -146,6 +146,8 @@ pub(super) struct Knowledge {
     pub(super) last_restart: Option<usize>,
     /// The first request of the newest version that was complete, unless an undo has followed.
     pub(super) stable_since: Option<usize>,
+    /// Whether the hub must know a complete release to go back to.
+    pub(super) has_way_back: bool,
 }
 
 impl Knowledge {
@@ -169,6 +171,7 @@ impl Knowledge {
             password: 0,
             last_restart: None,
             stable_since: None,
+            has_way_back: false,
         }
     }
 
@@ -253,7 +256,11 @@ impl Knowledge {
         match step {
             Step::Approve | Step::ApproveRelease(_) => record.is_approved = true,
             Step::Abort => record.last_fault = Some(now),
-            Step::Undo | Step::UndoTo(_) | Step::Annotate(_) => self.stable_since = None,
+            Step::Undo | Step::UndoTo(_) | Step::Annotate(_) => {
+                self.stable_since = None;
+                // With a record that was rebuilt, no cluster goes back alone.
+                self.has_way_back &= step == LOSE_RECORD && self.shape.max_failures.is_none();
+            }
             Step::Restart | Step::RotatePassword(_) => self.last_restart = Some(now),
             _ => {}
         }
@@ -384,6 +391,7 @@ impl Knowledge {
         if let Some(stays) = stays.filter(|all| all.iter().all(has_succeeded)) {
             record.may_be_good = true;
             self.stable_since = Some(record.first_request);
+            self.has_way_back = true;
             for stay in stays {
                 stay.is_final = true;
             }

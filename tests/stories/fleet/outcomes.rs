@@ -11,7 +11,7 @@ use super::version::{Quality, Version};
 
 /// No cluster stays on a version that cannot work, once it has failed or its deadline has passed.
 pub(super) fn none_stays_broken(known: &Knowledge) -> Result<()> {
-    if known.is_halted() || known.stable_since.is_none() {
+    if known.is_halted() || !known.has_way_back {
         return Ok(());
     }
     let is_broken = |it: &Stay| {

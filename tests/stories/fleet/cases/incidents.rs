@@ -5,12 +5,12 @@ use crate::stories::fleet::shape::{NEWCOMER, Shape};
 use crate::stories::fleet::step::Expected::{
     Agreement, AtGate, Declined, Everywhere, Failed, Printed, Ready, RolledBack, Runs, Stays,
 };
-use crate::stories::fleet::step::Plan;
 use crate::stories::fleet::step::Step::{
     Abort, Apply, ApplyWith, Approve, ApproveRelease, BreakSpec, CloseWindow, EndStall, Expect,
-    FixSpec, Heal, History, Join, LoseWork, Move, OpenWindow, RemoveCanary, Retry, RotatePassword,
-    Sicken, Stall, Undo,
+    FixSpec, Heal, History, Join, LoseWork, Move, OpenWindow, RemoveCanary, RestartHub, Retry,
+    RotatePassword, Sicken, Stall, Undo,
 };
+use crate::stories::fleet::step::{LOSE_RECORD, Plan};
 use crate::stories::fleet::version::{Extra, bad, good, hanging};
 
 pub(super) fn cases() -> Vec<Case> {
@@ -34,6 +34,7 @@ pub(super) fn cases_on_each_hub() -> Vec<Case> {
         a_hotfix_that_fails_in_the_canary_stops_no_rollback_behind_it,
         an_undo_passes_the_gate_and_outlasts_an_unchanged_pipeline,
         a_cluster_that_joins_behind_a_closed_gate_gets_the_stable_release,
+        a_refused_spec_and_a_lost_record_stop_no_rollback,
     ]
 }
 
@@ -187,6 +188,21 @@ fn a_refused_spec_stops_no_deadline() -> Plan {
         ApplyWith(hanging(2), "--progress-deadline 3s"),
         BreakSpec,
         Expect(Failed),
+        Expect(Runs("111111")),
+        FixSpec,
+        Expect(RolledBack),
+    ])
+}
+
+fn a_refused_spec_and_a_lost_record_stop_no_rollback() -> Plan {
+    Plan::installed(Shape::CANARY).then([
+        Stall(1),
+        Apply(bad(2)),
+        Expect(Runs("211111")),
+        BreakSpec,
+        LOSE_RECORD,
+        RestartHub,
+        EndStall(1),
         Expect(Runs("111111")),
         FixSpec,
         Expect(RolledBack),

@@ -87,6 +87,48 @@ fn after_an_undo_whose_revision_is_not_stored() {
     }
 }
 
+/// Takes the steps by which a rollout goes on, up to a limit.
+fn go_on(world: &mut World, limit: usize) {
+    for _ in 0..limit {
+        if let Some(step) = world.next_free_step() {
+            world.take(step).unwrap();
+        }
+    }
+}
+
+#[test]
+fn after_a_refused_spec_and_a_lost_record() {
+    let budget = Budget {
+        commands: 3,
+        disturbances: 2,
+        reach: Reach::Wide,
+    };
+    let images = |world: &World| ["a", "b", "c"].map(|it| world.hub.image(it));
+    // From the approval of the release to the end of its rollback.
+    for moment in 2..7 {
+        for stop in [None, Some(Step::StopHub)] {
+            let mut world = World::new(Kind::Manual, budget);
+            world.take(Step::Apply(Image::HangsInProd)).unwrap();
+            go_on(&mut world, moment);
+            for step in stop.into_iter().chain([Step::Refuse, Step::LoseRecord]) {
+                world.take(step).unwrap();
+            }
+            go_on(&mut world, 30);
+            assert_eq!(images(&world), [Image::First as u8; 3], "{moment} {stop:?}");
+            // The failed manifests do not return with a valid spec, and no brake holds a fix.
+            for (image, ends) in [
+                (Image::HangsInProd, Image::First),
+                (Image::Good, Image::Good),
+            ] {
+                let mut fixed = world.clone();
+                fixed.take(Step::Apply(image)).unwrap();
+                go_on(&mut fixed, 30);
+                assert_eq!(images(&fixed), [ends as u8; 3], "{moment} {stop:?}");
+            }
+        }
+    }
+}
+
 #[test]
 fn with_a_manual_gate() {
     check(Kind::Manual);

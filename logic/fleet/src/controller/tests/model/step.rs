@@ -78,6 +78,9 @@ pub(super) enum Step {
     Network(Fault),
     /// A search does not choose it, but can start after it.
     Store(Mishap),
+    /// Removes the record and the mark of a failure, as `kubectl replace` does. A search does not
+    /// choose it either.
+    LoseRecord,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use super::oracle::{Agent, Oracle};
 use super::step::{Budget, Cost, Fault, Image, Mishap, Reach, Step};
 use crate::controller::tests::hub::{Fate, Hub, creates_revision};
 use crate::controller::{Input, Request};
-use crate::release::Way;
+use crate::release::{RELEASE_ANNOTATION, Way};
 use crate::replicaset::tests::basics::{in_groups, key};
 use crate::replicaset::{Choices, DeclaredGroup, PlacementFacts};
 
@@ -314,6 +314,10 @@ impl World {
                 hub.api.works.remove(&key(CLUSTERS[at]));
                 hub.send(Input::Work(key(CLUSTERS[at]), None));
                 self.oracle.observe(&self.hub);
+            }
+            Step::LoseRecord => {
+                hub.api.annotations().remove(names::FAILED_ANNOTATION);
+                hub.annotate(RELEASE_ANNOTATION, None);
             }
             Step::FallSick(at) => clusters[at].is_sick = true,
             Step::StopHub => {
