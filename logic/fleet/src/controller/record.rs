@@ -237,7 +237,20 @@ impl Controller {
         (is_reading || self.set.template_id() == Some(revision), None)
     }
 
+    /// Returns the revision of a release that was recorded while the spec is refused, once it has been
+    /// read. The brake compares the next release with it.
+    fn undescribed(&mut self) -> Option<Candidate> {
+        let policy = self.set.policy();
+        let is_refused = policy.invalid.is_some() && !policy.is_braked;
+        let releases = policy.releases.as_deref().filter(|_| is_refused)?;
+        let revision = releases
+            .lacks_essentials()
+            .then_some(releases.current.revision)?;
+        self.renew(revision, None)
+    }
+
     fn next_change(&mut self, set: &ObjectMeta, now: Timestamp) -> (Option<Change>, bool) {
+        let undescribed = self.undescribed();
         let refreshed = self.refreshed();
         let overtaken = self.pending_undo().and_then(|it| self.overtaken(it.to));
         let (is_storing, remade) = self.unstored_undo();
@@ -253,6 +266,7 @@ impl Controller {
         let (undo, signature) = (UndoOrder::read(annotations), self.record.signature.clone());
         let request = release::Request {
             spec: spec.as_ref().map(Candidate::spec),
+            stored: undescribed.as_ref().map(Candidate::spec),
             refreshed: refreshed.as_ref().map(Candidate::spec),
             undo,
             overtaken: overtaken.as_ref().map(Candidate::spec),
@@ -325,7 +339,9 @@ impl Controller {
         let set = &view.metadata;
         let (change, is_reading) = self.next_change(set, around.now);
         let is_valid = self.set.policy().invalid.is_none();
-        let lacks_record = is_valid && !self.set.has_record();
+        // With a refused spec, a lost record is rebuilt as soon as the revisions are listed.
+        let may_recover = self.set.seen().number > 0 && *self.set.history() == History::Pending;
+        let lacks_record = (is_valid || may_recover) && !self.set.has_record();
         // A read that fails must not stop a rollback, or keep the status from naming its error.
         let awaits_undo = self.record.awaits_undo
             && self.revisions.error.is_none()

@@ -31,16 +31,19 @@ pub(super) fn adopt(
         }
         return Some(Change::new(releases, request.failure.cloned()));
     }
-    let spec = request.spec?;
+    // Without a spec that the hub accepts, only the revisions can replace a record that is lost.
+    let spec = request.spec;
+    if spec.is_none() && (seen.number == 0 || history.all().next().is_none()) {
+        return None;
+    }
+    let wanted = spec.map(|it| it.revision);
     let positions = clusters.all().into_iter().filter_map(|it| it.position);
     let running: BTreeSet<_> = positions.map(|it| it.revision).collect();
     let failed = request.failure.and_then(|it| it.template.parse().ok());
     if running.is_empty() && failed.is_none() {
-        return Some(first(&spec, request, seen.number));
+        return Some(first(&spec?, request, seen.number));
     }
-    if *history == History::Pending
-        || *history == History::Unreadable && failed == Some(spec.revision)
-    {
+    if *history == History::Pending || *history == History::Unreadable && failed == wanted {
         return None;
     }
     let mut log = Releases::listed(None, history);
@@ -49,7 +52,7 @@ pub(super) fn adopt(
     let failure = (request.failure.cloned()).or(lost.and_then(|it| it.failure.clone()));
     let failed = failure.as_ref().and_then(|it| it.template.parse().ok());
     let revision = failed.or(log.last().map(|it| it.revision));
-    let revision = revision.unwrap_or(spec.revision);
+    let revision = revision.or(wanted)?;
     let own = log.iter().position(|it| it.revision == revision);
     let own = own.map(|at| log.remove(at));
     let is_complete = failed.is_none()
@@ -68,8 +71,8 @@ pub(super) fn adopt(
     } else {
         State::Rolling
     };
-    let is_wanted = revision == spec.revision;
-    if is_wanted {
+    let is_wanted = wanted == Some(revision);
+    if let Some(spec) = spec.filter(|_| is_wanted) {
         (current.manifests, current.essentials) = (spec.manifests, spec.recorded());
     }
     for release in log.iter_mut().filter(|it| it.state == State::Failed) {
@@ -82,7 +85,7 @@ pub(super) fn adopt(
         barred: undone.iter().map(|it| it.manifests).collect(),
         current,
         log: Some(log),
-        is_safe: request.is_safe && is_wanted,
+        is_safe: request.is_safe && (is_wanted || spec.is_none()),
         is_inherited: true,
         marked: None,
         restored: None,

@@ -39,6 +39,8 @@ impl Spec<'_> {
 pub struct Request<'a> {
     /// The revision of the spec. `None` if the hub refuses that.
     pub spec: Option<Spec<'a>>,
+    /// If it does, the stored revision of a current release whose record lacks its essentials.
+    pub stored: Option<Spec<'a>>,
     /// If the spec has failed, the stable manifests with its restart and its values of Secrets.
     pub refreshed: Option<Spec<'a>>,
     /// The last undo.

@@ -338,7 +338,12 @@ impl Releases {
     /// Returns whether the record lacks what the brake compares a release of this revision with. The
     /// hub adds that as soon as the set asks for the current release.
     pub fn cannot_judge(&self, revision: RevisionId) -> bool {
-        self.is_safe && self.current.essentials.is_none() && self.current.revision != revision
+        self.lacks_essentials() && self.current.revision != revision
+    }
+
+    /// Returns whether the brake needs the workloads and the data of the current release, and lacks them.
+    pub(crate) const fn lacks_essentials(&self) -> bool {
+        self.is_safe && self.current.essentials.is_none()
     }
 }
 

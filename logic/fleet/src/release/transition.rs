@@ -327,7 +327,7 @@ impl<C: Clusters> Next<'_, C> {
     /// Adds what the record lacks of a release that another hub has started.
     fn fill(&self) -> Step {
         let current = &self.record.current;
-        let spec = self.request.spec;
+        let spec = self.request.spec.or(self.request.stored);
         let spec = spec.filter(|it| it.revision == current.revision)?;
         let essentials = spec.essentials.filter(|_| current.essentials.is_none());
         let lacks_configs = self.record.configs.is_none() && current.state == State::Complete;
