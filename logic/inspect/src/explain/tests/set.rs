@@ -148,6 +148,22 @@ fn a_placement_that_is_missing_or_selects_nothing_is_named() {
 }
 
 #[test]
+fn a_refused_spec_has_failed_since_the_set_was_last_ready_or_progressing() {
+    let time = "2026-01-05T12:00:34Z";
+    for changed in 0..2 {
+        let mut fleet = Fleet::new(&["c1"], "").with_work(work("c1", &healthy()));
+        let refused = |type_| condition(type_, "False", 1, "NotAsExpected", "nothing is written");
+        let mut all = ["Ready", "Progressing"].map(refused);
+        all[0]["lastTransitionTime"] = json!("2026-01-05T12:00:00Z");
+        all[1]["lastTransitionTime"] = json!("2026-01-05T12:00:00Z");
+        all[changed]["lastTransitionTime"] = json!(time);
+        fleet.set["status"]["conditions"] = json!(all);
+        let tree = fleet.explain();
+        assert_eq!((tree.state, tree.since), (State::Failed, time.parse().ok()));
+    }
+}
+
+#[test]
 fn an_invalid_strategy_or_group_is_reported_on_its_placement() {
     let invalid = json!({"type": "Progressive", "progressive": {"maxConcurrency": "many"}});
     let fleet = Fleet::new(&["c1"], "").strategy(invalid);
