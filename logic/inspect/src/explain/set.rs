@@ -418,7 +418,11 @@ fn held_back(set: &ManifestWorkReplicaSet, blockers: &[Blocker]) -> Option<NodeS
     )?;
     let verdict = replicaset::Verdict::read(status)?;
     if verdict.has_release_failed() || verdict == replicaset::Verdict::Invalid {
-        return Some(NodeState::from_condition(State::Failed, progressing));
+        // A set that was ready was not progressing either, so that condition keeps its time.
+        let kind = names::MANIFEST_WORK_REPLICA_SET_CONDITION_READY;
+        let ready = conditions::find(&status.conditions, kind)?;
+        let since = (progressing.last_transition_time.0).max(ready.last_transition_time.0);
+        return Some(NodeState::from_condition(State::Failed, progressing).since(since));
     }
     let gate = status.rollout.as_ref()?.gate.as_ref()?;
     let awaited = &BlockerReason::RolloutWaiting.find_in(blockers)?.message;
