@@ -43,7 +43,7 @@ async fn a_fleet_is_summed_up_and_failures_end_with_3(world: World) -> Result<()
     fleet.create(&placement()).await?;
     fleet.create(&set(&json!([config_map("app")]))).await?;
     let sets = [
-        "NAMESPACE SET PHASE DESIRED UPDATED AVAILABLE FAILED SINCE MESSAGE",
+        "NAMESPACE SET PHASE DESIRED UPDATED HEALTHY FAILED SINCE MESSAGE",
         "default web Ready 1 1 1 0 ManifestWorks available in 1/1 clusters",
     ];
     let clusters = [

@@ -289,3 +289,24 @@ fn the_times_of_an_agent_with_a_wrong_clock_are_shown_by_the_clock_of_the_hub() 
         );
     }
 }
+
+#[test]
+fn a_set_counts_its_healthy_clusters_whichever_release_they_have() {
+    let healthy = |fleet: &Fleet| json!(fleet.report(None).sets[0])["healthy"].clone();
+    // OCM's CRD prunes the releases, so the works count, or else the summary.
+    let mut fleet = fleet();
+    let mut older = fleet.works[&("c1".to_owned(), "web-1".to_owned())].clone();
+    older.release = 1;
+    fleet.works.insert(("c3".into(), "web-1".into()), older);
+    assert_eq!(healthy(&fleet), 2);
+    fleet.works.clear();
+    assert_eq!(healthy(&fleet), 1);
+    let at_gate = json!({"metadata": {}, "spec": {}, "status": {
+        "summary": {"desiredTotal": 24, "total": 24, "updated": 8, "available": 8},
+        "releases": [{"release": 3, "clusters": 8, "healthy": 8},
+            {"release": 2, "clusters": 16, "healthy": 15}]}});
+    let web = SetLine::read(&serde_json::from_value(at_gate).unwrap());
+    fleet.sets.insert(("default".into(), "web".into()), web);
+    assert_eq!(healthy(&fleet), 23);
+    assert_eq!(fleet.report(None).sets[0].available, 8);
+}
