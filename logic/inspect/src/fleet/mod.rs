@@ -333,8 +333,10 @@ pub struct SetRow {
     pub desired: i64,
     /// Clusters with the current template.
     pub updated: i64,
-    /// Clusters where the set is available.
+    /// Updated clusters where the set is available.
     pub available: i64,
+    /// Clusters that were healthy at their last report, whichever release they have.
+    pub healthy: i64,
     /// Clusters with a failed work.
     pub failed: usize,
     /// The status message.
@@ -519,6 +521,7 @@ impl Fleet {
             }
         }
         let mut failed: BTreeMap<&Id, BTreeSet<&str>> = BTreeMap::new();
+        let mut health: BTreeMap<&Id, BTreeMap<&str, bool>> = BTreeMap::new();
         let (mut works, mut surplus) = (Vec::new(), BTreeMap::new());
         for ((cluster, name), work) in &self.works {
             let owner = sets.get(&work.owner).copied();
@@ -534,7 +537,12 @@ impl Fleet {
                     .get(cluster)
                     .is_some_and(|it| !it.agent.is_ok());
                 let last_known = work.before_unreported.filter(|_| is_away);
-                self.sets[id].compare(id, last_known.or(Some(work.release)), row);
+                let set = &self.sets[id];
+                set.compare(id, last_known.or(Some(work.release)), row);
+                if set.releases.is_empty() {
+                    let own = health.entry(id).or_default();
+                    *own.entry(cluster.as_str()).or_insert(true) &= work.verdict.is_ok();
+                }
             }
             row.works += 1;
             row.applied += usize::from(work.applied);
@@ -578,7 +586,7 @@ impl Fleet {
                 } else {
                     failed.get(id).map_or(0, BTreeSet::len)
                 };
-                set.row(id, failed)
+                set.row(id, failed, health.get(id))
             })
             .collect();
         let mut clusters: Vec<ClusterRow> = clusters.into_values().collect();
@@ -601,7 +609,23 @@ impl Fleet {
 }
 
 impl SetLine {
-    fn row(&self, (namespace, name): &Id, failed: usize) -> SetRow {
+    /// OCM's CRD prunes the releases. Then `by_works` says which clusters are healthy, if the user
+    /// may list works.
+    fn healthy(&self, by_works: Option<&BTreeMap<&str, bool>>) -> i64 {
+        if !self.releases.is_empty() {
+            return self.releases.iter().map(|it| i64::from(it.healthy)).sum();
+        }
+        by_works.map_or(self.available, |all| {
+            all.values().copied().map(i64::from).sum()
+        })
+    }
+
+    fn row(
+        &self,
+        (namespace, name): &Id,
+        failed: usize,
+        by_works: Option<&BTreeMap<&str, bool>>,
+    ) -> SetRow {
         let has_failed = failed > 0 || self.phase == Some(ReplicaSetPhase::Failed);
         let state = if has_failed || self.is_removal_pending {
             State::Failed
@@ -623,6 +647,7 @@ impl SetLine {
             desired: self.desired,
             updated: self.updated,
             available: self.available,
+            healthy: self.healthy(by_works),
             failed,
             message,
             releases: self.releases.clone(),

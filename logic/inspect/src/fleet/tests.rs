@@ -213,7 +213,7 @@ fn a_paused_frozen_braked_or_clusterless_set_says_since_when() {
         ),
         (json!({}), json!([empty])),
     ] {
-        let row = held_set(&annotations, &conditions).row(&Id::default(), 0);
+        let row = held_set(&annotations, &conditions).row(&Id::default(), 0, None);
         assert_eq!(row.since, HELD.parse().ok(), "{annotations} {conditions}");
     }
     assert_eq!(fleet().report(None).sets[0].since, None);

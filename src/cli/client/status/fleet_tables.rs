@@ -137,7 +137,7 @@ fn sets(rows: &[SetRow], namespace: Option<&str>, now: Timestamp) -> String {
         "PHASE",
         "DESIRED",
         "UPDATED",
-        "AVAILABLE",
+        "HEALTHY",
         "FAILED",
         "SINCE",
         "MESSAGE",
@@ -150,7 +150,7 @@ fn sets(rows: &[SetRow], namespace: Option<&str>, now: Timestamp) -> String {
             phase.map_or_else(|| "<none>".to_owned(), ToString::to_string),
             row.desired.to_string(),
             row.updated.to_string(),
-            row.available.to_string(),
+            row.healthy.to_string(),
             row.failed.to_string(),
             since(row.since, now),
             one_line(&row.message),
@@ -242,6 +242,7 @@ mod tests {
                 desired: 3,
                 updated: 2,
                 available: 1,
+                healthy: 2,
                 failed: 1,
                 message: "so\n and so".to_owned(),
                 releases: Vec::new(),
@@ -290,8 +291,8 @@ mod tests {
         let now = "2026-01-02T00:12:00Z".parse().unwrap();
         let notes = ["clusters could not be read".to_owned()];
         let shown = text(&report(), None, &notes, false, now);
-        let expected = "NAMESPACE SET PHASE DESIRED UPDATED AVAILABLE FAILED SINCE MESSAGE
-                        default web Progressing 3 2 1 1 12m so and so
+        let expected = "NAMESPACE SET PHASE DESIRED UPDATED HEALTHY FAILED SINCE MESSAGE
+                        default web Progressing 3 2 2 1 12m so and so
 
                         CLUSTER STATE WORKS APPLIED AVAILABLE FAILING SINCE
                         c1 failed 4 3 2 1 12m
