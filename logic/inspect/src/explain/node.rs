@@ -196,3 +196,23 @@ impl Node {
         self
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_never_looks_better_than_in_the_lists() {
+        for (own, listed, expected) in [
+            (State::Waiting, ClusterState::Unknown, ClusterState::Unknown),
+            (State::Waiting, ClusterState::Failed, ClusterState::Failed),
+            (State::Waiting, ClusterState::Behind, ClusterState::Behind),
+            (State::Failed, ClusterState::Unknown, ClusterState::Failed),
+        ] {
+            let verdict = NodeState::new(own, "R", "");
+            let mut node = Node::new("ManagedCluster", "", "c1").with_verdict(verdict);
+            node.cluster_state = Some(listed);
+            assert_eq!(node.shown_state(), expected);
+        }
+    }
+}

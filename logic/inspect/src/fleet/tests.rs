@@ -310,3 +310,31 @@ fn a_set_counts_its_healthy_clusters_whichever_release_they_have() {
     assert_eq!(healthy(&fleet), 23);
     assert_eq!(fleet.report(None).sets[0].available, 8);
 }
+
+#[test]
+fn an_offline_cluster_is_unknown_although_its_last_report_on_a_set_is_a_failure() {
+    let offline = json!({"metadata": {}, "spec": {}, "status": {"conditions": [
+        condition("ManagedClusterConditionAvailable", "Unknown", HELD)]}});
+    let line = ClusterLine::read(&serde_json::from_value(offline).unwrap());
+    let mut fleet = fleet();
+    fleet.clusters.insert("c2".to_owned(), line);
+    let report = fleet.report(Some("default"));
+    let row = &report.clusters[0];
+    assert_eq!(
+        (&*row.name, row.state, row.since, row.failing),
+        ("c2", ClusterState::Unknown, HELD.parse().ok(), 1)
+    );
+    assert_eq!(report.state, State::Failed);
+}
+
+#[test]
+fn a_cluster_without_a_work_lacks_a_set_that_has_no_release_yet() {
+    for (annotations, expected) in [
+        (json!({}), ClusterState::Behind),
+        (json!({"muster.dev/paused": "true"}), ClusterState::Paused),
+    ] {
+        let mut row = ClusterRow::new("c1", None);
+        held_set(&annotations, &json!([])).compare(&Id::default(), None, &mut row);
+        assert_eq!(row.state, expected);
+    }
+}
