@@ -505,6 +505,12 @@ impl Pause {
         pause
     }
 
+    /// Returns whether a cluster counts as paused. A pause of the whole set keeps nothing from one that
+    /// is not behind.
+    pub fn affects(&self, cluster: &str, is_behind: bool) -> bool {
+        self.clusters.contains(cluster) || self.all && is_behind
+    }
+
     /// Returns the annotation that pauses the whole set.
     pub fn annotation(&self) -> &'static str {
         if self.frozen.contains(freeze::ALL) {

@@ -148,11 +148,8 @@ impl Node {
     /// knows of something worse.
     pub fn shown_state(&self) -> ClusterState {
         match (self.state, self.cluster_state) {
-            (State::Ok, Some(listed))
-            | (State::Waiting, Some(listed @ (ClusterState::Behind | ClusterState::Paused))) => {
-                listed
-            }
-            (own, _) => own.into(),
+            (State::Waiting, Some(ClusterState::Behind)) => ClusterState::Behind,
+            (own, listed) => ClusterState::from(own).max(listed.unwrap_or_default()),
         }
     }
 

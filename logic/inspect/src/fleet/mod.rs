@@ -233,7 +233,8 @@ impl SetLine {
         });
         let since = ahead.and_then(|it| it.time);
         let paused = self.holds.of_cluster(&row.name, since);
-        if self.pause.clusters.contains(&*row.name) || self.pause.all && ahead.is_some() {
+        let is_behind = release.is_none() || ahead.is_some();
+        if self.pause.affects(&row.name, is_behind) {
             row.take(ClusterState::Paused, paused, || {
                 format!("set {name} is paused or frozen")
             });
@@ -241,12 +242,14 @@ impl SetLine {
             // The cluster is paused for all sets, and only they know since when.
             row.since = row.since.into_iter().chain(paused).min();
         }
-        if let Some(ahead) = ahead {
-            let newest = ahead.number;
-            row.take(ClusterState::Behind, since, || match release {
-                Some(release) => format!("set {name} has release {release} of {newest}"),
+        if is_behind {
+            row.take(ClusterState::Behind, since, || match release.zip(ahead) {
+                Some((own, ahead)) => format!("set {name} has release {own} of {}", ahead.number),
                 None => format!("set {name} has not arrived"),
             });
+        }
+        if let Some(ahead) = ahead {
+            let newest = ahead.number;
             row.behind.insert(
                 name,
                 Lag {
@@ -531,11 +534,9 @@ impl Fleet {
             let row = clusters
                 .entry(cluster)
                 .or_insert_with(|| ClusterRow::new(cluster, self.clusters.get(cluster)));
+            let line = self.clusters.get(cluster);
+            let is_away = line.is_some_and(|it| !it.agent.is_ok());
             if let Some(id) = owner {
-                let is_away = self
-                    .clusters
-                    .get(cluster)
-                    .is_some_and(|it| !it.agent.is_ok());
                 let last_known = work.before_unreported.filter(|_| is_away);
                 let set = &self.sets[id];
                 set.compare(id, last_known.or(Some(work.release)), row);
@@ -547,8 +548,11 @@ impl Fleet {
             row.works += 1;
             row.applied += usize::from(work.applied);
             row.available += usize::from(work.available);
-            let verdict = work.verdict_by_hub_clock(self.clusters.get(cluster));
-            row.merge(&format!("{name}: "), &verdict);
+            let verdict = work.verdict_by_hub_clock(line);
+            // As in the view of the set, an old report does not decide the state. The set's row has it.
+            if !is_away || owner.is_none() {
+                row.merge(&format!("{name}: "), &verdict);
+            }
             if work.verdict.state == State::Failed {
                 row.failing += 1;
                 if let Some(set) = owner {

@@ -98,7 +98,7 @@ impl ReplicaSet {
             || own.is_some_and(|it| it.degraded + it.failed > 0 || is_lost(it))
         {
             ClusterState::Failed
-        } else if self.is_held(status.cluster) || self.pause.all && is_behind {
+        } else if self.pause.affects(status.cluster, is_behind) {
             ClusterState::Paused
         } else if own.is_some_and(|it| it.succeeded == 0) {
             ClusterState::Waiting
