@@ -20,6 +20,7 @@ use muster_contract::manifest::Gvk;
 use muster_contract::query::carrier::OTHER_WORKS;
 use muster_contract::query::kept::{Action, Entry, MAX_UIDS, Request};
 use muster_ctl::access::{Access, AccessArgs};
+use muster_ctl::clock::hub_time;
 use muster_ctl::error::{CommandError, finish};
 use muster_ctl::names::{cluster_name, set_name};
 use muster_ctl::output::{Output, document, print_line};
@@ -195,7 +196,9 @@ impl Selection {
     async fn list(&self, output: Option<Output>) -> Result<(), CommandError> {
         let access = Access::open(&self.access).await?;
         let survey = self.ask(&access, Action::List, self.clusters.clone());
-        let survey = survey.await?;
+        let mut survey = survey.await?;
+        let now = hub_time(&access.client).await;
+        Box::pin(survey.correct_times(&access.client, now)).await;
         let set_of = |kept: &Kept| kept.set.replacen('.', "/", 1);
         if let Some(format @ (Output::Json | Output::Yaml)) = output {
             let items = survey.all().map(|(cluster, Entry { kept, .. })| {
@@ -206,10 +209,10 @@ impl Selection {
             let list = json!({"items": items.collect::<Vec<_>>(), "unanswered": survey.gaps});
             print_line(document(&list, "the kept objects", format)?)?;
         } else if survey.all().next().is_some() {
-            let (now, columns) = (Timestamp::now(), if output.is_some() { 6 } else { 5 });
+            let columns = if output.is_some() { 6 } else { 5 };
             let rows = survey.all().map(|(cluster, Entry { kept, .. })| {
                 let (cause, reason) = (kept.cause.clone(), kept.reason.clone());
-                let age = age(kept.since, now);
+                let age = age(kept.since.min(now), now);
                 [
                     set_of(kept),
                     cluster.into(),

@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use kube::Api;
-use kube::api::{DeleteParams, PostParams};
+use kube::api::{DeleteParams, ListParams, PostParams};
+use kube::{Api, Client, ResourceExt};
+use muster_api::cluster::ManagedCluster;
+use muster_contract::clock::AgentClock;
 use muster_contract::query::kept::Entry;
+use muster_kubeclient::list_each;
 use muster_query::kept::{FLEET_NAMESPACE, Order, Page, page_name};
 use serde::Deserialize;
 use serde_json::json;
@@ -88,9 +92,58 @@ impl Survey {
         }
     }
 
+    /// Converts the agents' times to the hub's clock, by which it is `now`.
+    pub(super) async fn correct_times(&mut self, client: &Client, now: Timestamp) {
+        if self.all().next().is_none() {
+            return;
+        }
+        let (api, all) = (
+            Api::<ManagedCluster>::all(client.clone()),
+            ListParams::default(),
+        );
+        // A team's member may not list the clusters, and gets the times as the agents wrote them.
+        let _ = list_each(&api, &all, |it| self.correct(&it, now)).await;
+    }
+
+    fn correct(&mut self, cluster: &ManagedCluster, now: Timestamp) {
+        let clock = AgentClock::of(cluster);
+        let entries = self.entries.get_mut(&cluster.name_any());
+        for entry in entries.into_iter().flatten() {
+            let written = entry.kept.since;
+            entry.kept.since = clock.earlier(written, None, Some(now)).unwrap_or(written);
+        }
+    }
+
     /// Iterates over the entries, each with its cluster.
     pub(super) fn all(&self) -> impl Iterator<Item = (&str, &Entry)> {
         let clusters = self.entries.iter();
         clusters.flat_map(|(cluster, all)| all.iter().map(move |it| (&**cluster, it)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_of_a_kept_object_is_by_the_clock_of_the_hub() {
+        let clock = json!({"type": "ManagedClusterConditionClockSynced", "status": "False",
+            "reason": "R", "message": "Out of sync. The agent's clock is 2h ahead.",
+            "lastTransitionTime": "2026-01-01T00:00:00Z"});
+        let cluster =
+            json!({"metadata": {"name": "c1"}, "spec": {}, "status": {"conditions": [clock]}});
+        let object = json!({"version": "v1", "resource": "persistentvolumeclaims",
+            "namespace": "shop", "name": "data", "uid": "u"});
+        let kept = json!({"set": "default.web", "kind": "PersistentVolumeClaim", "object": object,
+            "cause": "SetDeleted", "reason": "", "since": "2026-01-01T14:00:00Z", "adopted": false});
+        let mut survey = Survey::default();
+        for name in ["c1", "c2"] {
+            let entry = Entry::new(serde_json::from_value(kept.clone()).unwrap());
+            survey.entries.insert(name.to_owned(), vec![entry]);
+        }
+        let now = "2026-01-01T13:00:00Z".parse().unwrap();
+        survey.correct(&serde_json::from_value(cluster).unwrap(), now);
+        let times: Vec<_> = survey.all().map(|it| it.1.kept.since.to_string()).collect();
+        assert_eq!(times, ["2026-01-01T12:00:00Z", "2026-01-01T14:00:00Z"]);
     }
 }
