@@ -26,9 +26,10 @@ pub(super) async fn agree(site: &Site, terminal: &Terminal, known: &Knowledge) -
         releases(status, site).await?;
         telemetry(&set, site, known).await?;
         cluster_page(site).await?;
-        let history = Box::pin(documents(status, terminal)).await?;
+        let history = Box::pin(documents(status, site, terminal)).await?;
         shows_the_works(site, known, &history, &works).await?;
-        commands(status, terminal, known).await
+        let tree = commands(status, terminal, known).await?;
+        Box::pin(states_in_tree(&tree, site, known)).await
     };
     all.await.with_context(|| status.summary())
 }
@@ -212,7 +213,7 @@ fn list(value: &Value) -> &[Value] {
 }
 
 /// The JSON of the commands has the releases and the wait of the status. Returns the history.
-async fn documents(status: Status<'_>, terminal: &Terminal) -> Result<Value> {
+async fn documents(status: Status<'_>, site: &Site, terminal: &Terminal) -> Result<Value> {
     let mut history = Value::Null;
     let of_set = format!("rollout status {NAME} --watch=false");
     for (command, path) in [(of_set.as_str(), ""), ("status", "/sets/0")] {
@@ -227,9 +228,53 @@ async fn documents(status: Status<'_>, terminal: &Terminal) -> Result<Value> {
         ensure!(agrees, "{line}: {ended:?}");
         if path.is_empty() {
             history.clone_from(&document["history"]);
+        } else {
+            start_of_hold(&document["sets"][0], site).await?;
         }
     }
     Ok(history)
+}
+
+/// The row of a paused or frozen set in `muster status` has the time of the dashboard.
+async fn start_of_hold(row: &Value, site: &Site) -> Result<()> {
+    let overview: Value = serde_json::from_str(&site.hub()?.get("/dashboard/overview").await?.1)?;
+    let view = &overview["actors"]["ReplicaSetAggregator"][0]["state"]["view"];
+    let is_held = view["state"] == "paused" || view["state"] == "frozen";
+    ensure!(
+        !is_held || row["since"] == view["since"],
+        "muster status has {row}, and the dashboard {view}"
+    );
+    Ok(())
+}
+
+/// Each cluster in the tree of `muster explain` has the state of the dashboard, unless the tree knows
+/// of something worse.
+async fn states_in_tree(tree: &str, site: &Site, known: &Knowledge) -> Result<()> {
+    const STATES: [&str; 6] = ["ok", "behind", "waiting", "paused", "unknown", "failed"];
+    if known.is_suspended() {
+        return Ok(());
+    }
+    let rank = |word: &str| STATES.iter().position(|it| *it == word);
+    let overview: Value = serde_json::from_str(&site.hub()?.get("/dashboard/overview").await?.1)?;
+    let clusters = &overview["actors"]["ReplicaSetAggregator"][0]["state"]["clusters"];
+    for cluster in list(clusters) {
+        let text = |field: &str| cluster[field].as_str().unwrap_or_default();
+        let state = text("state");
+        // The other failures depend on what the hub remembers, which the command cannot rebuild.
+        if state == "failed" && text("phase") != "failed" {
+            continue;
+        }
+        let start = format!("─ ManagedCluster {}  ", text("name"));
+        for rest in tree.split(&start).skip(1) {
+            let word: String = rest.chars().take_while(char::is_ascii_lowercase).collect();
+            let is_own = ["waiting", "unknown", "failed"].contains(&word.as_str());
+            ensure!(
+                word == state || is_own && rank(&word) > rank(state),
+                "the dashboard has {cluster}, and muster explain {word}:\n{tree}"
+            );
+        }
+    }
+    Ok(())
 }
 
 async fn telemetry(set: &Value, site: &Site, known: &Knowledge) -> Result<()> {
@@ -264,7 +309,8 @@ async fn telemetry(set: &Value, site: &Site, known: &Knowledge) -> Result<()> {
     Ok(())
 }
 
-async fn commands(status: Status<'_>, terminal: &Terminal, known: &Knowledge) -> Result<()> {
+/// Returns the whole tree of `muster explain`.
+async fn commands(status: Status<'_>, terminal: &Terminal, known: &Knowledge) -> Result<String> {
     let line = format!("muster rollout status {NAME} --watch=false");
     let ended = terminal.run(&line).await?;
     let is_right = match status.phase() {
@@ -272,7 +318,8 @@ async fn commands(status: Status<'_>, terminal: &Terminal, known: &Knowledge) ->
         phase => ended.code == Some(0) && ended.stdout.contains("rolled out") == (phase == "Ready"),
     };
     ensure!(is_right, "{line}: {ended:?}");
-    let ended = terminal.run(&format!("muster explain mwrs {NAME}")).await?;
+    let line = format!("muster explain mwrs {NAME} -o wide");
+    let ended = terminal.run(&line).await?;
     let says_failed = ended.stdout.starts_with("failed");
     // It also shows the failure of a cluster that the release has gone on without.
     let is_left_failing =
@@ -286,5 +333,5 @@ async fn commands(status: Status<'_>, terminal: &Terminal, known: &Knowledge) ->
         is_right && ended.code == Some(0),
         "muster explain: {ended:?}"
     );
-    Ok(())
+    Ok(ended.stdout)
 }
