@@ -9,14 +9,16 @@ use serde_json::Value;
 
 use super::data::uid;
 use super::fixture::{App, WAIT, has, on_terminal};
-use crate::support::manifests::{claim, config_map, documents};
-use crate::support::{Servers, Story};
+use crate::support::live::{LIMIT, Live};
+use crate::support::manifests::{claim, config_map, deployment, documents};
+use crate::support::{Servers, Story, eventually};
 
 pub(super) fn stories() -> Vec<Story> {
     once![
         a_preview_deletes_data_only_where_the_apply_would,
         a_yes_does_not_cover_data_that_moves_to_another_namespace,
         a_no_about_the_data_of_a_pruned_set_writes_nothing,
+        moved_objects_outlast_the_rollback_of_the_application_that_gains_them,
     ]
 }
 
@@ -54,6 +56,39 @@ impl Platform {
         let line = format!("{line} -f {}", self.top.display());
         self.app.bed.exits(code, &line, "").await
     }
+
+    /// Applies one application, with its ConfigMap and these manifests.
+    async fn ship(&self, name: &str, flags: &str, manifests: &[Value]) -> Result<()> {
+        let mut all = vec![config_map(name, "")];
+        all.extend_from_slice(manifests);
+        self.write(name, "", &all)?;
+        let line = format!("apply -f {} {flags}", self.top.join(name).display());
+        self.app.bed.exits(0, &line, "").await?;
+        Ok(())
+    }
+
+    /// Waits until `muster kept` lists an object of an application, or until it no longer does.
+    async fn lists(&self, name: &str, object: &str, is_kept: bool) -> Result<()> {
+        let line = format!("kept {name}");
+        eventually(LIMIT, "the list of kept objects", || async {
+            let printed = self.app.bed.exits(0, &line, "").await?;
+            ensure!(printed.contains(object) == is_kept, "{printed}");
+            Ok(())
+        })
+        .await
+    }
+}
+
+/// Waits until an object belongs to so many works.
+async fn has_works(object: &Live, count: usize) -> Result<()> {
+    let has_count = |live: &Value| {
+        let owners = live["metadata"]["ownerReferences"].as_array();
+        let owners = owners.into_iter().flatten();
+        let works = owners.filter(|it| it["kind"] == "AppliedManifestWork");
+        works.count() == count
+    };
+    object.is(&format!("in {count} works"), has_count).await?;
+    Ok(())
 }
 
 async fn a_preview_deletes_data_only_where_the_apply_would(servers: Arc<Servers>) -> Result<()> {
@@ -102,4 +137,40 @@ async fn a_no_about_the_data_of_a_pruned_set_writes_nothing(servers: Arc<Servers
     let generation = "get mwrs other -o jsonpath={.metadata.generation}";
     ensure!(bed.kubectl(generation, "").await? == "1", "{printed}");
     Ok(())
+}
+
+async fn moved_objects_outlast_the_rollback_of_the_application_that_gains_them(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let platform = Platform::start(&servers).await?;
+    // The giver drops one before the rollback, and one after it, as in a later stage.
+    let [early, late] = ["moved-early", "moved-late"].map(|it| config_map(it, "a"));
+    let (data, broken) = (claim("data"), deployment("web", "unready:2"));
+    let [first, second, web] = [&early, &late, &broken].map(|it| platform.app.live(it));
+    let giving = [data, late.clone(), early.clone()];
+    let gaining = [early, late, broken];
+    platform.ship("giver", WAIT, &giving).await?;
+    let before = [uid(&first).await?, uid(&second).await?];
+
+    platform.ship("other", "", &gaining).await?;
+    has_works(&first, 2).await?;
+    web.appears().await?;
+    platform.ship("giver", WAIT, &giving[..2]).await?;
+    has_works(&first, 1).await?;
+    platform.app.bed.exits(0, "rollout abort other", "").await?;
+    web.disappears().await?;
+    ensure!(uid(&first).await? == before[0]);
+    platform.lists("other", "moved-early", true).await?;
+
+    has_works(&second, 1).await?;
+    platform.ship("giver", WAIT, &giving[..1]).await?;
+    platform.lists("giver", "moved-late", true).await?;
+
+    platform.ship("other", WAIT, &gaining[..2]).await?;
+    ensure!([uid(&first).await?, uid(&second).await?] == before);
+    platform.lists("other", "moved-early", false).await?;
+    platform.lists("giver", "moved-late", false).await?;
+    platform.ship("other", WAIT, &[]).await?;
+    first.disappears().await?;
+    second.disappears().await
 }

@@ -7,7 +7,7 @@ use crate::stories::operator::census::DEPLOYMENT;
 use crate::stories::operator::plan::{AWAY, Step};
 use crate::stories::operator::release;
 use crate::support::bed::EDGE;
-use crate::support::manifests::{annotated, config_map, hook, job};
+use crate::support::manifests::{annotated, config_map, deployment, hook, job};
 
 /// The application moves to a set that renders its names differently, and that is still on its way.
 pub(super) async fn variable_in_name(stage: &mut Stage<'_>) -> Result<()> {
@@ -72,5 +72,37 @@ pub(super) async fn missed_mark(stage: &mut Stage<'_>) -> Result<()> {
     stage.attempt(&marked, "").await?;
     stage.attempt(&[settings], "").await?;
     stage.approve().await?;
-    stage.catch_up().await
+    stage.catch_up().await?;
+    if stage.one_of([true, false]) {
+        Box::pin(failed_move(stage)).await?;
+    }
+    Ok(())
+}
+
+/// A workload moves to a set whose release goes back, before or after the old set lets it go.
+async fn failed_move(stage: &mut Stage<'_>) -> Result<()> {
+    let (giver, gainer) = ("giving", "gaining");
+    let web = release::server("web");
+    stage.turn_to(gainer);
+    stage.install(&[], "").await?;
+    stage.set = giver;
+    stage.install(std::slice::from_ref(&web), "").await?;
+    let name = stage.name(DEPLOYMENT, "web");
+    stage.session.want(|it| it == name)?;
+
+    stage.set = gainer;
+    let broken = [web, deployment("next", "unready:1")];
+    stage.attempt(&broken, "--progress-deadline 1h").await?;
+    let is_early = stage.one_of([true, false]);
+    if is_early {
+        stage.command("rollout abort SET").await?;
+    }
+    stage.set = giver;
+    stage.attempt(&[], "").await?;
+    stage.approve().await?;
+    stage.set = gainer;
+    if !is_early {
+        stage.command("rollout abort SET").await?;
+    }
+    Ok(())
 }
