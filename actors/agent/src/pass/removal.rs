@@ -214,6 +214,7 @@ impl Sweep<'_> {
         let departure = Departure {
             id: target.id(),
             owner: &holder.owner,
+            recorded_at: holder.since,
             cause: self.terms.cause,
             removal,
         };
@@ -322,8 +323,8 @@ impl Sweep<'_> {
     }
 }
 
-/// Marks an orphan as released, or takes the work's fields out of an adopted object. Returns whether
-/// it has done the latter.
+/// Notes the new origin of an orphan or of an object that goes to another work, or takes the work's
+/// fields out of an adopted object. Returns whether it has done the latter.
 async fn withdraw(
     gate: &mut Gate<'_>,
     departure: &Departure<'_>,
@@ -331,7 +332,8 @@ async fn withdraw(
     live: &mut Value,
 ) -> Result<bool, ApiError> {
     let abandonment = departure.abandonment(live, policy);
-    let Some(step) = abandonment.or_else(|| departure.withdrawal(live)) else {
+    let origin = abandonment.or_else(|| departure.handover(live, policy));
+    let Some(step) = origin.or_else(|| departure.withdrawal(live)) else {
         return Ok(false);
     };
     let result = gate.pass(&step, Some(&*live)).await;

@@ -1,6 +1,7 @@
 //! Plans what becomes of the objects that leave an application: when, in which order, and by which
 //! steps. Whether one may be deleted is decided in [`crate::removal`].
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::step::{Step, Write, metadata_patch};
@@ -8,8 +9,9 @@ use crate::apply::before_takeover::{is_noted, restored};
 use crate::apply::runs::without_finalizer;
 use crate::ownership::{ObjectId, Owner, OwnerChange, is_record, references_of};
 use crate::protection::{
-    AGENT_ANNOTATIONS, BEFORE_TAKEOVER_ANNOTATION, Policy, annotations_on_leaving, holds_data,
-    is_container, is_custom, is_namespace, is_of_a_work, manager_to_withdraw,
+    AGENT_ANNOTATIONS, BEFORE_TAKEOVER_ANNOTATION, ORIGIN_ANNOTATION, Origin, Policy,
+    annotations_on_leaving, holds_data, is_container, is_custom, is_namespace, is_of_a_work,
+    manager_to_withdraw,
 };
 use crate::removal::{Cause, Keep, Removal};
 
@@ -84,6 +86,8 @@ pub struct Departure<'a> {
     pub id: ObjectId<'a>,
     /// The record.
     pub owner: &'a Owner,
+    /// When the record was created.
+    pub recorded_at: Option<Timestamp>,
     /// Why it leaves.
     pub cause: Option<Cause>,
     /// What becomes of it.
@@ -149,6 +153,25 @@ impl Departure<'_> {
             && live["metadata"]["annotations"][BORROWED_ANNOTATION] != "true";
         let annotations = annotations_on_leaving(live, &self.owner.uid).filter(|_| is_due)?;
         Some(Step::annotate(live, &annotations))
+    }
+
+    /// Returns the step that annotates an object as [taken over](Origin::TakenOver) when its first
+    /// owner leaves it to another work. That work has not created it, so no rollback may delete it.
+    pub fn handover(&self, live: &Value, policy: Policy<'_>) -> Option<Step> {
+        let is_passed_on = matches!(
+            self.removal,
+            Removal::Release(Keep::Shared | Keep::Occupied(_), _)
+        );
+        let first = references_of(live).into_iter().find(is_record);
+        let is_due = is_passed_on
+            && policy.set.is_some()
+            && !holds_data(self.id)
+            && first.is_some_and(|it| it.uid == self.owner.uid)
+            && Origin::annotated(live) != Some(Origin::TakenOver)
+            && Origin::of(self.id, live, self.recorded_at) != Origin::Adopted;
+        let annotations = json!({ORIGIN_ANNOTATION: Origin::TakenOver.as_str()});
+        // The release that follows writes the owners as they were read, so those must not have changed.
+        is_due.then(|| Step::Annotate(metadata_patch(live, "annotations", &annotations)))
     }
 
     /// Returns the step that removes the record's reference from an object that stays, and the
