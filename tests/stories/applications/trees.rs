@@ -19,6 +19,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_yes_does_not_cover_data_that_moves_to_another_namespace,
         a_no_about_the_data_of_a_pruned_set_writes_nothing,
         moved_objects_outlast_the_rollback_of_the_application_that_gains_them,
+        a_deleted_application_waits_for_the_one_that_has_failed_to_gain_its_object,
     ]
 }
 
@@ -173,4 +174,35 @@ async fn moved_objects_outlast_the_rollback_of_the_application_that_gains_them(
     platform.ship("other", WAIT, &[]).await?;
     first.disappears().await?;
     second.disappears().await
+}
+
+async fn a_deleted_application_waits_for_the_one_that_has_failed_to_gain_its_object(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let platform = Platform::start(&servers).await?;
+    let gaining = [config_map("giver", ""), deployment("web", "unready:2")];
+    let [moved, web] = gaining.each_ref().map(|it| platform.app.live(it));
+    let (bed, before) = (&platform.app.bed, uid(&moved).await?);
+    platform.ship("other", "", &gaining).await?;
+    web.appears().await?;
+    bed.exits(0, "rollout abort other", "").await?;
+    web.disappears().await?;
+    eventually(LIMIT, "the work to report its rollback", || async {
+        let line = "get manifestworks -A -o jsonpath={.items[*].status}";
+        let reported = bed.kubectl(line, "").await?;
+        ensure!(!reported.contains("Deployment"), "{reported}");
+        Ok(())
+    })
+    .await?;
+
+    bed.exits(0, "delete giver --wait=false", "").await?;
+    eventually(LIMIT, "the removal to wait", || async {
+        let message = bed.kubectl("get mwrs giver -o jsonpath={.status.message}", "");
+        has(&message.await?, &["waits for set default/other"])
+    })
+    .await?;
+    platform.ship("other", WAIT, &gaining[..1]).await?;
+    has_works(&moved, 1).await?;
+    ensure!(uid(&moved).await? == before);
+    Ok(())
 }
