@@ -5,6 +5,8 @@ use proptest::test_runner::RngSeed;
 use serde_json::json;
 
 use super::*;
+use crate::plan::departure::Departure;
+use crate::plan::step::Step;
 use crate::protection::{ORIGIN_ANNOTATION, PROTECTED_ANNOTATION};
 use muster_contract::extensions::HELM_POLICY_ANNOTATION;
 
@@ -283,5 +285,42 @@ proptest! {
         } else if is_agreed && (kind != 2 || cause == Cause::KeptDeleted) {
             prop_assert!(is_deleted, "{plan:?}");
         }
+    }
+}
+
+#[test]
+fn the_first_owner_of_an_object_saves_it_from_the_rollback_of_the_next() {
+    let (own, other) = (owner("1").reference(), owner("2").reference());
+    let origin = |owners: Value, origin: Option<&str>| {
+        let extra = json!({"ownerReferences": owners, "annotations": {ORIGIN_ANNOTATION: origin}});
+        let departure = Departure {
+            id: ObjectId {
+                group: "",
+                resource: "configmaps",
+                namespace: "",
+                name: "a",
+            },
+            owner: &owner("1"),
+            recorded_at: None,
+            cause: Some(Cause::ManifestRemoved),
+            removal: &released(Keep::Shared),
+        };
+        let policy = Policy {
+            set: Some("default.web"),
+            ..Policy::default()
+        };
+        match departure.handover(&live(&extra), policy)? {
+            Step::Annotate(patch) => Some(patch["metadata"]["annotations"].clone()),
+            _ => None,
+        }
+    };
+    assert_eq!(origin(json!([other, own]), None), None);
+    assert_eq!(origin(json!([own, other]), Some(ADOPTED)), None);
+    for before in [None, Some(CREATED)] {
+        let extra = json!({"annotations": origin(json!([own, other]), before)});
+        let plan = |cause| decided(0, &extra, |it| it.cause = Some(cause));
+        assert_eq!(plan(Cause::RolledBack), released(Keep::Earlier));
+        let cause = Cause::ManifestRemoved;
+        assert_eq!(plan(cause), deletion(cause));
     }
 }
