@@ -149,7 +149,7 @@ pub(super) struct FindWanted {
     pub(super) objects: Arc<[ObjectHash]>,
 }
 
-/// Asks an aggregator which of those objects its set has yet to bring to that cluster. With a namespace,
+/// Asks an aggregator which of those objects its set is meant to have in that cluster. With a namespace,
 /// only that counts.
 #[derive(Debug, Message)]
 #[rtype(result = "Vec<ObjectHash>")]

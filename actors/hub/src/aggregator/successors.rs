@@ -109,14 +109,22 @@ impl Handler<IsSuccessor> for ReplicaSetAggregator {
             Some(own) => {
                 let (own, its, within) = (own.names(), other.blueprint.names(), within.as_deref());
                 let mut object = own.as_written().shared(&its.as_written(), within);
-                if object.is_none() && (own.vary() || its.vary()) {
+                let set = self.controller.set();
+                let is_by_cluster = if object.is_some() {
+                    set.failure().is_some()
+                } else {
+                    own.vary() || its.vary()
+                };
+                if is_by_cluster {
+                    object = None;
                     let (values, mut found) = (self.shared.values.borrow(), BTreeSet::new());
                     let is_expected =
                         |it: &&ClusterName| clusters.iter().all(|all| all.contains(*it));
                     for cluster in other.clusters.iter().filter(is_expected) {
                         let values = values.get(cluster).map(|it| &**it);
                         let [own, its] = [own, its].map(|it| it.in_cluster(cluster, values));
-                        if let Some(shared) = own.shared(&its, within) {
+                        let held = set.objects_after_failure(cluster);
+                        if let Some(shared) = own.shared_besides(&its, within, &held) {
                             found.insert(cluster.clone());
                             object.get_or_insert(shared);
                         }

@@ -2,6 +2,8 @@
 
 use actix::{Context, Handler, ResponseFuture};
 use futures::future::join_all;
+use muster_api::conditions::is_true;
+use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONDITION_READY as READY;
 use muster_contract::wanted::Wanted;
 use muster_fleet::blueprint::Objects;
 use muster_fleet::replicaset::Successor;
@@ -75,7 +77,9 @@ impl Handler<FindWanted> for ReplicaSets {
 impl SetEntry {
     fn is_arriving(&self) -> bool {
         let (metadata, status) = (&self.view.metadata, &self.view.status);
+        // A release that is not ready may yet go back, and one that has gone back is not ready either.
         let has_arrived = status.observed_generation == metadata.generation
+            && is_true(&status.conditions, READY)
             && status.summary.desired_total > 0
             && status.summary.applied >= status.summary.desired_total;
         metadata.deletion_timestamp.is_none() && !has_arrived

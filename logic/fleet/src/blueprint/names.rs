@@ -1,6 +1,6 @@
 //! The objects that a set has in one cluster, whose names may have variables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use muster_contract::consent::object_key;
 use muster_contract::inventory::Item;
@@ -98,11 +98,27 @@ impl Objects<'_> {
     /// Names an object that both have, `within` this namespace if there is one. A Namespace does not
     /// count, because unrelated sets share that.
     pub fn shared(&self, other: &Self, within: Option<&str>) -> Option<String> {
+        self.shared_besides(other, within, &BTreeSet::new())
+    }
+
+    /// Like [`Self::shared`], without the objects that are `left_out`.
+    pub fn shared_besides(
+        &self,
+        other: &Self,
+        within: Option<&str>,
+        left_out: &BTreeSet<ObjectHash>,
+    ) -> Option<String> {
+        let is_left_out = |it: &Item| {
+            ObjectHash::of_item(it)
+                .iter()
+                .any(|it| left_out.contains(it))
+        };
         let mut all = self.written.iter().chain(&self.rendered);
         let (_, item) = all.find(|(hash, it)| {
             it.gvk().kind != "Namespace"
                 && within.is_none_or(|own| own == it.namespace())
                 && other.contains(**hash, Some(it.namespace()))
+                && !is_left_out(it)
         })?;
         Some(object_key(item.gvk(), item.namespace(), item.name()))
     }
@@ -130,5 +146,10 @@ mod tests {
         assert_eq!(shared(&new, "a", Some("blog")), None);
         assert_eq!(shared(&new, "b", None), None);
         assert_eq!(shared(&names("blog", "db-a"), "a", None), None);
+
+        let secret = json!({"apiVersion": "v1", "kind": "Secret",
+            "metadata": {"namespace": "shop", "name": "db-a"}});
+        let ([held, _], all) = (ObjectHash::of_manifest(&secret), old.as_written());
+        assert_eq!(all.shared_besides(&all, None, &[held].into()), None);
     }
 }

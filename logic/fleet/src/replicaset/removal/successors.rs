@@ -43,13 +43,13 @@ impl ReplicaSet {
         Some(expected.cloned().collect())
     }
 
-    /// Returns whether the set may be on its way to a cluster.
+    /// Returns whether the set may be meant for a cluster. Its arrival there settles nothing, because the
+    /// release may yet go back.
     pub fn is_expected_in(&self, cluster: &ClusterName) -> bool {
         let mut facts = self.placements.values().flat_map(|it| &it.facts);
         (self.is_selected(cluster) || facts.any(|it| !it.is_decided))
             && !self.is_being_deleted()
             && !self.barred.contains(cluster)
-            && !self.has_arrived(cluster)
     }
 
     /// Returns the objects of a first work and of each of its parts.
@@ -59,6 +59,15 @@ impl ReplicaSet {
         all.map(|it| Arc::clone(&it.objects)).collect()
     }
 
+    /// Returns the objects that the set has in a cluster without its template, if that has failed.
+    /// Nobody needs to wait for those.
+    pub fn objects_after_failure(&self, cluster: &ClusterName) -> BTreeSet<ObjectHash> {
+        let first = self.live_works_in(cluster).next();
+        let first = first.filter(|_| self.failure().is_some());
+        let held = first.map(|it| self.objects_of(&it)).unwrap_or_default();
+        held.iter().flat_map(|it| it.iter().copied()).collect()
+    }
+
     fn has_arrived(&self, cluster: &ClusterName) -> bool {
         let Some((key, first)) = (self.live_works_in(cluster).next()).zip(self.first_work(cluster))
         else {
@@ -66,12 +75,10 @@ impl ReplicaSet {
         };
         let is_seen = |work: &&WorkFacts| work.is_seen && follows(work, first);
         let seen = self.parts.after(&key).map(|it| it.1).filter(is_seen);
-        // A failed release delivers nothing further to the cluster, so there is nothing to wait for.
-        self.failure().is_some()
-            || Some(first.spec_hash) == self.template_hash()
-                && !self.policy.is_ahead
-                && first.is_seen
-                && seen.count() >= self.parts.count
+        Some(first.spec_hash) == self.template_hash()
+            && !self.policy.is_ahead
+            && first.is_seen
+            && seen.count() >= self.parts.count
     }
 
     /// Returns whether it has an answer about its successors.
