@@ -14,6 +14,8 @@ use super::manifests::collection;
 
 const FINALIZER: &str = "cluster.open-cluster-management.io/manifest-work-cleanup";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long the feedback from before a change stays in the status of the new generation.
+const FEEDBACK_DELAY: Duration = Duration::from_secs(1);
 
 /// Serves the works of one cluster until it is dropped.
 pub(crate) struct OcmAgent(JoinHandle<()>);
@@ -71,17 +73,20 @@ fn configured<'a>(spec: &'a Value, meta: &Value, field: &str) -> &'a Value {
     values.find(|it| !it.is_null()).unwrap_or(&Value::Null)
 }
 
-/// Returns the feedback for the paths that have only names, indexes and types of conditions.
+/// Returns the feedback for the paths that have only names, indexes, and filters by type or kind.
 fn feedback(spec: &Value, meta: &Value, live: &Value) -> Vec<Value> {
     let paths =
         items(configured(spec, meta, "feedbackRules")).flat_map(|it| items(&it["jsonPaths"]));
     let values = paths.filter_map(|it| {
-        let path = text(it, "path").replace(['.', '['], "/").replace(']', "");
-        let found = match path.split_once("/?(@/type==\"") {
+        let path = text(it, "path").replace('/', "~1").replace("\\.", "\0");
+        let path = path.replace(['.', '['], "/").replace(']', "");
+        let path = path.replace('\0', ".");
+        let found = match path.split_once("/?(@/") {
             Some((list, rest)) => {
-                let (type_, field) = rest.split_once("\")/")?;
+                let (key, rest) = rest.split_once("==\"")?;
+                let (wanted, field) = rest.split_once("\")/")?;
                 items(live.pointer(list)?)
-                    .find(|it| it["type"] == type_)?
+                    .find(|it| it[key] == wanted)?
                     .get(field)?
             }
             None => live.pointer(&path)?,
@@ -112,6 +117,26 @@ fn condition(kind: &str, holds: bool, generation: &Value) -> Value {
         "observedGeneration": generation, "lastTransitionTime": format!("{:.0}", Timestamp::now())})
 }
 
+/// Puts the feedback that Deployments have had into a new status. OCM's agent reads feedback apart from
+/// its writes, so its first report on a generation has the old values. Returns whether there were any.
+fn keep_old_feedback(work: &Value, status: &mut Value) -> bool {
+    let old = &work["status"]["resourceStatus"]["manifests"];
+    let new = status["status"]["resourceStatus"]["manifests"].as_array_mut();
+    let mut has_kept = false;
+    for entry in new.into_iter().flatten() {
+        let is_same = |it: &&Value| {
+            let (old, new) = (&it["resourceMeta"], &entry["resourceMeta"]);
+            old["kind"] == "Deployment" && new["kind"] == "Deployment" && old["name"] == new["name"]
+        };
+        let found = items(old).find(is_same);
+        if let Some(found) = found {
+            entry["statusFeedback"] = found["statusFeedback"].clone();
+            has_kept = true;
+        }
+    }
+    has_kept
+}
+
 impl State {
     async fn pass(&mut self) -> Result<()> {
         let list = self.hub.get(&self.works).await?.ok()?;
@@ -132,16 +157,21 @@ impl State {
             let mut objects = BTreeMap::new();
             let finalizers = Vec::from_iter((!is_deleted).then_some(FINALIZER));
             let update = json!({"metadata": {"finalizers": finalizers}});
-            let mut status = None;
+            let (mut status, mut is_stale) = (None, false);
             if !is_deleted {
                 self.hub.merge_patch(&path, &update).await?.ok()?;
-                status = Some(self.apply_all(work, &before, &mut objects).await?);
+                let mut new = self.apply_all(work, &before, &mut objects).await?;
+                let is_changed = known.is_some_and(|it| it.0 != metadata["generation"]);
+                is_stale = is_changed && keep_old_feedback(work, &mut new);
+                status = Some(new);
             }
             for (path, _) in before
                 .iter()
                 .filter(|it| *it.1 && !objects.contains_key(it.0))
             {
-                self.spoke.delete(path).await?;
+                if !self.has_other_owner(name, path) {
+                    self.spoke.delete(path).await?;
+                }
             }
             match status {
                 Some(status) => self
@@ -158,8 +188,16 @@ impl State {
                 metadata["generation"].clone()
             };
             self.applied.insert(name.to_owned(), (generation, objects));
+            if is_stale {
+                tokio::time::sleep(FEEDBACK_DELAY).await;
+            }
         }
         Ok(())
+    }
+
+    fn has_other_owner(&self, work: &str, path: &str) -> bool {
+        let mut others = self.applied.iter().filter(|it| it.0 != work);
+        others.any(|(_, (_, objects))| objects.get(path) == Some(&true))
     }
 
     /// Applies the manifests of a work, and returns the patch of its status.
@@ -210,6 +248,10 @@ impl State {
         }
         let conditions = [("Applied", all[0]), ("Available", all[1])];
         let conditions = conditions.map(|it| condition(it.0, it.1, generation));
+        // The conditions of an earlier agent stay.
+        let others = items(&work["status"]["conditions"])
+            .filter(|it| it["type"] != "Applied" && it["type"] != "Available");
+        let conditions: Vec<_> = conditions.into_iter().chain(others.cloned()).collect();
         Ok(json!({"status": {"conditions": conditions, "resourceStatus": {"manifests": entries}}}))
     }
 

@@ -12,7 +12,7 @@ use super::leaving::write;
 use crate::support::bed::EDGE;
 use crate::support::live::LIMIT;
 use crate::support::manifests::{
-    annotated, claim, config_map, deployment, documents, object, secret,
+    annotated, bulk, claim, config_map, deployment, documents, object, secret,
 };
 use crate::support::ocm_agent::OcmAgent;
 use crate::support::{Servers, Story, eventually};
@@ -31,11 +31,18 @@ pub(super) fn stories() -> Vec<Story> {
         a_workload_is_judged_by_its_feedback,
         an_object_that_was_never_applied_is_surveyed_again,
         a_set_that_is_written_by_hand_replaces_no_key_that_it_finds,
+        a_first_release_that_takes_over_is_judged,
+        going_back_deletes_nothing_that_was_taken_over,
+        a_key_moves_between_the_works_of_its_set,
+        a_release_succeeds_after_a_switch_back,
     ]
 }
 
 async fn start(servers: &Servers) -> Result<(App, OcmAgent)> {
-    let mut app = App::start(servers).await?;
+    switch(App::start(servers).await?).await
+}
+
+async fn switch(mut app: App) -> Result<(App, OcmAgent)> {
     app.bed.stop_agent(EDGE).await?;
     // OCM's work agent sends no heartbeats.
     app.bed.kubectl("delete leases -n edge --all", "").await?;
@@ -284,7 +291,7 @@ async fn a_workload_is_judged_by_its_feedback(servers: Arc<Servers>) -> Result<(
     app.apply(WAIT, &[deployment("web", "web:1")]).await?;
     let mut bad = deployment("web", "web:2");
     bad["spec"]["minReadySeconds"] = 500.into();
-    let line = "apply app -f - --wait --progress-deadline 15s";
+    let line = "apply app -f - --wait --progress-deadline 15s --min-success-time 0s";
     let printed = app.bed.exits(3, line, &documents(&[bad])).await?;
     has(&printed, &["rolled back to revision 1", "Deployment"])
 }
@@ -340,4 +347,49 @@ async fn a_set_that_is_written_by_hand_replaces_no_key_that_it_finds(
     let asked = annotated(with("bmV3"), "muster.dev/replace-values", "true");
     write(&app, &[EDGE], &[asked], json!([])).await?;
     key.has_data(json!({"password": "bmV3"})).await.map(drop)
+}
+
+async fn a_first_release_that_takes_over_is_judged(servers: Arc<Servers>) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let mut bad = deployment("web", "web:1");
+    bad["spec"]["minReadySeconds"] = 500.into();
+    app.apply("--take-over", &[bad]).await?;
+    eventually(LIMIT, "the Deployment to be named", || async {
+        let set = app.bed.kubectl("get mwrs app -o json", "").await?;
+        has(&set, &[&format!("Deployment {}/web", app.namespace)])
+    })
+    .await
+}
+
+async fn going_back_deletes_nothing_that_was_taken_over(servers: Arc<Servers>) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let (own, mine) = (config_map("own", ""), config_map("shared", "mine"));
+    let map = app.live(&mine);
+    (map.create_as("workflow-controller", &config_map("shared", "theirs"))).await?;
+    app.apply(WAIT, std::slice::from_ref(&own)).await?;
+    (app.apply(&format!("{WAIT} --take-over"), &[own, mine])).await?;
+    app.bed.exits(0, "rollout undo app", "").await?;
+    eventually(LIMIT, "the refusal", || async {
+        let set = app.bed.kubectl("get mwrs app -o json", "").await?;
+        has(&set, &["would delete ConfigMap", "/shared"])
+    })
+    .await?;
+    uid(&map).await.map(drop)
+}
+
+async fn a_key_moves_between_the_works_of_its_set(servers: Arc<Servers>) -> Result<()> {
+    let (app, _agent) = start(&servers).await?;
+    let small = [secret("db", "one"), config_map("own", "")];
+    app.apply(WAIT, &small).await?;
+    (app.apply(WAIT, &[&small[..], &bulk("app", 2)].concat())).await?;
+    let key = app.live(&small[0]);
+    key.has_data(json!({"password": "b25l"})).await.map(drop)
+}
+
+async fn a_release_succeeds_after_a_switch_back(servers: Arc<Servers>) -> Result<()> {
+    let app = App::start(&servers).await?;
+    let release = |image| [secret("db", "one"), deployment("web", image)];
+    app.apply(WAIT, &release("web:1")).await?;
+    let (app, _agent) = switch(app).await?;
+    app.apply(WAIT, &release("web:2")).await
 }
