@@ -181,6 +181,9 @@ impl OwnedWork {
             && safeguard::was_ignored(labels, conditions);
         let needed_safeguard =
             safeguard.map(|it| it.needed(labels, conditions, generation, has_other_agent));
+        if has_other_agent {
+            safeguard::drop_leftovers(&mut work.status.conditions);
+        }
         let mut has_workloads = false;
         if has_other_agent && safeguard == Some(Safeguard::ReadOnly) {
             // That agent has only read the objects.

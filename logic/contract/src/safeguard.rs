@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::annotations::PROTECT_DATA_LABEL;
+use crate::conditions::notes::EXTENSIONS;
 use crate::consent::object_key;
 use crate::manifest::Gvk;
 use muster_api::Condition;
@@ -93,6 +94,14 @@ pub fn was_ignored(labels: &BTreeMap<String, String>, conditions: &[Condition]) 
     generation.is_some_and(|it| {
         is_ignored(labels, conditions, it) && !extensions::follows(STAND_INS, conditions, it)
     })
+}
+
+/// Removes what muster's agent has reported from the conditions of a work that another agent has
+/// [applied since](was_ignored). That agent neither updates nor removes it.
+pub fn drop_leftovers(conditions: &mut Vec<Condition>) {
+    if let Some(last) = EXTENSIONS.find(conditions).map(|it| it.observed_generation) {
+        conditions.retain(|it| it.type_ == WORK_APPLIED || it.observed_generation > last);
+    }
 }
 
 /// Returns the keys of the objects in a work's status that its orphaning rules keep on the cluster.
