@@ -35,6 +35,8 @@ pub struct Policy {
     pub skips_windows: bool,
     /// Whether the set is only ready once its clusters have been successful for long enough.
     pub awaits_soak: bool,
+    /// Whether the health of its works is judged.
+    pub checks_health: bool,
     /// The hub's `minSuccessTime` for clusters in which pods were replaced.
     pub default_soak: Duration,
     /// Clusters that were already failing at this time do not fail it before their deadline.
@@ -93,6 +95,7 @@ impl Policy {
             offline: config.offline_policy.clone(),
             skips_windows: are_windows_approved(set, revision),
             awaits_soak: config.on_failure.is_some() || config.checks_health,
+            checks_health: config.checks_health,
             retried: retried(annotations),
             gates: config.gates.clone(),
             has_growing_waves: config.has_growing_waves,

@@ -61,9 +61,11 @@ impl ReplicaSet {
         let own = self.work(key);
         let needed =
             (own.or_else(|| self.first_work(&key.cluster))).and_then(|it| it.needed_safeguard);
+        // Another agent gets the survey and the request for feedback once it has shown itself.
+        let reads_first = self.is_guarded() || self.policy.checks_health;
         (self.is_protected()).then(|| match needed {
             Some(Safeguard::Label) => Safeguard::Label,
-            _ if own.is_none() && self.is_guarded() => Safeguard::ReadOnly,
+            _ if own.is_none() && reads_first => Safeguard::ReadOnly,
             _ => needed.unwrap_or(Safeguard::DeleteOption),
         })
     }
