@@ -49,7 +49,7 @@ fn resources(manifest: &Value, all: &[Value]) -> BTreeSet<String> {
 }
 
 /// Returns whether the object of a manifest may be data, or asks to be kept.
-fn must_stay(manifest: &Value) -> bool {
+pub(crate) fn must_stay(manifest: &Value) -> bool {
     let Gvk { group, kind, .. } = Gvk::of(manifest);
     matches!(
         (group, kind),

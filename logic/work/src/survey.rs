@@ -15,13 +15,15 @@ use crate::keys::{Replacement, may_be_key};
 use crate::manifest_config::ManifestConfigs;
 use crate::ownership::ObjectId;
 use crate::protection::has_kept_values;
-use crate::stand_ins::identifiers;
+use crate::stand_ins::{identifiers, must_stay};
 use muster_contract::annotations::{KEEP_VALUES_ANNOTATION, REPLACE_ANNOTATION};
 use muster_contract::consent::{key_of, object_key};
 use muster_contract::manifest::Gvk;
 
 /// The name of the value that has the first field manager of an object.
 const WRITER: &str = "writer";
+/// The name of the value that has the AppliedManifestWork which owns an object.
+const RECORD: &str = "record";
 
 /// Keeps a survey and its answer well within the size of a work.
 pub const OBJECTS_PER_WORK: usize = 200;
@@ -35,6 +37,30 @@ pub(crate) fn is_of_any_agent(manager: &str) -> bool {
 /// Returns whether a work could harm an existing object with this manifest.
 pub fn includes(manifest: &Value) -> bool {
     Gvk::of(manifest).kind != "Namespace" && !has_kept_values(manifest)
+}
+
+fn manifests(spec: &Value) -> &[Value] {
+    let all = spec["workload"]["manifests"].as_array();
+    all.map_or(&[], Vec::as_slice)
+}
+
+/// Returns the keys of the objects in a spec.
+pub fn keys(spec: &Value) -> BTreeSet<String> {
+    manifests(spec).iter().map(key_of).collect()
+}
+
+/// Says why a work must not go back from `old`, which is the spec of a takeover, to `new`. The objects
+/// with the keys `elsewhere` are in other works of the set.
+pub fn rollback_refusal(old: &Value, new: &Value, elsewhere: &BTreeSet<String>) -> Option<String> {
+    let wanted = keys(new);
+    let deletable = manifests(old).iter().filter(|it| !must_stay(it) && !may_be_key(it));
+    let key = deletable
+        .map(key_of)
+        .find(|it| !wanted.contains(it) && !elsewhere.contains(it))?;
+    Some(format!(
+        "the agent would delete {key}, which the set may have taken over; apply a release with that \
+         object to keep it, or one without it to delete it"
+    ))
 }
 
 fn key_in_status(entry: &ManifestCondition) -> String {
@@ -64,10 +90,6 @@ pub fn unapplied(status: &ManifestWorkStatus) -> BTreeSet<String> {
 /// Returns the manifests of the spec `new` that `old` lacks or has not applied, and that could harm an
 /// object unasked. An update strategy that the user has written for an object is permission.
 pub fn unknown<'a>(old: &Value, unapplied: &BTreeSet<String>, new: &'a Value) -> Vec<&'a Value> {
-    fn manifests(spec: &Value) -> &[Value] {
-        let all = spec["workload"]["manifests"].as_array();
-        all.map_or(&[], Vec::as_slice)
-    }
     let known = manifests(old).iter().map(key_of);
     let known: BTreeSet<_> = known.filter(|it| !unapplied.contains(it)).collect();
     let entries = Vec::<ManifestConfigOption>::deserialize(&new["manifestConfigs"]);
@@ -133,12 +155,14 @@ pub fn spec(manifests: &[&Value]) -> Value {
         json!({"apiVersion": it["apiVersion"], "kind": it["kind"], "metadata": metadata})
     };
     let path = json!({"name": WRITER, "path": ".metadata.managedFields[0].manager"});
+    let record = r#".metadata.ownerReferences[?(@.kind=="AppliedManifestWork")].name"#;
+    let record = json!({"name": RECORD, "path": record});
     let configs = manifests
         .iter()
         .flat_map(|it| identifiers(it, &[]))
         .map(|identifier| {
             json!({"resourceIdentifier": identifier, "updateStrategy": {"type": "ReadOnly"},
-            "feedbackRules": [{"type": "JSONPaths", "jsonPaths": [path]}]})
+            "feedbackRules": [{"type": "JSONPaths", "jsonPaths": [path, record]}]})
         });
     json!({"workload": {"manifests": manifests.iter().map(stub).collect::<Value>()},
         "manifestConfigs": configs.collect::<Value>()})
@@ -151,6 +175,8 @@ pub struct Existing {
     pub key: String,
     /// Whether it comes from something else than a work.
     pub is_foreign: bool,
+    /// The name of the AppliedManifestWork that owns it, which ends with the name of its work.
+    pub record: Option<String>,
 }
 
 /// Returns the objects that exist, once the agent has looked.
@@ -167,11 +193,14 @@ pub fn existing(status: &ManifestWorkStatus) -> Option<Vec<Existing>> {
         find(&it.conditions, MANIFEST_AVAILABLE).is_some_and(|it| it.status == TRUE)
     };
     let all = entries.iter().filter(is_there).map(|it| {
-        let values = it.status_feedback.values.iter();
-        let mut writers = values.flat_map(|it| &it.value.string);
+        let value = |name: &str| {
+            let mut values = it.status_feedback.values.iter();
+            values.find(|it| it.name == name)?.value.string.clone()
+        };
         Existing {
             key: key_in_status(it),
-            is_foreign: !writers.any(|it| is_of_any_agent(it)),
+            is_foreign: !value(WRITER).is_some_and(|it| is_of_any_agent(&it)),
+            record: value(RECORD),
         }
     });
     Some(all.collect())

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use muster_api::ClusterName;
 use muster_api::constants::CATCH_UP_LABEL;
-use muster_contract::annotations::{HANDOVER_LABEL, PART_LABEL, UNDO_TAKEOVER_LABEL};
+use muster_contract::annotations::{HANDOVER_LABEL, PART_LABEL, TAKE_OVER_LABEL, UNDO_TAKEOVER_LABEL};
 use muster_contract::wanted::Wanted;
 
 use super::messages::{Failed, Notice, Request, WorkPatch, WorkRequest, WorkWrite, WriteOutcome};
@@ -191,10 +191,12 @@ impl Controller {
                 && facts.inputs != it.blueprint.inputs(it.values.as_deref())
                 && !facts.labels.contains_key(HANDOVER_LABEL)
         });
+        let takes_over = facts.labels.get(TAKE_OVER_LABEL);
+        let leaves_takeover = delivery.is_rollback && takes_over.is_some_and(|it| it == "true");
         Some(WorkRequest::Patch(WorkPatch {
             only_rules,
             only_values: only_values && set.policy().is_safe,
-            needs_survey: facts.has_other_agent && set.is_guarded(),
+            needs_survey: facts.has_other_agent && (set.is_guarded() || leaves_takeover),
             stale_labels,
             labels,
             template,
