@@ -74,14 +74,14 @@ pub(super) struct StatusView {
 impl StatusView {
     /// Adds the conditions that muster's agent would report for the workloads, and takes the values that
     /// those follow from. Returns whether there are workloads.
-    fn judge_by_feedback(&mut self) -> bool {
+    fn judge_by_feedback(&mut self, spec: &str) -> bool {
         let mut all = Vec::new();
         for manifest in &mut self.resource_status.manifests {
             let (meta, values) = (
                 &manifest.resource_meta,
                 &mut manifest.status_feedback.values,
             );
-            all.extend(by_feedback::judge(meta, values).map(|it| (&*meta, it)));
+            all.extend(by_feedback::judge(meta, values, spec).map(|it| (&*meta, it)));
             values.retain(|it| !it.name.starts_with(by_feedback::PREFIX));
         }
         by_feedback::summarize(&all, &mut self.conditions);
@@ -189,7 +189,7 @@ impl OwnedWork {
             // That agent has only read the objects.
             work.status = StatusView::default();
         } else if has_other_agent && spec.contains(by_feedback::PREFIX) {
-            has_workloads = work.status.judge_by_feedback();
+            has_workloads = work.status.judge_by_feedback(spec);
         }
         let conditions = &work.status.conditions;
         let has_stand_ins = safeguard.is_some_and(|it| it != Safeguard::Label);

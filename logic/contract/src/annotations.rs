@@ -39,6 +39,8 @@ pub const HOOK_EVENT_ANNOTATION: &str = "muster.dev/hook-event";
 pub const RECREATE_ANNOTATION: &str = "muster.dev/recreate";
 /// Annotation on a manifest or object: `ignore` exempts it from the health check.
 pub const HEALTH_ANNOTATION: &str = "muster.dev/health";
+/// Annotation on a workload that OCM's agent applies: which manifest it has. Feedback with another value is old.
+pub const FEEDBACK_ANNOTATION: &str = "muster.dev/feedback-for";
 /// Annotation on a manifest or object: `true` releases it where it would be deleted.
 pub const KEEP_ANNOTATION: &str = "muster.dev/keep";
 /// Label on a work of a large set: it still holds objects that have left its part.

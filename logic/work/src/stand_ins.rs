@@ -6,13 +6,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_api::work::{UpdateStrategy, UpdateStrategyType};
+use muster_api::work::{ManifestConfigOption, UpdateStrategy, UpdateStrategyType};
 use muster_contract::entries::STAND_INS_MARKER;
 use muster_contract::manifest::Gvk;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::health::by_feedback;
 use crate::keys::{Replacement, may_be_key};
+use crate::manifest_config::ManifestConfigs;
+use crate::ownership::ObjectId;
 use crate::protection::{deletes_its_claims, has_kept_values, is_custom, keep_annotation};
 
 fn marker() -> Value {
@@ -182,8 +185,36 @@ pub fn add(spec: &mut Value, strategy: Option<&UpdateStrategy>, is_protected: bo
     }
 }
 
+/// Stamps the workloads whose strategy brings a new annotation to the object.
+fn stamp_workloads(spec: &mut Value) {
+    let entries = Vec::<ManifestConfigOption>::deserialize(&spec["manifestConfigs"]);
+    let entries = entries.unwrap_or_default();
+    let mut configs = ManifestConfigs::new(&entries);
+    let manifests = spec.pointer_mut("/workload/manifests");
+    for manifest in manifests.and_then(Value::as_array_mut).into_iter().flatten() {
+        let Some((resource, _)) = by_feedback::rules_for(manifest) else {
+            continue;
+        };
+        let found = configs.find(ObjectId {
+            group: "apps",
+            resource,
+            namespace: manifest["metadata"]["namespace"].as_str().unwrap_or_default(),
+            name: manifest["metadata"]["name"].as_str().unwrap_or_default(),
+        });
+        let is_written_whole = found.is_ok_and(|it| {
+            let options = it.update_strategy.and_then(|it| it.server_side_apply.as_ref());
+            matches!(it.strategy(), UpdateStrategyType::Update | UpdateStrategyType::ServerSideApply)
+                && options.is_none_or(|it| it.ignore_fields.is_empty())
+        });
+        if is_written_whole {
+            by_feedback::stamp(manifest);
+        }
+    }
+}
+
 /// Asks OCM's agent for the feedback by which the hub [judges](by_feedback) the workloads of a spec.
 pub fn ask_for_health(spec: &mut Value) {
+    stamp_workloads(spec);
     let manifests = spec["workload"]["manifests"].as_array();
     let all = manifests.into_iter().flatten();
     let wanted: BTreeMap<_, _> = all.filter_map(by_feedback::rules_for).collect();

@@ -5,7 +5,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use muster_api::conditions::{FALSE, TRUE, find};
 use muster_api::constants::{WORK_AVAILABLE, WORK_DEGRADED, WORK_PROGRESSING};
 use muster_api::work::{FeedbackValue, ManifestResourceMeta};
-use muster_contract::annotations::HEALTH_ANNOTATION;
+use muster_contract::annotations::{FEEDBACK_ANNOTATION, HEALTH_ANNOTATION};
+use muster_contract::hash::value_hash;
 use muster_contract::manifest::Gvk;
 use muster_contract::reasons::HEALTH_EVALUATED;
 use serde_json::{Value, json};
@@ -17,7 +18,9 @@ pub const PREFIX: &str = "muster-health";
 
 /// Stands for the annotation by which an object asks not to be judged.
 const CHECK: &str = "check";
-const COMMON: [&str; 3] = ["metadata.generation", "status.observedGeneration", CHECK];
+/// Stands for the annotation that [`stamp`] writes.
+const STAMP: &str = "stamp";
+const COMMON: [&str; 4] = ["metadata.generation", "status.observedGeneration", CHECK, STAMP];
 /// The resource and the kind of each workload, and the fields that its health depends on.
 const WORKLOADS: [(&str, &str, &[&str]); 3] = [
     (
@@ -75,15 +78,12 @@ pub fn rules_for(manifest: &Value) -> Option<(&'static str, Value)> {
     let (resource, _, fields) = WORKLOADS
         .iter()
         .find(|it| it.1 == kind && group == "apps")?;
+    let annotation = |key: &str| format!(".metadata.annotations.{}", key.replace('.', "\\."));
     let paths = COMMON.iter().chain(*fields).map(|field| {
         let path = match condition(field) {
             Some((type_, field)) => format!(".status.conditions[?(@.type==\"{type_}\")].{field}"),
-            None if *field == CHECK => {
-                format!(
-                    ".metadata.annotations.{}",
-                    HEALTH_ANNOTATION.replace('.', "\\.")
-                )
-            }
+            None if *field == CHECK => annotation(HEALTH_ANNOTATION),
+            None if *field == STAMP => annotation(FEEDBACK_ANNOTATION),
             None => format!(".{field}"),
         };
         json!({"name": format!("{PREFIX}.{field}"), "path": path})
@@ -92,13 +92,52 @@ pub fn rules_for(manifest: &Value) -> Option<(&'static str, Value)> {
     Some((resource, json!({"type": "JSONPaths", "jsonPaths": paths})))
 }
 
-/// Judges a workload by its feedback. Returns `None` for any other object.
-pub fn judge(meta: &ManifestResourceMeta, values: &[FeedbackValue]) -> Option<Health> {
+fn stamp_prefix(kind: &str, namespace: &str, name: &str) -> String {
+    format!("{kind}/{namespace}/{name}@")
+}
+
+/// Marks the manifest of a workload, so that its feedback says which manifest it is for. OCM's agent
+/// reports a new generation together with the feedback from before it.
+pub(crate) fn stamp(manifest: &mut Value) {
+    let text = |field: &str| manifest["metadata"][field].as_str().unwrap_or_default();
+    let prefix = stamp_prefix(Gvk::of(manifest).kind, text("namespace"), text("name"));
+    let hash = value_hash(&*manifest);
+    let hash = u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]);
+    if let Some(metadata) = manifest.get_mut("metadata").filter(|it| it.is_object()) {
+        let annotations = &mut metadata["annotations"];
+        if annotations.is_null() || annotations.is_object() {
+            annotations[FEEDBACK_ANNOTATION] = format!("{prefix}{hash:08x}").into();
+        }
+    }
+}
+
+/// Gives a workload's manifest the form that it has both with and without the hub's stamp.
+pub fn unstamp(manifest: &mut Value) {
+    if rules_for(manifest).is_none() {
+        return;
+    }
+    if let Some(Value::Object(metadata)) = manifest.get_mut("metadata") {
+        let is_empty = match metadata.get_mut("annotations") {
+            Some(Value::Object(all)) => {
+                all.remove(FEEDBACK_ANNOTATION);
+                all.is_empty()
+            }
+            other => other.is_some_and(|it| it.is_null()),
+        };
+        if is_empty {
+            metadata.remove("annotations");
+        }
+    }
+}
+
+/// Judges a workload of a `spec`, which is JSON, by its feedback. Returns `None` for any other object.
+pub fn judge(meta: &ManifestResourceMeta, values: &[FeedbackValue], spec: &str) -> Option<Health> {
     let (group, version, kind) = (&*meta.group, &*meta.version, &*meta.kind);
     WORKLOADS
         .iter()
         .find(|it| it.1 == kind && group == "apps")?;
     let (mut object, mut conditions) = (Value::Null, Vec::new());
+    let mut is_old = spec.contains(&stamp_prefix(kind, &meta.namespace, &meta.name));
     for FeedbackValue { name, value } in values {
         let field = name
             .strip_prefix(PREFIX)
@@ -112,11 +151,12 @@ pub fn judge(meta: &ManifestResourceMeta, values: &[FeedbackValue]) -> Option<He
             .map_or_else(|| json!(value.string), Value::from);
         match condition(field) {
             Some((type_, field)) => conditions.push(json!({"type": type_, field: value})),
+            None if field == STAMP => is_old &= !spec.contains(&value.to_string()),
             None if field == CHECK => object["metadata"]["annotations"][HEALTH_ANNOTATION] = value,
             None => *field.split('.').fold(&mut object, |it, step| &mut it[step]) = value,
         }
     }
-    if object.is_null() {
+    if is_old || object.is_null() {
         return Some(Health::progressing("", "its agent has yet to report on it"));
     }
     object["status"]["conditions"] = conditions.into();
@@ -147,6 +187,7 @@ pub fn summarize(all: &[(&ManifestResourceMeta, Health)], conditions: &mut Vec<C
                 meta.kind, meta.namespace, meta.name, cause.text
             )
         }
+        _ if available.status != TRUE => available.message.clone(),
         _ => String::new(),
     };
     let is_progressing = worst.is_some() || available.status != TRUE;
@@ -197,7 +238,7 @@ mod tests {
                 |(it, value)| json!({"name": format!("{PREFIX}.{it}"), "fieldValue": value});
             let all: Value = counts.chain(texts).map(value).collect();
             let all: Vec<FeedbackValue> = serde_json::from_value(all).unwrap();
-            judge(&meta("Deployment"), &all).unwrap()
+            judge(&meta("Deployment"), &all, "").unwrap()
         };
         assert_eq!(judged(1, "NewReplicaSetAvailable"), Health::Succeeded);
         assert!(matches!(
@@ -205,7 +246,31 @@ mod tests {
             Health::Progressing(_)
         ));
         assert!(judged(0, "ProgressDeadlineExceeded").is_failed());
-        assert_ne!(judge(&meta("Deployment"), &[]), Some(Health::Succeeded));
-        assert_eq!(judge(&meta("ReplicaSet"), &[]), None);
+        assert_ne!(judge(&meta("Deployment"), &[], ""), Some(Health::Succeeded));
+        assert_eq!(judge(&meta("ReplicaSet"), &[], ""), None);
+    }
+
+    #[test]
+    fn feedback_counts_only_for_the_manifest_that_it_is_from() {
+        let manifest = |image: &str| {
+            json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {}, "spec": {"image": image}})
+        };
+        let (mut old, mut new) = (manifest("web:1"), manifest("web:2"));
+        stamp(&mut old);
+        stamp(&mut new);
+        let value = |name: &str, text: &Value| {
+            json!({"name": format!("{PREFIX}.{name}"), "fieldValue": {"type": "String", "string": text}})
+        };
+        let values = json!([
+            value(STAMP, &old["metadata"]["annotations"][FEEDBACK_ANNOTATION]),
+            value(CHECK, &json!("ignore")),
+        ]);
+        let values: Vec<FeedbackValue> = serde_json::from_value(values).unwrap();
+        let judged = |spec: &Value| judge(&meta("Deployment"), &values, &spec.to_string());
+        let waiting = Some(Health::progressing("", "its agent has yet to report on it"));
+        assert_eq!(judged(&new), waiting);
+        assert_ne!(judged(&old), waiting);
+        unstamp(&mut new);
+        assert_eq!(new, manifest("web:2"));
     }
 }

@@ -8,6 +8,7 @@ use muster_contract::conditions::notes::LEAVING;
 use muster_contract::consent::key_of;
 use muster_contract::inventory::Item;
 use muster_fleet::blueprint::{RenderError, is_restartable};
+use muster_work::health::by_feedback::unstamp;
 use muster_work::preview::{Manifests, Preview};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -132,7 +133,9 @@ pub(super) fn manifests<'a>(specs: impl IntoIterator<Item = &'a Arc<RawValue>>) 
             _ => Vec::new(),
         }
     };
-    specs.into_iter().flat_map(of_spec).collect()
+    let mut all: Vec<_> = specs.into_iter().flat_map(of_spec).collect();
+    all.iter_mut().for_each(unstamp);
+    all
 }
 
 #[cfg(test)]
