@@ -191,20 +191,30 @@ fn stamp_workloads(spec: &mut Value) {
     let entries = entries.unwrap_or_default();
     let mut configs = ManifestConfigs::new(&entries);
     let manifests = spec.pointer_mut("/workload/manifests");
-    for manifest in manifests.and_then(Value::as_array_mut).into_iter().flatten() {
+    for manifest in manifests
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+    {
         let Some((resource, _)) = by_feedback::rules_for(manifest) else {
             continue;
         };
         let found = configs.find(ObjectId {
             group: "apps",
             resource,
-            namespace: manifest["metadata"]["namespace"].as_str().unwrap_or_default(),
+            namespace: manifest["metadata"]["namespace"]
+                .as_str()
+                .unwrap_or_default(),
             name: manifest["metadata"]["name"].as_str().unwrap_or_default(),
         });
         let is_written_whole = found.is_ok_and(|it| {
-            let options = it.update_strategy.and_then(|it| it.server_side_apply.as_ref());
-            matches!(it.strategy(), UpdateStrategyType::Update | UpdateStrategyType::ServerSideApply)
-                && options.is_none_or(|it| it.ignore_fields.is_empty())
+            let options = it
+                .update_strategy
+                .and_then(|it| it.server_side_apply.as_ref());
+            matches!(
+                it.strategy(),
+                UpdateStrategyType::Update | UpdateStrategyType::ServerSideApply
+            ) && options.is_none_or(|it| it.ignore_fields.is_empty())
         });
         if is_written_whole {
             by_feedback::stamp(manifest);

@@ -53,7 +53,9 @@ pub fn keys(spec: &Value) -> BTreeSet<String> {
 /// with the keys `elsewhere` are in other works of the set.
 pub fn rollback_refusal(old: &Value, new: &Value, elsewhere: &BTreeSet<String>) -> Option<String> {
     let wanted = keys(new);
-    let deletable = manifests(old).iter().filter(|it| !must_stay(it) && !may_be_key(it));
+    let deletable = manifests(old)
+        .iter()
+        .filter(|it| !must_stay(it) && !may_be_key(it));
     let key = deletable
         .map(key_of)
         .find(|it| !wanted.contains(it) && !elsewhere.contains(it))?;

@@ -65,7 +65,9 @@ pub(super) async fn check(
     let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &key.cluster);
     let work = works.get_opt(&key.name).await?;
     let work = work.filter(has_written);
-    let label = work.as_ref().and_then(|it| it.labels().get(TAKE_OVER_LABEL));
+    let label = work
+        .as_ref()
+        .and_then(|it| it.labels().get(TAKE_OVER_LABEL));
     let leaves_takeover = goes_back && label.is_some_and(|it| it == "true");
     let (old, status) = work.map(|it| (it.spec, it.status)).unwrap_or_default();
     let status = status.filter(|_| !goes_back);

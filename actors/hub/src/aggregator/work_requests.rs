@@ -222,7 +222,14 @@ pub(super) async fn send(
             };
             if let Some(rendered) = rendered.as_ref().filter(|_| changes.needs_survey) {
                 let goes_back = template.is_some_and(|it| it.goes_back);
-                Box::pin(survey::check(&client, &key, &owner, &rendered.spec, goes_back)).await?;
+                Box::pin(survey::check(
+                    &client,
+                    &key,
+                    &owner,
+                    &rendered.spec,
+                    goes_back,
+                ))
+                .await?;
             }
             let path = format!("{url}/{}", key.name);
             let request = http::Request::patch(path)

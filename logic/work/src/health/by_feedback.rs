@@ -20,7 +20,12 @@ pub const PREFIX: &str = "muster-health";
 const CHECK: &str = "check";
 /// Stands for the annotation that [`stamp`] writes.
 const STAMP: &str = "stamp";
-const COMMON: [&str; 4] = ["metadata.generation", "status.observedGeneration", CHECK, STAMP];
+const COMMON: [&str; 4] = [
+    "metadata.generation",
+    "status.observedGeneration",
+    CHECK,
+    STAMP,
+];
 /// The resource and the kind of each workload, and the fields that its health depends on.
 const WORKLOADS: [(&str, &str, &[&str]); 3] = [
     (
@@ -252,15 +257,11 @@ mod tests {
 
     #[test]
     fn feedback_counts_only_for_the_manifest_that_it_is_from() {
-        let manifest = |image: &str| {
-            json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {}, "spec": {"image": image}})
-        };
+        let manifest = |image: &str| json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {}, "spec": {"image": image}});
         let (mut old, mut new) = (manifest("web:1"), manifest("web:2"));
         stamp(&mut old);
         stamp(&mut new);
-        let value = |name: &str, text: &Value| {
-            json!({"name": format!("{PREFIX}.{name}"), "fieldValue": {"type": "String", "string": text}})
-        };
+        let value = |name: &str, text: &Value| json!({"name": format!("{PREFIX}.{name}"), "fieldValue": {"type": "String", "string": text}});
         let values = json!([
             value(STAMP, &old["metadata"]["annotations"][FEEDBACK_ANNOTATION]),
             value(CHECK, &json!("ignore")),
