@@ -5,8 +5,8 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
-use jiff::Timestamp;
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_ctl::clock::hub_time;
 use muster_ctl::error::CommandError;
 use muster_ctl::output::print_line;
 use muster_ctl::print;
@@ -123,7 +123,7 @@ impl Question<'_> {
         };
         let set = self.new.map_or(self.old, |it| &it.set);
         let protects_data = diff::protects_data(self.old, set);
-        let time = Timestamp::now();
+        let time = hub_time(&target.access.client).await;
         let plan = match Box::pin(Plan::of_change(target, self.old, self.new)).await {
             Err(error) if terminal.is_none() || protects_data == Some(true) => {
                 if protects_data != Some(false) {

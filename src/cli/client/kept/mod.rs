@@ -7,7 +7,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client};
 use muster_api::work::RawManifestWork;
@@ -245,7 +244,8 @@ impl Selection {
     }
 
     async fn delete(&self, takes_adopted: bool, yes: bool) -> Result<(), CommandError> {
-        let (access, time) = (Access::open(&self.access).await?, Timestamp::now());
+        let access = Access::open(&self.access).await?;
+        let time = hub_time(&access.client).await;
         let listed = self.ask(&access, Action::List, self.clusters.clone());
         let listed = listed.await?;
         let (spared, meant): (Vec<_>, Vec<_>) =
