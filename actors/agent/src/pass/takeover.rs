@@ -3,8 +3,8 @@
 //! The objects that were taken over leave the record as in a rollback, which deletes none of them. All
 //! others stay as they are.
 
-use muster_contract::reasons::{REASON_TAKEOVER_UNDONE, REASON_UNDOING_TAKEOVER};
 use muster_contract::inventory::Inventory;
+use muster_contract::reasons::{REASON_TAKEOVER_UNDONE, REASON_UNDOING_TAKEOVER};
 use muster_work::protection::Origin;
 use muster_work::removal::Cause;
 

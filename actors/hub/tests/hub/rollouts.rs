@@ -389,7 +389,10 @@ async fn holds_of(hub: &Hub, keys: &[&str]) -> serde_json::Map<String, Value> {
     let mut tries = 0;
     loop {
         tries += 1;
-        assert!(tries < 1_000, "the set does not record the pauses of {keys:?}");
+        assert!(
+            tries < 1_000,
+            "the set does not record the pauses of {keys:?}"
+        );
         let set = hub.sets().get("web").await.unwrap();
         let all = set.metadata.annotations.unwrap_or_default();
         let text = all

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use muster_api::ClusterName;
 use muster_api::constants::CATCH_UP_LABEL;
-use muster_contract::annotations::{HANDOVER_LABEL, PART_LABEL, TAKE_OVER_LABEL, UNDO_TAKEOVER_LABEL};
+use muster_contract::annotations::{
+    HANDOVER_LABEL, PART_LABEL, TAKE_OVER_LABEL, UNDO_TAKEOVER_LABEL,
+};
 use muster_contract::wanted::Wanted;
 
 use super::messages::{Failed, Notice, Request, WorkPatch, WorkRequest, WorkWrite, WriteOutcome};
