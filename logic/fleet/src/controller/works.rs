@@ -13,7 +13,7 @@ use super::messages::{Failed, Notice, Request, WorkPatch, WorkRequest, WorkWrite
 use super::state::{Controller, Surroundings};
 use super::work_template::WorkTemplate;
 use crate::blueprint::{Agent, differ_in_rules_only};
-use crate::release::{Move, Provenance, RevisionId};
+use crate::release::{Provenance, RevisionId};
 use crate::replicaset::{Delivery, RemovalCause, RemovalOrder, WorkAction, WorkFacts, WorkKey};
 
 /// Maximum concurrent writes per set. At 5 ms per write this allows 6,400 writes per second, more
@@ -83,7 +83,7 @@ impl Controller {
             mark: delivery.mark,
             goes_back: delivery.is_rollback,
             is_undo: delivery.is_undo,
-            follows_failure: delivery.cause.is_some_and(Move::is_return),
+            follows_failure: delivery.follows_failure,
             hook_event: delivery.hook_event,
             failure: delivery.failure.clone(),
             min_success_time: (compiled.config.checks_health)

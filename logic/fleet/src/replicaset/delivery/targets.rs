@@ -25,6 +25,7 @@ const UNKNOWN_TEMPLATE: &str = "unknown";
 /// What the works of a cluster are made from.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[allow(clippy::struct_excessive_bools, reason = "independent facts")]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Delivery {
     /// The revision that it gets instead of the template.
     pub(crate) earlier: Option<Stored>,
@@ -38,6 +39,8 @@ pub(crate) struct Delivery {
     pub(crate) is_rollback: bool,
     /// Whether a user has brought the revision back.
     pub(crate) is_undo: bool,
+    /// Whether it goes back from a later release, and not from the one that a user has undone.
+    pub(crate) follows_failure: bool,
     /// The hooks that it runs, if it goes back to manifests that it has never had.
     pub(crate) hook_event: Option<&'static str>,
     /// When the release was asked for.
@@ -109,6 +112,8 @@ impl ReplicaSet {
         };
         delivery.is_rollback = delivery.cause.is_some_and(Move::is_return)
             || delivery.is_undo && delivery.cause.is_none() && is_older(work.pin());
+        delivery.follows_failure =
+            delivery.cause.is_some_and(Move::is_return) && work.pin().release > to.number;
         if delivery.cause == Some(Move::Alone) {
             // A retry is by the user's clock, and must not cover the failure that follows it.
             let after_retry =
