@@ -247,7 +247,10 @@ impl State {
                 "statusFeedback": {"values": values}}));
         }
         let conditions = [("Applied", all[0]), ("Available", all[1])];
-        let conditions = conditions.map(|it| condition(it.0, it.1, generation));
+        let mut conditions = conditions.map(|it| condition(it.0, it.1, generation));
+        if all[0] {
+            conditions[0]["reason"] = "AppliedManifestWorkComplete".into();
+        }
         // The conditions of an earlier agent stay.
         let others = items(&work["status"]["conditions"])
             .filter(|it| it["type"] != "Applied" && it["type"] != "Available");

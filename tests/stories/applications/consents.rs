@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
+use serde_json::json;
 
 use super::data::{APPLY, MAP, Site, joined, uid};
 use super::fixture::has;
-use crate::support::bed::EDGE;
+use crate::support::bed::{EDGE, Setup};
 use crate::support::live::LIMIT;
 use crate::support::{Driver, Servers, Story, eventually};
 
@@ -15,6 +16,8 @@ pub(super) fn stories() -> Vec<Story> {
         a_work_that_stays_behind_loses_the_consent_of_its_release,
         a_restore_revives_no_consent,
         turning_the_protection_off_does_not_cover_what_leaves_with_that,
+        a_namespace_goes_with_its_own_unavailable_api_service,
+        a_namespace_that_was_called_kept_stays_when_it_has_become_empty,
     ]
 }
 
@@ -86,4 +89,58 @@ async fn turning_the_protection_off_does_not_cover_what_leaves_with_that(
     let claim = |name| site.live("persistentvolumeclaims", name);
     claim("staying").disappears().await?;
     uid(&claim("leaving")).await.map(drop)
+}
+
+async fn a_namespace_goes_with_its_own_unavailable_api_service(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    // Such an APIService holds up the deletion of every Namespace in its cluster.
+    let setup = Setup {
+        own_cluster: true,
+        ..Setup::default()
+    };
+    let site = Site::start(&servers, setup).await?;
+    let group = site.group();
+    let service = json!({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService",
+        "metadata": {"name": format!("v1.{group}"), "annotations": {"muster.dev/health": "ignore"}},
+        "spec": {"group": group, "version": "v1", "groupPriorityMinimum": 100, "versionPriority": 100,
+            "insecureSkipTLSVerify": true, "service": {"namespace": site.name, "name": "none"}}});
+    let whole = joined(&[MAP, &service.to_string()]);
+    site.exits(0, APPLY, &whole).await?;
+    eventually(LIMIT, "the group to be listed", || async {
+        let groups = site.bed.cluster().rest().get("/apis").await?.ok()?;
+        has(&groups.to_string(), &[&group])
+    })
+    .await?;
+
+    let printed = site.exits(0, "delete SET --timeout 2m", "").await?;
+    ensure!(!printed.contains("keep"), "{printed}");
+    let namespace = site.bed.live("/api/v1/namespaces", &site.name);
+    namespace.disappears().await
+}
+
+async fn a_namespace_that_was_called_kept_stays_when_it_has_become_empty(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let site = Site::start(&servers, Driver::Kube).await?;
+    let name = format!("{}-extra", site.name);
+    let extra = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
+    let whole = joined(&[MAP, &extra.to_string()]);
+    site.exits(0, APPLY, &whole).await?;
+    let maps = format!("/api/v1/namespaces/{name}/configmaps");
+    let (theirs, object) = (
+        site.bed.live(&maps, "theirs"),
+        json!({"metadata": {"name": "theirs"}}),
+    );
+    theirs.create(&object).await?;
+
+    site.exits(0, "rollout pause SET", "").await?;
+    let printed = site.exits(0, "apply SET -f -", MAP).await?;
+    has(&printed, &["-extra: keep"])?;
+    theirs.delete().await?;
+    site.exits(0, "rollout resume SET", "").await?;
+    site.has_kept(&["NAME-extra ManifestRemoved"]).await?;
+    uid(&site.bed.live("/api/v1/namespaces", &name))
+        .await
+        .map(drop)
 }

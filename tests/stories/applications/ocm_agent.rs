@@ -35,6 +35,8 @@ pub(super) fn stories() -> Vec<Story> {
         going_back_deletes_nothing_that_was_taken_over,
         a_key_moves_between_the_works_of_its_set,
         a_release_succeeds_after_a_switch_back,
+        a_switch_back_brings_the_orphaning_rules_into_force,
+        a_release_is_judged_after_a_switch_there_and_back,
     ]
 }
 
@@ -392,4 +394,41 @@ async fn a_release_succeeds_after_a_switch_back(servers: Arc<Servers>) -> Result
     app.apply(WAIT, &release("web:1")).await?;
     let (app, _agent) = switch(app).await?;
     app.apply(WAIT, &release("web:2")).await
+}
+
+async fn a_switch_back_brings_the_orphaning_rules_into_force(servers: Arc<Servers>) -> Result<()> {
+    let app = App::start(&servers).await?;
+    let data = annotated(claim("data"), "muster.dev/health", "ignore");
+    app.apply(WAIT, &[config_map("own", ""), data]).await?;
+    let (app, _agent) = switch(app).await?;
+    // An agent that may only read leaves the work as the owner of the claim.
+    let writes = |it: &Value| {
+        it["metadata"]["annotations"]["muster.dev/safeguard"] == "DeleteOption"
+            && it["status"]["conditions"][0]["observedGeneration"] == it["metadata"]["generation"]
+    };
+    app.works("let the agent write", |all| all.iter().all(writes))
+        .await?;
+    has(
+        &app.bed.exits(0, "delete app --dry-run", "").await?,
+        &["/data: keep"],
+    )
+}
+
+async fn a_release_is_judged_after_a_switch_there_and_back(servers: Arc<Servers>) -> Result<()> {
+    let (mut app, agent) = start(&servers).await?;
+    app.apply(WAIT, &[deployment("web", "web:1")]).await?;
+    drop(agent);
+    app.bed.start_agent(EDGE).await?;
+    let is_ours = |it: &Value| it["status"].to_string().contains("AnnotationsFollowed");
+    app.works("have muster's agent", |all| all.iter().all(is_ours))
+        .await?;
+    let (app, _agent) = switch(app).await?;
+    let mut bad = deployment("web", "web:2");
+    bad["spec"]["minReadySeconds"] = 500.into();
+    app.apply("", &[bad]).await?;
+    eventually(LIMIT, "the Deployment to be named", || async {
+        let set = app.bed.kubectl("get mwrs app -o json", "").await?;
+        has(&set, &[&format!("Deployment {}/web", app.namespace)])
+    })
+    .await
 }
