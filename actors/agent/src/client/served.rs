@@ -64,8 +64,8 @@ pub(crate) struct ServedType {
 pub(crate) struct ServedTypes {
     /// Each in its preferred version.
     pub(crate) all: Vec<ServedType>,
-    /// The groups that have not answered. The core group stands for the list of groups, too.
-    pub(crate) silent_groups: Vec<String>,
+    /// The groups and versions that have not answered. The core group stands for the list of groups, too.
+    pub(crate) silent: Vec<(String, String)>,
 }
 
 /// Discovers the types of the groups that are `wanted`.
@@ -77,9 +77,9 @@ pub(crate) async fn types(
         get::<APIGroupList>(calls, "", "apis").await?,
         ServedTypes::default(),
     );
-    types
-        .silent_groups
-        .extend(groups.is_none().then(String::new));
+    if groups.is_none() {
+        types.silent.push((String::new(), String::new()));
+    }
     let mut versions = vec![(String::new(), "v1".to_owned())];
     for group in groups.unwrap_or_default().groups {
         let all = group.preferred_version.into_iter().chain(group.versions);
@@ -96,7 +96,7 @@ pub(crate) async fn types(
             Ok(list) => list.unwrap_or_default(),
             Err(error) if error.is_unreachable() => return Err(error),
             Err(_) => {
-                types.silent_groups.push(group);
+                types.silent.push((group, version));
                 continue;
             }
         };

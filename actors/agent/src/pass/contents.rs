@@ -98,20 +98,23 @@ impl Found {
 }
 
 /// Lists what is inside a Namespace or CRD. Unless `is_thorough`, a Namespace is only searched for the
-/// [`VALUABLE`] types, because finding all takes a request for each type of the cluster.
+/// [`VALUABLE`] types, because finding all takes a request for each type of the cluster. The APIServices
+/// with the names in `withdrawn` go before the Namespace, so their silence hides nothing that goes with it.
 pub(super) async fn inside(
     spoke: &Spoke,
     id: ObjectId<'_>,
     live: &Value,
     is_thorough: bool,
+    withdrawn: &[String],
 ) -> Result<Found, ApiError> {
+    let stays = |group: &str, version: &str| !withdrawn.contains(&format!("{version}.{group}"));
     let (mut found, mut types, mut namespace) = (Found::default(), Vec::new(), "");
     if is_namespace(id) {
         namespace = id.name;
         types = VALUABLE.map(|it| ListedType::new(it.0, "v1", it.1)).into();
         if is_thorough {
             let served = spoke.types(|_| true).await?;
-            found.is_partial = !served.silent_groups.is_empty();
+            found.is_partial = served.silent.iter().any(|it| stays(&it.0, &it.1));
             let namespaced = served.all.into_iter().filter(|it| it.is_namespaced);
             let others = namespaced.map(|it| it.listed);
             types.extend(others.filter(|it| !is_valuable(it)));
@@ -135,7 +138,7 @@ pub(super) async fn inside(
         let mut objects: Vec<Value> = match listed {
             Err(error) if error.is_not_found() => continue,
             Err(error) if error.is_forbidden() || !is_valuable(type_) && is_thorough => {
-                found.is_partial = true;
+                found.is_partial |= !is_namespace(id) || stays(&type_.group, &type_.version);
                 continue;
             }
             listed => listed?,

@@ -139,7 +139,7 @@ impl Surveys {
             None => spoke.types(is_custom).await?,
         };
         let served = self.types.insert(served);
-        gaps.groups = served.silent_groups.iter().cloned().collect();
+        gaps.groups = served.silent.iter().map(|it| it.0.clone()).collect();
         let built_in = [
             ("", "namespaces"),
             ("", "persistentvolumes"),

@@ -124,6 +124,8 @@ pub(crate) struct Judge<'a> {
     surveys: Surveys,
     volumes: Volumes,
     keys: KeySearch,
+    /// The names of the APIServices that this removal deletes.
+    withdrawn: Vec<String>,
     /// The UIDs of the objects that are still there, and that a yes to this removal deletes.
     pub(crate) going: HashSet<String>,
     /// The objects that stay, and so keep their containers.
@@ -141,6 +143,7 @@ impl<'a> Judge<'a> {
             surveys: Surveys::default(),
             volumes: Volumes::default(),
             keys: KeySearch::default(),
+            withdrawn: Vec::new(),
             going: HashSet::new(),
             kept: Vec::new(),
         }
@@ -179,6 +182,11 @@ impl<'a> Judge<'a> {
         let mut found = Found::default();
         let findings = Box::pin(self.inspect(resource, live, candidate, &mut found)).await?;
         let removal = candidate.decide(&findings);
+        if (id.group, id.resource) == ("apiregistration.k8s.io", "apiservices")
+            && matches!(removal, Removal::Delete(_))
+        {
+            self.withdrawn.push(id.name.to_owned());
+        }
         if let (Remover::Set { .. }, Removal::Release(Keep::NoConsent, _)) =
             (self.remover, &removal)
         {
@@ -215,7 +223,7 @@ impl<'a> Judge<'a> {
         if findings.is_denied || findings.occupant.is_some() {
             return Ok(findings);
         }
-        *found = inside(&env.spoke, id, live, is_careful).await?;
+        *found = inside(&env.spoke, id, live, is_careful, &self.withdrawn).await?;
         findings.occupant = self.guarded(found, is_protected);
         if is_careful {
             let of_work = self.drop_transient(found).await?;
@@ -453,7 +461,7 @@ impl<'a> Judge<'a> {
             Err(error) if error.is_forbidden() => (target.id(), container.object.clone()),
             Err(error) => return Err(error),
         };
-        let contents = inside(spoke, id, &live, true).await?;
+        let contents = inside(spoke, id, &live, true, &self.withdrawn).await?;
         let tenant = self.tenant_of(Container { id, live: &live }).await?;
         if let Some(occupant) = tenant.or_else(|| self.guarded(&contents, true)) {
             return Ok(Some(occupant));
@@ -495,11 +503,13 @@ impl<'a> Judge<'a> {
 
     /// Drops the objects that do not stay by themselves. Returns one that a work has yet to remove.
     async fn drop_transient(&mut self, found: &mut Found) -> Result<Option<Occupant>, ApiError> {
-        let mut of_work = None;
+        let (mut of_work, is_preview) = (None, matches!(self.remover, Remover::Set { .. }));
         for (resource, objects) in &mut found.objects {
             for object in std::mem::take(objects) {
                 match self.owners.ancestry(&self.env.spoke, &object).await?.fate {
                     Fate::Collected => {}
+                    // A yes deletes it first, as it does the resources of a CRD.
+                    Fate::Stays if is_preview && self.going.contains(uid_of(&object)) => {}
                     Fate::OfWork => {
                         let name = name_of(&object);
                         of_work.get_or_insert_with(|| format!("it contains {resource} {name}"));
