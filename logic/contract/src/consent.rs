@@ -24,7 +24,7 @@ pub enum Scope {
     Cleanup,
 }
 
-/// The data that may be deleted.
+/// The data that may be deleted, and the objects that must stay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Consent {
     /// For which change.
@@ -32,6 +32,9 @@ pub struct Consent {
     /// When the objects were listed. Nothing that is younger was among them.
     pub time: Timestamp,
     objects: BTreeSet<Digest>,
+    /// The objects that the same list has called kept.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    kept: BTreeSet<Digest>,
 }
 
 /// Names an object in a consent, as `Kind.group namespace/name`.
@@ -59,7 +62,27 @@ impl Consent {
             scope,
             time,
             objects,
+            kept: BTreeSet::new(),
         }
+    }
+
+    /// Adds the objects with these keys as ones that must stay, as far as there is room.
+    #[must_use]
+    pub fn keeping<'a>(mut self, keys: impl IntoIterator<Item = &'a String>) -> Self {
+        let room = MAX_OBJECTS.saturating_sub(self.objects.len());
+        self.kept = keys.into_iter().take(room).map(Digest::of).collect();
+        self
+    }
+
+    /// Returns what is left once the yes has expired: the objects that must stay, if there are any.
+    pub fn expired(mut self) -> Option<Self> {
+        self.objects.clear();
+        (!self.kept.is_empty()).then_some(self)
+    }
+
+    /// Returns whether an object must stay, whatever has changed in its cluster since the list.
+    pub fn keeps(&self, live: &Value) -> bool {
+        self.kept.contains(&Digest::of(&key_of(live)))
     }
 
     /// Reads an annotation. A malformed one agrees to nothing.

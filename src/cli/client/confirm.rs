@@ -5,7 +5,9 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
+use jiff::Timestamp;
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_contract::consent::MAX_OBJECTS;
 use muster_ctl::clock::hub_time;
 use muster_ctl::error::CommandError;
 use muster_ctl::output::print_line;
@@ -103,7 +105,7 @@ pub(super) struct Question<'a> {
 /// What a user has agreed to.
 #[derive(Debug, Default)]
 pub(super) struct Answer {
-    /// The annotation with the consent, if data would go.
+    /// The annotation with the consent, if data would go or objects were called kept.
     pub(super) consent: Option<String>,
     /// Whether the set may leave the clusters that it no longer selects.
     pub(super) may_leave: bool,
@@ -189,7 +191,11 @@ impl Question<'_> {
             }
         }
         if is_protected {
-            self.name_kept(previews, answer.consent.is_some())?;
+            let has_consent = answer.consent.is_some();
+            self.name_kept(&mut previews, has_consent)?;
+            if let Some(whole) = self.with_kept(&plan, &previews, time, has_consent) {
+                answer.consent = Some(whole);
+            }
         }
         Ok(answer)
     }
@@ -233,25 +239,56 @@ impl Question<'_> {
     ) -> BTreeMap<String, Listed> {
         let with_data = previews.iter().filter(|it| !it.1.data.is_empty());
         let listed = with_data.map(|(cluster, preview)| {
-            let change = match plan.leaves(cluster) {
-                _ if self.new.is_none() => Change::Deletion,
-                true => Change::Deselection,
-                false => Change::Pruning,
-            };
             let objects = preview.consent_keys();
-            (cluster.clone(), Listed { change, objects })
+            (cluster.clone(), self.entry(plan, cluster, objects))
         });
         listed.collect()
     }
 
+    fn entry(&self, plan: &Plan, cluster: &str, objects: BTreeSet<String>) -> Listed {
+        let change = match plan.leaves(cluster) {
+            _ if self.new.is_none() => Change::Deletion,
+            true => Change::Deselection,
+            false => Change::Pruning,
+        };
+        Listed {
+            change,
+            objects,
+            kept: Vec::new(),
+        }
+    }
+
+    /// Returns the annotation that also binds the agents to what was called kept, if that fits.
+    fn with_kept(
+        &self,
+        plan: &Plan,
+        previews: &BTreeMap<String, Preview>,
+        time: Timestamp,
+        has_consent: bool,
+    ) -> Option<String> {
+        let mut all = self.listed(plan, previews);
+        all.retain(|_, _| has_consent);
+        for (cluster, preview) in previews {
+            let kept = promised(preview);
+            if !kept.is_empty() {
+                let empty = || self.entry(plan, cluster, BTreeSet::new());
+                all.entry(cluster.clone()).or_insert_with(empty).kept = kept;
+            }
+        }
+        if all.is_empty() {
+            return None;
+        }
+        SetConsent::annotation(self.generation, time, all).ok()
+    }
+
     fn name_kept(
         &self,
-        mut previews: BTreeMap<String, Preview>,
+        previews: &mut BTreeMap<String, Preview>,
         has_consent: bool,
     ) -> Result<(), CommandError> {
         if !has_consent {
             let lost = |it: &Preview, name: &str| it.ignores_protection && it.data.contains(name);
-            if let Some(lost) = report(&previews, lost) {
+            if let Some(lost) = report(previews, lost) {
                 return Err(self.target.refused(format_args!(
                     "the agents of these clusters cannot keep this data, so nothing was changed:\n{lost}\n\
                      add --yes to delete it, or replace those agents with muster's"
@@ -261,7 +298,7 @@ impl Question<'_> {
                 preview.keep_data();
             }
         }
-        if let Some(kept) = report(&previews, |it, name| it.kept.contains(name)) {
+        if let Some(kept) = report(previews, |it, name| it.kept.contains(name)) {
             let Target { access, name } = self.target;
             print::note(format_args!(
                 "keeping these objects:\n{kept}\nto delete them: muster kept delete {name} -n {}",
@@ -274,6 +311,22 @@ impl Question<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the objects that a preview calls kept without a condition, Namespaces first. It leaves out
+/// claims and volumes, which go only if a consent names them.
+fn promised(preview: &Preview) -> Vec<String> {
+    let is_storage = |key: &str| {
+        matches!(
+            key.split_once(' '),
+            Some(("PersistentVolume" | "PersistentVolumeClaim", _))
+        )
+    };
+    let mut kept: Vec<String> = preview.kept.iter().cloned().collect();
+    kept.retain(|it| !preview.doubts.contains_key(it) && !is_storage(it));
+    kept.sort_by_key(|it| !it.starts_with("Namespace "));
+    kept.truncate(MAX_OBJECTS);
+    kept
 }
 
 /// Returns whether a set has the option that an unfinished `delete --orphan` leaves in it.

@@ -116,6 +116,8 @@ pub enum Keep {
     NoConsent,
     /// It holds data, and its work has neither a set nor a delete option.
     NoDeleteOption,
+    /// The command that removes it has called it kept, for a reason that has ended since.
+    Promised,
     /// The work's executor may not delete it.
     Denied,
     /// It is the key to a claim that stays. The text names the claim.
@@ -150,6 +152,7 @@ impl fmt::Display for Keep {
             Self::NoDeleteOption => {
                 f.write_str("it holds data, and no deleteOption of the work says to delete that")
             }
+            Self::Promised => f.write_str("the command that removed it has listed it as kept"),
             Self::Denied => f.write_str("the executor may not delete it"),
             Self::Key(what) | Self::Occupied(what) => f.write_str(what),
         }
@@ -407,7 +410,8 @@ impl Candidate<'_> {
         let uid = facts.live["metadata"]["uid"].clone();
         let orphans = cause == Cause::Recreated
             && (facts.id.group, facts.id.resource) == ("apps", "statefulsets");
-        let deletion = Removal::Delete(Permit {
+        let consent = facts.consent.filter(|it| Some(it.scope) == cause.scope());
+        let permit = Permit {
             cause,
             uid,
             orphans,
@@ -416,7 +420,12 @@ impl Candidate<'_> {
             } else {
                 findings.keys.clone()
             },
-        });
+        };
+        let deletion = if consent.is_some_and(|it| it.keeps(facts.live)) {
+            facts.release(Keep::Promised)
+        } else {
+            Removal::Delete(permit)
+        };
         if let Some(why) = &findings.locked {
             return facts.release(Keep::Key(why.clone()));
         }
@@ -447,7 +456,6 @@ impl Candidate<'_> {
             }
             None => {
                 let newest = created_at(facts.live).max(contents.newest);
-                let consent = facts.consent.filter(|it| Some(it.scope) == cause.scope());
                 if consent.is_some_and(|it| it.covers(facts.live, newest)) {
                     return deletion;
                 }

@@ -96,6 +96,24 @@ fn released(why: Keep) -> Removal {
 }
 
 #[test]
+fn an_object_that_a_command_has_called_kept_stays_in_that_change() {
+    let extra = json!({"name": "a", "annotations": {ORIGIN_ANNOTATION: CREATED}});
+    let key = key_of(&live(&extra));
+    for (scope, expected) in [
+        (Scope::Deletion, released(Keep::Promised)),
+        (Scope::Pruning, deletion(Cause::WorkDeleted)),
+    ] {
+        let consent =
+            Consent::new(scope, Timestamp::UNIX_EPOCH, &BTreeSet::<String>::new()).keeping([&key]);
+        let findings = Findings::default();
+        assert_eq!(
+            decided_with(2, &extra, &findings, Some(&consent), |_| {}),
+            expected
+        );
+    }
+}
+
+#[test]
 fn an_object_is_deleted_only_if_it_is_ours_alone() {
     let plan = |extra: Value| decided(0, &extra, |_| {});
     let (own, other) = (owner("1").reference(), owner("2").reference());

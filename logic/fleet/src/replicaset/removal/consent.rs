@@ -40,6 +40,9 @@ pub struct Listed {
     pub change: Change,
     /// The [keys](muster_contract::consent::object_key) of the objects.
     pub objects: BTreeSet<String>,
+    /// The keys of the objects that it has called kept. They need no yes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,8 +140,8 @@ impl SetConsent {
     }
 
     fn for_work(&self, cluster: &str, change: Change, scope: Scope) -> Option<Consent> {
-        let grant = self.grant(cluster, change)?;
-        Some(Consent::new(scope, self.time, &grant.listed.objects))
+        let listed = &self.grant(cluster, change)?.listed;
+        Some(Consent::new(scope, self.time, &listed.objects).keeping(&listed.kept))
     }
 
     /// Returns the consent for a work that gets the set's own template.
@@ -150,11 +153,16 @@ impl SetConsent {
         let is_recent = now.duration_since(self.time) < LEAVING_TIME;
         let change = match cause {
             RemovalCause::PartRemoved => Change::Pruning,
-            RemovalCause::ClusterDeselected if is_recent => Change::Deselection,
-            RemovalCause::SetDeleted if is_recent => Change::Deletion,
+            RemovalCause::ClusterDeselected => Change::Deselection,
+            RemovalCause::SetDeleted => Change::Deletion,
             _ => return None,
         };
-        self.for_work(cluster, change, Scope::Deletion)
+        let consent = self.for_work(cluster, change, Scope::Deletion)?;
+        if is_recent || change == Change::Pruning {
+            Some(consent)
+        } else {
+            consent.expired()
+        }
     }
 }
 
@@ -204,7 +212,15 @@ mod tests {
 
     fn consent(change: Change, generation: i64) -> Option<SetConsent> {
         let objects = ["PersistentVolumeClaim shop/data".to_owned()].into();
-        let listed = [("a".to_owned(), Listed { change, objects })].into();
+        let listed = [(
+            "a".to_owned(),
+            Listed {
+                change,
+                objects,
+                kept: Vec::new(),
+            },
+        )]
+        .into();
         let text = SetConsent::annotation(2, TIME, listed).unwrap();
         let set = json!({"generation": generation, "annotations": {CONSENT_ANNOTATION: text}});
         SetConsent::read(&serde_json::from_value(set).unwrap())
@@ -237,11 +253,32 @@ mod tests {
     }
 
     #[test]
+    fn what_was_called_kept_outlasts_the_yes() {
+        let object =
+            |kind: &str| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "a"}});
+        let listed = Listed {
+            change: Change::Deletion,
+            objects: ["PersistentVolume a".to_owned()].into(),
+            kept: vec!["Namespace a".to_owned()],
+        };
+        let text = SetConsent::annotation(1, TIME, [("a".to_owned(), listed)].into()).unwrap();
+        let consent: SetConsent = serde_json::from_str(&text).unwrap();
+        for (now, is_covered) in [(TIME, true), (TIME + LEAVING_TIME, false)] {
+            let given = consent.to_delete("a", RemovalCause::SetDeleted, now);
+            let given = Consent::parse(&given.unwrap().to_string()).unwrap();
+            assert_eq!(given.covers(&object("PersistentVolume"), None), is_covered);
+            assert!(given.keeps(&object("Namespace")));
+            assert!(!given.covers(&object("Namespace"), None));
+        }
+    }
+
+    #[test]
     fn a_consent_beyond_its_limits_is_refused() {
         let listed = |objects: usize, clusters: usize| {
             let listed = Listed {
                 change: Change::Pruning,
                 objects: (0..objects).map(|it| it.to_string()).collect(),
+                kept: Vec::new(),
             };
             let all = (0..clusters).map(|it| (format!("shop-{it:05}"), listed.clone()));
             SetConsent::annotation(1, TIME, all.collect())

@@ -458,6 +458,7 @@ fn a_work_has_a_consent_only_while_its_set_gives_that() {
     let listed = Listed {
         change: Change::Pruning,
         objects: ["PersistentVolumeClaim a/b".to_owned()].into(),
+        kept: Vec::new(),
     };
     let listed = ["c1", "c2"].map(|it| (it.to_owned(), listed.clone()));
     let text = SetConsent::annotation(1, Timestamp::UNIX_EPOCH, listed.into()).unwrap();
