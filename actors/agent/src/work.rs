@@ -24,7 +24,6 @@ use muster_contract::annotations::{
     SET_GENERATION_ANNOTATION, TEMPLATE_ANNOTATION, UNDO_AFTER_FAILURE, UNDO_ANNOTATION,
     UNDO_TAKEOVER_LABEL, WANTED_ANNOTATION,
 };
-use muster_contract::conditions::notes::EXTENSIONS;
 use muster_contract::consent::Consent;
 use muster_contract::extensions;
 use muster_contract::freeze::{FROZEN_UNTIL_ANNOTATION, WorkFreeze};
@@ -267,8 +266,8 @@ impl Work {
 
     /// Tells the hub which annotations of its manifests this agent follows.
     pub(crate) fn report_extensions(&self, status: &mut ManifestWorkStatus, now: Timestamp) {
-        let followed = extensions::followed(&self.spec, &self.labels);
-        EXTENSIONS.set(&mut status.conditions, &followed, self.generation, now);
+        let conditions = &mut status.conditions;
+        extensions::report(&self.spec, &self.labels, conditions, self.generation, now);
     }
 
     /// Returns whether it is known to have arrived with the labels that it has on the hub.

@@ -181,14 +181,16 @@ impl OwnedWork {
             && safeguard::was_ignored(labels, conditions);
         let needed_safeguard =
             safeguard.map(|it| it.needed(labels, conditions, generation, has_other_agent));
-        if has_other_agent {
+        // Right after a switch back, the report of muster's agent still holds.
+        let has_other_report = has_other_agent && !safeguard::has_own_report(conditions);
+        if has_other_report {
             safeguard::drop_leftovers(&mut work.status.conditions);
         }
         let mut has_workloads = false;
-        if has_other_agent && safeguard == Some(Safeguard::ReadOnly) {
+        if has_other_report && safeguard == Some(Safeguard::ReadOnly) {
             // That agent has only read the objects.
             work.status = StatusView::default();
-        } else if has_other_agent && spec.contains(by_feedback::PREFIX) {
+        } else if has_other_report && spec.contains(by_feedback::PREFIX) {
             has_workloads = work.status.judge_by_feedback(spec);
         }
         let conditions = &work.status.conditions;

@@ -12,9 +12,11 @@ use crate::annotations::{
 use crate::conditions::notes::EXTENSIONS;
 use crate::entries::{STAND_INS_MARKER, has_health_rules};
 use crate::parts::Header;
+use crate::reasons::REASON_APPLIED_WITH_EXTENSIONS;
+use jiff::Timestamp;
 use muster_api::Condition;
 use muster_api::conditions::is_true_for;
-use muster_api::constants::WORK_APPLIED;
+use muster_api::constants::{APPLIED_MANIFEST_WORK_COMPLETE, WORK_APPLIED};
 
 /// Helm's annotation, whose value `keep` keeps an object.
 pub const HELM_POLICY_ANNOTATION: &str = "helm.sh/resource-policy";
@@ -77,13 +79,38 @@ fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
 }
 
 /// Returns the message of [`EXTENSIONS`] for a work.
-pub fn followed(spec: &str, labels: &BTreeMap<String, String>) -> String {
+fn followed(spec: &str, labels: &BTreeMap<String, String>) -> String {
     let mut all = used(spec, labels);
     // One dialect carries no labels. The hub must still learn that this agent has done more than read.
     let has_text = |text: &str| spec.contains(&format!("\"{text}\""));
     let others_read = has_text(STAND_INS_MARKER.1) && has_text("ReadOnly");
     all.extend((is_protected(labels) || others_read).then_some(STAND_INS));
     all.join(SEPARATOR)
+}
+
+fn names(message: &str, key: &str) -> bool {
+    message.split(SEPARATOR).any(|it| it == key)
+}
+
+fn has_ocms_reason(condition: &Condition) -> bool {
+    condition.type_ == WORK_APPLIED && condition.reason == APPLIED_MANIFEST_WORK_COMPLETE
+}
+
+/// Adds to the conditions of a work which extensions muster's agent has followed.
+pub fn report(
+    spec: &str,
+    labels: &BTreeMap<String, String>,
+    conditions: &mut Vec<Condition>,
+    generation: i64,
+    now: Timestamp,
+) {
+    let message = followed(spec, labels);
+    EXTENSIONS.set(conditions, &message, generation, now);
+    if names(&message, STAND_INS)
+        && let Some(applied) = conditions.iter_mut().find(|it| has_ocms_reason(it))
+    {
+        REASON_APPLIED_WITH_EXTENSIONS.clone_into(&mut applied.reason);
+    }
 }
 
 /// Names the annotations that a work's agent has ignored when it applied this generation, and for which
@@ -104,20 +131,35 @@ pub fn ignored(
     (!ignored.is_empty()).then(|| ignored.join(SEPARATOR))
 }
 
-/// Returns whether an agent has said that it follows one of them in this generation.
+/// Returns whether an agent has said that it follows one of them in this generation, and OCM's
+/// agent has not taken its place since.
 pub(crate) fn follows(key: &str, conditions: &[Condition], generation: i64) -> bool {
     let note = EXTENSIONS.find(conditions);
     let note = note.filter(|it| it.observed_generation == Some(generation));
-    note.is_some_and(|note| note.message.split(SEPARATOR).any(|it| it == key))
+    note.is_some_and(|note| {
+        let is_replaced = names(&note.message, STAND_INS) && conditions.iter().any(has_ocms_reason);
+        names(&note.message, key) && !is_replaced
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use jiff::Timestamp;
     use serde_json::json;
 
     use super::*;
     use crate::conditions::{Status, new};
+
+    #[test]
+    fn a_report_ends_when_ocms_agent_applies_the_same_generation() {
+        let labels = [(PROTECT_DATA_LABEL.to_owned(), "true".to_owned())].into();
+        let (now, reason) = (Timestamp::UNIX_EPOCH, APPLIED_MANIFEST_WORK_COMPLETE);
+        let applied = new(WORK_APPLIED, Status::True, reason, "", Some(1), now);
+        let mut all = vec![applied.clone()];
+        report("{}", &labels, &mut all, 1, now);
+        assert!(follows(PROTECT_DATA_LABEL, &all, 1));
+        all[0] = applied;
+        assert!(!follows(PROTECT_DATA_LABEL, &all, 1));
+    }
 
     #[test]
     fn an_annotation_is_ignored_unless_the_agent_names_it_at_this_generation() {

@@ -14,6 +14,10 @@ pub const CONDITION_RULES_REFUSED: &str = "ConditionRulesRefused";
 pub const STATUS_NOT_SENDABLE: &str = "StatusNotSendable";
 /// The reason of conditions from the health rules.
 pub const HEALTH_EVALUATED: &str = "HealthEvaluated";
+/// Applied is True: muster's agent has applied a work that has stand-ins for other agents.
+///
+/// Differs from upstream, whose agent puts its own reason back. That shows the hub a switch of agents.
+pub const REASON_APPLIED_WITH_EXTENSIONS: &str = "AppliedWithExtensions";
 /// Applied is Unknown: a hook has not finished.
 pub const REASON_WAITING_FOR_HOOK: &str = "WaitingForHook";
 /// Applied is False: the manifest would replace the values of a Secret that data needs.

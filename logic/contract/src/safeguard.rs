@@ -96,6 +96,14 @@ pub fn was_ignored(labels: &BTreeMap<String, String>, conditions: &[Condition]) 
     })
 }
 
+/// Returns whether muster's agent has reported on the generation that was applied last.
+pub fn has_own_report(conditions: &[Condition]) -> bool {
+    let both = EXTENSIONS
+        .find(conditions)
+        .zip(find(conditions, WORK_APPLIED));
+    both.is_some_and(|(note, applied)| note.observed_generation == applied.observed_generation)
+}
+
 /// Removes what muster's agent has reported from the conditions of a work that another agent has
 /// [applied since](was_ignored). That agent neither updates nor removes it.
 pub fn drop_leftovers(conditions: &mut Vec<Condition>) {

@@ -33,7 +33,7 @@ async fn the_applications_of_a_revoked_cluster_keep_running(
     eventually(LIMIT, "the new work", || async {
         let applied = "get manifestworks -n edge -o jsonpath={..status.conditions[*].reason}";
         let reasons = bed.kubectl(applied, "").await?;
-        ensure!(reasons.contains("AppliedManifestWorkComplete"), "{reasons}");
+        ensure!(reasons.contains("AppliedWithExtensions"), "{reasons}");
         Ok(())
     })
     .await?;

@@ -63,9 +63,12 @@ impl ReplicaSet {
             (own.or_else(|| self.first_work(&key.cluster))).and_then(|it| it.needed_safeguard);
         // Another agent gets the survey and the request for feedback once it has shown itself.
         let reads_first = self.is_guarded() || self.policy.checks_health;
+        // muster's agent has taken the place of another, which may be back before this write arrives.
+        let has_switched = own
+            .is_some_and(|it| it.safeguard == Some(Safeguard::DeleteOption) && !it.has_other_agent);
         (self.is_protected()).then(|| match needed {
             Some(Safeguard::Label) => Safeguard::Label,
-            _ if own.is_none() && reads_first => Safeguard::ReadOnly,
+            _ if (own.is_none() || has_switched) && reads_first => Safeguard::ReadOnly,
             _ => needed.unwrap_or(Safeguard::DeleteOption),
         })
     }
