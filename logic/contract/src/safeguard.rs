@@ -112,7 +112,35 @@ pub fn drop_leftovers(conditions: &mut Vec<Condition>) {
     }
 }
 
-/// Returns the keys of the objects in a work's status that its orphaning rules keep on the cluster.
+/// Returns whether another agent has taken a work from muster's, and has yet to act on its orphaning rules.
+pub fn awaits_orphaning(
+    safeguard: Option<Safeguard>,
+    labels: &BTreeMap<String, String>,
+    conditions: &[Condition],
+    generation: i64,
+) -> bool {
+    let applied = find(conditions, WORK_APPLIED).and_then(|it| it.observed_generation);
+    was_ignored(labels, conditions)
+        && EXTENSIONS.find(conditions).is_some()
+        && (safeguard == Some(Safeguard::ReadOnly)
+            || has_own_report(conditions) && applied != Some(generation))
+}
+
+/// The kinds that a rule names for certain, even before a status has the object: group, resource and kind.
+const KNOWN_KINDS: [(&str, &str, &str); 6] = [
+    ("", "namespaces", "Namespace"),
+    ("", "persistentvolumeclaims", "PersistentVolumeClaim"),
+    ("", "persistentvolumes", "PersistentVolume"),
+    ("", "secrets", "Secret"),
+    ("apps", "statefulsets", "StatefulSet"),
+    (
+        "apiextensions.k8s.io",
+        "customresourcedefinitions",
+        "CustomResourceDefinition",
+    ),
+];
+
+/// Returns the keys of the objects that the orphaning rules of a work keep on the cluster.
 pub fn orphaned(option: Option<&DeleteOption>, status: &ManifestWorkStatus) -> BTreeSet<String> {
     let option =
         option.filter(|it| it.propagation_policy == DeletePropagationPolicyType::SelectivelyOrphan);
@@ -139,5 +167,36 @@ pub fn orphaned(option: Option<&DeleteOption>, status: &ManifestWorkStatus) -> B
         };
         object_key(gvk, &it.namespace, &it.name)
     });
-    keys.collect()
+    let known = rules
+        .iter()
+        .filter_map(|&[group, resource, namespace, name]| {
+            let mut kinds = KNOWN_KINDS.into_iter();
+            let (group, _, kind) =
+                kinds.find(|it| (it.0, it.1) == (group.as_str(), resource.as_str()))?;
+            let gvk = Gvk {
+                group,
+                version: "v1",
+                kind,
+            };
+            Some(object_key(gvk, namespace, name))
+        });
+    keys.chain(known).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_rule_keeps_a_claim_that_the_status_has_yet_to_show() {
+        let rule = |group: &str, resource: &str| json!({"group": group, "resource": resource, "namespace": "shop", "name": "data"});
+        let rules = [rule("", "persistentvolumeclaims"), rule("a.org", "guesses")];
+        let option = json!({"propagationPolicy": "SelectivelyOrphan",
+            "selectivelyOrphans": {"orphaningRules": rules}});
+        let option: DeleteOption = serde_json::from_value(option).unwrap();
+        let keys = orphaned(Some(&option), &ManifestWorkStatus::default());
+        assert_eq!(Vec::from_iter(keys), ["PersistentVolumeClaim shop/data"]);
+    }
 }

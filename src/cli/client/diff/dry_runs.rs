@@ -329,6 +329,9 @@ impl<'a> DryRuns<'a> {
             preview.ignores_protection = true;
             preview.keep_orphaned(orphaned, &contents.new);
         }
+        if preview.ignores_protection {
+            preview.keep_orphaned(&sides.unreported, &contents.new);
+        }
         let is_protected = self.plan.is_protected && !preview.ignores_protection;
         preview.add_scaling(&contents.old, &contents.new, is_protected);
         preview.add_operators(&contents.old, &contents.new);

@@ -15,7 +15,7 @@ use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::set_options::Hooks;
 use muster_api::work::{DeleteOption, ManifestWorkStatus, RawManifestWork};
 use muster_contract::annotations::{HOOKS_LABEL, PART_LABEL};
-use muster_contract::safeguard;
+use muster_contract::safeguard::{self, Safeguard};
 use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::fetch;
 use muster_ctl::parts;
@@ -306,8 +306,8 @@ async fn executor(target: &Target) -> Option<Value> {
     ))
 }
 
-/// Returns the keys of the objects that outlive a work, if its agent ignores the protection.
-fn orphaned(work: &RawManifestWork) -> Option<BTreeSet<String>> {
+/// Notes the objects that outlive a work if its agent ignores the protection.
+fn note_orphaned(work: &RawManifestWork, sides: &mut Sides) {
     #[derive(Default, Deserialize)]
     #[serde(default, rename_all = "camelCase")]
     struct Excerpt {
@@ -315,13 +315,25 @@ fn orphaned(work: &RawManifestWork) -> Option<BTreeSet<String>> {
         delete_option: Option<DeleteOption>,
     }
     let Excerpt { conditions, .. } = parse(work.status.as_deref());
-    // The agent may have yet to see the newest generation.
-    let generation = conditions::find(&conditions, names::WORK_APPLIED)?.observed_generation?;
-    safeguard::is_ignored(work.labels(), &conditions, generation).then(|| {
+    let orphaned = || {
         let Excerpt { delete_option, .. } = parse(work.spec.as_deref());
         let status: ManifestWorkStatus = parse(work.status.as_deref());
         safeguard::orphaned(delete_option.as_ref(), &status)
-    })
+    };
+    let (labels, written) = (work.labels(), Safeguard::read(work.annotations()));
+    // The agent may have yet to see the newest generation.
+    let applied = conditions::find(&conditions, names::WORK_APPLIED);
+    match applied.and_then(|it| it.observed_generation) {
+        None if written.is_some() => sides.unreported.extend(orphaned()),
+        Some(generation) if safeguard::is_ignored(labels, &conditions, generation) => {
+            let newest = work.metadata.generation.unwrap_or_default();
+            let all = sides.orphaned.get_or_insert_default();
+            if !safeguard::awaits_orphaning(written, labels, &conditions, newest) {
+                all.extend(orphaned());
+            }
+        }
+        _ => {}
+    }
 }
 
 /// Reads the works of the set. Equal specs share their memory.
@@ -337,17 +349,16 @@ async fn existing(
         let is_protected = Policy::of(work.labels()).is_on();
         let hooks = work.labels().get(HOOKS_LABEL);
         let runs_hooks = hooks.is_some_and(|it| it == Hooks::Helm.as_str());
-        let orphaned = orphaned(&work);
-        let Some(spec) = work.spec else { return };
+        let Some(spec) = work.spec.as_deref() else {
+            return;
+        };
         let same = last.get(&name).filter(|it| it.get() == spec.get()).cloned();
-        let spec = same.unwrap_or_else(|| spec.into());
+        let spec = same.unwrap_or_else(|| spec.to_owned().into());
         last.insert(name.clone(), Arc::clone(&spec));
-        let status = work.status.filter(|_| is_first);
         let sides = clusters.entry(cluster).or_default();
         sides.runs_hooks |= runs_hooks;
-        if let Some(orphaned) = orphaned {
-            sides.orphaned.get_or_insert_default().extend(orphaned);
-        }
+        note_orphaned(&work, sides);
+        let status = work.status.filter(|_| is_first);
         sides.old.push(Work {
             name,
             spec,

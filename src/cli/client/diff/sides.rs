@@ -42,6 +42,8 @@ pub(super) struct Sides {
     pub(super) runs_hooks: bool,
     /// If its agent does not know the protection, the keys of the objects that the hub has orphaned.
     pub(super) orphaned: Option<BTreeSet<String>>,
+    /// The same for the works on which no agent has reported, in case it turns out to be such an agent.
+    pub(super) unreported: BTreeSet<String>,
 }
 
 /// The manifests of both sides.
