@@ -488,6 +488,26 @@ mod tests {
     }
 
     #[test]
+    fn nothing_is_withdrawn_from_a_key_or_from_a_secret_with_applied_texts() {
+        let id = ObjectId {
+            resource: "secrets",
+            ..MAP
+        };
+        for (field, claims, expected) in [
+            ("f:data", None, Some(DEFAULT_FIELD_MANAGER)),
+            ("f:data", Some("data"), None),
+            ("f:stringData", None, None),
+        ] {
+            let annotations = json!({ORIGIN_ANNOTATION: "adopted", "muster.dev/key-to": claims});
+            let mut live = written(&["helm", DEFAULT_FIELD_MANAGER], &annotations);
+            let entries = &mut live["metadata"]["managedFields"];
+            entries[0]["fieldsV1"] = json!({field: {"f:password": {}}});
+            entries[1]["operation"] = "Apply".into();
+            assert_eq!(manager_to_withdraw(id, &live, false), expected, "{field}");
+        }
+    }
+
+    #[test]
     fn an_old_annotation_counts_until_the_object_is_let_go_or_another_tool_deploys_it() {
         let ours = [DEFAULT_FIELD_MANAGER, ANNOTATION_MANAGER];
         let created = json!({ORIGIN_ANNOTATION: "created"});

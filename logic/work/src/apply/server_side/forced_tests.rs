@@ -224,6 +224,20 @@ fn a_patched_object_stays_whole_and_a_succeeded_manifest_is_overwritten_first() 
 }
 
 #[test]
+fn a_value_that_another_tool_has_applied_as_text_is_its_own() {
+    let secret = |content: Value| object("v1", "Secret", content);
+    let text = |name: &str, value: &str| secret(json!({"stringData": {name: value}}));
+    let entries = [entry("helm", "Apply", &text("a", "one"))];
+    let values = secret(json!({"data": {"a": "b25l"}}));
+    let live = stored(&values, Some("adopted"), &entries);
+    for (name, value, overwrites) in [("a", "one", false), ("a", "two", true), ("b", "two", false)]
+    {
+        let next = intent(&text(name, value), true);
+        assert_eq!(next.overwrites(&live), overwrites, "{name}: {value}");
+    }
+}
+
+#[test]
 fn the_annotation_of_a_client_side_apply_says_what_is_succeeded() {
     let ours = container(json!({"image": "a", "workingDir": "/"}));
     let defaulted =
