@@ -13,11 +13,9 @@ use muster_contract::manifest::Gvk;
 use muster_contract::secrets::is_secret;
 use serde_json::{Map, Value};
 
+pub use crate::protection::KEY_ANNOTATION;
 use crate::protection::{PROTECTED_ANNOTATION, Policy};
 
-/// Annotation on a Secret: the claims that pods have mounted together with it. `*` stands for the
-/// ordinal of a StatefulSet's pod.
-pub const KEY_ANNOTATION: &str = "muster.dev/key-to";
 /// Annotation on a Secret: digests of the values that an undo or a rollback has not brought back.
 pub const SUPERSEDED_ANNOTATION: &str = "muster.dev/superseded-values";
 

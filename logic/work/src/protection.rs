@@ -28,6 +28,9 @@ pub const OVERWRITTEN_ANNOTATION: &str = "muster.dev/overwritten";
 pub const SHARERS_ANNOTATION: &str = "muster.dev/sharers";
 /// Annotation on an object that was taken over: the values that a rollback gives back to it.
 pub const BEFORE_TAKEOVER_ANNOTATION: &str = "muster.dev/before-takeover";
+/// Annotation on a Secret: the claims that pods have mounted together with it. `*` stands for the
+/// ordinal of a StatefulSet's pod.
+pub const KEY_ANNOTATION: &str = "muster.dev/key-to";
 /// All annotations that record an object's origin and protection.
 pub const AGENT_ANNOTATIONS: [&str; 5] = [
     ORIGIN_ANNOTATION,
@@ -337,8 +340,19 @@ pub fn is_intact(live: &Value) -> bool {
         && !is_released(live)
 }
 
+/// Names the values of a Secret that another client has applied as `stringData`, as Helm 4 does. They
+/// have no field manager in `data`, so the server neither reports a conflict nor keeps them for it.
+pub(crate) fn applied_texts(live: &Value) -> impl Iterator<Item = &str> {
+    writers(live)
+        .filter(|it| !is_of_a_work(it))
+        .filter_map(|it| it["fieldsV1"]["f:stringData"].as_object())
+        .flat_map(Map::keys)
+        .filter_map(|it| it.strip_prefix("f:"))
+}
+
 /// Returns the field manager whose fields are withdrawn from an adopted object that is released. An
-/// object that may hold data loses fields only in a rollback, and a CRD or a volume never does.
+/// object that may hold data loses fields only in a rollback. A CRD, a volume, a key and a Secret with
+/// another client's `stringData` never do.
 pub fn manager_to_withdraw<'a>(
     id: ObjectId<'_>,
     live: &'a Value,
@@ -347,7 +361,9 @@ pub fn manager_to_withdraw<'a>(
     let is_safe = !may_hold_data(id)
         || is_rollback && !is_definition(id) && id.resource != "persistentvolumes";
     let ours = writers(live).find(|it| is_of_a_work(it) && it["operation"] == "Apply");
-    ours.filter(|_| is_safe && is_intact(live))?["manager"].as_str()
+    let has_values = is_secret(id)
+        && (annotation(live, KEY_ANNOTATION).is_some() || applied_texts(live).next().is_some());
+    ours.filter(|_| is_safe && !has_values && is_intact(live))?["manager"].as_str()
 }
 
 /// Returns whether an object is a CRD.

@@ -49,7 +49,7 @@ use super::kinds::{fold_string_data, keeps_values};
 use super::metadata::strip_server_fields;
 use super::projection::project;
 use crate::ownership::OwnerChange;
-use crate::protection::is_intact;
+use crate::protection::{applied_texts, is_intact};
 use handover::Handover;
 use managed::{applied_fields, covers, extract, preserve_ignored};
 use muster_contract::manifest::{Gvk, ParsedManifest};
@@ -272,8 +272,9 @@ impl Intent {
     }
 
     /// Returns whether the apply must remove a value of another writer from an [intact](is_intact)
-    /// object. The server reports no conflict for that, so the caller annotates the object as
-    /// overwritten, and then asks for the [preparation](Self::preparation).
+    /// object, or replace one of its `stringData`. The server reports no conflict for that, so the
+    /// caller annotates the object as overwritten, and then asks for the
+    /// [preparation](Self::preparation).
     pub fn overwrites(&self, live: &Value) -> bool {
         let desired = is_intact(live).then(|| self.forced(live)).flatten();
         desired.is_some_and(|desired| {
@@ -282,7 +283,11 @@ impl Intent {
                 handover.free_dropped();
             }
             handover.claim_displaced();
-            handover.is_needed()
+            let is_replaced = |name: &str| {
+                let both = desired["data"].get(name).zip(live["data"].get(name));
+                both.is_some_and(|(new, old)| new != old)
+            };
+            handover.is_needed() || applied_texts(live).any(is_replaced)
         })
     }
 
