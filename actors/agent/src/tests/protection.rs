@@ -212,8 +212,9 @@ async fn a_rollback_undoes_a_takeover_or_names_the_object() {
     world.is_released(db).await;
     let after = world.get(cm("theirs")).await.unwrap();
     assert_eq!(after["data"], json!({"a": "b"}));
-    let annotations = after["metadata"]["annotations"].as_object();
-    assert!(annotations.is_none_or(serde_json::Map::is_empty));
+    let released = json!({"muster.dev/origin": "released"});
+    let is_foreign = |it: Option<&Value>| it.unwrap()["metadata"]["annotations"] == released;
+    world.object(cm("theirs"), is_foreign).await;
     let named = |work: &ManifestWork| work_message(work, "NotRestored");
     world
         .work("w", |it| named(it).contains(" in secrets ns1/db:"))
@@ -250,6 +251,41 @@ async fn a_takeover_is_undone_without_a_new_spec_as_often_as_it_is_tried() {
         world.patch_work("w", label(Value::Null)).await;
     }
     world.settled("w").await;
+    world.end().await;
+}
+
+impl AgentFixture {
+    /// Takes over a claim as it is, and a ConfigMap with another value.
+    async fn take_over(&self) {
+        self.put(cm("theirs"), &map("theirs")).await;
+        self.put(pvc("data"), &claim("data")).await;
+        let set = MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
+        let labels = json!({set: "default.w", PROTECT_DATA_LABEL: "true", TAKE_OVER_LABEL: "true"});
+        let manifests = [claim("data"), config_map("theirs", json!({"a": "x"}))];
+        (self.create_labelled("w", labels, applied(&manifests))).await;
+        self.settled("w").await;
+    }
+}
+
+#[actix::test]
+async fn what_a_failed_takeover_has_given_back_outlasts_a_later_adoption() {
+    let world = AgentFixture::with_garbage_collector().await;
+    world.take_over().await;
+    let undo = json!({"metadata": {"labels": {UNDO_TAKEOVER_LABEL: "true"}}});
+    world.patch_work("w", undo).await;
+    let is_undone =
+        |it: &ManifestWork| work_message(it, WORK_APPLIED).ends_with("earlier values again");
+    world.work("w", is_undone).await;
+    world.order_away("w", None).await;
+    let data = world.get(pvc("data")).await.unwrap();
+    assert_eq!(
+        data["metadata"]["annotations"]["muster.dev/origin"],
+        "released"
+    );
+
+    world.protected("next", &[map("theirs")]).await;
+    world.order_away("next", None).await;
+    assert_eq!(world.get(cm("theirs")).await.unwrap()["data"]["a"], "b");
     world.end().await;
 }
 
