@@ -43,7 +43,7 @@ pub const AGENT_ANNOTATIONS: [&str; 5] = [
 pub const ANNOTATION_MANAGER: &str = "muster-agent";
 
 /// The origin of an object that a user has told muster to let go. It counts as adopted.
-const RELEASED: &str = "released";
+pub(crate) const RELEASED: &str = "released";
 
 /// The field managers of kubectl, Helm, Argo CD and Flux, and the one to which the server ascribes an
 /// object without managers.
@@ -294,6 +294,17 @@ pub(crate) fn is_of_a_work(writer: &Value) -> bool {
     manager.is_some_and(|it| it.starts_with(DEFAULT_FIELD_MANAGER))
 }
 
+fn is_of_a_tool(writer: &Value) -> bool {
+    DEPLOY_TOOLS.iter().any(|tool| writer["manager"] == *tool)
+}
+
+/// Returns whether a takeover has got an object from someone else, and not from another work.
+pub(crate) fn is_taken_from_others(id: ObjectId<'_>, live: &Value) -> bool {
+    annotation(live, BEFORE_TAKEOVER_ANNOTATION).is_some()
+        || Origin::annotated(live) == Some(Origin::TakenOver)
+            && (is_storage(id) || writers(live).any(is_of_a_tool))
+}
+
 /// Returns whether someone has written an object before any work did.
 fn is_foreign(live: &Value) -> bool {
     let (ours, others): (Vec<_>, Vec<_>) = writers(live)
@@ -311,10 +322,9 @@ fn has_new_deployer(live: &Value) -> bool {
         .filter(is_ours)
         .map(|it| it["time"].as_str())
         .max();
-    let is_tool = |it: &&Value| DEPLOY_TOOLS.iter().any(|tool| it["manager"] == *tool);
     last.is_some_and(|last| {
         writers(live)
-            .filter(is_tool)
+            .filter(|it| is_of_a_tool(it))
             .any(|it| it["time"].as_str() > last)
     })
 }

@@ -8,7 +8,6 @@ use kube::ResourceExt;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_contract::event_draft::EventDraft;
 use muster_contract::kept::Kept;
-use muster_work::apply::before_takeover::is_noted;
 use muster_work::data_kinds::operator_finalizer;
 use muster_work::plan::departure::{Departure, Restoration, Tier, may_be_operator};
 use muster_work::plan::step::Step;
@@ -199,18 +198,6 @@ impl Sweep<'_> {
         let target = Target::from(&served);
         let verdict = self.judge.judge(&served, &live, holder).await?;
         let removal = &verdict.removal;
-        // List the object as kept before releasing it, so that no crash leaves it unlisted.
-        if let Removal::Release(why, _) = removal
-            && verdict.is_protected
-            && why.is_unasked()
-        {
-            kept::add(
-                &env.writer,
-                &env.identity.agent_id,
-                &self.entry(&served, &live, why, holder),
-            )
-            .await?;
-        }
         let departure = Departure {
             id: target.id(),
             owner: &holder.owner,
@@ -218,6 +205,16 @@ impl Sweep<'_> {
             cause: self.terms.cause,
             removal,
         };
+        let giving_back = departure.giving_back(&live);
+        // List the object as kept before releasing it, so that no crash leaves it unlisted.
+        if let Removal::Release(why, _) = removal
+            && verdict.is_protected
+            && why.is_unasked()
+        {
+            let mut entry = self.entry(&served, &live, why, holder);
+            entry.adopted |= giving_back.is_some();
+            kept::add(&env.writer, &env.identity.agent_id, &entry).await?;
+        }
         let mut gate = Gate::new(env, self.terms.limits, target);
         let (is_withdrawn, released) = match departure.restoration(&live) {
             None => {
@@ -249,6 +246,12 @@ impl Sweep<'_> {
                 Err(ApplyError::Api(error)) if error.is_conflict() => {
                     return Ok(ObjectRemoval::Pending(None));
                 }
+                Err(error) => return Err(error.into_request()),
+            }
+        }
+        if let Some(step) = giving_back.filter(|_| matches!(released, ObjectRemoval::Done)) {
+            match gate.pass(&step, Some(&live)).await {
+                Ok(_) | Err(ApplyError::Denied(_)) => {}
                 Err(error) => return Err(error.into_request()),
             }
         }
@@ -294,8 +297,7 @@ impl Sweep<'_> {
             cause: cause.unwrap_or_default().to_owned(),
             reason: self.reason(resource, live, why),
             since: Timestamp::now(),
-            adopted: Origin::of(resource.into(), live, holder.since) == Origin::Adopted
-                || self.terms.cause == Some(Cause::RolledBack) && is_noted(live),
+            adopted: Origin::of(resource.into(), live, holder.since) == Origin::Adopted,
         }
     }
 

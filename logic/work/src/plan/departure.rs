@@ -9,9 +9,9 @@ use crate::apply::before_takeover::{is_noted, restored};
 use crate::apply::runs::without_finalizer;
 use crate::ownership::{ObjectId, Owner, OwnerChange, is_record, references_of};
 use crate::protection::{
-    AGENT_ANNOTATIONS, BEFORE_TAKEOVER_ANNOTATION, ORIGIN_ANNOTATION, Origin, Policy,
+    AGENT_ANNOTATIONS, BEFORE_TAKEOVER_ANNOTATION, ORIGIN_ANNOTATION, Origin, Policy, RELEASED,
     annotations_on_leaving, holds_data, is_container, is_custom, is_namespace, is_of_a_work,
-    manager_to_withdraw,
+    is_taken_from_others, manager_to_withdraw,
 };
 use crate::removal::{Cause, Keep, Removal};
 
@@ -125,6 +125,16 @@ impl Departure<'_> {
             step: (differs && may_write).then(|| Step::Update(Write::plain(object))),
             is_complete: has_all && (may_write || !differs),
         })
+    }
+
+    /// Returns the step that annotates an object as released, if a rollback gives it back to the one
+    /// it was taken from. Otherwise a later set could delete it, or withdraw the fields that the
+    /// takeover has left without another manager. The step comes after all others.
+    pub fn giving_back(&self, live: &Value) -> Option<Step> {
+        let is_due = self.cause == Some(Cause::RolledBack)
+            && self.is_left_alone(live)
+            && is_taken_from_others(self.id, live);
+        is_due.then(|| Step::annotate(live, &json!({ORIGIN_ANNOTATION: RELEASED})))
     }
 
     /// Returns the step that takes the work's fields out of an adopted object, where that is safe.
