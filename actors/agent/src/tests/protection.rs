@@ -290,6 +290,22 @@ async fn what_a_failed_takeover_has_given_back_outlasts_a_later_adoption() {
 }
 
 #[actix::test]
+async fn a_deletion_undoes_a_failed_takeover_that_the_agent_has_missed() {
+    let mut world = AgentFixture::with_garbage_collector().await;
+    world.take_over().await;
+    assert!(stop(&world.agent, Duration::from_secs(10)).await);
+    let metadata = json!({"labels": {UNDO_TAKEOVER_LABEL: "true"},
+        "annotations": {REMOVAL_ANNOTATION: "SetDeleted"}});
+    world.patch_work("w", json!({"metadata": metadata})).await;
+    world.delete_work("w").await;
+    world.agent = start(world.deps.clone());
+    world.work_gone("w").await;
+    let after = world.get(cm("theirs")).await.expect("it stays");
+    assert_eq!(after["data"]["a"], "b");
+    world.end().await;
+}
+
+#[actix::test]
 async fn an_object_of_someone_else_goes_with_the_set_only_after_a_takeover() {
     let world = AgentFixture::with_garbage_collector().await;
     for (name, release) in [("theirs", "other"), ("helm", "w"), ("flag", "")] {
