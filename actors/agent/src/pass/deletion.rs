@@ -41,7 +41,7 @@ use crate::pass::occupants::Remover;
 use crate::pass::outcome::Outcome;
 use crate::pass::part::{Decoded, Manifests, Part};
 use crate::pass::removal::{Listing, SIBLING_TIMEOUT, Sweep};
-use crate::pass::{lineage, work_status};
+use crate::pass::{lineage, takeover, work_status};
 use crate::work::Work;
 
 /// How long a further part that was deleted without an order waits for the deletion of the first part.
@@ -171,7 +171,7 @@ async fn remove_application(
         rights = Rights::of(first.spec.executor.as_ref());
         kinds = DataKinds::of(&first.spec.manifest_configs);
     }
-    let is_rollback = order == Some(Cause::RolledBack.as_str());
+    let is_rollback = order == Some(Cause::RolledBack.as_str()) || takeover::is_due(work);
     let cause = if is_rollback {
         Cause::RolledBack
     } else {

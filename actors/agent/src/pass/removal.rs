@@ -120,6 +120,7 @@ impl Sweep<'_> {
         // The objects of a work without a set are deleted all at once, as in OCM.
         sweep.has_operator = terms.limits.policy.set.is_some()
             && all.iter().any(|it| may_be_operator((&it.1).into()));
+        let is_final = order.is_some_and(|it| it != Cause::RolledBack.as_str());
         // The first tier that waits.
         let mut barrier = None::<Tier>;
         for (tier, resource, at) in all {
@@ -137,6 +138,8 @@ impl Sweep<'_> {
                 .await
             {
                 Ok(ObjectRemoval::Done) => continue,
+                // A set that leaves the cluster cannot wait for someone to restore the values.
+                Ok(ObjectRemoval::Unrestored) if is_final => continue,
                 Ok(ObjectRemoval::Unrestored) => {
                     let name = Target::from(&resource).to_string();
                     sweep.removed.unrestored.push(name);

@@ -3,6 +3,8 @@
 //! The objects that were taken over leave the record as in a rollback, which deletes none of them. All
 //! others stay as they are.
 
+use muster_api::conditions;
+use muster_api::constants::WORK_APPLIED;
 use muster_contract::inventory::Inventory;
 use muster_contract::reasons::{REASON_TAKEOVER_UNDONE, REASON_UNDOING_TAKEOVER};
 use muster_work::protection::Origin;
@@ -14,9 +16,17 @@ use crate::client::inventory;
 use crate::pass::prune;
 use crate::pass::removal::Listing;
 use crate::pass::state::Pass;
+use crate::work::Work;
 
 const UNDONE: &str = "the objects that were taken over have their earlier values again";
 const UNDOING: &str = "the objects that were taken over have yet to get their earlier values back";
+
+/// Returns whether a work has yet to give its objects back.
+pub(super) fn is_due(work: &Work) -> bool {
+    work.undoes_takeover()
+        && conditions::find(&work.status().conditions, WORK_APPLIED)
+            .is_none_or(|it| it.reason != REASON_TAKEOVER_UNDONE)
+}
 
 /// Gives the objects back. Returns the reason and the message of the condition `Applied`.
 pub(super) async fn undo(pass: &mut Pass<'_>, inventories: &[Inventory]) -> (&'static str, String) {
