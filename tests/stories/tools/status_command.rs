@@ -17,6 +17,7 @@ pub(crate) fn stories() -> Vec<Story> {
     on_each_backend![
         a_fleet_is_summed_up_and_failures_end_with_3,
         a_fleet_is_shown_again_whenever_it_changes,
+        a_cluster_that_has_missed_its_deadline_has_failed,
         what_cannot_be_shown_is_refused,
     ]
 }
@@ -109,6 +110,35 @@ async fn a_fleet_is_summed_up_and_failures_end_with_3(world: World) -> Result<()
         own.code == Some(0) && yaml["state"] == "ok" && yaml["works"] == json!([]),
         "{own:?}"
     );
+    fleet.muster.kill().await
+}
+
+async fn a_cluster_that_has_missed_its_deadline_has_failed(world: World) -> Result<()> {
+    let fleet = Fleet::on(&world, "").await?;
+    fleet.create(&placement()).await?;
+    // Its work reports no failure, because a rule says that it is still progressing.
+    let mut slow = set(&json!([config_map("app")]));
+    slow["spec"]["manifestWorkTemplate"]["manifestConfigs"] = json!([{
+        "resourceIdentifier": {"resource": "configmaps", "namespace": "default", "name": "app"},
+        "conditionRules": [
+            {"condition": "Progressing", "type": "CEL", "celExpressions": ["true"]}]}]);
+    slow["spec"]["placementRefs"][0]["rolloutStrategy"] =
+        json!({"type": "All", "all": {"progressDeadline": "1s"}});
+    fleet.create(&slow).await?;
+    eventually(LIMIT, "the cluster to have failed", || async {
+        let ended = fleet.run(&["status", "-o", "json"]).await?;
+        let json: Value = serde_json::from_str(&ended.stdout)?;
+        let message = json["clusters"][0]["message"].as_str().unwrap_or_default();
+        ensure!(
+            ended.code == Some(3)
+                && json["sets"][0]["failed"] == 1
+                && json["clusters"][0]["state"] == "failed"
+                && message.contains("did not succeed within progressDeadline"),
+            "{ended:?}"
+        );
+        Ok(())
+    })
+    .await?;
     fleet.muster.kill().await
 }
 

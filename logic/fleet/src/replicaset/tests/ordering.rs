@@ -244,6 +244,30 @@ fn a_cluster_that_cannot_be_rendered_fails_at_once_and_frees_its_slot() {
 }
 
 #[test]
+fn an_unrendered_cluster_stays_a_blocker_when_its_write_is_no_longer_tried() {
+    let mut set = set_with(json!({"type": "All"}), selects(&["c1"]));
+    assert_eq!(actions(&mut set), ["create c1"]);
+    set.set_unrendered(&"c1".into(), "no such label".to_owned());
+    assert_eq!(
+        json!(set.status().blockers),
+        json!([{"reason": "NotRendered", "name": "c1", "count": 1, "message": "no such label"}])
+    );
+}
+
+#[test]
+fn the_status_says_from_when_deadlines_count_after_a_restart() {
+    let mut set = set_with(json!({"type": "All"}), selects(&["c1"]));
+    set.set_policy(Policy {
+        resumed: "2026-01-02T00:10:00.5Z".parse().ok(),
+        ..Policy::default()
+    });
+    assert_eq!(actions(&mut set), ["create c1"]);
+    let blockers = json!(set.status().blockers);
+    assert_eq!(blockers[0]["reason"], "DeadlinesExtended");
+    assert_eq!(blockers[0]["since"], "2026-01-02T00:10:00Z");
+}
+
+#[test]
 fn the_message_of_a_failed_template_gives_its_cause_once() {
     let strategy = json!({"type": "Progressive", "progressive": {"maxConcurrency": 1}});
     let mut set = set_with(strategy, selects(&["c1", "c2"]));

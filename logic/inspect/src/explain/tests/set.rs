@@ -1,3 +1,5 @@
+use muster_fleet::replicaset::ClusterState;
+
 use super::*;
 
 const PROGRESSIVE: &str = r#"{"type": "Progressive", "progressive": {"maxConcurrency": 1}}"#;
@@ -309,6 +311,35 @@ fn a_cluster_that_took_too_long_has_failed() {
         &fleet,
         "ManagedCluster c1 @c1 failed TimedOut: it did not succeed within progressDeadline: at it \
          since 00:05",
+    );
+}
+
+#[test]
+fn a_deadline_that_the_hub_has_started_again_has_not_passed() {
+    let deadline = json!({"type": "All", "all": {"progressDeadline": "5m"}});
+    let mut late = work("c1", &[]);
+    late["metadata"]["annotations"] = json!({"muster.dev/rollout-started": SINCE});
+    let progressing = condition("Progressing", "True", 1, "Rule", "at it");
+    late["status"]["conditions"] = json!([healthy(), vec![progressing]].concat());
+    let extended = json!({"reason": "DeadlinesExtended", "since": "2026-01-02T00:10:00Z"});
+    let fleet = Fleet::new(&["c1"], "").strategy(deadline).with_work(late);
+    let c1 = cluster(&fleet.blocked(&extended), "c1");
+    assert_eq!(c1.shown_state(), ClusterState::Waiting);
+}
+
+#[test]
+fn a_cluster_that_cannot_be_rendered_has_failed_although_its_work_is_healthy() {
+    let unrendered = json!({"reason": "NotRendered", "name": "c1", "message": "no such label"});
+    let fleet = Fleet::new(&["c1"], "").with_work(work("c1", &healthy()));
+    let fleet = fleet.blocked(&unrendered);
+    assert_cause(
+        &fleet,
+        "ManagedCluster c1 @c1 failed WriteRefused: its work was not written: no such label \
+         since ?",
+    );
+    assert_eq!(
+        cluster(&fleet, "c1").cluster_state,
+        Some(ClusterState::Failed)
     );
 }
 
