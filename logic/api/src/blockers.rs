@@ -80,6 +80,8 @@ string_enum! {
         NoDecisions = "NoDecisions",
         /// The rollout waits for a gate, another set or a deferred cluster.
         RolloutWaiting = "RolloutWaiting",
+        /// The hub has been away during the rollout, so deadlines count again from its return.
+        DeadlinesExtended = "DeadlinesExtended",
         /// The deletion of the set waits for works.
         DeletionWaiting = "DeletionWaiting",
         /// The hub cannot store revisions.

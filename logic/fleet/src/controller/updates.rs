@@ -5,13 +5,14 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use kube::core::ObjectMeta;
 use muster_api::ClusterName;
+use muster_api::blockers::{Blocker, BlockerReason};
 use muster_api::constants::REASON_OBJECTS_DROPPED;
 
 use super::messages::{Failed, Input, Lane, Request, Response};
 use super::objects::{Compiled, SetView};
 use super::state::{Controller, Surroundings};
 use crate::release::{Provenance, Releases, State};
-use crate::replicaset::{Peaks, is_under_way, pending_removal};
+use crate::replicaset::{HubState, Peaks, is_under_way, pending_removal};
 
 impl Controller {
     /// Takes an input. Returns false if that has changed nothing, so that no request is due.
@@ -90,8 +91,15 @@ impl Controller {
         requests
     }
 
-    /// Works out where the rollouts stand, for a client that writes nothing.
-    pub fn follow(&mut self) {
+    /// Works out where the rollouts stand, for a client that writes nothing. The blockers of the set
+    /// tell it what the hub has learnt from its writes.
+    pub fn follow(&mut self, blockers: &[Blocker]) {
+        let unrendered = BlockerReason::NotRendered.find_in(blockers);
+        let refused = unrendered.or_else(|| BlockerReason::WriteRefused.find_in(blockers));
+        self.set.set_hub_state(HubState {
+            first_refused: refused.map(|it| (it.name.clone(), it.message.clone())),
+            ..HubState::default()
+        });
         self.set.take_actions(usize::MAX);
     }
 

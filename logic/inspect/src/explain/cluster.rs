@@ -172,6 +172,10 @@ impl PlacementContext<'_> {
                 waits_for: Vec::new(),
             })
         };
+        // Its work may have the template, with values that the cluster has lost.
+        if let Some(refusal) = self.refusal(cluster) {
+            return unblocked(refusal);
+        }
         let waiting = |reason, message: String| NodeState::new(State::Waiting, reason, message);
         let current = work.is_some_and(|work| Some(work.spec_hash) == self.template);
         let barred = BlockerReason::NotBound
@@ -189,9 +193,9 @@ impl PlacementContext<'_> {
             unblocked(match barred {
                 Some(barred) => {
                     let message = format!("the hub reports {}", barred.message);
-                    self.write_verdict(cluster, reasons::NOT_BOUND, &message)
+                    waiting(reasons::NOT_BOUND, message)
                 }
-                None => self.write_verdict(cluster, reason, message),
+                None => waiting(reason, message.to_owned()),
             })
         };
         if !self.selected.contains(cluster) || self.deleting {
@@ -276,8 +280,8 @@ impl PlacementContext<'_> {
         format!("annotation {annotation} on the set")
     }
 
-    /// Returns the verdict for a pending or refused write.
-    fn write_verdict(&self, cluster: &str, reason: &str, message: &str) -> NodeState {
+    /// Returns the verdict on a cluster whose work the hub could not write.
+    fn refusal(&self, cluster: &str) -> Option<NodeState> {
         let mut own = self.blockers.iter().filter(|it| it.name == cluster);
         let refusal = own.find_map(
             |Blocker {
@@ -290,10 +294,7 @@ impl PlacementContext<'_> {
                 _ => None,
             },
         );
-        match refusal {
-            Some(message) => NodeState::new(State::Failed, reasons::WRITE_REFUSED, message),
-            None => NodeState::new(State::Waiting, reason, message),
-        }
+        refusal.map(|message| NodeState::new(State::Failed, reasons::WRITE_REFUSED, message))
     }
 
     /// Explains why the rollout has not reached the cluster.

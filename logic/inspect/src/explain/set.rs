@@ -273,15 +273,16 @@ impl FetchedSet {
         let (namespace, name) = (meta.namespace.as_deref(), meta.name.as_deref());
         let (namespace, name) = (namespace.unwrap_or_default(), name.unwrap_or_default());
         let mut controller = Controller::new(namespace, name, Settings::default());
+        let extension = BlockerReason::DeadlinesExtended.find_in(&self.blockers);
         let around = Surroundings {
             now: self.now,
-            returned: None,
+            returned: extension.and_then(|it| Some(it.since.as_ref()?.0)),
             values: &ValuesByCluster::new(),
         };
         for input in inputs.into_iter().chain(works) {
             controller.handle(input, around);
         }
-        controller.follow();
+        controller.follow(&self.blockers);
         controller
     }
 

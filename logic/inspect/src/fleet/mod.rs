@@ -1,5 +1,7 @@
 //! Summarizes a fleet: its replica sets, its clusters, and the works that no set owns.
 
+mod failures;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
@@ -24,6 +26,8 @@ use muster_fleet::replicaset::{
 use serde::{Deserialize, Serialize};
 
 use crate::explain::{NodeState, State, WorkStart, agent_verdict, reasons, work_verdict};
+
+pub use failures::Failures;
 
 /// Namespace and name of an object; the namespace of a work is its cluster.
 pub type Id = (String, String);
@@ -290,6 +294,8 @@ pub struct Fleet {
     pub clusters: BTreeMap<String, ClusterLine>,
     /// The decisions of the placements. Without the works, they would mislead.
     pub decisions: BTreeMap<Id, DecisionLine>,
+    /// The failed clusters of the sets that are not ready.
+    pub failures: BTreeMap<Id, Failures>,
 }
 
 /// A serializable status report for a fleet.
@@ -340,7 +346,7 @@ pub struct SetRow {
     pub available: i64,
     /// Clusters that were healthy at their last report, whichever release they have.
     pub healthy: i64,
-    /// Clusters with a failed work.
+    /// Clusters that have failed.
     pub failed: usize,
     /// The status message.
     pub message: String,
@@ -579,17 +585,16 @@ impl Fleet {
                 .or_insert_with(|| ClusterRow::new(cluster, self.clusters.get(cluster)));
             self.sets[id].compare(id, None, row);
         }
+        self.add_failures(shown, &mut failed, &mut clusters);
         let sets: Vec<SetRow> = self
             .sets
             .iter()
             .filter(|(id, _)| shown(id))
             .map(|(id, set)| {
-                // A user who cannot list works has only the hub's count.
-                let failed = if self.works.is_empty() {
-                    usize::try_from(set.degraded).unwrap_or_default()
-                } else {
-                    failed.get(id).map_or(0, BTreeSet::len)
-                };
+                let failed = failed.get(id).map_or(0, BTreeSet::len);
+                // A user who cannot list works may have only the hub's count.
+                let degraded = set.degraded * i64::from(self.works.is_empty());
+                let failed = failed.max(usize::try_from(degraded).unwrap_or_default());
                 set.row(id, failed, health.get(id))
             })
             .collect();

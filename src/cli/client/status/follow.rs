@@ -12,6 +12,7 @@ use muster_inspect::fleet::{ClusterLine, DecisionLine, Fleet, Id, SetLine, WorkL
 
 use super::fleet_apis::{Apis, NO_WORKS, decision_line, set_line, work_line};
 use super::fleet_tables::Printer;
+use super::views::Views;
 use crate::cli::client::pagination::{Notes, PAGE_SIZE, optional};
 use muster_ctl::access::missing_namespace_error;
 use muster_ctl::error::{CommandError, permanent_watch_error, watch_message};
@@ -79,7 +80,7 @@ pub(super) async fn follow(
     {
         return Err(error);
     }
-    let apis = Apis::new(client, namespace);
+    let apis = Apis::new(client.clone(), namespace);
     let mut events = pin!(events(&apis));
     let mut sets = Cache::default();
     let mut works = Cache::default();
@@ -88,7 +89,7 @@ pub(super) async fn follow(
     let mut notes = Notes::new();
     let mut errors = WatchErrors::default();
     let mut redraw = pin!(tokio::time::sleep(COALESCE_INTERVAL));
-    let mut due = false;
+    let (mut due, mut interval, mut views) = (false, COALESCE_INTERVAL, Views::default());
     loop {
         tokio::select! {
             event = events.next() => {
@@ -129,12 +130,12 @@ pub(super) async fn follow(
                 }
                 if !due && sets.listed && works.listed && clusters.listed && decisions.listed {
                     due = true;
-                    redraw.as_mut().reset(tokio::time::Instant::now() + COALESCE_INTERVAL);
+                    redraw.as_mut().reset(tokio::time::Instant::now() + interval);
                 }
             }
             () = &mut redraw, if due => {
                 due = false;
-                let fleet = Fleet {
+                let mut fleet = Fleet {
                     sets: sets.live.clone(),
                     works: works.live.clone(),
                     clusters: clusters.live.clone(),
@@ -143,7 +144,12 @@ pub(super) async fn follow(
                     } else {
                         decisions.live.clone()
                     },
+                    failures: BTreeMap::new(),
                 };
+                let (began, mut notes) = (tokio::time::Instant::now(), notes.clone());
+                views.complete(&client, &mut fleet, &mut notes).await;
+                // A rollout in a large fleet must not keep the hub listing all the time.
+                interval = COALESCE_INTERVAL.max(began.elapsed() * 4);
                 printer.show(&fleet.report(namespace), &notes)?;
             }
         }

@@ -3,6 +3,7 @@
 mod fleet_apis;
 mod fleet_tables;
 mod follow;
+mod views;
 
 use std::process::ExitCode;
 
@@ -22,6 +23,7 @@ use muster_ctl::error::{CommandError, finish};
 use muster_ctl::names::namespace;
 use muster_ctl::output::Output;
 use muster_ctl::{print, process};
+use views::Views;
 
 /// `muster status`.
 #[derive(Debug, Args)]
@@ -76,7 +78,9 @@ impl StatusArgs {
             if self.watch {
                 return follow::follow(client, namespace, &mut printer).await;
             }
-            let (fleet, notes) = Apis::new(client.clone(), namespace).read().await?;
+            let (mut fleet, mut notes) = Apis::new(client.clone(), namespace).read().await?;
+            let mut views = Views::default();
+            views.complete(&client, &mut fleet, &mut notes).await;
             let report = fleet.report(namespace);
             if let Some(namespace) = namespace
                 && report.sets.is_empty()

@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use muster_api::blockers::{Blocker, BlockerReason};
 use muster_api::constants as names;
 use muster_api::set_options::OfflinePolicy;
@@ -264,7 +266,8 @@ impl ReplicaSet {
         let [unbound, suspended] = self.barred_blockers();
         let all = [
             deletion.map(|it| Blocker::new(BlockerReason::DeletionWaiting, it)),
-            unwritten,
+            unwritten.or_else(|| self.unrendered_blocker()),
+            self.extension_blocker(),
             unbound,
             suspended,
             self.unknown.blocker(),
@@ -272,6 +275,28 @@ impl ReplicaSet {
             hub.revision_blocker(),
         ];
         all.into_iter().flatten().collect()
+    }
+
+    /// After a release has failed, the hub no longer tries to write the works that it could not render.
+    fn unrendered_blocker(&self) -> Option<Blocker> {
+        let (cluster, error) = self.unrendered.first_key_value()?;
+        let blocker = Blocker::new(BlockerReason::NotRendered, one_line(error));
+        (!matches!(self.course(), Course::Back { .. }))
+            .then(|| blocker.with_name(cluster).with_count(self.unrendered.len()))
+    }
+
+    /// Without this, a client would take a deadline for missed that the hub has started again.
+    fn extension_blocker(&self) -> Option<Blocker> {
+        let (resumed, tally) = (self.policy.resumed?, self.tally());
+        let began = self.policy.releases.as_ref().and_then(|it| it.current.time);
+        if began > Some(resumed) || tally.started + tally.progressing + tally.failed == 0 {
+            return None;
+        }
+        let message = "deadlines that ended while the hub was away have started again";
+        let mut blocker = Blocker::new(BlockerReason::DeadlinesExtended, message);
+        // The API keeps whole seconds.
+        blocker.since = Timestamp::from_second(resumed.as_second()).ok().map(Time);
+        Some(blocker)
     }
 
     /// Names the clusters that are not where the rest of the status suggests.
