@@ -328,6 +328,39 @@ fn a_deadline_that_the_hub_has_started_again_has_not_passed() {
 }
 
 #[test]
+fn an_agent_whose_clock_is_ahead_misses_its_deadline_too() {
+    let deadline = json!({"type": "All", "all": {"progressDeadline": "5m"}});
+    let mut late = work("c1", &[]);
+    late["metadata"]["annotations"] = json!({"muster.dev/rollout-started": SINCE});
+    let mut all = healthy();
+    all.push(condition("Progressing", "True", 1, "Rule", "at it"));
+    for condition in &mut all {
+        condition["lastTransitionTime"] = json!("2026-01-02T02:00:00Z");
+    }
+    late["status"]["conditions"] = json!(all);
+    let message = "Out of sync. The agent's clock is 2h ahead.";
+    let clock = condition(
+        "ManagedClusterConditionClockSynced",
+        "False",
+        1,
+        "R",
+        message,
+    );
+    let managed = json!({"metadata": {}, "spec": {}, "status": {"conditions": [clock]}});
+    let mut fleet = Fleet::new(&["c1"], "").strategy(deadline).with_work(late);
+    fleet.clusters.insert("c1".to_owned(), managed);
+    assert_eq!(cluster(&fleet, "c1").reason, "TimedOut");
+}
+
+#[test]
+fn a_cluster_that_only_the_set_knows_to_be_offline_is_unknown() {
+    let away = json!({"reason": "AgentOffline", "name": "c1", "since": SINCE});
+    let fleet = Fleet::new(&["c1"], "").with_work(work("c1", &[]));
+    let c1 = cluster(&fleet.blocked(&away), "c1");
+    assert_eq!(c1.cluster_state, Some(ClusterState::Unknown));
+}
+
+#[test]
 fn a_cluster_that_cannot_be_rendered_has_failed_although_its_work_is_healthy() {
     let unrendered = json!({"reason": "NotRendered", "name": "c1", "message": "no such label"});
     let fleet = Fleet::new(&["c1"], "").with_work(work("c1", &healthy()));
