@@ -12,6 +12,7 @@ use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::set::ManifestWorkReplicaSet;
+use muster_contract::clock::AgentClock;
 use muster_fleet::blueprint::Blueprint;
 use muster_fleet::controller::{
     Compiled, Controller, Input, Response, RevisionOutcome, SetView, Settings, Surroundings,
@@ -197,7 +198,28 @@ impl FetchedSet {
             }
             (all.paused).extend(is_paused(annotations).then(|| name.into()));
         }
+        // A bus misses an agent before its heartbeats do, or although they go on.
+        if let Some(away) = BlockerReason::AgentOffline.find_in(&self.blockers) {
+            let since = away.since.as_ref().map_or(self.now, |it| it.0);
+            let cluster = ClusterName::from(&away.name);
+            all.offline.entry(cluster).or_insert(since);
+        }
         all
+    }
+
+    /// The hub counts a deadline from when it saw a report that is dated in the future. The clock of
+    /// the agent tells when that was.
+    fn facts_by_hub_clock(&self, work: &FetchedWork) -> (WorkKey, WorkFacts) {
+        let managed = self.clusters.get(work.cluster());
+        let clock = managed.map(AgentClock::of).unwrap_or_default();
+        let mut work = work.clone();
+        for condition in &mut work.status.conditions {
+            let time = &mut condition.last_transition_time.0;
+            if *time > self.now {
+                *time = clock.recent(*time).unwrap_or(*time);
+            }
+        }
+        facts_of(&work)
     }
 
     /// Returns the start of a rehearsal in which the set has this blueprint, and its placements these
@@ -268,7 +290,7 @@ impl FetchedSet {
         );
         inputs.push(Input::OfflineClusters(absences.offline.into()));
         inputs.push(Input::Windows(Arc::new(windows.collect())));
-        let works = self.works.iter().map(facts_of);
+        let works = self.works.iter().map(|it| self.facts_by_hub_clock(it));
         let works = works.map(|(key, facts)| Input::Work(key, Some(facts.into())));
         let (namespace, name) = (meta.namespace.as_deref(), meta.name.as_deref());
         let (namespace, name) = (namespace.unwrap_or_default(), name.unwrap_or_default());

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::ClusterName;
+use muster_api::blockers::{Blocker, BlockerReason};
 use muster_api::cluster::ManagedCluster;
 use muster_api::conditions;
 use muster_api::constants as names;
@@ -141,6 +142,8 @@ pub struct SetLine {
     waits_for: Option<WaitsFor>,
     /// Its placements, if a cluster of theirs has no work.
     unserved: Vec<String>,
+    /// A bus misses an agent before its heartbeats do, or although they go on.
+    offline: Option<Blocker>,
 }
 
 /// The clusters that one decision of a placement selects.
@@ -196,7 +199,9 @@ impl SetLine {
     /// Summarizes a set.
     pub fn read(set: &ManifestWorkReplicaSet) -> Self {
         let status = set.status.clone().unwrap_or_default();
+        let blockers = status.blockers.as_deref().unwrap_or_default();
         Self {
+            offline: BlockerReason::AgentOffline.find_in(blockers).cloned(),
             progress: Progress::from_set(set),
             is_removal_pending: pending_removal(&status).is_some(),
             phase: (status.phase.clone()).or_else(|| replicaset::Verdict::read(&status)?.phase()),
@@ -223,6 +228,14 @@ impl SetLine {
     /// in its work, if it has a work.
     fn compare(&self, (namespace, name): &Id, release: Option<u32>, row: &mut ClusterRow) {
         let name = format!("{namespace}/{name}");
+        if let Some(away) = self.offline.as_ref().filter(|it| it.name == row.name)
+            && row.state < ClusterState::Unknown
+        {
+            let since = away.since.as_ref().map(|it| it.0);
+            row.take(ClusterState::Unknown, since, || {
+                "its agent is offline".to_owned()
+            });
+        }
         // The works of another hub have other numbers.
         let record = self.record.as_ref().filter(|it| !it.is_inherited);
         // An undo gives the manifests that a cluster has a new number, and leaves its work as it is.
