@@ -267,12 +267,12 @@ impl ReplicaSet {
         let all = [
             deletion.map(|it| Blocker::new(BlockerReason::DeletionWaiting, it)),
             unwritten.or_else(|| self.unrendered_blocker()),
-            self.extension_blocker(),
             unbound,
             suspended,
             self.unknown.blocker(),
             self.undecided_blocker(),
             hub.revision_blocker(),
+            self.extension_blocker(),
         ];
         all.into_iter().flatten().collect()
     }
