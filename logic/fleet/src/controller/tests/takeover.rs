@@ -41,6 +41,30 @@ fn only_a_first_release_without_a_takeover_goes_on_when_its_clusters_recover() {
 }
 
 #[test]
+fn a_takeover_is_undone_if_a_release_without_one_has_replaced_it_and_fails() {
+    for takes_over in [false, true] {
+        let options = json!({"onFailure": "Rollback", "takeOver": takes_over});
+        let mut hub = Hub::empty(Choices::SAFE, json!({"type": "All"}), options, &GROUPS);
+        assert_eq!(hub.write(), "a1 a2");
+        hub.set_option("takeOver", json!(null));
+        hub.roll_out(NEW);
+        hub.write();
+        hub.restart();
+        hub.report("a1", "APD");
+        hub.report("a2", "AVp");
+        hub.write();
+        hub.wait(3600);
+        hub.write();
+        assert_eq!(hub.state(), State::Failed);
+        assert_eq!(labelled(&hub), [takes_over; 2]);
+        if takes_over {
+            let text = "the takeover is undone in 0 of 2 clusters; apply a fix with --take-over";
+            hub.shows("Progressing", "RolloutFailed", text);
+        }
+    }
+}
+
+#[test]
 fn the_status_counts_the_clusters_that_have_undone_the_takeover() {
     let mut hub = failed(true);
     hub.edit(&key("a1"), |it| {
