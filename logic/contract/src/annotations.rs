@@ -52,6 +52,9 @@ pub const EPOCH_ANNOTATION: &str = "muster.dev/epoch";
 pub const PROTECT_DATA_LABEL: &str = "muster.dev/protect-data";
 /// Label on a work: the value of its set's `takeOver`.
 pub const TAKE_OVER_LABEL: &str = "muster.dev/take-over";
+/// Label on a work: `true` if its set has dropped `takeOver` before any release was complete. The agent
+/// takes nothing else over, but still notes the values that it replaces.
+pub const TOOK_OVER_LABEL: &str = "muster.dev/took-over";
 /// Label on a work: `true` while its takeover has failed, and its set has no release to go back to. The
 /// agent applies nothing, and gives back the objects that it has taken over.
 pub const UNDO_TAKEOVER_LABEL: &str = "muster.dev/undo-takeover";

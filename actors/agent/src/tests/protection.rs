@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use muster_contract::annotations::{
     CONSENT_ANNOTATION, PROTECT_DATA_LABEL, REMOVAL_ANNOTATION, ROLLBACK_ANNOTATION,
-    TAKE_OVER_LABEL, UNDO_TAKEOVER_LABEL,
+    TAKE_OVER_LABEL, TOOK_OVER_LABEL, UNDO_TAKEOVER_LABEL,
 };
 use muster_contract::consent::{Consent, Scope, key_of};
 
@@ -251,6 +251,27 @@ async fn a_takeover_is_undone_without_a_new_spec_as_often_as_it_is_tried() {
         world.patch_work("w", label(Value::Null)).await;
     }
     world.settled("w").await;
+    world.end().await;
+}
+
+#[actix::test]
+async fn an_undo_restores_what_only_the_release_after_the_takeover_has_changed() {
+    let world = AgentFixture::with_garbage_collector().await;
+    world.put(cm("theirs"), &map("theirs")).await;
+    let set = MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
+    let labels = json!({set: "default.w", PROTECT_DATA_LABEL: "true", TAKE_OVER_LABEL: "true"});
+    (world.create_labelled("w", labels, applied(&[map("theirs")]))).await;
+    world.settled("w").await;
+    let ended = json!({"metadata": {"labels": {TAKE_OVER_LABEL: null, TOOK_OVER_LABEL: "true"}}});
+    world.patch_work("w", ended).await;
+    let failed = [config_map("theirs", json!({"a": "x"}))];
+    world.change("w", &failed, json!({})).await;
+    assert_eq!(world.get(cm("theirs")).await.unwrap()["data"]["a"], "x");
+
+    let undo = json!({"metadata": {"labels": {UNDO_TAKEOVER_LABEL: "true"}}});
+    world.patch_work("w", undo).await;
+    world.is_released(cm("theirs")).await;
+    assert_eq!(world.get(cm("theirs")).await.unwrap()["data"]["a"], "b");
     world.end().await;
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use muster_api::ClusterName;
 use muster_api::constants::CATCH_UP_LABEL;
 use muster_contract::annotations::{
-    HANDOVER_LABEL, PART_LABEL, TAKE_OVER_LABEL, UNDO_TAKEOVER_LABEL,
+    HANDOVER_LABEL, PART_LABEL, TAKE_OVER_LABEL, TOOK_OVER_LABEL, UNDO_TAKEOVER_LABEL,
 };
 use muster_contract::wanted::Wanted;
 
@@ -179,6 +179,11 @@ impl Controller {
             labels.insert(UNDO_TAKEOVER_LABEL.to_owned(), "true".to_owned());
         } else if facts.labels.contains_key(UNDO_TAKEOVER_LABEL) {
             stale_labels.push(UNDO_TAKEOVER_LABEL.to_owned());
+        }
+        if set.remembers_takeover(facts) {
+            labels.insert(TOOK_OVER_LABEL.to_owned(), "true".to_owned());
+        } else if facts.labels.contains_key(TOOK_OVER_LABEL) {
+            stale_labels.push(TOOK_OVER_LABEL.to_owned());
         }
         let only_rules = template.as_ref().is_some_and(|it| {
             let inputs = || it.blueprint.inputs(it.values.as_deref());

@@ -50,8 +50,8 @@ fn a_takeover_is_undone_if_a_release_without_one_has_replaced_it_and_fails() {
         hub.roll_out(NEW);
         hub.write();
         hub.restart();
-        hub.report("a1", "APD");
-        hub.report("a2", "AVp");
+        hub.write();
+        hub.report("a1 a2", "APD");
         hub.write();
         hub.wait(3600);
         hub.write();

@@ -16,6 +16,7 @@ use crate::protection::{
 };
 use crate::removal::Keep;
 use crate::scaling::misfit;
+use muster_contract::annotations::TOOK_OVER_LABEL;
 use muster_contract::manifest::ParsedManifest;
 
 impl ObjectPlan {
@@ -110,7 +111,8 @@ impl ObjectPlan {
             return None;
         };
         let id = self.goal.id();
-        let is_takeover = Policy::of(&self.goal.labels).takes_over
+        let labels = &self.goal.labels;
+        let is_takeover = (Policy::of(labels).takes_over || labels.contains_key(TOOK_OVER_LABEL))
             && Origin::annotated(live) == Some(Origin::TakenOver);
         // The repair of drift replaces nothing that is worth giving back.
         let is_due = (is_takeover || before_takeover::is_noted(live))
