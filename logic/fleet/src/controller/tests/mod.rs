@@ -8,6 +8,7 @@ mod incidents;
 mod model;
 mod rehearsals;
 mod takeover;
+mod unusable;
 mod users;
 mod views;
 mod waves;
