@@ -415,6 +415,8 @@ pub struct PlacementRef {
     pub name: String,
     /// The parsed rollout strategy.
     pub strategy: Result<Strategy, StrategyError>,
+    /// What is valid of it, if it is invalid.
+    pub salvaged: Option<Strategy>,
 }
 
 impl PlacementRef {
@@ -431,9 +433,12 @@ impl PlacementRef {
         let mut placements: Vec<Self> = Vec::new();
         for reference in references {
             if placements.iter().all(|known| known.name != reference.name) {
+                let written = &reference.rollout_strategy;
+                let strategy = read(written);
                 placements.push(Self {
                     name: reference.name.clone(),
-                    strategy: read(&reference.rollout_strategy),
+                    salvaged: strategy.is_err().then(|| Strategy::salvage(written)),
+                    strategy,
                 });
             }
         }

@@ -83,6 +83,9 @@ pub(crate) struct Placement {
     pub(super) facts: Option<Arc<PlacementFacts>>,
     /// The rollout to the clusters that no earlier placement selects.
     pub(super) rollout: Option<Result<Rollout, PlanError>>,
+    /// If that cannot be planned and the set has `onFailure`: the waves, limits and deadlines by which
+    /// its clusters are still judged and go back, as under a refused spec. It starts no cluster.
+    pub(super) standby: Option<Rollout>,
     pub(super) gates: PlacedGates,
     pub(super) stages: Stages,
     /// Whether failing clusters keep others from their turn.
@@ -188,6 +191,16 @@ impl Placement {
 
     pub(super) fn rollout_mut(&mut self) -> Option<&mut Rollout> {
         self.rollout.as_mut()?.as_mut().ok()
+    }
+
+    /// Returns its rollout, or else its standby.
+    pub(super) fn order(&self) -> Option<&Rollout> {
+        self.standby.as_ref().or_else(|| self.rollout())
+    }
+
+    pub(super) fn order_mut(&mut self) -> Option<&mut Rollout> {
+        let planned = self.rollout.as_mut().and_then(|it| it.as_mut().ok());
+        planned.or(self.standby.as_mut())
     }
 
     /// Returns the keys of its works in a cluster, in order.

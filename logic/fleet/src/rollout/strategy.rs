@@ -269,6 +269,38 @@ impl Strategy {
         Ok(read)
     }
 
+    /// Returns what is valid of the strategy of a set with `onFailure`, for its deadlines and
+    /// rollbacks. An invalid `maxConcurrency` counts as 1, and any other invalid field as absent.
+    pub fn salvage(strategy: &RolloutStrategy) -> Self {
+        let (order, config, mandatory) = match &strategy.type_ {
+            RolloutType::Progressive => {
+                let body = strategy.progressive.clone().unwrap_or_default();
+                let concurrency = body.max_concurrency.as_ref().map(|value| {
+                    let valid = Count::read(value).ok().filter(|it| !it.is_zero_or_less());
+                    valid.unwrap_or(Count::Clusters(1))
+                });
+                let order = Order::Progressive(concurrency);
+                (order, body.config, body.mandatory_decision_groups)
+            }
+            RolloutType::ProgressivePerGroup => {
+                let body = strategy.progressive_per_group.clone().unwrap_or_default();
+                (Order::PerGroup, body.config, body.mandatory_decision_groups)
+            }
+            RolloutType::All | RolloutType::Unrecognized(_) => {
+                let body = strategy.all.clone().unwrap_or_default();
+                (Order::All, body.config, Vec::new())
+            }
+        };
+        let own = deadline("", &config).unwrap_or_default();
+        Self {
+            order,
+            soak: soak("", &config).unwrap_or_default(),
+            deadline: own.or(Some(DEFAULT_DEADLINE)),
+            max_failures: max_failures("", &config).unwrap_or(Count::Clusters(0)),
+            mandatory,
+        }
+    }
+
     /// Returns whether the strategy requires decision groups. If not, ungrouped clusters roll out
     /// too.
     pub const fn needs_groups(&self) -> bool {

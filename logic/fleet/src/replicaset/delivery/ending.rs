@@ -231,6 +231,7 @@ impl Clusters for ReplicaSet {
         use RolloutPhase::{Failed, Progressing, Started, TimedOut};
         self.policy.invalid.is_none()
             && self.catch_up_with_current()
+            && !self.is_refused_anywhere()
             && self.cause_of_failure().is_none()
             && !matches!(
                 self.phase_of(cluster),
@@ -241,9 +242,10 @@ impl Clusters for ReplicaSet {
 
     fn review(&mut self) -> Option<(u32, Review)> {
         let releases = self.policy.releases.clone()?;
-        let is_open = |it: &Release| it.state == State::Replaced || self.policy.invalid.is_some();
+        let is_refused = self.is_refused_anywhere();
+        let is_open = |it: &Release| it.state == State::Replaced || is_refused;
         let mut since_complete = releases.all().take_while(|it| it.state != State::Complete);
-        if releases.is_inherited && self.policy.invalid.is_none()
+        if releases.is_inherited && !is_refused
             || self.pause.all
             || !self.policy.is_guarded()
             || !since_complete.any(is_open)

@@ -11,7 +11,7 @@ use super::transit::{Leg, Step};
 use crate::release::{Health, Move, Target};
 use crate::replicaset::inputs::WorkFacts;
 use crate::replicaset::parts::is_applied;
-use crate::replicaset::state::{Course, ReplicaSet};
+use crate::replicaset::state::{Course, Placement, ReplicaSet};
 use crate::rollout::{Judgement, RolloutPhase, saturating_add};
 
 /// A [`Step`] without its wave.
@@ -84,7 +84,8 @@ impl ReplicaSet {
     /// Returns whether a work has a release that has yet to get through its stage, and no rollout judges.
     fn is_unjudged(&self, cluster: &ClusterName, work: &WorkFacts) -> bool {
         let releases = self.policy.releases.as_ref();
-        let releases = releases.filter(|_| self.policy.is_guarded() && !self.is_in_rollout(work));
+        let releases =
+            releases.filter(|_| self.policy.is_guarded() && !self.is_in_rollout(cluster, work));
         releases.is_some_and(|all| {
             let own = all.release_of(work.pin()).filter(|it| it.is_open());
             own.is_some_and(|own| {
@@ -150,7 +151,13 @@ impl ReplicaSet {
             return;
         }
         let takes_slot = step.is_some_and(|it| it.takes_slot);
-        (self.rollouts_mut()).for_each(|it| it.set_occupied(cluster, takes_slot));
+        for order in self
+            .placements
+            .values_mut()
+            .filter_map(Placement::order_mut)
+        {
+            order.set_occupied(cluster, takes_slot);
+        }
         if before != step {
             self.dirty.insert(cluster.clone());
         }
@@ -180,7 +187,7 @@ impl ReplicaSet {
                 (Leg::Stuck.into(), true)
             }
             (Target::Release(_), Some(work))
-                if self.policy.is_return() && self.is_in_rollout(work) =>
+                if self.policy.is_return() && self.is_in_rollout(cluster, work) =>
             {
                 (self.after_write(cluster, work)?, true)
             }

@@ -17,7 +17,7 @@ use crate::replicaset::parts::has_succeeded;
 use crate::replicaset::state::{Course, Replan, ReplicaSet};
 use crate::replicaset::work_key::WorkKey;
 use crate::rollout::{
-    CANARY, Group, Groups, PlacedGates, Rollout, RolloutPhase, Surroundings, WindowState,
+    CANARY, Group, Groups, PlacedGates, Rollout, RolloutPhase, Strategy, Surroundings, WindowState,
 };
 
 /// How soon a sized stage takes a cluster.
@@ -222,15 +222,19 @@ impl ReplicaSet {
                 .get(&reference.name)
                 .and_then(|it| it.facts.clone());
             let before = self.placements.get(&reference.name);
-            let before = before.and_then(|it| it.rollout().filter(|_| replan == Replan::Clusters));
+            let before = before.and_then(|it| it.order().filter(|_| replan == Replan::Clusters));
             let planned = facts
                 .as_ref()
                 .map(|it| self.new_rollout(reference, it, &earlier, before));
+            let needs_standby = self.policy.fails && matches!(planned, Some(Err(_)));
+            let standby = (facts.as_ref().filter(|_| needs_standby))
+                .and_then(|it| self.new_standby(reference, it, &earlier, before));
             earlier.extend(facts);
             let Some(placement) = self.placements.get_mut(&reference.name) else {
                 continue;
             };
             let before = placement.rollout.take();
+            placement.standby = standby;
             placement.gates = PlacedGates::default();
             placement.rollout = planned.map(|planned| {
                 planned.map(|(rollout, gates)| {
@@ -240,7 +244,7 @@ impl ReplicaSet {
             });
             let prefix = (current.placements.len() > 1).then_some(&*reference.name);
             let sized = &self.policy.sized_stages;
-            let stages = placement.rollout().map(|it| Stages::of(it, sized, prefix));
+            let stages = placement.order().map(|it| Stages::of(it, sized, prefix));
             placement.stages = stages.unwrap_or_default();
             // After a change of clusters, it remains to say since when its gate has been closed.
             if replan == Replan::Template {
@@ -292,10 +296,45 @@ impl ReplicaSet {
         earlier: &[Arc<PlacementFacts>],
         before: Option<&Rollout>,
     ) -> Result<(Rollout, PlacedGates), PlanError> {
-        let policy = &self.policy;
         let strategy =
             (reference.strategy.as_ref()).map_err(|it| PlanError::Strategy(it.clone()))?;
-        let mut groups = facts.groups_for(strategy)?;
+        let groups = facts.groups_for(strategy)?;
+        let (rollout, unknown) = self.arrange(strategy, groups, facts, earlier, before);
+        let around = Surroundings {
+            placement: &reference.name,
+            is_only_placement: self.placements.len() == 1,
+            is_guarded: self.policy.is_guarded(),
+            unknown_groups: &unknown,
+        };
+        let gates = self.policy.gates.place(&rollout, around);
+        Ok((rollout, gates.map_err(PlanError::Gate)?))
+    }
+
+    /// Orders the clusters of a placement that cannot roll out, by what is valid of its strategy and groups.
+    fn new_standby(
+        &self,
+        reference: &PlacementRef,
+        facts: &PlacementFacts,
+        earlier: &[Arc<PlacementFacts>],
+        before: Option<&Rollout>,
+    ) -> Option<Rollout> {
+        let valid = reference.strategy.as_ref().ok();
+        let strategy = valid.or(reference.salvaged.as_ref())?;
+        let groups = (facts.groups_for(strategy))
+            .unwrap_or_else(|_| Groups::from([(Group::default(), facts.clusters.clone())]));
+        Some(self.arrange(strategy, groups, facts, earlier, before).0)
+    }
+
+    /// Returns a rollout over these groups, and those of them that can give no evidence.
+    fn arrange(
+        &self,
+        strategy: &Strategy,
+        mut groups: Groups,
+        facts: &PlacementFacts,
+        earlier: &[Arc<PlacementFacts>],
+        before: Option<&Rollout>,
+    ) -> (Rollout, Vec<String>) {
+        let policy = &self.policy;
         for clusters in groups.values_mut() {
             clusters.retain(|cluster| !earlier.iter().any(|it| it.clusters.contains(cluster)));
         }
@@ -337,13 +376,6 @@ impl ReplicaSet {
         if policy.is_undo() {
             rollout = rollout.without_soak();
         }
-        let around = Surroundings {
-            placement: &reference.name,
-            is_only_placement: self.placements.len() == 1,
-            is_guarded: policy.is_guarded(),
-            unknown_groups: &unknown,
-        };
-        let gates = policy.gates.place(&rollout, around);
-        Ok((rollout, gates.map_err(PlanError::Gate)?))
+        (rollout, unknown)
     }
 }

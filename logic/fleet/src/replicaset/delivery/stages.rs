@@ -65,10 +65,10 @@ struct Results<'a> {
 }
 
 impl ReplicaSet {
-    /// Returns `None` if the cluster is not selected, or its placement cannot roll out.
+    /// Returns `None` if the cluster is not selected, or its placement has no order.
     pub(crate) fn place_of(&self, cluster: &str) -> Option<Place<'_>> {
         let placement = self.primary_placement(cluster)?;
-        let rollout = placement.rollout()?;
+        let rollout = placement.order()?;
         let wave = rollout.wave_of(cluster)?;
         Some(Place {
             placement,
@@ -118,8 +118,6 @@ impl ReplicaSet {
 
     /// Judges the releases that have no rollout of their own. Costs O(clusters).
     pub(crate) fn review_others(&self, releases: &Releases) -> Option<(u32, Review)> {
-        let is_refused = self.policy.invalid.is_some();
-        let is_judged = |it: &&Release| it.state == State::Replaced || it.is_open() && is_refused;
         let mut sizes = BTreeMap::<&str, usize>::new();
         let mut results = BTreeMap::<(u32, &str), Results<'_>>::new();
         let facts = self.placements.values().flat_map(|it| &it.facts);
@@ -131,6 +129,9 @@ impl ReplicaSet {
             let Some(work) = self.first_work(cluster) else {
                 continue;
             };
+            let is_refused = self.is_refused_in(cluster);
+            let is_judged =
+                |it: &&Release| it.state == State::Replaced || it.is_open() && is_refused;
             let left = (work.failure.as_ref())
                 .and_then(|failure| releases.all().find(|it| failure.is_of(it.revision)));
             let is_unproven = |it: &&Release| releases.is_unproven(it, place.stage, &self.history);

@@ -83,6 +83,18 @@ impl ReplicaSet {
     }
 
     pub(crate) fn rollout_of(&self, cluster: &str) -> Option<&Rollout> {
-        self.primary_placement(cluster).and_then(Placement::rollout)
+        self.primary_placement(cluster).and_then(Placement::order)
+    }
+
+    /// Returns whether no rollout judges a cluster, because the spec is refused or its placement
+    /// cannot roll out.
+    pub(crate) fn is_refused_in(&self, cluster: &str) -> bool {
+        let has_standby = |it: &Placement| it.standby.is_some();
+        self.policy.invalid.is_some() || self.primary_placement(cluster).is_some_and(has_standby)
+    }
+
+    /// Returns whether that may be so for any cluster.
+    pub(crate) fn is_refused_anywhere(&self) -> bool {
+        self.policy.invalid.is_some() || self.placements.values().any(|it| it.standby.is_some())
     }
 }

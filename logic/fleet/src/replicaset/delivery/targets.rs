@@ -165,10 +165,10 @@ impl ReplicaSet {
 
     pub(crate) fn facts_of(&self, cluster: &ClusterName, work: Option<&WorkFacts>) -> Cluster<'_> {
         let (place, policy) = (self.place_of(cluster), &self.policy);
-        let phase = place.and_then(|it| it.rollout.phase_of(cluster));
+        let phase = place.and_then(|it| it.placement.rollout()?.phase_of(cluster));
         let position = work.map(|it| self.position(cluster, it));
         let has_failed = match place.filter(|_| policy.rolls_back) {
-            Some(place) if work.is_some_and(|it| self.is_in_rollout(it)) => {
+            Some(place) if work.is_some_and(|it| self.is_in_rollout(cluster, it)) => {
                 place.rollout.has_failed(cluster, policy.retried)
             }
             Some(_) => position.is_some_and(|it| it.health == Health::Failing),
@@ -182,7 +182,10 @@ impl ReplicaSet {
             is_gated: place.is_some_and(|it| it.placement.gates.has_manual(it.wave)),
             has_turn: !self.is_halted()
                 && phase.is_some_and(|it| it.has_started() && it != RolloutPhase::RolledBack),
-            follows: policy.is_guarded() && policy.invalid.is_none() && place.is_some() && !is_held,
+            follows: policy.is_guarded()
+                && !self.is_refused_in(cluster)
+                && place.is_some()
+                && !is_held,
             // A stop keeps a cluster on what it has, and never without the application.
             is_stopped: (policy.rolls_back || work.is_none())
                 && place.is_some_and(|it| it.placement.is_stopped),
@@ -192,8 +195,8 @@ impl ReplicaSet {
     }
 
     /// Returns whether the rollout judges a work.
-    pub(crate) fn is_in_rollout(&self, work: &WorkFacts) -> bool {
-        Some(work.spec_hash) == self.template_hash() && self.policy.invalid.is_none()
+    pub(crate) fn is_in_rollout(&self, cluster: &str, work: &WorkFacts) -> bool {
+        Some(work.spec_hash) == self.template_hash() && !self.is_refused_in(cluster)
     }
 
     pub(crate) fn position(&self, cluster: &ClusterName, work: &WorkFacts) -> Position {

@@ -69,6 +69,7 @@ impl ReplicaSet {
             if let Some(copy) = fresh.placements.get_mut(name) {
                 copy.wait.clone_from(&placement.wait);
                 copy.stages.clone_from(&placement.stages);
+                copy.standby.clone_from(&placement.standby);
                 copy.rollout = match &placement.rollout {
                     Some(Ok(rollout)) => Some(Ok(rollout.recounted())),
                     other => other.clone(),

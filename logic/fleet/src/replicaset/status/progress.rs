@@ -264,6 +264,7 @@ mod tests {
                 placements: vec![PlacementRef {
                     name: "p".to_owned(),
                     strategy: Strategy::read(&read),
+                    salvaged: None,
                 }],
             });
             set.set_placement("p", Some(selects(clusters)));

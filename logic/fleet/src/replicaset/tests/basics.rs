@@ -18,6 +18,7 @@ pub(crate) fn template(generation: i64, spec_hash: [u8; 32], placements: &[&str]
     let placement = |name: &&str| PlacementRef {
         name: (*name).to_owned(),
         strategy: Ok(Strategy::default()),
+        salvaged: None,
     };
     Template {
         generation,

@@ -26,6 +26,7 @@ fn template(placements: &[(&str, &RolloutPlan)]) -> Template {
     let placement = |(name, strategy): &(&str, &RolloutPlan)| PlacementRef {
         name: (*name).to_owned(),
         strategy: Ok((*strategy).clone()),
+        salvaged: None,
     };
     Template {
         generation: 1,

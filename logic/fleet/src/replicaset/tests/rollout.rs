@@ -38,6 +38,7 @@ fn template(generation: i64, spec_hash: [u8; 32], placements: &[(&str, &Strategy
     let placement = |(name, strategy): &(&str, &Strategy)| PlacementRef {
         name: (*name).to_owned(),
         strategy: Ok((*strategy).clone()),
+        salvaged: None,
     };
     Template {
         generation,
