@@ -176,6 +176,20 @@ impl Rollout {
         }
     }
 
+    /// Carries over when an earlier rollout first saw each report that has no usable time, as from an
+    /// agent whose clock is ahead. Otherwise each new plan would start its deadline or soak again.
+    pub fn inherit_times(&mut self, before: &Self, now: Timestamp) {
+        let is_undated = |it: Report| it.since.is_none() && it.state != ClusterState::ToApply;
+        for (cluster, old) in &before.members {
+            if old.report.is_some_and(is_undated)
+                && old.since.is_some()
+                && (self.members.get(cluster)).is_some_and(|it| it.report == old.report)
+            {
+                self.update_phase(cluster, old.since, now);
+            }
+        }
+    }
+
     /// Records a cluster's progress. `None` means its work does not have the template. Ignores
     /// clusters of other placements.
     pub fn report(&mut self, cluster: &str, report: Option<Report>, now: Timestamp) {
@@ -202,9 +216,12 @@ impl Rollout {
             reported.state == ClusterState::Succeeded && was_under_way && reported.since <= started;
         // The time of an agent whose clock is ahead or behind says nothing, so the first report counts.
         let is_repeated = member.report.is_some_and(|it| it.state == reported.state)
-            && reported.state == ClusterState::Succeeded
             && member.started == started
-            && reported.since.is_none_or(|it| Some(it) < started);
+            && match reported.state {
+                ClusterState::ToApply => false,
+                ClusterState::Progressing | ClusterState::Failed => reported.since.is_none(),
+                ClusterState::Succeeded => reported.since.is_none_or(|it| Some(it) < started),
+            };
         let since = if is_repeated && member.since.is_some() {
             member.since
         } else if stale_success {

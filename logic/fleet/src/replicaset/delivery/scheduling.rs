@@ -277,6 +277,9 @@ impl ReplicaSet {
                 let work = first.filter(|work| self.inputs.is_current(current, cluster, work));
                 record_progress(rollout, cluster, work, &self.policy, self.now);
             }
+            if let Some(Ok(before)) = &before {
+                rollout.inherit_times(before, self.now);
+            }
             for cluster in self.unrendered.keys() {
                 rollout.give_up(cluster, self.now);
             }
