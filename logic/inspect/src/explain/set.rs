@@ -552,11 +552,23 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
     let deferred = fetched.set.status.as_ref().and_then(deferred_clusters);
     let deferred = deferred.filter(|_| verdict.state == State::Failed);
     node.warnings.extend(deferred.map(|it| it.message.clone()));
+    let holds = Holds::read(meta.annotations.as_ref());
     if is_paused(meta.annotations.as_ref()) && verdict.state != State::Waiting {
         let warning = format!("paused by annotation {}", own_pause.annotation());
-        node.warnings.push(warning);
+        node.warnings.push(with_since(&warning, holds.of_all()));
     }
     let freeze = muster_contract::freeze::Freeze::read(meta.annotations.as_ref());
-    node.warnings.extend(freeze.describe(fetched.now));
+    if let Some(warning) = freeze.describe(fetched.now) {
+        let times = freeze.0.keys().filter_map(|it| holds.of_cluster(it, None));
+        node.warnings.push(with_since(&warning, times.min()));
+    }
     node.with_verdict(verdict).with_children(children)
+}
+
+/// Adds to a warning since when it has been true, if that is known.
+fn with_since(warning: &str, since: Option<Timestamp>) -> String {
+    since.map_or_else(
+        || warning.to_owned(),
+        |it| format!("{warning}, since {it:.0}"),
+    )
 }

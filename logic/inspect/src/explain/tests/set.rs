@@ -50,6 +50,12 @@ fn a_ready_set_has_no_cause() {
     let tree = fleet.explain();
     assert_eq!(cause(&tree), "none");
     assert_eq!(tree.warnings, ["paused by annotation muster.dev/paused"]);
+    fleet.set["metadata"]["annotations"]["muster.dev/held-since"] =
+        json!({"*": "2026-01-02T00:00:00Z"}).to_string().into();
+    assert_eq!(
+        fleet.explain().warnings,
+        ["paused by annotation muster.dev/paused, since 2026-01-02T00:00:00Z"]
+    );
 }
 
 #[test]
