@@ -66,7 +66,10 @@ pub(super) const SET_CLUSTERS: Metric = Metric::gauge(
                 "deferred",
                 "it is offline or outside its maintenance window, and will follow",
             ),
-            ("failed", "it has failed or missed its deadline"),
+            (
+                "failed",
+                "it has failed, missed its deadline or is stuck in a rollback",
+            ),
             (
                 "rolled_back",
                 "it has failed as it caught up, and has gone back alone",

@@ -92,7 +92,7 @@ impl PhaseGauge {
         let now = Exported {
             waits_for: self.waits_for.clone(),
             phase,
-            tally: set.tally(),
+            tally: set.outcomes(),
             removals: set.pending_removals(),
             kept: set.clusters_with_kept_objects(),
             held,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::transit::Leg;
 use crate::replicaset::state::{Placement, ReplicaSet};
 use crate::rollout::{Rollout, RolloutPhase, Tally, Timing};
 
@@ -52,6 +53,18 @@ impl ReplicaSet {
         let mut tally = Tally::default();
         for rollout in self.placements.values().filter_map(|p| p.rollout()) {
             tally.add(&rollout.tally());
+        }
+        tally
+    }
+
+    /// Like [`Self::tally`], but a cluster that is stuck in its rollback counts as failed.
+    pub fn outcomes(&self) -> Tally {
+        let mut tally = self.tally();
+        for cluster in self.transit.at(Leg::Stuck) {
+            if self.phase_of(cluster) == Some(RolloutPhase::RolledBack) {
+                tally.rolled_back -= 1;
+                tally.failed += 1;
+            }
         }
         tally
     }
