@@ -22,6 +22,7 @@ use muster_ctl::print;
 const COALESCE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// An event from one of the watches.
+#[allow(clippy::large_enum_variant, reason = "each is handled at once")]
 enum FleetEvent {
     Set(watcher::Result<Event<(Id, SetLine)>>),
     Work(watcher::Result<Event<(Id, WorkLine)>>),

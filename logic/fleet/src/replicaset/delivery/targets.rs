@@ -25,7 +25,6 @@ const UNKNOWN_TEMPLATE: &str = "unknown";
 /// What the works of a cluster are made from.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[allow(clippy::struct_excessive_bools, reason = "independent facts")]
-#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Delivery {
     /// The revision that it gets instead of the template.
     pub(crate) earlier: Option<Stored>,
