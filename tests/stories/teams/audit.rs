@@ -159,7 +159,15 @@ impl Team {
         }
         // The forbidden objects leave, return with a rollback, and go with the set.
         ann(&apply, &input(4)).await?;
-        ann(&format!("rollout undo {name}"), "").await?;
+        // On a busy machine, each release may have been replaced before it was complete.
+        if let Err(error) = ann(&format!("rollout undo {name}"), "").await {
+            let text = format!("{error:#}");
+            let Some((_, hint)) = text.split_once("anyway, use --to-revision ") else {
+                return Err(error);
+            };
+            let number: String = hint.chars().take_while(char::is_ascii_digit).collect();
+            ann(&format!("rollout undo {name} --to-revision {number}"), "").await?;
+        }
         ann(&format!("delete {name} --yes --wait=false"), "").await?;
         if !case.has(Feature::Hooks) {
             set.disappears().await?;

@@ -149,6 +149,13 @@ async fn scripts_get_the_same_facts(bed: &Bed) -> Result<()> {
         explained.starts_with("waiting: ManagedCluster east: it has release 1 of 2 (Behind)"),
         "{explained}"
     );
+    eventually(LIMIT, "the time at which the gate was reached", || async {
+        let name = "muster_mwrs_held_timestamp_seconds";
+        let since = bed.hub()?.metric(name, "default/web").await?;
+        ensure!(since > 0.0, "{name} is {since}");
+        Ok(())
+    })
+    .await?;
     let labels = r#"set="default/web",reason="Approval""#;
     bed.hub()?
         .metric_is("muster_mwrs_waiting", labels, 1.0)
