@@ -104,9 +104,15 @@ pub fn report(
     generation: i64,
     now: Timestamp,
 ) {
-    let message = followed(spec, labels);
-    EXTENSIONS.set(conditions, &message, generation, now);
-    if names(&message, STAND_INS)
+    EXTENSIONS.set(conditions, &followed(spec, labels), generation, now);
+    sign(conditions);
+}
+
+/// Gives `Applied` the reason by which the hub tells muster's agent from OCM's. Every status that
+/// muster's agent writes must pass this.
+pub fn sign(conditions: &mut [Condition]) {
+    let note = EXTENSIONS.find(conditions);
+    if note.is_some_and(|it| names(&it.message, STAND_INS))
         && let Some(applied) = conditions.iter_mut().find(|it| has_ocms_reason(it))
     {
         REASON_APPLIED_WITH_EXTENSIONS.clone_into(&mut applied.reason);

@@ -9,6 +9,7 @@ use kube::core::Request;
 use muster_api::Condition;
 use muster_api::constants::{DEFAULT_FIELD_MANAGER, MANIFEST_WORK_FINALIZER};
 use muster_api::work::{ManifestCondition, ManifestWorkStatus, RawManifestWork};
+use muster_contract::extensions;
 use muster_kubeclient::OwnWrites;
 use muster_work::feedback::{RefusedValues, StatusBudget};
 use serde::Serialize;
@@ -183,6 +184,7 @@ impl Hub {
         let mut present = Cow::Borrowed(present);
         for attempt in 1.. {
             let mut wanted = compose(&present);
+            extensions::sign(&mut wanted.conditions);
             let now = Timestamp::now();
             refused.values.remove_from(
                 &mut wanted.resource_status.manifests,

@@ -313,9 +313,10 @@ async fn a_restarted_hub_does_not_rewrite_existing_objects() {
         owned.cloned().collect()
     };
     assert_eq!(web_revisions(&before), web_revisions(&after));
-    // Creates: the set and its revision. Patches: its finalizer, release and status.
+    // Creates: the set and its revision. Patches: its finalizer, release and status, and the status
+    // of the old set, whose deadlines start again.
     let now = writes();
-    assert_eq!((now[0] - counted[0], now[2] - counted[2]), (2, 3));
+    assert_eq!((now[0] - counted[0], now[2] - counted[2]), (2, 4));
     // The new hub continues the existing history.
     hub.set_template("one").await;
     hub.wait_for_history(&[(2, "two"), (3, "one")]).await;
