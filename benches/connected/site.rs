@@ -54,7 +54,7 @@ pub(super) fn client_config(server: &str, ca: &str) -> Result<Config> {
 
 /// Creates the set in the first round, and changes it in the others. Waits until it has rolled out.
 pub(super) async fn roll_out(admin: &Client, round: usize) -> Result<()> {
-    let template = fixtures::work_spec_of(&format!("web-{round}"), "default", 1);
+    let template = fixtures::with_tag(fixtures::work_spec_of("web", "default", 1), round);
     roll_out_template(admin, round, &template).await
 }
 

@@ -109,7 +109,8 @@ pub(crate) fn run() -> Result<()> {
 async fn roll_out(strategy: Strategy, clusters: usize) -> Result<(Run, Run)> {
     let hub = Hub::start(clusters).await?;
     let agents = InstantAgents::start(hub.client.clone(), status);
-    let [first, second] = ["web", "other"].map(|name| fixtures::work_spec(name, "default"));
+    let first = fixtures::work_spec("web", "default");
+    let second = fixtures::with_tag(first.clone(), 1);
     let strategy = strategy.of_api();
     let new = time(
         &hub,
@@ -175,7 +176,7 @@ async fn bare_writes(clusters: usize) -> Result<[f64; 2]> {
             "labels": {OWNER: "default.web", PLACEMENT: "all"}},
         "spec": fixtures::work_spec("web", "default")});
     let change = json!({"metadata": {"annotations": {STARTED: "2026-01-02T00:00:00Z"}},
-        "spec": fixtures::work_spec("other", "default")});
+        "spec": fixtures::with_tag(fixtures::work_spec("web", "default"), 1)});
     let mut millis = [0.0; 2];
     for (generation, millis) in (1..).zip(&mut millis) {
         let started = machine::gate_clock();

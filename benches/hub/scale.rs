@@ -285,7 +285,8 @@ async fn fill(storage: Storage, clusters: usize) -> Result<Vec<Cost>> {
     costs.push(measure(wave).await?);
 
     let change = async {
-        hub::change_template(client, "other-1", &template("changed")).await?;
+        let next = fixtures::with_tag(template("other-1"), 1);
+        hub::change_template(client, "other-1", &next).await?;
         hub::until_set(client, "other-1", hub::is_rolled_out).await
     };
     costs.push(measure(change).await?);

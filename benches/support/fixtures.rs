@@ -125,6 +125,16 @@ pub fn work_spec_of(name: &str, namespace: &str, manifests: usize) -> Value {
     })
 }
 
+/// Returns the next release of such a spec. With another name, the brake would hold it.
+pub fn with_tag(mut spec: Value, tag: usize) -> Value {
+    let manifests = spec["workload"]["manifests"].as_array_mut();
+    if let Some(deployment) = manifests.and_then(|it| it.last_mut()) {
+        deployment["spec"]["template"]["spec"]["containers"][0]["image"] =
+            format!("registry.example.org/shop/web:2.{tag}").into();
+    }
+    spec
+}
+
 /// The spec of a work with one Deployment, brought to the 1,650 bytes of the calibration.
 pub fn spec_1650() -> Vec<u8> {
     const BYTES: usize = 1650;
