@@ -58,8 +58,6 @@ struct Bounds {
 /// The application can travel once, and compressed.
 const ONCE: u64 = 95;
 const DIFFERENCE: u64 = 25;
-/// A status that crosses a write of the hub is refused, and the agent reads the whole work.
-const CONFLICT: u64 = 110;
 
 /// An application on the far side of a link.
 struct Far {
@@ -119,15 +117,6 @@ impl Far {
         self.apply(0, "mark", &[mark]).await.map(drop)
     }
 
-    /// Returns how many statuses the hub has refused as outdated since the agent has started.
-    async fn conflicts(&self) -> Result<u64> {
-        let (_, metrics) = self.bed.agent(EDGE)?.get("/metrics").await?;
-        let patches = (metrics.lines()).filter(|it| it.starts_with("muster_agent_status_patches"));
-        let mut conflicts = patches.filter(|it| it.contains("\"conflict\""));
-        let count = conflicts.next().and_then(|it| it.rsplit(' ').next());
-        Ok(count.map_or(Ok(0), str::parse)?)
-    }
-
     async fn take(&mut self, step: Step, rng: &mut StdRng) -> Result<()> {
         match step {
             Step::NewImage => self.image += 1,
@@ -167,7 +156,7 @@ async fn steps_stay_within(mut far: Far, bounds: Bounds) -> Result<()> {
     steps.shuffle(rng);
     let mut change = bounds.change;
     for step in [NewImage].into_iter().chain(steps).chain([NewLine]) {
-        let (conflicts, before) = (far.conflicts().await?, far.proxy.bytes());
+        let before = far.proxy.bytes();
         let taken = far.take(step, rng).await;
         taken.with_context(|| format!("{step:?} of {steps:?}"))?;
         let cost = (far.proxy.bytes() - before) * 100 / size;
@@ -176,12 +165,6 @@ async fn steps_stay_within(mut far: Far, bounds: Bounds) -> Result<()> {
             Cut => (bounds.cut, bounds.later_change),
             RestartAgent | RestartHub => (bounds.restart, bounds.later_change),
         };
-        let conflicts = if matches!(step, RestartAgent) {
-            0
-        } else {
-            conflicts
-        };
-        let bound = bound + (far.conflicts().await? - conflicts).min(1) * CONFLICT;
         ensure!(cost <= bound, "{step:?} of {steps:?} costs {cost}%");
         change = next;
     }
