@@ -59,7 +59,8 @@ mod tests {
             let before = vec![format!("*a{}", at - 1); 10].join(", ");
             let _ = writeln!(laughs, "a{at}: &a{at} [{before}]");
         }
-        assert!(parse(nested(100_000).as_bytes()).is_err());
+        let error = parse(nested(100_000).as_bytes()).unwrap_err().to_string();
+        assert!(error.contains("recursion limit"), "{error}");
         let too_large = "has more than 250000 keys and values";
         for (body, problem) in [
             (nested(200), "nests more than 120 levels deep"),
