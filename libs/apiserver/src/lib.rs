@@ -68,12 +68,14 @@ pub use server::mirror::{Mirror, MirrorError, RawObject};
 pub use server::mirror_watch::{MirrorEvent, MirrorWatch, MirroredObject};
 pub use server::setup::BuildError;
 pub use server::storage::Storage;
-pub use store::OpenError;
 #[cfg(any(test, feature = "simulated-disk"))]
 pub use store::durable::{DiskFault, SimulatedDisk};
 #[cfg(feature = "postgres")]
 pub use store::postgres::{Postgres, PostgresError};
+pub use store::specs::SharedSpecs;
+pub use store::{Demand, OpenError, Shortage};
 pub use verbs::backup::{BACKUP_PATH, Backup, BackupEntry, BackupWriter, RestoreError};
+pub use verbs::sent_spec::SentSpec;
 pub use verbs::stats::Stats;
 
 #[cfg(doctest)]

@@ -17,7 +17,7 @@ use kube::api::DynamicObject;
 use kube::client::Body;
 use kube::runtime::watcher::{Config, Event};
 use kube::{Api, Client, ResourceExt};
-use muster_net::packing::{self, Mode, Packer, line};
+use muster_net::packing::{self, Mode, Packer, Pieces, line};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -282,9 +282,8 @@ async fn after_a_difference_from_another_base_the_watch_asks_for_whole_objects()
         json!({"metadata": metadata, "spec": if version == 1 { "listed" } else { "other" }})
     };
     let packed = move |event, version, base: Option<u8>| {
-        let [json, base] = [Some(version), base].map(|it| it.map(|it| state(it).to_string()));
-        let base = base.as_ref().map(String::as_bytes);
-        let message = Packer::default().pack_object(json.unwrap().as_bytes(), base);
+        let pieces = |version| Pieces::of(state(version).to_string().as_bytes());
+        let message = Packer::default().pack_object(&pieces(version), base.map(pieces).as_ref());
         line::write(event, "u", &message)
     };
     let collection = collection(move |request| {

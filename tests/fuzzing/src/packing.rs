@@ -1,7 +1,7 @@
 //! The packed messages between a hub and its agents.
 
 use muster_fuzz::Corpus;
-use muster_net::packing::{Packer, Unpacker, line, pack_alone, unpack_alone};
+use muster_net::packing::{Packer, Pieces, Unpacker, line, pack_alone, unpack_alone};
 use serde_json::json;
 
 const LIMIT: usize = 64 << 10;
@@ -17,8 +17,9 @@ fn states() -> [Vec<u8>; 3] {
 
 fn messages() -> Vec<Vec<u8>> {
     let (packer, [base, others @ ..]) = (Packer::default(), states());
-    let differences = others.map(|it| packer.pack_object(&it, Some(&base)));
-    let wholes = [packer.pack_object(&base, None), pack_alone(&base)];
+    let first = Pieces::of(&base);
+    let differences = others.map(|it| packer.pack_object(&Pieces::of(&it), Some(&first)));
+    let wholes = [packer.pack_object(&first, None), pack_alone(&base)];
     wholes.into_iter().chain(differences).collect()
 }
 

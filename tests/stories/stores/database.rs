@@ -291,15 +291,16 @@ async fn an_older_schema_is_migrated_and_a_newer_one_is_left_alone(
     database
         .sql("UPDATE muster_store SET schema_version = 99")
         .await?;
-    refuses(&hub, "its schema has version 99, and this release needs 2").await?;
+    refuses(&hub, "its schema has version 99, and this release needs 3").await?;
 
     let older =
         "UPDATE muster_store SET schema_version = 1; DROP FUNCTION muster_commit, muster_compact;
+        ALTER TABLE muster_objects DROP COLUMN spec;
         REVOKE CREATE ON SCHEMA public FROM public, pg_database_owner";
     database.sql(older).await?;
     refuses(
         &hub,
-        "failed to migrate its schema from version 1 to 2: permission denied",
+        "failed to migrate its schema from version 1 to 3: permission denied",
     )
     .await?;
     database
@@ -308,7 +309,7 @@ async fn an_older_schema_is_migrated_and_a_newer_one_is_left_alone(
     recovers(&hub).await?;
     ensure!(rest.get(&format!("{MAPS}/kept")).await?.ok()? == kept);
     database
-        .returns("SELECT schema_version FROM muster_store", "2")
+        .returns("SELECT schema_version FROM muster_store", "3")
         .await
 }
 

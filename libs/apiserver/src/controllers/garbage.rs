@@ -21,7 +21,8 @@ enum Owner {
 }
 
 fn has_finalizer(object: &Stored, name: &str) -> bool {
-    object::finalizers(&object.value()).contains(&name)
+    let partial = object.without(&["spec", "status"]).unwrap_or_default();
+    object::finalizers(&partial.object).contains(&name)
 }
 
 fn is_waiting(object: &Stored) -> bool {

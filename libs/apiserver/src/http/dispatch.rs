@@ -11,11 +11,12 @@ use super::response::{response, value_response};
 use crate::model::api_error::{ApiError, ApiResult};
 use crate::resources::builtin::{CRDS, NAMESPACES};
 use crate::resources::strategy::Part;
+use crate::store::Stored;
 use crate::verbs::call::{Answer, Call, NEEDS_THREAD};
 use crate::verbs::policies::POLICIES;
 use crate::verbs::table::Table;
 use crate::verbs::{
-    delete, field_manager, patch, read, renewal, scale, token_request, watch, write,
+    delete, field_manager, patch, read, renewal, scale, sent_spec, token_request, watch, write,
 };
 use crate::wire::body::ApiBody;
 use crate::wire::encoding::Encoding;
@@ -26,7 +27,7 @@ use crate::wire::path::ResourcePath;
 const MAX_INLINE_BYTES: usize = 32 << 10;
 
 /// Checks the options of a call and runs its verb.
-pub(super) async fn run(request: &request::Parts, call: Call) -> ApiResult<Response<ApiBody>> {
+pub(super) async fn run(request: &request::Parts, mut call: Call) -> ApiResult<Response<ApiBody>> {
     let verb = Verb::of(&request.method, &call)?;
     if call.counted {
         call.server.meter.request(verb.name(), &call.def.key);
@@ -36,6 +37,9 @@ pub(super) async fn run(request: &request::Parts, call: Call) -> ApiResult<Respo
     if verb == Verb::Get && is_known(&request.headers, &call) {
         return Ok(empty(StatusCode::NOT_MODIFIED));
     }
+    if let (Verb::Create | Verb::Patch, Some(sent)) = (verb, request.extensions.get()) {
+        sent_spec::recognise(&mut call, sent);
+    }
     let call = Arc::new(call);
     if !verb.is_write() {
         return dispatch(verb, call).await;
@@ -44,9 +48,15 @@ pub(super) async fn run(request: &request::Parts, call: Call) -> ApiResult<Respo
     let stored = server.store.get(&call.def.key, &call.key());
     if let Some(stored) = stored.as_ref().filter(|_| call.remote) {
         // Capped, so that an object that is stored can always be deleted.
-        call.reserve_for(&stored.bytes(), call.budget.limit() / 2)?;
+        call.reserve_for(&stored.text(), call.budget.limit() / 2)?;
     }
-    let bytes = call.body.len() + stored.map_or(0, |stored| stored.json_len());
+    let may_read_spec = call.remote && (verb == Verb::Update || call.subresource().is_none());
+    let size = if may_read_spec {
+        Stored::whole_len
+    } else {
+        Stored::json_len
+    };
+    let bytes = call.body.len() + stored.as_deref().map_or(0, size);
     let is_expensive = bytes > MAX_INLINE_BYTES
         || matches!(&*call.def.key, CRDS | POLICIES)
         || call.has_policies();

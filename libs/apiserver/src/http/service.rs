@@ -29,6 +29,7 @@ use crate::store::WriteError;
 use crate::verbs::backup::BACKUP_PATH;
 use crate::verbs::call::{Call, Recheck};
 use crate::verbs::field_manager;
+use crate::verbs::sent_spec::Sent;
 use crate::verbs::state::ServerState;
 use crate::wire::body::ApiBody;
 use crate::wire::encoding::Encoding;
@@ -323,6 +324,8 @@ impl ApiService {
             still_allowed,
             remote: self.remote.is_some(),
             packing: packing_mode(&parts.headers).filter(|_| self.remote.is_some()),
+            reads_outlines: parts.headers.contains_key(packing::OUTLINE_HEADER),
+            sent: Sent::Unknown,
             on_worker: true.into(),
         };
         dispatch::run(parts, call).await

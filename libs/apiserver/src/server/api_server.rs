@@ -19,7 +19,8 @@ use crate::controllers::GarbageCollection;
 use crate::encryption::Keyring;
 use crate::http::service::ApiService;
 use crate::resources::registry::{Registry, resource_key};
-use crate::store::Limits;
+use crate::store::specs::SharedSpecs;
+use crate::store::{Demand, Limits, Shortage};
 use crate::verbs::policies::Policies;
 use crate::verbs::state::{ServerState, Transient, WatchQueues};
 use crate::verbs::stats::Stats;
@@ -50,6 +51,7 @@ pub struct ApiServerBuilder {
     transient: Option<Transient>,
     crds: Vec<(CustomResourceDefinition, bool)>,
     indexed_labels: &'static [(&'static str, &'static str)],
+    shared_specs: Vec<SharedSpecs>,
     history_events: usize,
     watch_queues: WatchQueues,
     memory: Memory,
@@ -129,6 +131,13 @@ impl ApiServerBuilder {
         self
     }
 
+    /// Stores each large spec of a custom resource once, however many objects have it or a similar one.
+    /// The resource must have no selectable fields.
+    pub fn share_specs(mut self, specs: SharedSpecs) -> Self {
+        self.shared_specs.push(specs);
+        self
+    }
+
     /// Sets how many past events per resource a watch can resume from.
     pub fn watch_history(mut self, events: usize) -> Self {
         self.history_events = events;
@@ -184,7 +193,8 @@ impl ApiServerBuilder {
             object_bytes: self.memory.objects,
             history_bytes: self.memory.history,
         };
-        let store = self.storage.open(limits, &self.keys)?;
+        let mut store = self.storage.open(limits, &self.keys)?;
+        store.share_specs(self.shared_specs);
         for def in &registry.types().all {
             store.reindex(&def.key, &def.selectable);
         }
@@ -247,6 +257,7 @@ impl ApiServer {
             transient: None,
             crds: Vec::new(),
             indexed_labels: &[],
+            shared_specs: Vec::new(),
             history_events: HISTORY_EVENTS,
             watch_queues: WATCH_QUEUES,
             memory: Memory::DEFAULT_LIMITS,
@@ -368,6 +379,11 @@ impl ApiServer {
             history,
             requests: self.inner.remote_budget.whole.used(),
         }
+    }
+
+    /// Returns what is missing, unless the budget for objects has room for these new ones.
+    pub fn shortage(&self, demand: Demand) -> Option<Shortage> {
+        self.inner.store.shortage(demand)
     }
 
     /// Follows the error for which writes are being rejected, such as a full disk. The server keeps

@@ -2,12 +2,11 @@
 
 use std::io::BufRead;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use crate::encryption::Keyring;
 #[cfg(feature = "postgres")]
 use crate::store::postgres::{self, Postgres};
-use crate::store::{Limits, OpenError, Store, Stored, durable};
+use crate::store::{Limits, OpenError, Store, durable};
 use crate::verbs::backup::{Backup, BackupEntry, RestoreError};
 
 /// The storage backend.
@@ -80,6 +79,7 @@ impl Storage {
     }
 
     /// Like [`Self::restore`], into a storage that `keys` encrypt. `edit` may change or drop each entry.
+    /// It gets [generated](crate::SharedSpecs::generated_label) objects without their specs.
     ///
     /// # Errors
     ///
@@ -99,18 +99,14 @@ impl Storage {
         let now = jiff::Timestamp::now().as_microsecond().unsigned_abs();
         let revision = backup.revision.saturating_add(now % (1 << 32)).max(now);
         let mut count = 0;
-        let kept = backup.filter_map(|entry| entry.map(&edit).transpose());
-        let objects = kept.map(|entry| {
-            let BackupEntry {
-                resource,
-                mut object,
-            } = entry?;
+        // A database assigns new revisions.
+        let objects = backup.rows(Some(revision).filter(|_| !self.is_shared()), |entry| {
+            let mut entry = edit(entry)?;
             if self.is_shared() {
-                // The database assigns new ones.
-                crate::model::object::set_meta(&mut object, "resourceVersion", ().into());
+                crate::model::object::set_meta(&mut entry.object, "resourceVersion", ().into());
             }
             count += 1;
-            Ok::<_, RestoreError>((Arc::from(resource), Stored::new(object, &[])))
+            Some(entry)
         });
         match self {
             Self::Memory => return Err(RestoreError::Memory),

@@ -13,6 +13,7 @@ use super::label_index::LabelIndex;
 use super::owners::Owners;
 use super::packer::Packer;
 use super::snapshot::Snapshot;
+use super::specs::{SPECS, Users, base_key};
 use super::stored::{ObjectKey, Stored};
 use crate::model::budget::Budget;
 use crate::resources::builtin::NAMESPACES;
@@ -126,6 +127,8 @@ pub(super) struct Pending {
     pub(super) size: usize,
     /// What it adds to the stored objects.
     pub(super) growth: usize,
+    /// The base that it needs, or that it removes.
+    pub(super) base: Option<Arc<Stored>>,
 }
 
 pub(super) struct State {
@@ -149,6 +152,7 @@ pub(super) struct State {
     pub(super) history_budget: Arc<Budget>,
     snapshots: Vec<Weak<Snapshot>>,
     pub(super) packer: Packer,
+    pub(super) spec_users: Users,
     /// Present while garbage is collected.
     pub(super) owners: Option<Owners>,
 }
@@ -166,6 +170,11 @@ impl State {
 
     pub(super) fn get(&self, resource: &str, key: &ObjectKey) -> Option<&Arc<Stored>> {
         self.collections.get(resource)?.objects.get(key)
+    }
+
+    /// Returns the stored base of this name.
+    pub(super) fn base(&self, name: &str) -> Option<&Arc<Stored>> {
+        self.get(SPECS, &base_key(name))
     }
 
     /// Returns the namespace that an object is in.
@@ -220,25 +229,9 @@ impl State {
         }
     }
 
-    /// Rejects growth beyond the limit. Creates stop short of it, so that statuses can still be
-    /// written. Deleting always works, because it is the way out.
-    pub(super) fn reserve(&self, write: &Write) -> Result<Pending, WriteError> {
-        let (limit, new) = (self.limits.object_bytes, &write.draft);
-        let (usable, growth) = match self.get(&write.id.resource, &write.id.key) {
-            Some(old) if write.removed || new.deleting && !old.deleting => (limit, 0),
-            Some(old) => (limit, new.size().saturating_sub(old.size())),
-            None => (limit - limit / 16, new.size()),
-        };
-        if growth > 0 && self.object_bytes + self.pending_growth + growth > usable {
-            return Err(WriteError::Full(limit));
-        }
-        let size = new.size();
-        Ok(Pending { size, growth })
-    }
-
     /// Lets the next write to an object go ahead. Notify [`Cache::settled`] afterwards.
     pub(super) fn settle(&mut self, id: &ObjectId) {
-        if let Some(Pending { size, growth }) = self.pending.remove(id) {
+        if let Some(Pending { size, growth, .. }) = self.pending.remove(id) {
             self.pending_bytes -= size;
             self.pending_growth -= growth;
         }
@@ -260,7 +253,14 @@ impl State {
         self.change(write, self.assigned)
     }
 
-    /// Replaces all objects. Watches end, and their clients have to list again.
+    /// Keeps the sums up to date when a current object comes, changes or goes.
+    fn count(&mut self, resource: &str, old: Option<&Stored>, new: Option<&Stored>) {
+        let [before, after] = [old, new].map(|it| it.map_or(0, |it| self.weight(it)));
+        self.object_bytes = self.object_bytes + after - before;
+        self.spec_users.record(resource, old, new);
+    }
+
+    /// Replaces all objects, which must be linked. Watches end, and their clients have to list again.
     pub(super) fn replace(&mut self, revision: u64, objects: Objects) {
         (self.revision, self.assigned, self.base) = (revision, revision, revision);
         for collection in self.collections.values_mut() {
@@ -273,9 +273,11 @@ impl State {
         for snapshot in self.snapshots.drain(..).filter_map(|it| it.upgrade()) {
             snapshot.revoke();
         }
-        self.object_bytes = 0;
+        (self.object_bytes, self.spec_users) = (0, Users::default());
         for (resource, objects) in objects {
-            self.object_bytes += objects.values().map(|object| object.size()).sum::<usize>();
+            for object in objects.values() {
+                self.count(&resource, None, Some(object));
+            }
             self.collection_mut(&resource).objects = objects;
             self.reindex(&resource);
         }
@@ -328,14 +330,24 @@ impl State {
         if let Some(owners) = &mut self.owners {
             owners.record(&change, in_deleting_namespace);
         }
+        let base = change
+            .object
+            .base_name()
+            .and_then(|it| self.base(it))
+            .cloned();
+        base.as_ref().inspect(|base| change.object.link(base));
         let kept = change.stored().map(|object| {
             let (held, previous) = (self.object_bytes, change.previous.as_deref());
-            let Some(packed) = self.packer.pack(&resource, object, held, previous) else {
+            // The writer's copy of a base takes more memory than the store's.
+            let has_own_base = object.base().map(Arc::as_ptr) != base.as_ref().map(Arc::as_ptr);
+            let packed = self.packer.pack(&resource, object, held, previous);
+            let Some(copy) = packed.or_else(|| has_own_base.then(|| object.unlinked())) else {
                 return object.clone();
             };
+            base.as_ref().or(object.base()).inspect(|it| copy.link(it));
             // The event keeps the JSON, which all its watches need.
             object.supersede(&self.history_budget);
-            Arc::new(packed)
+            Arc::new(copy)
         });
         let event = Arc::new(Event::new(change, &self.history_budget));
         self.revision = event.revision();
@@ -353,20 +365,15 @@ impl State {
                 watcher.queue.push(&event, watcher.capacity);
             }
         }
-        let (added, replaced) = match &kept {
-            Some(object) => (
-                object.size(),
-                collection
-                    .objects
-                    .insert(object.key.clone(), object.clone()),
-            ),
-            None => (0, collection.objects.remove(&key)),
+        let replaced = match &kept {
+            Some(object) => (collection.objects).insert(object.key.clone(), object.clone()),
+            None => collection.objects.remove(&key),
         };
         if let Some(index) = &mut collection.by_label {
             index.update(replaced.as_deref(), kept.as_deref());
         }
-        self.object_bytes = self.object_bytes + added - replaced.map_or(0, |old| old.size());
-        drop(event);
+        self.count(&resource, replaced.as_deref(), kept.as_deref());
+        drop((event, replaced));
         self.shed();
     }
 
@@ -376,15 +383,15 @@ impl State {
         if !is_current || self.pending.contains_key(id) {
             return false;
         }
-        let (added, object) = (object.size(), Arc::new(object));
+        let object = Arc::new(object);
         let collection = self.collection_mut(&id.resource);
         let watches =
             Scope::around(&id.key).map(|it| collection.watchers.get(&it).map_or(0, Vec::len));
         if watches.iter().sum::<usize>() > 1 {
             return false;
         }
-        if let Some(old) = collection.objects.insert(id.key.clone(), object) {
-            self.object_bytes = self.object_bytes + added - old.size();
+        if let Some(old) = collection.objects.insert(id.key.clone(), object.clone()) {
+            self.count(&id.resource, Some(&old), Some(&object));
             old.supersede(&self.history_budget);
         }
         true
@@ -464,6 +471,7 @@ impl Cache {
             history_budget: Budget::new(limits.history_bytes),
             snapshots: Vec::new(),
             packer: Packer::default(),
+            spec_users: Users::default(),
             owners: None,
         };
         Arc::new(Self {

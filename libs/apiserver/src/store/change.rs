@@ -1,5 +1,6 @@
 //! Pending writes and write errors.
 
+use std::fmt;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
@@ -44,6 +45,13 @@ pub(crate) enum Expect {
 pub(crate) struct ObjectId {
     pub(crate) resource: Arc<str>,
     pub(crate) key: ObjectKey,
+}
+
+impl fmt::Display for ObjectId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (resource, ObjectKey { namespace, name }) = (&self.resource, &self.key);
+        write!(f, "{resource} {namespace}/{name}")
+    }
 }
 
 /// A write that has no revision yet.

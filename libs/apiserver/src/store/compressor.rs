@@ -49,6 +49,11 @@ impl Compressor {
     /// Compresses an object, if it has a sibling that is similar enough.
     pub(super) fn compress(&mut self, resource: &str, object: &Stored) -> Option<Compressed> {
         let (key, length) = (&object.key, object.json_len());
+        if object.is_outlined() && length > *COMPRESSED_SIZES.end() {
+            // A long status repeats itself.
+            let (block, dictionary) = (lz4_flex::block::compress(&object.text()), Bytes::new());
+            return Some(Compressed { block, dictionary });
+        }
         if key.namespace.is_empty() || !COMPRESSED_SIZES.contains(&length) {
             return None;
         }
@@ -67,7 +72,7 @@ fn compress_in(
     group: u64,
     object: &Stored,
 ) -> Option<Compressed> {
-    let json = object.bytes();
+    let json = object.text();
     if let Some(dictionary) = dictionaries.get(&group) {
         if dictionary.key != object.key {
             let block = lz4_flex::block::compress_with_dict(&json, &dictionary.json);

@@ -18,16 +18,20 @@ pub(crate) mod durable;
 mod event;
 mod label_index;
 mod open_error;
+mod outlined;
 mod owners;
 mod packer;
 mod page_file;
 mod partial;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;
+mod room;
 mod snapshot;
+pub(crate) mod specs;
 mod stored;
 #[cfg(test)]
 mod tests;
+mod writes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,19 +41,17 @@ use tokio::sync::{Notify, watch};
 
 use crate::encryption::Keyring;
 use cache::{Cache, State, Watcher};
-use change::Write;
 use driver::Driver;
+use specs::{SharedSpecs, Sharer};
 
 pub(crate) use cache::{Limits, Scope};
 pub(crate) use change::{Expect, ObjectId, WriteError};
 pub(crate) use event::{Event, EventQueue};
 pub use open_error::OpenError;
 pub(crate) use partial::{Omitted, Partial};
+pub use room::{Demand, Shortage};
 pub(crate) use snapshot::Snapshot;
 pub(crate) use stored::{ObjectKey, Stored, head};
-
-/// The size of the writes that may wait for the disk.
-const MAX_PENDING_BYTES: usize = 32 << 20;
 
 /// A registered watch. Dropping it unregisters the watch.
 pub(crate) struct Subscription {
@@ -84,15 +86,21 @@ pub(crate) struct TooOld {
 pub(crate) struct Store {
     cache: Arc<Cache>,
     driver: Option<Box<dyn Driver>>,
+    sharer: Sharer,
 }
 
 impl Store {
+    fn new(cache: Arc<Cache>, driver: Option<Box<dyn Driver>>) -> Self {
+        Self {
+            cache,
+            driver,
+            sharer: Sharer::default(),
+        }
+    }
+
     /// Creates an in-memory store.
     pub(crate) fn in_memory(limits: Limits) -> Self {
-        Self {
-            cache: Cache::new(limits, 1),
-            driver: None,
-        }
+        Self::new(Cache::new(limits, 1), None)
     }
 
     /// Opens a store backed by a database file. Selectable fields need a [`Self::reindex`].
@@ -102,10 +110,7 @@ impl Store {
         keys: &Keyring,
     ) -> Result<Self, OpenError> {
         let (cache, writer) = durable::start(limits, path, keys)?;
-        Ok(Self {
-            cache,
-            driver: Some(writer),
-        })
+        Ok(Self::new(cache, Some(writer)))
     }
 
     /// Like [`Self::durable`], on a disk for tests.
@@ -119,10 +124,7 @@ impl Store {
         cache.lock().replace(opened.disk.revision, opened.objects);
         let writer =
             durable::simulated::SimulatedDriver::new(opened.disk, device.clone(), cache.clone());
-        Ok(Self {
-            cache,
-            driver: Some(Box::new(writer)),
-        })
+        Ok(Self::new(cache, Some(Box::new(writer))))
     }
 
     /// Creates a store that follows a database. It is empty until [`Self::catch_up`] succeeds.
@@ -131,10 +133,7 @@ impl Store {
         let cache = Cache::new(limits, 0);
         cache.lock().packer = packer::Packer::paging_to(database.page_dir.clone(), &database.keys);
         let driver = postgres::spawn(database, cache.clone());
-        Self {
-            cache,
-            driver: Some(Box::new(driver)),
-        }
+        Self::new(cache, Some(Box::new(driver)))
     }
 
     /// Waits until every write that another process has acknowledged is visible.
@@ -312,68 +311,24 @@ impl Store {
         })
     }
 
-    /// Stores an object that has no resource version, and returns it with its new one.
-    pub(crate) async fn put(
-        &self,
-        resource: &Arc<str>,
-        expect: Expect,
-        draft: Stored,
-    ) -> Result<Arc<Stored>, WriteError> {
-        self.write(resource, expect, draft, false).await
+    /// Makes the objects of these resources share their specs, from their next write on.
+    pub(crate) fn share_specs(&mut self, resources: Vec<SharedSpecs>) {
+        self.sharer.resources = resources;
     }
 
-    /// Removes an object. `draft` is its final state for the deletion event.
-    pub(crate) async fn remove(
-        &self,
-        resource: &Arc<str>,
-        revision: u64,
-        draft: Stored,
-    ) -> Result<Arc<Stored>, WriteError> {
-        self.write(resource, Expect::Revision(revision), draft, true)
-            .await
+    /// Returns how the objects of a resource share their specs, if they do.
+    pub(crate) fn sharing(&self, resource: &str) -> Option<&SharedSpecs> {
+        (self.sharer.resources.iter()).find(|it| it.resource == resource)
     }
 
-    async fn write(
-        &self,
-        resource: &Arc<str>,
-        expect: Expect,
-        draft: Stored,
-        removed: bool,
-    ) -> Result<Arc<Stored>, WriteError> {
-        let id = ObjectId {
-            resource: resource.clone(),
-            key: draft.key.clone(),
-        };
-        let write = Write {
-            id: id.clone(),
-            expect,
-            draft,
-            removed,
-        };
-        let commit = loop {
-            let settled = self.cache.settled.notified();
-            {
-                let mut state = self.cache.lock();
-                // The outcome of an earlier write to this object decides the precondition.
-                if !state.pending.contains_key(&id) && state.pending_bytes < MAX_PENDING_BYTES {
-                    state.check(&id, expect)?;
-                    let pending = state.reserve(&write)?;
-                    let Some(driver) = &self.driver else {
-                        let change = state.assign(write);
-                        let object = change.object.clone();
-                        state.publish(change);
-                        return Ok(object);
-                    };
-                    let commit = driver.submit(&mut state, write)?;
-                    state.pending_growth += pending.growth;
-                    state.pending_bytes += pending.size;
-                    state.pending.insert(id, pending);
-                    break commit;
-                }
-            }
-            settled.await;
-        };
-        commit.await
+    /// Returns the base of this name.
+    pub(crate) fn base(&self, name: &str) -> Option<Arc<Stored>> {
+        self.cache.lock().base(name).cloned()
+    }
+
+    /// See [`ApiServer::shortage`](crate::ApiServer::shortage).
+    pub(crate) fn shortage(&self, demand: Demand) -> Option<Shortage> {
+        self.cache.lock().shortage(demand)
     }
 
     /// Replaces an object in memory with one of the same revision and metadata, without an event.

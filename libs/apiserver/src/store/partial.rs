@@ -5,6 +5,7 @@ use serde::de::{DeserializeSeed, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+use super::specs::Reference;
 use crate::model::object::{Json, MANAGED_FIELDS};
 
 /// An object as a tree, and the fields that the tree lacks.
@@ -28,6 +29,18 @@ impl Omitted {
     pub(crate) fn bytes(&self) -> usize {
         let fields = self.fields.iter().map(|(_, json)| json);
         fields.chain(&self.managed_fields).map(Bytes::len).sum()
+    }
+
+    /// Like [`Self::bytes`], with all of a spec that is shared.
+    pub(crate) fn whole_bytes(&self) -> usize {
+        let shared = self.fields.iter().find_map(|(_, it)| Reference::read(it));
+        self.bytes() + shared.map_or(0, |(spec, _)| spec.len)
+    }
+
+    /// Adds the spec, as it is stored.
+    pub(crate) fn add_spec(&mut self, spec: Bytes) {
+        let at = self.fields.partition_point(|(name, _)| *name < "spec");
+        self.fields.insert(at, ("spec", spec));
     }
 
     pub(crate) fn has(&self, field: &str) -> bool {
@@ -90,7 +103,7 @@ impl From<Value> for Partial {
 
 impl Partial {
     /// Decodes a stored object except for `fields`, which may include `managedFields`.
-    pub(super) fn decode(json: &Bytes, fields: &[&'static str]) -> serde_json::Result<Self> {
+    pub(crate) fn decode(json: &Bytes, fields: &[&'static str]) -> serde_json::Result<Self> {
         let text = str::from_utf8(json).map_err(serde::de::Error::custom)?;
         let mut omitted = Omitted::default();
         let split = Split {

@@ -12,15 +12,17 @@ use serde_json::value::RawValue;
 
 use super::page_file::{Extent, PageFile};
 use super::partial::{Omitted, Partial};
+use super::specs::{BASE_NAME, is_reference};
 use crate::model::budget::{Budget, Lease};
 use crate::model::object::{Json, MANAGED_FIELDS};
 use crate::model::unreadable;
 
 /// The memory that an object takes beside its JSON and labels, including its entry in the store.
-const OVERHEAD_BYTES: usize = 512;
+pub(super) const OVERHEAD_BYTES: usize = 512;
 /// The length of a UUID as text.
 const UID_BYTES: usize = 36;
 const METADATA_KEY: &str = r#""metadata":"#;
+pub(super) const SPEC_KEY: &str = r#","spec":"#;
 
 /// Namespace (empty for cluster-wide objects) and name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -63,6 +65,8 @@ pub(crate) struct Stored {
     metadata: Span,
     body: Body,
     superseded: OnceLock<Lease>,
+    /// What holds its [shared](super::specs) spec. It is set before any reader gets the object.
+    base: OnceLock<Arc<Self>>,
 }
 
 #[derive(Debug)]
@@ -72,7 +76,7 @@ enum Body {
 }
 
 /// An object's bytes, and where in them its indexed fields are.
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Content {
     /// The JSON, which starts with `kind`, `apiVersion` and `metadata`. If the object is packed,
     /// this holds only the UID, owners and labels, followed by the compressed JSON.
@@ -80,6 +84,8 @@ struct Content {
     packing: Option<Box<Packing>>,
     uid: Span,
     owners: Span,
+    /// The name of its base. It is empty unless the object is outlined.
+    base: Span,
     /// Keys and values, ordered by key.
     labels: Box<[(Span, Span)]>,
     /// The values of the type's selectable fields.
@@ -87,7 +93,7 @@ struct Content {
 }
 
 /// How to restore the JSON of a packed object.
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Packing {
     dictionary: Bytes,
     block: Span,
@@ -156,12 +162,14 @@ impl Content {
         let labels = self.labels.iter();
         let labels = labels.map(|(key, value)| (keep(self.slice(*key)), keep(self.slice(*value))));
         let labels = labels.collect();
-        let (uid, owners, block) = (keep(uid), keep(self.slice(self.owners)), keep(block));
+        let [owners, base] = [self.owners, self.base].map(|it| keep(self.slice(it)));
+        let (uid, block) = (keep(uid), keep(block));
         let excerpt = Self {
             bytes: Bytes::copy_from_slice(&bytes),
             packing: None,
             uid,
             owners,
+            base,
             labels,
             fields: self.fields.clone(),
         };
@@ -198,7 +206,8 @@ impl Stored {
             .without(&[MANAGED_FIELDS])
             .map_or_else(|_| self.value(), |partial| partial.object);
         let stored =
-            Self::index(self.bytes(), self.metadata.0 as usize).expect("it was indexed before");
+            Self::index(self.text(), self.metadata.0 as usize).expect("it was indexed before");
+        self.base().inspect(|base| stored.link(base));
         stored.edit(|content| content.fields = select(&object, selectable))
     }
 
@@ -231,15 +240,21 @@ impl Stored {
         let separator = if before.ends_with(b"{") { "" } else { "," };
         let field = format!(r#"{separator}"resourceVersion":"{revision}""#);
         let json = [before, field.as_bytes(), after].concat().into();
+        let added = u32::try_from(field.len()).unwrap_or_default();
         Self {
-            metadata: Span(start, end + u32::try_from(field.len()).unwrap_or_default()),
+            metadata: Span(start, end + added),
             revision,
             ..self
         }
-        .edit(|content| content.bytes = json)
+        .edit(|content| {
+            content.bytes = json;
+            if content.base != Span::default() {
+                content.base = Span(content.base.0 + added, content.base.1 + added);
+            }
+        })
     }
 
-    /// Reads the output of [`Self::bytes`]. Parses only the metadata, unless fields are selectable.
+    /// Reads the output of [`Self::text`]. Parses only the metadata, unless fields are selectable.
     pub(crate) fn from_bytes(bytes: Bytes, selectable: &[Arc<str>]) -> Result<Self, CorruptObject> {
         let stored = Self::from_draft(bytes, selectable)?;
         if stored.revision == 0 {
@@ -281,6 +296,9 @@ impl Stored {
             .labels
             .and_then(|raw| serde_json::from_str(raw.get()).ok());
         let labels = labels.unwrap_or_default().into_iter();
+        let spec = json[parser.byte_offset()..].strip_prefix(SPEC_KEY.as_bytes());
+        let base = spec.filter(|it| is_reference(it));
+        let base = base.map(|it| locate(&it[BASE_NAME])).unwrap_or_default();
         Ok(Self {
             key: ObjectKey::new(
                 metadata.namespace.unwrap_or_default().text(),
@@ -293,7 +311,9 @@ impl Stored {
             deleting: metadata.deletion_timestamp.is_some(),
             metadata: locate(&json[..parser.byte_offset()]),
             superseded: OnceLock::new(),
+            base: OnceLock::new(),
             body: Body::Resident(Box::new(Content {
+                base,
                 uid: metadata.uid.map(unquoted).map(span).unwrap_or_default(),
                 owners: metadata
                     .owner_references
@@ -322,8 +342,34 @@ impl Stored {
             key,
             body,
             superseded: OnceLock::new(),
+            base: OnceLock::new(),
             ..*self
         }
+    }
+
+    /// Returns a copy of an object that is not paged, without its link to a base.
+    pub(super) fn unlinked(&self) -> Self {
+        let content = Box::new(self.content().clone());
+        self.with_body(self.key.clone(), Body::Resident(content))
+    }
+
+    /// Returns the name of its base, if its spec is [shared](super::specs).
+    pub(crate) fn base_name(&self) -> Option<&str> {
+        let name = str::from_utf8(self.content().slice(self.content().base));
+        name.ok().filter(|it| !it.is_empty())
+    }
+
+    pub(crate) fn is_outlined(&self) -> bool {
+        self.content().base.0 != self.content().base.1
+    }
+
+    pub(crate) fn base(&self) -> Option<&Arc<Self>> {
+        self.base.get()
+    }
+
+    /// Gives an outlined object its base, unless it has one.
+    pub(crate) fn link(&self, base: &Arc<Self>) {
+        self.base.get_or_init(|| base.clone());
     }
 
     /// Returns a copy whose JSON is `block`, an LZ4 block that was made with `dictionary`.
@@ -351,7 +397,7 @@ impl Stored {
             self.json_len().try_into().ok()?,
         );
         let (block, dictionary) = block.unzip();
-        let extent = file.write(block.unwrap_or(&self.bytes())).ok()?;
+        let extent = file.write(block.unwrap_or(&self.text())).ok()?;
         let shared = intern(Shared {
             index: self.content().excerpt(&[], &[]).0,
             dictionary,
@@ -366,8 +412,9 @@ impl Stored {
         Some(self.with_body(key, Body::Paged(paged)))
     }
 
-    /// The object as JSON. If the page file fails, this ends the [request](unreadable).
-    pub(crate) fn bytes(&self) -> Bytes {
+    /// The JSON that is stored, which lacks a shared spec. If the page file fails, this ends the
+    /// [request](unreadable).
+    pub(crate) fn text(&self) -> Bytes {
         let unpack = |block: &[u8], dictionary: &[u8]| {
             let json = lz4_flex::block::decompress_with_dict(block, self.json_len(), dictionary);
             json.expect("the store has compressed it").into()
@@ -390,7 +437,7 @@ impl Stored {
         }
     }
 
-    /// The length of [`Self::bytes`].
+    /// The length of [`Self::text`].
     pub(crate) fn json_len(&self) -> usize {
         match &self.body {
             Body::Resident(content) => content
@@ -420,18 +467,23 @@ impl Stored {
             .expect("stored bytes are JSON")
     }
 
-    /// The object as a tree without these top-level fields, or `managedFields`.
+    /// The object as a tree without these top-level fields, or `managedFields`. A shared spec that
+    /// is left out is not read.
     pub(crate) fn without(&self, fields: &[&'static str]) -> serde_json::Result<Partial> {
-        Partial::decode(&self.bytes(), fields)
+        if fields.contains(&"spec") {
+            Partial::decode(&self.text(), fields)
+        } else {
+            Partial::decode(&self.bytes(), fields)
+        }
     }
 
     /// `metadata` as JSON.
     pub(crate) fn metadata(&self) -> Bytes {
         let Span(start, end) = self.metadata;
-        self.bytes().slice(start as usize..end as usize)
+        self.text().slice(start as usize..end as usize)
     }
 
-    /// The offset in [`Self::bytes`] at which `metadata` ends.
+    /// The offset in [`Self::text`] at which `metadata` ends.
     pub(crate) fn metadata_end(&self) -> usize {
         self.metadata.1 as usize
     }

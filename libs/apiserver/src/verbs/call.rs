@@ -5,9 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use http::StatusCode;
-use muster_net::packing::{self, Mode};
+use muster_net::packing::{self, Mode, Pieces};
 use serde_json::{Value, json};
 
+use super::sent_spec::Sent;
 use super::state::ServerState;
 use crate::authz::UserInfo;
 use crate::authz::admission::{AdmissionRequest, Forbidden, Operation};
@@ -64,6 +65,9 @@ pub(crate) struct Call {
     pub(crate) remote: bool,
     /// Set if the client reads [packed](muster_net::packing) objects.
     pub(crate) packing: Option<Mode>,
+    /// The client reads the outlines of shared specs.
+    pub(crate) reads_outlines: bool,
+    pub(crate) sent: Sent,
     /// The request runs on an async worker, so it must not compute for long.
     pub(crate) on_worker: AtomicBool,
 }
@@ -122,6 +126,8 @@ impl Call {
             counted: false,
             remote: false,
             packing: None,
+            reads_outlines: false,
+            sent: Sent::Unknown,
             on_worker: false.into(),
         })
     }
@@ -156,6 +162,14 @@ impl Call {
             .grow(bytes)
     }
 
+    /// Reserves the memory for working on the spec of an object, if that is shared.
+    pub(super) fn reserve_spec(&self, stored: &Stored) -> ApiResult<()> {
+        let base = stored.base().filter(|_| self.remote);
+        base.map_or(Ok(()), |it| {
+            self.reserve_for(&it.text(), self.budget.limit() / 4)
+        })
+    }
+
     /// Reserves the memory for a value that a patch or a default adds.
     pub(crate) fn reserve_added(&self, json: &str) -> ApiResult<()> {
         self.reserve_for(json.as_bytes(), usize::MAX)
@@ -170,6 +184,7 @@ impl Call {
 
     /// Like [`Self::view`], for a write. It fails rather than lose a spec that cannot be decoded.
     pub(crate) fn load(&self, stored: &Stored) -> ApiResult<Value> {
+        self.reserve_spec(stored)?;
         let mut object = stored
             .decode()
             .map_err(|error| self.undecodable(stored, &error))?;
@@ -191,7 +206,11 @@ impl Call {
             return [head, &stored.metadata()[..], b"}"].concat().into();
         }
         let head = store::head(&self.def.kind, &self.api_version);
-        let json = stored.bytes();
+        let json = if self.reads_outlines {
+            stored.for_reader_of_outlines()
+        } else {
+            stored.bytes()
+        };
         if json.starts_with(head.as_bytes()) {
             json
         } else if self.def.builtin.is_some() {
@@ -209,15 +228,22 @@ impl Call {
         object: &Stored,
         base: Option<&Stored>,
     ) -> Option<Vec<u8>> {
-        let is_large = |it: &&Stored| it.json_len() >= packing::MIN_BYTES;
+        let is_large = |it: &&Stored| it.whole_len() >= packing::MIN_BYTES;
         let is_plain = self.media.form == Form::Object
             && self.media.encoding == Encoding::Json
-            && self.def.builtin.is_none();
+            && self.def.builtin.is_none()
+            && !self.reads_outlines;
         let mode = self.packing.filter(|_| is_plain && is_large(&object))?;
         let base = base.filter(is_large).filter(|_| mode == Mode::Differences);
-        let base = base.map(|it| self.json(it));
-        let message = (self.server.packer).pack_object(&self.json(object), base.as_deref());
+        let (new, old) = (self.pieces(object), base.map(|it| self.pieces(it)));
+        let message = self.server.packer.pack_object(&new, old.as_ref());
         Some(packing::line::write(event, object.uid(), &message))
+    }
+
+    fn pieces<'a>(&self, stored: &'a Stored) -> Pieces<'a> {
+        let as_stored = self.api_version == self.def.storage_api_version;
+        let shared = as_stored.then(|| stored.pieces()).flatten();
+        shared.unwrap_or_else(|| Pieces::of(&self.json(stored)))
     }
 
     /// Returns whether a write that was based on `read` failed because another write came first.

@@ -7,8 +7,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::call::Call;
-use super::decode;
-use super::state::ServerState;
+use super::state::{ServerState, draft};
+use super::{decode, previous};
 use crate::authz::admission::Operation;
 use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::field_error::FieldError;
@@ -16,7 +16,7 @@ use crate::model::object::{self, FOREGROUND, Json, ORPHAN};
 use crate::resources::builtin::{CRDS, NAMESPACES};
 use crate::resources::crd;
 use crate::resources::registry::ResourceDef;
-use crate::store::{Expect, Stored, WriteError};
+use crate::store::{Expect, Partial, Stored, WriteError};
 
 /// The default grace period of a running pod.
 const DEFAULT_POD_GRACE_SECONDS: i64 = 30;
@@ -181,7 +181,10 @@ pub(super) async fn delete_object(
 
     loop {
         check_preconditions(call, &current, options)?;
-        let old = call.load(&current)?;
+        let Partial {
+            object: old,
+            omitted,
+        } = previous::for_deletion(call, &current, dry_run)?;
         call.admit(
             Operation::Delete,
             &current.key.name,
@@ -209,12 +212,12 @@ pub(super) async fn delete_object(
         }
         let server = &call.server;
         let removes = finished && (current.deleting || call.builtin_kind() != "Pod");
+        let (key, new) = (&call.def.key, draft(&call.def, &mut new, &omitted));
         let result = if removes {
-            server.remove(&call.def, current.revision, new).await
+            server.store.remove(key, current.revision, new).await
         } else {
-            server
-                .put(&call.def, Expect::Revision(current.revision), &mut new)
-                .await
+            let unchanged = Expect::Revision(current.revision);
+            server.store.put(key, unchanged, new).await
         };
         match result {
             Ok(marked) if finished && !removes => {

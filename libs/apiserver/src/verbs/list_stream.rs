@@ -19,7 +19,7 @@ use crate::wire::encoding::Encoding;
 use crate::wire::negotiate::Form;
 use crate::wire::{protobuf, yaml};
 
-/// A chunk has at most this much stored JSON, unless it is a single object.
+/// A chunk has at most this much stored JSON, unless it is a single object. Shared specs may add one object.
 const CHUNK_BYTES: usize = 128 << 10;
 
 /// A part of a snapshot.
@@ -64,7 +64,7 @@ impl Page {
                         .ok_or_else(|| io::Error::other("the list has expired"))?;
                     // With its separator. To outgrow the buffer would copy it twice.
                     let length = object.json_len() + 1;
-                    if read > 0 && read + length > CHUNK_BYTES {
+                    if read > 0 && out.len().max(read + length) > CHUNK_BYTES {
                         break;
                     }
                     read += length;
@@ -110,7 +110,7 @@ pub(super) async fn body(call: &Arc<Call>, page: Page, mut metadata: Value) -> A
         list["columnDefinitions"] = table.definitions(call);
     }
     let first = page.snapshot.get(page.range.start);
-    let estimate = page.range.len() * first.map_or(0, |object| object.json_len());
+    let estimate = page.range.len() * first.map_or(0, |object| object.whole_len());
     let (budget, item) = (call.budget.clone(), json_item(call.clone(), table));
     Ok(match call.media.encoding {
         encoding if page.range.is_empty() && encoding != Encoding::Protobuf => {

@@ -27,6 +27,7 @@ pub(crate) mod read;
 pub(crate) mod renewal;
 mod renewal_queue;
 pub(crate) mod scale;
+pub(crate) mod sent_spec;
 pub(crate) mod state;
 pub(crate) mod stats;
 mod status_text;

@@ -60,7 +60,12 @@ async fn patch_status_text(call: &Call, kind: PatchKind) -> ApiResult<Option<Ans
         Some(Patched::Unchanged) => current,
         Some(Patched::Draft(draft)) => {
             let unchanged = Expect::Revision(current.revision);
-            match call.server.store.put(&call.def.key, unchanged, draft).await {
+            match call
+                .server
+                .store
+                .put_status(&call.def.key, unchanged, draft)
+                .await
+            {
                 Ok(stored) => stored,
                 Err(WriteError::Modified | WriteError::Missing) => return Ok(None),
                 Err(error) => return Err(call.write_error(call.name(), error)),

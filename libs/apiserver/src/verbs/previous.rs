@@ -5,6 +5,7 @@
 //! kube-apiserver does not reject an unchanged value either (validation ratcheting).
 
 use super::call::Call;
+use super::sent_spec::Sent;
 use crate::model::api_error::ApiResult;
 use crate::model::object::MANAGED_FIELDS;
 use crate::resources::conversion;
@@ -26,9 +27,28 @@ pub(super) fn for_patch(call: &Call, stored: &Stored, patch: &Patch) -> ApiResul
     };
     let unneeded = LARGE_FIELDS.into_iter().filter(|path| !is_needed(path));
     let names: Vec<_> = unneeded.filter_map(|path| path.last().copied()).collect();
-    let mut partial = stored
-        .without(&names)
-        .map_err(|error| call.undecodable(stored, &error))?;
+    decode(call, stored, &names)
+}
+
+/// Like [`for_patch`], for a deletion. It leaves a shared spec unread.
+pub(super) fn for_deletion(call: &Call, stored: &Stored, dry_run: bool) -> ApiResult<Partial> {
+    if dry_run || !stored.is_outlined() || needs_whole_object(call) {
+        return Ok(call.load(stored)?.into());
+    }
+    decode(call, stored, &["spec", "status"])
+}
+
+fn decode(call: &Call, stored: &Stored, omitted: &[&'static str]) -> ApiResult<Partial> {
+    // The last state of an object that is being deleted may be stored again.
+    let partial = if matches!(call.sent, Sent::Admitted { .. }) && !stored.deleting {
+        Partial::decode(&stored.with_outline(), omitted)
+    } else {
+        if !omitted.contains(&"spec") {
+            call.reserve_spec(stored)?;
+        }
+        stored.without(omitted)
+    };
+    let mut partial = partial.map_err(|error| call.undecodable(stored, &error))?;
     conversion::convert(&mut partial.object, &call.api_version);
     Ok(partial)
 }

@@ -13,6 +13,7 @@ use super::pages::Pages;
 use super::policies::Policies;
 use super::raw_data::DataEncodings;
 use super::renewal_queue::RenewalQueue;
+use super::sent_spec::AdmittedSpecs;
 use super::stats::Meter;
 use crate::authn::Authenticator;
 use crate::authz::admission::Admission;
@@ -55,6 +56,7 @@ pub(crate) struct ServerState {
     pub(crate) meter: Meter,
     pub(crate) pages: Pages,
     pub(crate) packer: Packer,
+    pub(crate) admitted_specs: AdmittedSpecs,
     pub(crate) renewals: RenewalQueue,
     pub(crate) data_encodings: DataEncodings,
     pub(crate) blocking_pool: BlockingPool,
@@ -99,6 +101,7 @@ impl ServerState {
             meter: Meter::default(),
             pages: Pages::default(),
             packer: Packer::default(),
+            admitted_specs: AdmittedSpecs::default(),
             renewals: RenewalQueue::default(),
             data_encodings: DataEncodings::default(),
             blocking_pool: BlockingPool::default(),

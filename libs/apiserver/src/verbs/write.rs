@@ -10,7 +10,9 @@ use super::decode::{self, FieldValidation};
 use super::graceful_deletion::is_finished;
 use super::raw_data::{DataEncoding, REVISIONS};
 use super::state::draft;
-use super::{access_review, builtin_admission, certificates, crd_lifecycle, escalation, policies};
+use super::{
+    access_review, builtin_admission, certificates, crd_lifecycle, escalation, policies, sent_spec,
+};
 use crate::authz::admission::Operation;
 use crate::authz::attributes::{Attributes, ResourceAccess};
 use crate::model::api_error::{ApiError, ApiResult};
@@ -66,9 +68,15 @@ fn for_response(call: &Call, object: Value) -> Option<Value> {
 /// Trees are freed before the commit. After it they have left the CPU cache, and the task may have
 /// moved to another thread, which makes freeing them several times as expensive.
 async fn store(call: &Call, expect: Expect, mut new: Partial) -> Result<Written, WriteError> {
+    let base = sent_spec::restore(call, &mut new)?;
     let draft = draft(&call.def, &mut new.object, &new.omitted);
-    let mut tree = for_response(call, new.object);
-    let stored = call.server.store.put(&call.def.key, expect, draft).await?;
+    base.inspect(|base| draft.link(base));
+    let (mut tree, store) = (for_response(call, new.object), &call.server.store);
+    let stored = match call.subresource() {
+        Some("status") => store.put_status(&call.def.key, expect, draft).await?,
+        _ => store.put(&call.def.key, expect, draft).await?,
+    };
+    sent_spec::remember(call, &stored);
     if let Some(tree) = &mut tree {
         object::set_meta(tree, "resourceVersion", stored.revision.to_string().into());
     }
@@ -397,6 +405,7 @@ pub(super) async fn change_object(
         } = previous;
         let last = draft(&call.def, &mut object, &omitted);
         let response = Arc::new(Stored::encode(&next.object, &next.omitted, &[]));
+        current.base().inspect(|base| response.link(base));
         let store = &call.server.store;
         let removed = store.remove(&call.def.key, current.revision, last).await;
         removed.map(|stored| Written::Gone(stored, response))
@@ -423,10 +432,10 @@ fn check_data_encoding(call: &Call, new: &Value) -> ApiResult<()> {
 
 /// Rejects growth beyond the limit. An object that is already too large can still be cleaned up.
 fn check_size(new: &Partial, old: Option<&Partial>) -> ApiResult<()> {
-    if object::size_bound(&new.object) + new.omitted.bytes() <= MAX_BYTES {
+    if object::size_bound(&new.object) + new.omitted.whole_bytes() <= MAX_BYTES {
         return Ok(());
     }
-    let size = |it: &Partial| object::size(&it.object) + it.omitted.bytes();
+    let size = |it: &Partial| object::size(&it.object) + it.omitted.whole_bytes();
     let bytes = size(new);
     if bytes <= MAX_BYTES || old.is_some_and(|old| bytes <= size(old)) {
         return Ok(());

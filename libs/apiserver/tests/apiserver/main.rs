@@ -16,6 +16,7 @@ mod encryption;
 mod garbage;
 mod https;
 mod rbac;
+mod shared_specs;
 mod support;
 mod unchanged_fields;
 mod watch;

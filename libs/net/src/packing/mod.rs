@@ -20,11 +20,13 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 
 pub use message::{Damaged, Digest};
-pub use packer::{Packer, pack_alone};
+pub use packer::{Packer, Pieces, pack_alone};
 pub use unpacker::{Unpacker, unpack_alone};
 
 /// The header of a request whose client reads packed messages. Its value names a [`Mode`].
 pub const HEADER: &str = "muster-packing";
+/// The header of a request whose client reads the outline of a shared spec in place of that spec.
+pub const OUTLINE_HEADER: &str = "muster-outline";
 /// Smaller texts travel as they are, because a compressor takes longer to set up than they to send.
 pub const MIN_BYTES: usize = 4 << 10;
 /// The content type of a `PUT` that only renews a Lease. Its body is the time, as a JSON string.

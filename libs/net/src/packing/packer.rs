@@ -35,14 +35,33 @@ impl fmt::Debug for Packer {
 }
 
 /// An object's JSON with its spec taken out.
-struct Split<'a> {
+pub struct Pieces<'a> {
     rest: Vec<u8>,
     at: usize,
-    spec: &'a [u8],
+    digest: Digest,
+    spec: Box<dyn Fn() -> Vec<u8> + 'a>,
 }
 
-impl<'a> Split<'a> {
-    fn of(json: &'a [u8]) -> Self {
+/// Omits the texts, which can contain Secrets.
+impl fmt::Debug for Pieces<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pieces").finish_non_exhaustive()
+    }
+}
+
+impl<'a> Pieces<'a> {
+    /// Takes the digest of the spec, and what makes its text if no frame of it is kept.
+    pub fn new(before: &[u8], spec: (Digest, impl Fn() -> Vec<u8> + 'a), after: &[u8]) -> Self {
+        Self {
+            rest: [before, after].concat(),
+            at: before.len(),
+            digest: spec.0,
+            spec: Box::new(spec.1),
+        }
+    }
+
+    /// Finds the spec in an object, and hashes it.
+    pub fn of(json: &[u8]) -> Self {
         #[derive(Deserialize)]
         struct Object<'a> {
             #[serde(borrow)]
@@ -50,29 +69,26 @@ impl<'a> Split<'a> {
         }
         let object = serde_json::from_slice::<Object<'_>>(json);
         let spec = object.map_or(&json[..0], |it| it.spec.get().as_bytes());
-        let at = spec.as_ptr().addr() - json.as_ptr().addr();
-        let rest = [&json[..at], &json[at + spec.len()..]].concat();
-        Self { rest, at, spec }
+        let (at, text) = (spec.as_ptr().addr() - json.as_ptr().addr(), spec.to_vec());
+        let after = &json[at + spec.len()..];
+        Self::new(&json[..at], (digest(spec), move || text.clone()), after)
     }
 }
 
 impl Packer {
-    /// Packs an object in JSON. `base` is the state of the same object that the receiver has.
-    pub fn pack_object(&self, json: &[u8], base: Option<&[u8]>) -> Vec<u8> {
-        let (new, old) = (Split::of(json), base.map(Split::of));
-        let spec = digest(new.spec);
-        let frame = match &old {
-            Some(old) if old.spec == new.spec => Arc::default(),
-            Some(old) => {
-                let base = Some(digest(old.spec));
-                self.frame(Key { spec, base }, || compress(new.spec, old.spec))
-            }
-            None => self.whole(spec, new.spec),
+    /// Packs an object. `old` is the state of the same object that the receiver has.
+    pub fn pack_object(&self, new: &Pieces<'_>, old: Option<&Pieces<'_>>) -> Vec<u8> {
+        let (spec, base) = (new.digest, old.map(|it| it.digest));
+        let frame = if base == Some(spec) {
+            Arc::default()
+        } else {
+            let old = || old.map(|it| (it.spec)()).unwrap_or_default();
+            self.frame(Key { spec, base }, || compress(&(new.spec)(), &old()))
         };
         let message = Message {
             guard: guard(&spec, new.at, &new.rest),
             at: new.at,
-            rest: &compress(&new.rest, old.as_ref().map_or(&[], |it| &it.rest)),
+            rest: &compress(&new.rest, old.map_or(&[], |it| &it.rest)),
             spec: &frame,
         };
         message.write()

@@ -30,6 +30,10 @@ fn object(uid: u8, version: u8, status: u8) -> Vec<u8> {
     format!(r#"{{"metadata":{{"uid":"{uid}"}},"spec":{spec},"status":{status}}}"#).into_bytes()
 }
 
+fn pack(packer: &Packer, json: &[u8], base: Option<&[u8]>) -> Vec<u8> {
+    packer.pack_object(&Pieces::of(json), base.map(Pieces::of).as_ref())
+}
+
 #[derive(Debug, Clone)]
 enum Step {
     Change { uid: u8, version: u8, status: u8 },
@@ -62,11 +66,11 @@ proptest! {
                 Step::Change { uid, version, status } => {
                     let (json, id) = (object(uid, version, status), uid.to_string());
                     let base = sent[usize::from(uid)].replace(json.clone());
-                    let mut message = packer.pack_object(&json, base.as_deref());
+                    let mut message = pack(&packer, &json, base.as_deref());
                     prop_assert_eq!(message.len() < SMALL_BYTES, base.is_some());
                     if std::mem::take(&mut is_lost[usize::from(uid)]) {
                         prop_assert!(unpacker.unpack(&id, &message, LIMIT).is_err());
-                        message = packer.pack_object(&json, None);
+                        message = pack(&packer, &json, None);
                     }
                     let item = line::write("", &id, &message);
                     prop_assert!(unpacker.unpack_line(&item, LIMIT).unwrap() == json);
@@ -94,17 +98,17 @@ fn another_base_is_noticed_and_does_not_matter_to_a_whole_object() {
     let packer = Packer::default();
     let with_base = |message: &[u8]| {
         let mut unpacker = Unpacker::default();
-        let other = packer.pack_object(&object(1, 0, 0), None);
+        let other = pack(&packer, &object(1, 0, 0), None);
         unpacker.unpack("a", &other, LIMIT).unwrap();
         unpacker.unpack("a", message, LIMIT).ok()
     };
     for version in 0..2 {
         let (json, base) = (object(0, version, 1), object(0, 0, 0));
-        assert!(with_base(&packer.pack_object(&json, Some(&base))).is_none());
-        assert!(with_base(&packer.pack_object(&json, None)) == Some(json));
+        assert!(with_base(&pack(&packer, &json, Some(&base))).is_none());
+        assert!(with_base(&pack(&packer, &json, None)) == Some(json));
     }
     let plain = br#"{"data":{}}"#;
-    assert_eq!(with_base(&packer.pack_object(plain, None)).unwrap(), plain);
+    assert_eq!(with_base(&pack(&packer, plain, None)).unwrap(), plain);
 }
 
 #[test]

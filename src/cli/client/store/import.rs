@@ -35,7 +35,6 @@ pub(super) async fn import(
     let key_file = key_file.or(settings.encryption.key_file.as_deref());
     let dir = settings.hub.data_dir.as_deref();
     let input = Input::new(file, key_file, dir)?;
-    let open = || input.open();
     let is_embedded = settings.hub.api == HubApi::Embedded;
     let (storage, mut report) = (daemon::storage(settings)?, String::new());
     if !is_embedded {
@@ -44,7 +43,7 @@ pub(super) async fn import(
         }
         // Kubernetes has no transactions, so look for damage first.
         let (mut total, mut teams) = (0, HashMap::new());
-        for entry in open()? {
+        for entry in input.open()?.without_generated_specs() {
             let BackupEntry { resource, object } = entry?;
             if let Some(name) = object["metadata"]["name"]
                 .as_str()
@@ -66,7 +65,11 @@ pub(super) async fn import(
                     !entry.as_ref().is_ok_and(|entry| entry.resource != resource)
                 };
                 // Kubernetes starts each object at generation 1.
-                let entries = open()?
+                let mut backup = input.open()?;
+                if resource != WORKS {
+                    backup = backup.without_generated_specs();
+                }
+                let entries = backup
                     .filter(is_of_kind)
                     .map(|it| it.map(|it| restored(it, epoch, Some(1))));
                 recreation.add(&kind, entries).await?;
@@ -108,7 +111,9 @@ async fn into_own_store(
     // PostgreSQL outlives the data directory, and gives a new one the identity of its store.
     let is_same_hub = (identity.as_ref().map(|it| it.is_of(dir)).transpose()?) == Some(true);
     let keeps_objects = replaces && !is_file;
-    let survey = is_embedded.then(|| Survey::take(input.open()?, last_sets).map_err(Error::from));
+    let survey = is_embedded.then(|| {
+        Survey::take(input.open()?.without_generated_specs(), last_sets).map_err(Error::from)
+    });
     let survey = survey.transpose()?;
     if let Some(survey) = survey.as_ref().filter(|_| !is_forced) {
         survey.check_hub(daemon::used_store(dir)?.as_deref())?;
@@ -126,7 +131,7 @@ async fn into_own_store(
     } else {
         let mut revocations = Revocations::default();
         if is_embedded {
-            let backed_up = Logins::of(input.open()?)?;
+            let backed_up = Logins::of(input.open()?.without_generated_specs())?;
             let last = Box::pin(replaced::logins(&storage, dir, &keys)).await;
             revocations = Revocations::new(&backed_up, last.as_ref(), Timestamp::now());
         }

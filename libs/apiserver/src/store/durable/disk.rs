@@ -81,8 +81,8 @@ impl Disk {
         for (id, object) in &self.unsaved {
             rows.set(&id.resource, &id.key, object.as_deref())?;
         }
-        let has_dictionaries = rows.finish()?;
-        tables::write_meta(&write, self.revision, next, has_dictionaries, &self.cipher)?;
+        rows.finish()?;
+        tables::write_meta(&write, self.revision, next, &self.cipher)?;
         write.commit()?;
         self.unsaved.clear();
         self.journal.begin(next);

@@ -14,14 +14,15 @@ use redb::{Database, ReadableDatabase, ReadableTable, StorageBackend};
 use super::disk::Disk;
 use super::draft::{CACHE_BYTES, draft, sync_directory};
 use super::journal::{Epoch, Journal, ReplayError};
-use super::rows::{RowReader, RowWriter};
-use super::tables::{self, COMPLETE, ENCRYPTED, HAS_DICTIONARIES, META, NEEDS_JOURNAL, OBJECTS};
+use super::rows::{RowReader, RowWriter, expand};
+use super::tables::{self, FORMAT, META, OBJECTS};
 use crate::encryption::{Cipher, Keyring};
 use crate::store::cache::Objects;
 use crate::store::change::ObjectId;
 use crate::store::compressor::{Compressed, Compressor};
 use crate::store::open_error::OpenError;
 use crate::store::packer::Packer;
+use crate::store::specs::link_all;
 use crate::store::stored::{ObjectKey, Stored};
 
 /// Rows that are passed to the indexing thread at a time.
@@ -158,8 +159,8 @@ pub(super) fn initialise(
     for (resource, object) in objects {
         rows.set(&resource, &object.key, Some(&object))?;
     }
-    let has_dictionaries = rows.finish()?;
-    tables::write_meta(&write, revision, None, has_dictionaries, cipher)?;
+    rows.finish()?;
+    tables::write_meta(&write, revision, None, cipher)?;
     write.commit()?;
     Ok(())
 }
@@ -172,7 +173,12 @@ pub(super) fn load(
     keys: &Keyring,
     open_journal: impl FnOnce() -> Result<Journal, OpenError>,
 ) -> Result<Opened, OpenError> {
-    let (revision, epoch, cipher) = read_meta(&database, path, keys)?;
+    let Meta {
+        format,
+        revision,
+        epoch,
+        cipher,
+    } = read_meta(&database, path, keys)?;
     let mut journal = open_journal()?;
     let commits = match epoch.map(|epoch| journal.replay(epoch)) {
         // It may be left from another database, and have plain text.
@@ -191,6 +197,10 @@ pub(super) fn load(
             return Err(OpenError::damaged(path, why));
         }
     };
+    if format < FORMAT {
+        // An earlier release would misread the next frame, so a checkpoint comes first.
+        journal.begin(None);
+    }
     let mut objects = read_objects(&database, path, packer, cipher.clone())?;
     let mut disk = Disk::new(database, journal, revision, cipher);
     for commit in commits {
@@ -201,7 +211,8 @@ pub(super) fn load(
                     .cipher
                     .open(&json)
                     .map_err(|e| OpenError::damaged(path, e))?;
-                parse(&id, json.into_owned().into(), path)
+                let json = expand(json).map_err(|e| OpenError::damaged(path, e))?;
+                parse(&id, json, path)
             });
             disk.unsaved.insert(id, object.transpose()?);
         }
@@ -213,15 +224,21 @@ pub(super) fn load(
             None => of_resource.remove(&id.key),
         };
     }
+    link_all(&objects)
+        .map_err(|id| OpenError::damaged(path, format!("{id}: its spec is missing")))?;
     Ok(Opened { disk, objects })
 }
 
-/// Returns the revision, the epoch of the journal if that is needed, and the key.
-fn read_meta(
-    database: &Database,
-    path: &Path,
-    keys: &Keyring,
-) -> Result<(u64, Option<Epoch>, Cipher), OpenError> {
+/// What a database says of itself.
+struct Meta {
+    format: u64,
+    revision: u64,
+    /// Set if the journal is needed.
+    epoch: Option<Epoch>,
+    cipher: Cipher,
+}
+
+fn read_meta(database: &Database, path: &Path, keys: &Keyring) -> Result<Meta, OpenError> {
     let foreign = |why: String| OpenError::Foreign {
         path: path.to_owned(),
         why,
@@ -236,25 +253,30 @@ fn read_meta(
         }
         Err(e) => return Err(OpenError::damaged(path, e)),
     };
-    let number = |key: &str| -> Result<u64, OpenError> {
+    let optional = |key: &str| {
         let found = meta.get(key).map_err(|e| OpenError::damaged(path, e))?;
-        found
-            .map(|v| v.value())
-            .ok_or_else(|| OpenError::damaged(path, format!("{key} is missing")))
+        Ok::<_, OpenError>(found.map(|it| it.value()))
+    };
+    let number = |key: &str| {
+        optional(key)?.ok_or_else(|| OpenError::damaged(path, format!("{key} is missing")))
     };
     let format = number("format")?;
     let epoch = match format {
-        COMPLETE => None,
-        NEEDS_JOURNAL | HAS_DICTIONARIES | ENCRYPTED => Epoch::new(number("epoch")?),
-        other => {
+        1 => None,
+        2..=FORMAT => Epoch::new(number("epoch")?),
+        _ => {
             return Err(foreign(format!(
-                "its format {other} is newer than {ENCRYPTED}"
+                "its format {format} is newer than {FORMAT}"
             )));
         }
     };
-    let key = (format == ENCRYPTED).then(|| number("key")).transpose()?;
-    let cipher = keys.find(key).map_err(|e| foreign(e.to_string()))?;
-    Ok((number("revision")?, epoch, cipher))
+    let cipher = keys.find(optional("key")?);
+    Ok(Meta {
+        format,
+        revision: number("revision")?,
+        epoch,
+        cipher: cipher.map_err(|e| foreign(e.to_string()))?,
+    })
 }
 
 /// A row on its way from the reading thread to the indexing one.
@@ -343,10 +365,7 @@ fn read_rows(
 }
 
 fn parse(id: &ObjectId, json: Bytes, path: &Path) -> Result<Arc<Stored>, OpenError> {
-    let damaged = |why: &dyn std::fmt::Display| {
-        let (resource, ObjectKey { namespace, name }) = (&id.resource, &id.key);
-        OpenError::damaged(path, format!("{resource} {namespace}/{name}: {why}"))
-    };
+    let damaged = |why: &dyn std::fmt::Display| OpenError::damaged(path, format!("{id}: {why}"));
     let object = Stored::from_bytes(json, &[]).map_err(|why| damaged(&why))?;
     if object.key != id.key {
         return Err(damaged(&"it holds another object"));

@@ -6,7 +6,7 @@
 //! payload = revision:u64 (resource namespace name json)*     each as length:u32 bytes
 //! ```
 //!
-//! Numbers are little-endian, and an empty `json` is a deletion. The database names the epoch whose
+//! Numbers are little-endian, `json` may be [compressed](squeeze), and an empty one is a deletion. The database names the epoch whose
 //! frames count, so one database commit empties the journal. The file has a fixed size: syncs then
 //! update no file system metadata, and a truncation is noticed.
 
@@ -15,6 +15,7 @@ use std::io;
 use bytes::{Buf, BufMut, Bytes};
 use redb::StorageBackend;
 
+use super::rows::squeeze;
 use crate::encryption::Cipher;
 use crate::store::change::{Change, ObjectId};
 use crate::store::stored::ObjectKey;
@@ -23,6 +24,8 @@ use crate::store::stored::ObjectKey;
 pub(super) const JOURNAL_BYTES: usize = 4 << 20;
 /// Frames start on a sector, so that a torn write cannot damage the frame before it.
 const SECTOR_BYTES: usize = 512;
+/// The JSON that the frames may stand for. It stays in memory until the checkpoint.
+const MAX_JSON_BYTES: usize = 4 * JOURNAL_BYTES;
 const HEADER_BYTES: usize = 16;
 
 /// Identifies the frames that were written since one checkpoint.
@@ -52,6 +55,7 @@ pub(super) struct Journal {
     epoch: Option<Epoch>,
     /// Where the next frame starts.
     end: usize,
+    json_bytes: usize,
 }
 
 impl Journal {
@@ -61,6 +65,7 @@ impl Journal {
             file: Box::new(file),
             epoch: None,
             end: 0,
+            json_bytes: 0,
         }
     }
 
@@ -99,7 +104,7 @@ impl Journal {
 
     /// Starts over with another epoch, or stops taking frames.
     pub(super) fn begin(&mut self, epoch: Option<Epoch>) {
-        (self.epoch, self.end) = (epoch, 0);
+        (self.epoch, self.end, self.json_bytes) = (epoch, 0, 0);
     }
 
     /// Overwrites all frames. The database must not need them.
@@ -123,12 +128,14 @@ impl Journal {
     ) -> io::Result<bool> {
         let objects = changes
             .iter()
-            .map(|change| change.stored().map(|it| cipher.seal(it.bytes())));
+            .map(|change| change.stored().map(|it| cipher.seal(squeeze(it))));
         let json: Vec<_> = objects.map(Option::unwrap_or_default).collect();
         let fields = || changes.iter().zip(&json).flat_map(fields_of);
         let length = 8 + fields().map(|field| 4 + field.len()).sum::<usize>();
         let end = self.end + padded(length);
-        let Some(epoch) = self.epoch.filter(|_| end <= JOURNAL_BYTES) else {
+        self.json_bytes += changes.iter().map(|it| it.object.json_len()).sum::<usize>();
+        let has_room = end <= JOURNAL_BYTES && self.json_bytes <= MAX_JSON_BYTES;
+        let Some(epoch) = self.epoch.filter(|_| has_room) else {
             return Ok(false);
         };
         let mut frame = Vec::with_capacity(padded(length));

@@ -22,7 +22,6 @@ pub(super) fn copy(
         Ok::<_, redb::Error>(new.seal(Bytes::from(plain)))
     };
     let (read, write) = (from.begin_read()?, tables::begin_write(to)?);
-    let mut has_dictionaries = false;
     {
         let mut objects = write.open_table(OBJECTS)?;
         for row in read.open_table(OBJECTS)?.iter()? {
@@ -37,12 +36,11 @@ pub(super) fn copy(
                     let (id, value) = entry?;
                     let (rows, json) = value.value();
                     dictionaries.insert(id.value(), (rows, &*convert(json)?))?;
-                    has_dictionaries = true;
                 }
             }
         }
     }
-    tables::write_meta(&write, revision, None, has_dictionaries, new)?;
+    tables::write_meta(&write, revision, None, new)?;
     Ok(write.commit()?)
 }
 

@@ -1,29 +1,51 @@
 //! The rows of objects in the database, and the dictionaries that they are compressed against.
 //!
 //! ```text
-//! row = json | 0 dictionary:[u8; 32] json_length:u16 lz4_block
+//! row = json | 0 dictionary:[u8; 32] json_length:u16 lz4_block | 1 json_length:u32 lz4_block
 //! ```
 //!
 //! A dictionary is named by its SHA-256. Its number of rows changes in the same transaction as the
 //! rows themselves, so it leaves the database with the last of them. An encrypted database encrypts
 //! each of them whole.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 
 use bytes::{Buf, BufMut, Bytes};
-use redb::{
-    ReadTransaction, ReadableTable, ReadableTableMetadata, Table, TableError, WriteTransaction,
-};
+use redb::{ReadTransaction, ReadableTable, Table, TableError, WriteTransaction};
 use ring::digest::{SHA256, digest};
 
 use super::tables::{DICTIONARIES, DictionaryId, OBJECTS, RowKey, decrypt};
 use crate::encryption::Cipher;
 use crate::resources::builtin::SECRETS;
-use crate::store::compressor::{Compressed, Compressor};
+use crate::store::compressor::{COMPRESSED_SIZES, Compressed, Compressor};
 use crate::store::stored::{ObjectKey, Stored};
 
 /// The first byte of a compressed row. JSON cannot start with it.
 const COMPRESSED: u8 = 0;
+/// The first byte of a row or an entry of the journal that is compressed without a dictionary.
+const SQUEEZED: u8 = 1;
+
+/// Returns an object in a form that needs no dictionary. An outlined one is mostly its status, which
+/// repeats itself.
+pub(super) fn squeeze(object: &Stored) -> Bytes {
+    if !object.is_outlined() {
+        return object.text();
+    }
+    let block = lz4_flex::block::compress_prepend_size(&object.text());
+    [&[SQUEEZED], &block[..]].concat().into()
+}
+
+/// Returns the JSON of what [`squeeze`] has returned.
+pub(super) fn expand(bytes: Cow<'_, [u8]>) -> Result<Bytes, redb::Error> {
+    let Some(block) = bytes.strip_prefix(&[SQUEEZED]) else {
+        return Ok(bytes.into_owned().into());
+    };
+    let json = lz4_flex::block::decompress_size_prepended(block);
+    Ok(json
+        .map_err(|error| redb::Error::Corrupted(error.to_string()))?
+        .into())
+}
 
 /// Changes the objects in one transaction.
 pub(super) struct RowWriter<'a> {
@@ -75,11 +97,12 @@ impl<'a> RowWriter<'a> {
 
     fn encode(&mut self, resource: &str, object: &Stored) -> Bytes {
         // As a dictionary, a Secret would stay in the file after its deletion.
-        let compressed = (resource != SECRETS).then(|| self.compressor.compress(resource, object));
+        let may_share = resource != SECRETS && COMPRESSED_SIZES.contains(&object.json_len());
+        let compressed = may_share.then(|| self.compressor.compress(resource, object));
         let (Some(Some(Compressed { block, dictionary })), Ok(length)) =
             (compressed, u16::try_from(object.json_len()))
         else {
-            return object.bytes();
+            return squeeze(object);
         };
         let address = dictionary.as_ptr().addr();
         let (id, _) = *self.used.entry(address).or_insert_with(|| {
@@ -96,8 +119,8 @@ impl<'a> RowWriter<'a> {
         row.into()
     }
 
-    /// Adds and removes dictionaries. Returns whether the database has any.
-    pub(super) fn finish(self) -> Result<bool, redb::Error> {
+    /// Adds and removes dictionaries.
+    pub(super) fn finish(self) -> Result<(), redb::Error> {
         let mut table = self.write.open_table(DICTIONARIES)?;
         let mut used: HashMap<_, _> = self.used.into_values().collect();
         for (id, gained) in self.gained.iter().filter(|(_, gained)| **gained != 0) {
@@ -113,7 +136,7 @@ impl<'a> RowWriter<'a> {
                 _ => table.remove(id)?,
             };
         }
-        Ok(!table.is_empty()?)
+        Ok(())
     }
 }
 
@@ -148,7 +171,7 @@ impl RowReader {
     pub(super) fn decode(&self, row: &[u8]) -> Result<(Bytes, Option<Compressed>), redb::Error> {
         let row = decrypt(&self.1, row)?;
         let Some((id, length, block)) = split(&row) else {
-            return Ok((row.into_owned().into(), None));
+            return Ok((expand(row)?, None));
         };
         let missing = || redb::Error::Corrupted("a dictionary is missing".to_owned());
         let dictionary = self.0.get(&id).ok_or_else(missing)?.clone();

@@ -17,18 +17,13 @@ pub(super) const OBJECTS: TableDefinition<'_, RowKey, &[u8]> = TableDefinition::
 /// The number of rows that need a dictionary, and its bytes.
 pub(super) const DICTIONARIES: TableDefinition<'_, &DictionaryId, (i64, &[u8])> =
     TableDefinition::new("dictionaries");
-/// `format`, `revision` and, unless the format is [`COMPLETE`], `epoch`. An encrypted database also
+/// `format`, `revision` and `epoch`, which is 0 unless the journal is needed. An encrypted database also
 /// has `key`, the ID of its key.
 pub(super) const META: TableDefinition<'_, &str, u64> = TableDefinition::new("muster-apiserver");
 
-/// The format of a database that holds every acknowledged write.
-pub(super) const COMPLETE: u64 = 1;
-/// The format of a database whose journal may hold more. Releases without a journal reject it.
-pub(super) const NEEDS_JOURNAL: u64 = 2;
-/// The format of a database with compressed rows. Its journal is needed unless the epoch is 0.
-pub(super) const HAS_DICTIONARIES: u64 = 3;
-/// Like [`HAS_DICTIONARIES`], with one key for all rows, dictionaries and objects in the journal.
-pub(super) const ENCRYPTED: u64 = 4;
+/// The format that this release writes. Each of the earlier ones lacks a part of it: format 4 has no
+/// shared specs, 3 no key, 2 no dictionaries, and 1 no journal.
+pub(super) const FORMAT: u64 = 5;
 
 pub(super) fn begin_write(database: &Database) -> Result<WriteTransaction, redb::Error> {
     let mut write = database.begin_write()?;
@@ -42,17 +37,10 @@ pub(super) fn write_meta(
     write: &WriteTransaction,
     revision: u64,
     epoch: Option<Epoch>,
-    has_dictionaries: bool,
     cipher: &Cipher,
 ) -> Result<(), redb::Error> {
     let mut meta = write.open_table(META)?;
-    let format = match epoch {
-        _ if cipher.id().is_some() => ENCRYPTED,
-        _ if has_dictionaries => HAS_DICTIONARIES,
-        Some(_) => NEEDS_JOURNAL,
-        None => COMPLETE,
-    };
-    meta.insert("format", format)?;
+    meta.insert("format", FORMAT)?;
     meta.insert("revision", revision)?;
     meta.insert("epoch", epoch.map_or(0, Epoch::get))?;
     if let Some(id) = cipher.id() {

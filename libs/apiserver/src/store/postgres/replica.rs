@@ -236,7 +236,8 @@ impl Replica {
                 }
                 Ok(object)
             } else {
-                // The precondition holds again if another server has created and deleted the object.
+                // The precondition holds if another server has created and deleted the object, or has
+                // removed its base.
                 state
                     .check(&write.id, write.expect)
                     .and(Err(WriteError::Busy))

@@ -8,10 +8,11 @@ use super::error::PostgresError;
 const MIGRATIONS: [&str; VERSION as usize] = [
     include_str!("migrations/1-tables.sql"),
     include_str!("migrations/2-functions.sql"),
+    include_str!("migrations/3-shared-specs.sql"),
 ];
 
 /// The version that this release reads and writes.
-pub(super) const VERSION: i32 = 2;
+pub(super) const VERSION: i32 = 3;
 
 /// Fails unless the schema is this release's.
 pub(super) const fn check(found: i32) -> Result<(), PostgresError> {

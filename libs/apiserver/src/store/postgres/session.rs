@@ -19,6 +19,7 @@ use crate::resources::builtin::NAMESPACES;
 use crate::store::cache::Objects;
 use crate::store::change::{Expect, ObjectId, Write};
 use crate::store::packer::Packer;
+use crate::store::specs::link_all;
 use crate::store::stored::Stored;
 
 /// Every statement is a lookup by key, also while the statistics still describe empty tables. A
@@ -29,7 +30,7 @@ const SETTINGS: &str = "SET enable_seqscan = off; SET jit = off;
     WHERE current_setting('synchronous_commit') = 'off';
     LISTEN muster";
 
-const COMMIT: &str = "SELECT * FROM muster_commit($1, $2, $3, $4, $5, $6, $7, $8, $9)";
+const COMMIT: &str = "SELECT * FROM muster_commit($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
 
 /// A first row that tells whether the log continues from a revision, and then the log. One
 /// statement reads both from one snapshot.
@@ -169,15 +170,15 @@ impl Session {
         let cipher = self.keys.current();
         let objects = column(writes, |write| match &*write.id.resource {
             // One of them is the store's identity, which is checked before any key.
-            NAMESPACES => write.draft.bytes(),
-            _ => cipher.seal(write.draft.bytes()),
+            NAMESPACES => write.draft.text(),
+            _ => cipher.seal(write.draft.text()),
         });
         let expected = column(writes, |write| match write.expect {
             Expect::Absent => 0,
             Expect::AbsentInActiveNamespace => -1,
             Expect::Revision(revision) => revision.cast_signed(),
         });
-        let parameters: [&(dyn tokio_postgres::types::ToSql + Sync); 9] = [
+        let parameters: [&(dyn tokio_postgres::types::ToSql + Sync); 10] = [
             &schema::VERSION,
             &highest.cast_signed(),
             &column(writes, |write| &*write.id.resource),
@@ -187,6 +188,7 @@ impl Session {
             &column(writes, |write| write.draft.deleting),
             &column(writes, |write| write.removed),
             &objects.iter().map(|json| &json[..]).collect::<Vec<_>>(),
+            &column(writes, |write| write.draft.base_name()),
         ];
         // Unlike query_one, this also waits for the end of the transaction.
         let rows = within(self.timeout, self.client.query(&self.commit, &parameters)).await?;
@@ -252,7 +254,12 @@ impl Session {
         }
         let objects = found.into_iter();
         let objects = objects.map(|(resource, objects)| (resource, objects.into_iter().collect()));
-        Ok((head, objects.collect()))
+        let objects = objects.collect();
+        link_all(&objects).map_err(|id| PostgresError::Damaged {
+            revision: head,
+            why: format!("{id}: its spec is missing"),
+        })?;
+        Ok((head, objects))
     }
 
     async fn next(

@@ -35,7 +35,7 @@ pub(super) enum Patched {
 pub(super) fn patch(call: &Call, kind: PatchKind, current: &Stored) -> Option<Patched> {
     let schema = status_schema(call).filter(|_| !current.deleting)?;
     let patch = Borrowed::parse(str::from_utf8(&call.body).ok()?)?;
-    let bytes = current.bytes();
+    let bytes = current.text();
     let json = str::from_utf8(&bytes).ok()?;
     let parts: Parts<'_> = serde_json::from_str(json).ok()?;
     if parts.api_version != call.api_version || parts.kind != call.def.kind {
@@ -48,7 +48,12 @@ pub(super) fn patch(call: &Call, kind: PatchKind, current: &Stored) -> Option<Pa
         None => None,
     };
     let revision = current.revision.to_string();
-    let identity = [("uid", current.uid()), ("resourceVersion", &revision)];
+    let generation = parts.metadata.generation.map(Borrowed::Integer);
+    let identity = &[
+        ("uid", Some(Borrowed::Text(current.uid().into()))),
+        ("resourceVersion", Some(Borrowed::Text((&revision).into()))),
+        ("generation", generation),
+    ];
     let new = match kind {
         PatchKind::Json => added_status(patch, identity)?,
         PatchKind::Merge => status_changes(patch, identity)?.merged_into(old.as_ref()),
@@ -82,7 +87,8 @@ pub(super) fn patch(call: &Call, kind: PatchKind, current: &Stored) -> Option<Pa
         rest
     };
     new.write(status);
-    let text = Some(text.finish()).filter(|text| text.len() < MAX_BYTES / 2)?;
+    let shared = current.whole_len() - current.json_len();
+    let text = Some(text.finish()).filter(|text| text.len() + shared < MAX_BYTES / 2)?;
     Stored::from_draft(text, &[]).ok().map(Patched::Draft)
 }
 
@@ -99,12 +105,10 @@ fn status_schema(call: &Call) -> Option<&Schema> {
 }
 
 /// The fields of the metadata that a patch may name as preconditions, with their current values.
-type Identity<'a> = [(&'a str, &'a str); 2];
+type Identity<'a> = &'a [(&'a str, Option<Borrowed<'a>>); 3];
 
 fn holds(identity: Identity<'_>, field: &str, value: &Borrowed<'_>) -> bool {
-    value
-        .as_str()
-        .is_some_and(|it| identity.contains(&(field, it)))
+    (identity.iter()).any(|(name, own)| *name == field && own.as_ref() == Some(value))
 }
 
 /// Reads a merge patch that has only a status, and preconditions that hold.
@@ -166,6 +170,7 @@ struct Metadata<'a> {
     #[serde(borrow, default, deserialize_with = "even_null")]
     managed_fields: Option<&'a RawValue>,
     resource_version: &'a RawValue,
+    generation: Option<i64>,
 }
 
 fn even_null<'de, D: Deserializer<'de>>(from: D) -> Result<Option<&'de RawValue>, D::Error> {

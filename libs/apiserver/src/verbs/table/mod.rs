@@ -18,12 +18,16 @@ use jsonpath::{Budget, Path, TooExpensive};
 pub(crate) struct Table {
     builtin: &'static [builtin::Column],
     custom: Vec<(String, Option<Path>)>,
+    reads_spec: bool,
 }
 
 impl Table {
     pub(crate) fn new(call: &Call) -> Self {
         let custom = call.version().columns.iter();
+        let is_elsewhere =
+            |path: &str| path.starts_with(".status") || path.starts_with(".metadata");
         Self {
+            reads_spec: !custom.clone().all(|column| is_elsewhere(&column.path)),
             builtin: call
                 .def
                 .builtin
@@ -57,10 +61,14 @@ impl Table {
     }
 
     pub(crate) fn row(&self, call: &Call, stored: &Stored) -> Value {
-        let (object, now) = (stored.value(), Timestamp::now());
+        let partial = (stored.is_outlined() && !self.reads_spec).then(|| stored.without(&["spec"]));
+        let object = partial
+            .and_then(Result::ok)
+            .map_or_else(|| stored.value(), |it| it.object);
+        let now = Timestamp::now();
         let builtin = self.builtin.iter().map(|(_, cell)| cell.of(&object, now));
         let cells: Value = builtin
-            .chain(row(&self.custom, &object, stored.json_len(), now))
+            .chain(row(&self.custom, &object, stored.whole_len(), now))
             .collect();
         match call.query.get("includeObject") {
             Some("None") => json!({"cells": cells}),

@@ -3,25 +3,37 @@
 //! A backup is a YAML stream with one line of JSON per object. The metadata that `kubectl apply`
 //! must not send, such as the UID, is in a comment before each object. A very long key has YAML's `? `
 //! before it.
+//!
+//! A [shared spec](crate::store::specs) is in a comment before its first object. Each of its objects
+//! has the reference among that metadata. A generated one lacks the spec, and is a comment too.
 
+mod reader;
+
+use std::collections::HashSet;
 use std::fmt::Write as _;
-use std::io::{self, BufRead};
+use std::io;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+pub use self::reader::Backup;
 use super::list_stream::{Page, enclose};
 use super::state::ServerState;
 use crate::model::budget::Budget;
 use crate::model::object::{self, Json};
 use crate::resources::builtin::{CRDS, NAMESPACES};
 use crate::store::OpenError;
+use crate::store::specs::{SPECS, base_text};
 use crate::wire::body::ApiBody;
 
 /// The path from which an administrator can get a consistent backup of a running server.
 pub const BACKUP_PATH: &str = "/backup";
 
-const HEADER: &str = "# muster-apiserver backup, format 1, revision ";
+const HEADER: &str = "# muster-apiserver backup, format 2, revision ";
+/// That format has no shared specs.
+const FIRST_HEADER: &str = "# muster-apiserver backup, format 1, revision ";
+const BASE: &str = "# spec ";
+const COMMENT: &str = "# ";
 const SEPARATOR: &str = "--- # ";
 const TRAILER: &str = "# end of backup, objects: ";
 
@@ -39,9 +51,6 @@ const IDENTITY: [&str; 8] = [
     "ownerReferences",
     "managedFields",
 ];
-
-/// A restore skips the revisions that clients may have seen after the backup, so they list again.
-const REVISION_JUMP: u64 = 1 << 32;
 
 /// A backup could not be restored. The storage was not modified.
 #[derive(Debug, thiserror::Error)]
@@ -70,7 +79,7 @@ pub(crate) fn stream(server: &ServerState, budget: Arc<Budget>) -> ApiBody {
         |resource| u8::from(!matches!(resource, CRDS | NAMESPACES)),
         |resource, stored| {
             let transient = server.transient.filter(|it| it.resource == resource);
-            transient.is_none_or(|it| stored.label(it.label).is_none())
+            resource != SPECS && transient.is_none_or(|it| stored.label(it.label).is_none())
         },
     );
     let mut resources = resources
@@ -80,9 +89,25 @@ pub(crate) fn stream(server: &ServerState, budget: Arc<Budget>) -> ApiBody {
         format!("{HEADER}{}\n", snapshot.revision),
         format!("{TRAILER}{}\n", snapshot.len),
     );
+    let (store, mut written) = (server.store.clone(), HashSet::new());
     let objects = Page::all(snapshot).chunks(budget, move |stored, out| {
         let resource = resources.next().unwrap_or_default();
-        out.extend(entry(&resource, stored.value()).as_bytes());
+        let mut note = json!({"resource": &*resource});
+        let text = |bytes: &[u8]| Value::from(String::from_utf8_lossy(bytes));
+        if let Some((spec, base)) = stored.shared_spec() {
+            if written.insert(base.key.name.clone()) {
+                out.extend(format!("{BASE}{}\n", line(&text(&base_text(base)))).as_bytes());
+            }
+            note["spec"] = text(&spec);
+        }
+        let label = store.sharing(&resource).and_then(|it| it.generated_label);
+        let is_generated =
+            stored.is_outlined() && label.is_some_and(|it| stored.label(it).is_some());
+        let lines = match is_generated.then(|| stored.without(&["spec"])) {
+            Some(Ok(partial)) => entry(note, COMMENT, partial.object),
+            _ => entry(note, "", stored.value()),
+        };
+        out.extend(lines.as_bytes());
     });
     ApiBody::stream(0, enclose(head, objects, tail))
 }
@@ -105,10 +130,26 @@ fn read_line(line: &str) -> Option<Value> {
     })
 }
 
+/// An escape makes a character up to six times as long.
+fn may_have_long_key(value: &Value) -> bool {
+    let is_long = |key: &str| 6 * key.len() + 2 > MAX_SIMPLE_KEY_BYTES;
+    match value {
+        Value::Object(fields) => fields
+            .iter()
+            .any(|(key, it)| is_long(key) || may_have_long_key(it)),
+        Value::Array(items) => items.iter().any(may_have_long_key),
+        _ => false,
+    }
+}
+
 /// Writes JSON, escaping the characters that YAML forbids or takes for line breaks.
 fn line(value: &Value) -> String {
+    let json = serde_json::to_string(value).expect("a JSON tree serialises");
+    if json.is_ascii() && !json.contains('\x7f') && !may_have_long_key(value) {
+        return json;
+    }
     let (mut line, mut token) = (String::new(), 0);
-    for (c, is_syntax) in scan(&value.to_string()) {
+    for (c, is_syntax) in scan(&json) {
         if is_syntax {
             if c == ':' && line.len() - token > MAX_SIMPLE_KEY_BYTES {
                 line.insert_str(token, "? ");
@@ -130,12 +171,11 @@ fn line(value: &Value) -> String {
 }
 
 /// Writes the lines of one object.
-fn entry(resource: &str, mut object: Value) -> String {
-    let mut note = json!({"resource": resource});
+fn entry(mut note: Value, prefix: &str, mut object: Value) -> String {
     for field in IDENTITY {
         note.set(field, object["metadata"].remove(field));
     }
-    format!("{SEPARATOR}{}\n{}\n", line(&note), line(&object))
+    format!("{SEPARATOR}{}\n{prefix}{}\n", line(&note), line(&object))
 }
 
 /// An object in a backup.
@@ -184,7 +224,8 @@ impl<W: io::Write> BackupWriter<W> {
             "resourceVersion",
             self.objects.to_string().into(),
         );
-        self.output.write_all(entry(&resource, object).as_bytes())
+        let lines = entry(json!({"resource": resource}), "", object);
+        self.output.write_all(lines.as_bytes())
     }
 
     /// Completes the backup, and returns the number of objects.
@@ -196,119 +237,4 @@ impl<W: io::Write> BackupWriter<W> {
         writeln!(self.output, "{TRAILER}{}", self.objects)?;
         self.output.flush().map(|()| self.objects)
     }
-}
-
-/// Reads a backup, one object at a time. The last item is an error if it is damaged or truncated.
-///
-/// # Examples
-///
-/// ```
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use muster_apiserver::{ApiServer, BACKUP_PATH, Backup, Storage};
-///
-/// let server = ApiServer::builder().build().await?;
-/// let request = http::Request::get(BACKUP_PATH).body(Vec::new())?;
-/// let text = server.client().request_text(request).await?;
-/// let dir = tempfile::tempdir()?;
-/// let storage = Storage::Redb(dir.path().join("state.redb"));
-/// let restored = storage.restore(Backup::open(text.as_bytes())?, |_| true).await?;
-/// assert_eq!(restored, 4); // the namespaces
-/// # Ok(())
-/// # }
-/// ```
-#[derive(Debug)]
-pub struct Backup<R> {
-    /// `None` after the last item.
-    input: Option<R>,
-    /// At least the revision of every object.
-    pub(crate) revision: u64,
-    lines: usize,
-    objects: usize,
-}
-
-impl<R: BufRead> Backup<R> {
-    /// Reads the header.
-    ///
-    /// # Errors
-    ///
-    /// Fails if `input` is unreadable or no backup.
-    pub fn open(input: R) -> Result<Self, RestoreError> {
-        let mut backup = Self {
-            input: Some(input),
-            revision: 0,
-            lines: 0,
-            objects: 0,
-        };
-        let revision = backup.line()?.strip_prefix(HEADER).and_then(jump);
-        backup.revision = revision.ok_or(RestoreError::Invalid(1))?;
-        Ok(backup)
-    }
-
-    fn line(&mut self) -> io::Result<String> {
-        // Escaping can make a character six times as long.
-        let (mut line, limit) = (String::new(), 8 * object::MAX_BYTES as u64);
-        if let Some(input) = &mut self.input {
-            io::Read::take(input, limit).read_line(&mut line)?;
-        }
-        self.lines += 1;
-        Ok(line)
-    }
-
-    fn entry(&mut self) -> Result<Option<BackupEntry>, RestoreError> {
-        let note = self.line()?;
-        if note.trim_end().strip_prefix(TRAILER) == Some(&self.objects.to_string()) {
-            return Ok(None);
-        }
-        self.objects += 1;
-        parse(&note, &self.line()?)
-            .map(Some)
-            .ok_or(RestoreError::Invalid(self.lines - 1))
-    }
-}
-
-impl<R: BufRead> Iterator for Backup<R> {
-    type Item = Result<BackupEntry, RestoreError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.input.as_ref()?;
-        let entry = self.entry().transpose();
-        if !matches!(entry, Some(Ok(_))) {
-            self.input = None;
-        }
-        entry
-    }
-}
-
-fn jump(revision: &str) -> Option<u64> {
-    revision
-        .trim()
-        .parse::<u64>()
-        .ok()?
-        .checked_add(REVISION_JUMP)
-}
-
-fn parse(note: &str, object: &str) -> Option<BackupEntry> {
-    let mut note = read_line(note.strip_prefix(SEPARATOR)?)?;
-    let mut object = read_line(object)?;
-    object["metadata"]["name"].as_str()?;
-    let is_name = |field| {
-        object[field]
-            .text()
-            .chars()
-            .all(|c| c.is_alphanumeric() || "./-".contains(c))
-    };
-    (is_name("kind") && is_name("apiVersion")).then_some(())?;
-    note.set(
-        "resourceVersion",
-        jump(note["resourceVersion"].text())?.to_string(),
-    );
-    for field in IDENTITY {
-        object["metadata"].set(field, note.remove(field));
-    }
-    let resource = note["resource"]
-        .as_str()
-        .filter(|it| !it.is_empty())?
-        .to_owned();
-    Some(BackupEntry { resource, object })
 }

@@ -1,0 +1,106 @@
+//! How much of the budget for objects a write may take. The last of it is kept for the writes that
+//! get a user out of a full store.
+
+use super::cache::State;
+use super::change::{Write, WriteError};
+use super::stored::{OVERHEAD_BYTES, Stored};
+use crate::resources::builtin::SECRETS;
+
+/// A change of an application needs new objects of these resources.
+const NEEDED_FOR_CHANGES: [&str; 2] = ["controllerrevisions.apps", SECRETS];
+/// The fractions of the budget that other new objects, those objects and statuses leave free.
+const LEFT_BY_NEW: usize = 16;
+const LEFT_BY_NEEDED: usize = 32;
+const LEFT_BY_STATUS: usize = 64;
+/// With a disk, this fraction of an outlined object counts. It is paged out, and much smaller there.
+const PAGED_SHARE: usize = 4;
+
+/// What new objects with shared specs would add.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Demand {
+    /// Their number.
+    pub objects: usize,
+    /// The JSON of all of them, with statuses and without the specs that they share.
+    pub own_bytes: usize,
+    /// Each distinct spec, once.
+    pub spec_bytes: usize,
+}
+
+/// Why a [`Demand`] does not fit, in bytes of the budget for objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Shortage {
+    /// What it would take.
+    pub needed: usize,
+    /// What new objects may still take.
+    pub free: usize,
+    /// The whole budget.
+    pub limit: usize,
+}
+
+impl State {
+    fn outlined_weight(&self, json_bytes: usize) -> usize {
+        match self.packer.file {
+            Some(_) => json_bytes / PAGED_SHARE,
+            None => json_bytes,
+        }
+    }
+
+    /// Returns what an object counts against the budget.
+    pub(super) fn weight(&self, object: &Stored) -> usize {
+        if !object.is_outlined() {
+            return object.size();
+        }
+        object.size() - object.json_len() + self.outlined_weight(object.json_len())
+    }
+
+    fn free_below(&self, usable: usize) -> usize {
+        usable.saturating_sub(self.object_bytes + self.pending_growth)
+    }
+
+    pub(super) fn shortage(&self, demand: Demand) -> Option<Shortage> {
+        let limit = self.limits.object_bytes;
+        let own = match demand.spec_bytes {
+            0 => demand.own_bytes,
+            _ => self.outlined_weight(demand.own_bytes),
+        };
+        let needed = demand.objects * OVERHEAD_BYTES + own + demand.spec_bytes;
+        let free = self.free_below(limit - limit / LEFT_BY_NEW);
+        (needed > free).then_some(Shortage {
+            needed,
+            free,
+            limit,
+        })
+    }
+
+    /// Returns what a write adds besides its `new_base`, or rejects it. Deleting always works, because
+    /// it is the way out.
+    pub(super) fn reserve(
+        &self,
+        write: &Write,
+        new_base: Option<&Stored>,
+        is_status: bool,
+    ) -> Result<usize, WriteError> {
+        let (limit, new) = (self.limits.object_bytes, &write.draft);
+        let old = self.get(&write.id.resource, &write.id.key);
+        let usable = match old {
+            Some(old) if write.removed || new.deleting && !old.deleting => return Ok(0),
+            Some(_) if is_status => limit - limit / LEFT_BY_STATUS,
+            Some(_) => limit,
+            None if NEEDED_FOR_CHANGES.contains(&&*write.id.resource) => {
+                limit - limit / LEFT_BY_NEEDED
+            }
+            None => limit - limit / LEFT_BY_NEW,
+        };
+        let left_base = old.and_then(|it| it.base()).filter(|base| {
+            new.base_name() != Some(&base.key.name) && self.spec_users.of(&base.key.name) == 1
+        });
+        let [own, before] =
+            [Some(new), old.map(|it| &**it)].map(|it| it.map_or(0, |it| self.weight(it)));
+        let added = own + new_base.map_or(0, Stored::size);
+        let freed = before + left_base.map_or(0, |base| base.size());
+        if added.saturating_sub(freed) > self.free_below(usable) {
+            return Err(WriteError::Full(limit));
+        }
+        Ok(own.saturating_sub(before))
+    }
+}
