@@ -11,9 +11,9 @@ use super::record::{Release, Releases, State};
 pub struct Cluster<'a> {
     /// What it has. `None` if it has no work.
     pub position: Option<Position>,
-    /// The name of its stage.
+    /// The name of its stage. Empty if that is not known.
     pub stage: &'a str,
-    /// Whether a manual gate stands before that stage.
+    /// Whether a manual gate stands before that stage, or may.
     pub is_gated: bool,
     /// Whether the gates and the strategy have let the current release through to it.
     pub has_turn: bool,
@@ -149,8 +149,16 @@ impl Releases {
         let before = before.filter(|it| !it.goes_back && !history.lacks(it.revision));
         let stable = self.stable(cluster.stage, history);
         let known = stable.filter(|it| self.has_had(position, it));
+        // If its stage is not known, the one that what it ran has got through may be its own.
+        let presumed = before.filter(|it| {
+            cluster.stage.is_empty()
+                && it.is_open()
+                && !it.stages.is_empty()
+                && stable.is_none_or(|stable| stable.number < it.number)
+        });
         // Behind a gate, what the cluster ran is the only other release that may enter its stage.
-        let stable = known
+        let stable = presumed
+            .or(known)
             .or_else(|| self.approved(cluster, history))
             .or(stable.and(before));
         let is_unproven = self.is_unproven(own, cluster.stage, history);

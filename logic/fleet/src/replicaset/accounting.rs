@@ -231,6 +231,7 @@ impl ReplicaSet {
                 is_healthy: None,
             }),
         );
+        self.notice_unplaced(&cluster);
         self.recount_cluster(&cluster);
         self.dirty.insert(cluster);
     }
@@ -300,7 +301,7 @@ impl ReplicaSet {
         if changed {
             self.measure(&key.cluster);
         }
-        if !has_template || !self.transit.is_empty() {
+        if !has_template || !self.transit.is_empty() || self.unplaced.is_some() {
             self.observe_transit(&key.cluster);
         }
         None

@@ -116,6 +116,8 @@ pub struct ReplicaSet {
     /// Label keys dropped from the template, which must be removed from the works.
     pub(super) retired_labels: BTreeSet<String>,
     pub(super) placements: BTreeMap<String, Placement>,
+    /// Stands in for the placements that are missing or undecided. It has only a standby, and no works.
+    pub(super) unplaced: Option<Placement>,
     /// Boxed, because up to half of the table is empty.
     pub(super) works: HashMap<WorkKey, Box<Work>>,
     /// The works whose placement is not referenced.
@@ -236,6 +238,7 @@ impl ReplicaSet {
             resumed: None,
             retired_labels: BTreeSet::new(),
             placements: BTreeMap::new(),
+            unplaced: None,
             works: HashMap::new(),
             orphans: BTreeSet::new(),
             parts: Parts::default(),

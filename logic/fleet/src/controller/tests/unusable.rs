@@ -1,14 +1,16 @@
-//! Deadlines and rollbacks while a placement cannot roll out, or an agent's clock is wrong.
+//! Deadlines and rollbacks while a placement is missing or cannot roll out, or an agent's clock is wrong.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use jiff::SignedDuration;
 use serde_json::json;
 
-use super::hub::{Groups, Hub, OLD};
+use super::hub::{Groups, Hub, NEW, NEWER, OLD};
+use crate::controller::Input;
 use crate::release::State;
-use crate::replicaset::Choices;
-use crate::replicaset::tests::basics::{in_groups, key};
+use crate::replicaset::tests::basics::{in_groups, key, selects};
+use crate::replicaset::{Choices, PlacementFacts};
 
 const GROUPS: &Groups<'_> = &[("canary", "0", &["a"]), ("prod", "1", &["b", "c"])];
 
@@ -29,6 +31,34 @@ fn invalid_group_index(hub: &mut Hub) {
     hub.place(in_groups(groups));
 }
 
+/// Each leaves the clusters without a placement.
+const LOSSES: [fn(&mut Hub); 3] = [deleted_placement, misnamed_placement, lost_decisions];
+
+fn deleted_placement(hub: &mut Hub) {
+    hub.send(Input::Placement("p".into(), None));
+}
+
+fn misnamed_placement(hub: &mut Hub) {
+    refer_to(hub, &["typo"]);
+}
+
+fn lost_decisions(hub: &mut Hub) {
+    hub.place(Arc::new(PlacementFacts {
+        is_decided: false,
+        ..PlacementFacts::default()
+    }));
+}
+
+fn refer_to(hub: &mut Hub, placements: &[&str]) {
+    let strategy = json!({"type": "ProgressivePerGroup"});
+    let references = (placements.iter()).map(|it| json!({"name": it, "rolloutStrategy": strategy}));
+    hub.set_option("placementRefs", references.collect());
+}
+
+fn images(hub: &Hub) -> [u8; 3] {
+    ["a", "b", "c"].map(|it| hub.image(it))
+}
+
 /// Returns a set whose new image has got to prod, and has no result there.
 fn hanging() -> Hub {
     let mut hub = Hub::new(json!({"type": "ProgressivePerGroup"}), &json!({}), GROUPS);
@@ -45,9 +75,72 @@ fn a_placement_that_cannot_roll_out_stops_no_deadline_and_no_rollback() {
         assert_eq!((hub.write(), hub.state()), (String::new(), State::Rolling));
         hub.wait(601);
         hub.finish();
-        let images = ["a", "b", "c"].map(|it| hub.image(it));
-        assert_eq!((images, hub.state()), ([OLD; 3], State::Failed), "{number}");
+        assert_eq!(
+            (images(&hub), hub.state()),
+            ([OLD; 3], State::Failed),
+            "{number}"
+        );
     }
+}
+
+#[test]
+fn a_missing_placement_stops_no_deadline_and_no_rollback() {
+    for (number, lose) in LOSSES.into_iter().enumerate() {
+        for restarts in [false, true] {
+            let mut hub = hanging();
+            lose(&mut hub);
+            if restarts {
+                hub.restart();
+                lose(&mut hub);
+            }
+            assert_eq!((hub.write(), hub.state()), (String::new(), State::Rolling));
+            hub.wait(601);
+            hub.finish();
+            assert_eq!(images(&hub), [OLD; 3], "{number} {restarts}");
+            hub.shows("Ready", "RolledBack", "2 clusters failed, and maxFailures");
+            assert_eq!(hub.work("b").placement, "p");
+        }
+    }
+}
+
+#[test]
+fn a_hotfix_with_a_misnamed_placement_reaches_no_cluster_and_stops_no_rollback() {
+    let mut hub = hanging();
+    misnamed_placement(&mut hub);
+    hub.roll_out(NEWER);
+    assert_eq!(hub.write(), "");
+    hub.wait(601);
+    hub.finish();
+    assert_eq!(images(&hub), [OLD; 3]);
+}
+
+#[test]
+fn without_its_placement_a_canary_returns_to_the_stable_release_of_its_stage() {
+    let gates = json!({"gates": [{"type": "Manual", "before": "prod"}]});
+    let mut hub = Hub::new(json!({"type": "ProgressivePerGroup"}), &gates, GROUPS);
+    hub.finish();
+    hub.roll_out(NEWER);
+    assert_eq!(hub.write(), "a");
+    hub.report("a", "AP");
+    deleted_placement(&mut hub);
+    hub.wait(601);
+    hub.finish();
+    assert_eq!(images(&hub), [NEW, OLD, OLD]);
+    hub.replan();
+    assert_eq!(hub.write(), "");
+}
+
+#[test]
+fn the_work_of_a_missing_placement_goes_back_with_that_of_another() {
+    let mut hub = hanging();
+    refer_to(&mut hub, &["p", "q"]);
+    hub.send(Input::Placement("q".into(), Some(selects(&["b"]))));
+    assert_eq!(hub.write(), "b");
+    deleted_placement(&mut hub);
+    hub.wait(601);
+    hub.write();
+    let images: Vec<_> = hub.api.works.values().map(|it| it.content.image).collect();
+    assert_eq!(images, [OLD; 4]);
 }
 
 #[test]

@@ -109,7 +109,8 @@ impl ReplicaSet {
         while actions.len() < limit
             && let Some(cluster) = self.dirty.pop_first()
         {
-            let awaits_status = if self.policy.invalid.is_some() && !self.is_being_deleted() {
+            let is_refused = self.policy.invalid.is_some() || self.unplaced_in(&cluster).is_some();
+            let awaits_status = if is_refused && !self.is_being_deleted() {
                 self.only_go_back(&cluster, &mut actions)
             } else {
                 self.reconcile_cluster(&cluster, &mut actions)
@@ -157,7 +158,7 @@ impl ReplicaSet {
         })
     }
 
-    /// A spec that the hub refuses stops every write but those of a rollback.
+    /// A spec that the hub refuses, or a missing placement, stops every write but those of a rollback.
     fn only_go_back(&self, cluster: &ClusterName, actions: &mut Vec<WorkAction>) -> bool {
         let (delivery, mut all) = (self.delivery(cluster), Vec::new());
         let goes_back = delivery.is_due && delivery.is_rollback;
@@ -182,7 +183,8 @@ impl ReplicaSet {
             return false; // resuming marks the cluster dirty again
         }
         let mut others: BTreeSet<WorkKey> = self.live_works_in(cluster).collect();
-        if is_deleted || !self.is_selected(cluster) {
+        let unplaced = self.unplaced_in(cluster);
+        if is_deleted || unplaced.is_none() && !self.is_selected(cluster) {
             others.extend(self.parts.firsts_in(cluster).cloned());
             self.delete(others, Finding::Unwanted, actions);
             return false;
@@ -192,7 +194,15 @@ impl ReplicaSet {
             .earlier
             .as_ref()
             .map_or(self.parts.count, |it| it.parts);
+        let goes_back = delivery.is_due && delivery.is_rollback;
         let mut selecting = Vec::new();
+        if let Some(unplaced) = unplaced {
+            // Each work keeps the label of the placement that it had.
+            for key in std::mem::take(&mut others) {
+                let label = self.work(&key).map(|it| it.placement.as_str());
+                selecting.extend(label.map(|it| (it, unplaced, Some(key))));
+            }
+        }
         for reference in &template.placements {
             let Some(placement) = self.placements.get(&reference.name) else {
                 continue;
@@ -202,7 +212,8 @@ impl ReplicaSet {
             if selects || !placement.is_decided() {
                 // A hub that generated names may have left duplicate works. Keep the first.
                 let own = placement.keys_in(cluster).find_map(|key| others.take(&key));
-                selecting.extend(selects.then_some((&*reference.name, placement, own)));
+                let is_written = selects || goes_back && own.is_some();
+                selecting.extend(is_written.then_some((&*reference.name, placement, own)));
             }
         }
         let (before, mut are_others_applied, mut has_parts) = (actions.len(), true, false);

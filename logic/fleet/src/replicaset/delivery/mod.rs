@@ -13,4 +13,5 @@ mod standing;
 mod takeover;
 pub(super) mod targets;
 pub(super) mod transit;
+mod unplaced;
 pub(super) mod work_progress;

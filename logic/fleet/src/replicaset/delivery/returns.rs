@@ -42,8 +42,8 @@ impl ReplicaSet {
         if self.replan.is_some() || self.policy.releases.is_none() {
             return;
         }
-        let is_selected = self.is_selected(cluster);
-        let work = self.first_work(cluster).filter(|_| is_selected);
+        let stays = self.is_selected(cluster) || self.unplaced_in(cluster).is_some();
+        let work = self.first_work(cluster).filter(|_| stays);
         let (own, has_returned) = (
             work.map(WorkFacts::pin),
             work.is_some_and(|it| self.has_returned(it)),
@@ -55,7 +55,7 @@ impl ReplicaSet {
             (self.rollouts_mut()).for_each(|it| it.set_rolled_back(cluster, has_returned));
         }
         let (mut target, mut step, mut is_failing) = (Target::Stay, None, false);
-        if is_selected {
+        if stays {
             let work = self.first_work(cluster);
             target = self.target(cluster, work);
             step = self.step_of(cluster, work, target);
@@ -154,6 +154,7 @@ impl ReplicaSet {
         for order in self
             .placements
             .values_mut()
+            .chain(&mut self.unplaced)
             .filter_map(Placement::order_mut)
         {
             order.set_occupied(cluster, takes_slot);

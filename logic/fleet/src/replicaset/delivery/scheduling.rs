@@ -284,6 +284,7 @@ impl ReplicaSet {
                 rollout.give_up(cluster, self.now);
             }
         }
+        self.unplaced = self.new_unplaced();
         self.observe_all_transit();
         if !self.dependencies.needs.is_empty() {
             self.block_clusters();

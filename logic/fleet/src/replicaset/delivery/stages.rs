@@ -45,6 +45,14 @@ impl Stages {
         }
         stages
     }
+
+    /// Returns one wave whose stage is not known. No release gets through that.
+    pub(super) fn unknown() -> Self {
+        Self {
+            of_wave: vec![Arc::from("")],
+            filled: Vec::new(),
+        }
+    }
 }
 
 /// Where a cluster stands in the order of a rollout.
@@ -53,6 +61,7 @@ pub(crate) struct Place<'a> {
     pub(crate) placement: &'a Placement,
     pub(crate) rollout: &'a Rollout,
     pub(crate) wave: usize,
+    /// Empty while its placement is missing or undecided.
     pub(crate) stage: &'a str,
 }
 
@@ -65,7 +74,7 @@ struct Results<'a> {
 }
 
 impl ReplicaSet {
-    /// Returns `None` if the cluster is not selected, or its placement has no order.
+    /// Returns `None` if the cluster has no placement, or that has no order.
     pub(crate) fn place_of(&self, cluster: &str) -> Option<Place<'_>> {
         let placement = self.primary_placement(cluster)?;
         let rollout = placement.order()?;
@@ -120,7 +129,8 @@ impl ReplicaSet {
     pub(crate) fn review_others(&self, releases: &Releases) -> Option<(u32, Review)> {
         let mut sizes = BTreeMap::<&str, usize>::new();
         let mut results = BTreeMap::<(u32, &str), Results<'_>>::new();
-        let facts = self.placements.values().flat_map(|it| &it.facts);
+        let placements = self.placements.values().chain(&self.unplaced);
+        let facts = placements.flat_map(|it| &it.facts);
         for cluster in facts.flat_map(|it| &it.clusters).collect::<BTreeSet<_>>() {
             let Some(place) = self.place_of(cluster) else {
                 continue;
@@ -163,7 +173,7 @@ impl ReplicaSet {
             replaced.find_map(|release| {
                 let has_passed = |(stage, size): (&&str, &usize)| {
                     let own = results.get(&(release.number, *stage));
-                    own.is_some_and(|it| it.succeeded == *size)
+                    !stage.is_empty() && own.is_some_and(|it| it.succeeded == *size)
                 };
                 let open = sizes.iter().filter(|it| !release.stages.contains(*it.0));
                 let (passed, left): (Vec<_>, Vec<_>) = open.partition(|it| has_passed(*it));
@@ -180,12 +190,15 @@ impl ReplicaSet {
     fn excess(&self, first: &ClusterName, failures: usize) -> Option<Cause> {
         let place = self.place_of(first).filter(|_| self.policy.fails)?;
         let allowed = place.rollout.max_failures(place.wave);
+        let stage = match place.stage {
+            "" => String::new(),
+            name => format!(" in stage {name}"),
+        };
         (failures > allowed as usize).then(|| Cause {
             reason: format!(
-                "{}; {} failed in stage {}, and maxFailures allows {allowed}",
+                "{}; {} failed{stage}, and maxFailures allows {allowed}",
                 self.describe_failure(first),
-                clusters(failures),
-                place.stage
+                clusters(failures)
             ),
             cluster: Some(first.to_string()),
         })

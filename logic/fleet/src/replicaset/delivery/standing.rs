@@ -75,7 +75,8 @@ impl ReplicaSet {
         rollouts.map(Rollout::stuck).sum()
     }
 
-    /// Returns the placement that schedules a cluster: the first one that selects it.
+    /// Returns the placement that schedules a cluster: the first one that selects it, or the stand-in
+    /// for a missing one.
     pub(crate) fn primary_placement(&self, cluster: &str) -> Option<&Placement> {
         let names = self
             .template
@@ -84,6 +85,7 @@ impl ReplicaSet {
         names
             .filter_map(|reference| self.placements.get(&reference.name))
             .find(|placement| placement.selects(cluster))
+            .or_else(|| self.unplaced_in(cluster))
     }
 
     pub(crate) fn is_held(&self, cluster: &str) -> bool {
@@ -100,7 +102,7 @@ impl ReplicaSet {
     }
 
     /// Returns whether no rollout judges a cluster, because the spec is refused or its placement
-    /// cannot roll out.
+    /// is missing or cannot roll out.
     pub(crate) fn is_refused_in(&self, cluster: &str) -> bool {
         let has_standby = |it: &Placement| it.standby.is_some();
         self.policy.invalid.is_some() || self.primary_placement(cluster).is_some_and(has_standby)
@@ -108,6 +110,7 @@ impl ReplicaSet {
 
     /// Returns whether that may be so for any cluster.
     pub(crate) fn is_refused_anywhere(&self) -> bool {
-        self.policy.invalid.is_some() || self.placements.values().any(|it| it.standby.is_some())
+        let mut all = self.placements.values().chain(&self.unplaced);
+        self.policy.invalid.is_some() || all.any(|it| it.standby.is_some())
     }
 }

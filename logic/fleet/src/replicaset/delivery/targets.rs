@@ -178,7 +178,10 @@ impl ReplicaSet {
         Cluster {
             position,
             stage: place.map_or("", |it| it.stage),
-            is_gated: place.is_some_and(|it| it.placement.gates.has_manual(it.wave)),
+            is_gated: place.is_some_and(|it| {
+                it.placement.gates.has_manual(it.wave)
+                    || it.stage.is_empty() && !policy.gates.is_empty()
+            }),
             has_turn: !self.is_halted()
                 && phase.is_some_and(|it| it.has_started() && it != RolloutPhase::RolledBack),
             follows: policy.is_guarded()

@@ -76,6 +76,7 @@ impl ReplicaSet {
                 };
             }
         }
+        fresh.unplaced.clone_from(&self.unplaced);
         fresh.transit = self.transit.clone();
         fresh.status()
     }
