@@ -87,6 +87,8 @@ pub(super) fn adopt(
         log: Some(log),
         is_safe: request.is_safe && (is_wanted || spec.is_none()),
         is_inherited: true,
+        // A record of the former form shows that the works are those of an earlier hub.
+        is_rebuilt: seen.number > 0 && record.is_none_or(|it| it.log.is_some()),
         marked: None,
         restored: None,
         configs: None,
@@ -116,6 +118,7 @@ fn first(spec: &Spec<'_>, request: &Request<'_>, seen: u32) -> Change {
         log: Some(Vec::new()),
         is_safe: request.is_safe,
         is_inherited: false,
+        is_rebuilt: false,
         barred: BTreeSet::new(),
         marked: None,
         restored: None,

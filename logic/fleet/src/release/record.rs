@@ -164,6 +164,10 @@ pub struct Releases {
     /// turn or in a rollback, so that the change of the hub moves none.
     #[serde(default, rename = "inherited", skip_serializing_if = "Not::not")]
     pub is_inherited: bool,
+    /// Whether it is inherited only because it replaces a record that was lost. Its clusters are then
+    /// judged as before the loss.
+    #[serde(default, rename = "rebuilt", skip_serializing_if = "Not::not")]
+    pub(super) is_rebuilt: bool,
     /// The manifests that have failed or were undone. They start no release until they are retried, or
     /// other manifests have come.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -202,6 +206,12 @@ impl Releases {
             number: self.current.number,
             has_ended: self.current.state != State::Rolling || is_marked_as_failed,
         }
+    }
+
+    /// Returns whether a hub with other rules has started the current release. That one has sent no
+    /// cluster back alone from an unfinished release, and has judged no replaced one.
+    pub(crate) const fn has_earlier_rules(&self) -> bool {
+        self.is_inherited && !self.is_rebuilt
     }
 
     /// Returns all releases, newest first.

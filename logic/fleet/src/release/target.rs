@@ -182,7 +182,7 @@ impl Releases {
             )
         } else if cluster.has_failed && position.is_late && !is_unproven {
             (Some(before?), Move::Alone)
-        } else if cluster.has_failed && is_unproven && !self.is_inherited {
+        } else if cluster.has_failed && is_unproven && !self.has_earlier_rules() {
             // One that has missed the stable release returns to what it ran.
             let stable = stable?;
             let ran = before.filter(|it| has_missed || it.number < stable.number);

@@ -293,6 +293,7 @@ impl<C: Clusters> Next<'_, C> {
         previous.failure = previous.failure.map(Failure::without_waves);
         next.log.get_or_insert_default().push(previous);
         (next.is_safe, next.is_inherited, next.restored) = (request.is_safe, false, None);
+        next.is_rebuilt = false;
         if let Some(configs) = spec.configs {
             next.configs = Some(configs.continuing(next.configs.as_ref()));
         }

@@ -6,6 +6,7 @@ mod guard;
 mod hub;
 mod incidents;
 mod model;
+mod records;
 mod rehearsals;
 mod takeover;
 mod unusable;

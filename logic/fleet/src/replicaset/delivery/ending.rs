@@ -245,7 +245,7 @@ impl Clusters for ReplicaSet {
         let is_refused = self.is_refused_anywhere();
         let is_open = |it: &Release| it.state == State::Replaced || is_refused;
         let mut since_complete = releases.all().take_while(|it| it.state != State::Complete);
-        if releases.is_inherited && !is_refused
+        if releases.has_earlier_rules() && !is_refused
             || self.pause.all
             || !self.policy.is_guarded()
             || !since_complete.any(is_open)
