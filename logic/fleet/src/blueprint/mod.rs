@@ -97,8 +97,8 @@ impl Agent {
 #[derive(Debug)]
 struct Unrendered {
     spec: Arc<RawValue>,
-    /// For each kind of [`Agent`], the result and its hash, if all clusters get the same.
-    shared: [OnceLock<(Arc<RawValue>, [u8; 32])>; 5],
+    /// For each kind of [`Agent`], the result and its stamp, if all clusters get the same.
+    shared: [OnceLock<(Arc<RawValue>, Stamp)>; 5],
 }
 
 impl From<Arc<RawValue>> for Unrendered {

@@ -87,34 +87,32 @@ impl Blueprint {
         let safeguard = agent.safeguard;
         let slot = safeguard.map_or(3, |it| it as usize);
         let cache = &source.shared[if asks_for_health { 4 } else { slot }];
-        let (spec, hash) = if let Some(shared) = cache.get() {
-            shared.clone()
-        } else {
-            let none = ClusterValues::default();
-            let values = cluster.or((!self.uses_values()).then_some(&none));
-            let values = values.ok_or(RenderError::NoCluster)?;
-            let mut spec = self.evaluate(part, &source.spec, name, values, patcher)?;
-            if safeguard != Some(Safeguard::Label) {
-                let reading = (safeguard == Some(Safeguard::ReadOnly)).then_some(UpdateStrategy {
-                    type_: UpdateStrategyType::ReadOnly,
-                    server_side_apply: None,
-                });
-                stand_ins::add(
-                    &mut spec,
-                    reading.or_else(|| self.strategy()).as_ref(),
-                    safeguard.is_some(),
-                );
-                if asks_for_health {
-                    stand_ins::ask_for_health(&mut spec);
-                }
+        if let Some(shared) = cache.get() {
+            return Ok(shared.clone());
+        }
+        let none = ClusterValues::default();
+        let values = cluster.or((!self.uses_values()).then_some(&none));
+        let values = values.ok_or(RenderError::NoCluster)?;
+        let mut spec = self.evaluate(part, &source.spec, name, values, patcher)?;
+        if safeguard != Some(Safeguard::Label) {
+            let reading = (safeguard == Some(Safeguard::ReadOnly)).then_some(UpdateStrategy {
+                type_: UpdateStrategyType::ReadOnly,
+                server_side_apply: None,
+            });
+            stand_ins::add(
+                &mut spec,
+                reading.or_else(|| self.strategy()).as_ref(),
+                safeguard.is_some(),
+            );
+            if asks_for_health {
+                stand_ins::ask_for_health(&mut spec);
             }
-            let encoded = encode(&spec)?;
-            if !self.varies() {
-                let _ = cache.set(encoded.clone());
-            }
-            encoded
-        };
-        Ok((spec, Stamp::new(self.hash, self.inputs(cluster), &hash)))
+        }
+        let stamped = self.stamped(&spec, cluster)?;
+        if !self.varies() {
+            let _ = cache.set(stamped.clone());
+        }
+        Ok(stamped)
     }
 
     /// Encodes a spec, with a stamp that makes its work count as one of this revision.
