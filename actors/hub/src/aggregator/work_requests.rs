@@ -36,97 +36,102 @@ fn stored(work: WorkView) -> WriteOutcome {
     WriteOutcome::Work(owned.map(|owned| Box::new(owned.facts)))
 }
 
-fn metadata_operations(changes: &WorkPatch, rendered: Option<&Rendered>) -> Vec<serde_json::Value> {
-    let mut operations = Vec::new();
-    for label in &changes.stale_labels {
-        let path = metadata_path("labels", label);
-        operations.push(json!({"op": "remove", "path": path}));
-    }
-    for (label, value) in changes
-        .labels
-        .iter()
-        .chain(rendered.iter().flat_map(|it| &it.labels))
-    {
-        let path = metadata_path("labels", label);
-        operations.push(json!({"op": "add", "path": path, "value": value}));
-    }
-    if let Some(Rendered { annotations, .. }) = rendered {
-        match &changes.unannotated_version {
-            // An agent takes a new start for a new release, and would run its hooks.
-            None if changes.only_rules => {
-                for (from, to) in [
-                    (names::RENDERED_ANNOTATION, names::RENDERED_ANNOTATION),
-                    (ROLLOUT_STARTED_ANNOTATION, RULES_CHANGED_ANNOTATION),
-                    (SAFEGUARD_ANNOTATION, SAFEGUARD_ANNOTATION),
-                ] {
-                    let (path, value) = (metadata_path("annotations", to), annotations.get(from));
-                    let text = value.map_or("", String::as_str);
-                    operations.push(json!({"op": "add", "path": path, "value": text}));
-                    if value.is_none() {
-                        operations.push(json!({"op": "remove", "path": path}));
-                    }
-                }
-            }
-            None => {
-                // These must not outlive the spec that they describe. Only what exists can be
-                // removed.
-                for key in [
-                    names::RENDERED_ANNOTATION,
-                    ROLLBACK_ANNOTATION,
-                    names::FAILED_ANNOTATION,
-                    UNDO_ANNOTATION,
-                    HOOK_EVENT_ANNOTATION,
-                    TEMPLATE_ANNOTATION,
-                    MIN_SUCCESS_ANNOTATION,
-                    CONSENT_ANNOTATION,
-                    REMOVAL_ANNOTATION,
-                    FROZEN_UNTIL_ANNOTATION,
-                    SAFEGUARD_ANNOTATION,
-                    WANTED_ANNOTATION,
-                ] {
-                    if annotations.contains_key(key) {
-                        continue;
-                    }
-                    let path = metadata_path("annotations", key);
-                    operations.push(json!({"op": "add", "path": path, "value": ""}));
-                    operations.push(json!({"op": "remove", "path": path}));
-                }
-                operations.extend(annotations.iter().map(|(key, value)| {
-                        json!({"op": "add", "path": metadata_path("annotations", key), "value": value})
-                    }));
-            }
-            Some(version) => operations.extend([
-                // Do not overwrite annotations added in the meantime.
-                json!({"op": "test", "path": "/metadata/resourceVersion",
-                                "value": version}),
-                json!({"op": "add", "path": "/metadata/annotations",
-                                "value": annotations}),
-            ]),
+/// The operations of a JSON patch, each followed by a comma. A patch of a spec has about thirty, so they
+/// are encoded as they come.
+struct Operations(Vec<u8>);
+
+impl Operations {
+    fn push<T: Serialize + ?Sized>(
+        &mut self,
+        op: &str,
+        path: &str,
+        value: Option<&T>,
+    ) -> serde_json::Result<()> {
+        #[derive(Serialize)]
+        struct Operation<'a, V> {
+            op: &'a str,
+            path: &'a str,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            value: Option<V>,
         }
+        serde_json::to_writer(&mut self.0, &Operation { op, path, value })?;
+        self.0.push(b',');
+        Ok(())
     }
-    operations
+
+    /// Sets an annotation, or removes it if it is there.
+    fn annotate(&mut self, key: &str, value: Option<&String>) -> serde_json::Result<()> {
+        let path = metadata_path("annotations", key);
+        self.push("add", &path, Some(value.map_or("", String::as_str)))?;
+        // Only what exists can be removed.
+        if value.is_none() {
+            self.push::<str>("remove", &path, None)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the annotations that go with a new spec.
+    fn describe(&mut self, changes: &WorkPatch, rendered: &Rendered) -> serde_json::Result<()> {
+        let annotations = &rendered.annotations;
+        if let Some(version) = &changes.unannotated_version {
+            // Do not overwrite annotations added in the meantime.
+            self.push("test", "/metadata/resourceVersion", Some(version))?;
+            return self.push("add", "/metadata/annotations", Some(annotations));
+        }
+        if changes.only_rules {
+            // An agent takes a new start for a new release, and would run its hooks.
+            for (from, to) in [
+                (names::RENDERED_ANNOTATION, names::RENDERED_ANNOTATION),
+                (ROLLOUT_STARTED_ANNOTATION, RULES_CHANGED_ANNOTATION),
+                (SAFEGUARD_ANNOTATION, SAFEGUARD_ANNOTATION),
+            ] {
+                self.annotate(to, annotations.get(from))?;
+            }
+            return Ok(());
+        }
+        // These must not outlive the spec that they describe.
+        for key in [
+            names::RENDERED_ANNOTATION,
+            ROLLBACK_ANNOTATION,
+            names::FAILED_ANNOTATION,
+            UNDO_ANNOTATION,
+            HOOK_EVENT_ANNOTATION,
+            TEMPLATE_ANNOTATION,
+            MIN_SUCCESS_ANNOTATION,
+            CONSENT_ANNOTATION,
+            REMOVAL_ANNOTATION,
+            FROZEN_UNTIL_ANNOTATION,
+            SAFEGUARD_ANNOTATION,
+            WANTED_ANNOTATION,
+        ] {
+            if !annotations.contains_key(key) {
+                self.annotate(key, None)?;
+            }
+        }
+        for (key, value) in annotations {
+            self.annotate(key, Some(value))?;
+        }
+        Ok(())
+    }
 }
 
 /// Encodes the changes as a JSON patch.
 fn encode(changes: &WorkPatch, rendered: Option<&Rendered>) -> Result<Vec<u8>, WriteError> {
-    #[derive(Serialize)]
-    struct Spec<'a> {
-        op: &'static str,
-        path: &'static str,
-        value: &'a RawValue,
+    let mut operations = Operations(b"[".to_vec());
+    for label in &changes.stale_labels {
+        operations.push::<str>("remove", &metadata_path("labels", label), None)?;
     }
-    let mut body = b"[".to_vec();
-    for operation in &metadata_operations(changes, rendered) {
-        serde_json::to_writer(&mut body, operation)?;
-        body.push(b',');
+    let own = rendered.into_iter().flat_map(|it| &it.labels);
+    for (label, value) in changes.labels.iter().chain(own) {
+        operations.push("add", &metadata_path("labels", label), Some(value))?;
     }
-    if let Some(Rendered { spec: value, .. }) = rendered {
+    if let Some(rendered) = rendered {
+        operations.describe(changes, rendered)?;
         // Unlike "replace", "add" works whether or not the field exists.
-        let (op, path) = ("add", "/spec");
-        serde_json::to_writer(&mut body, &Spec { op, path, value })?;
-    } else {
-        body.pop(); // the trailing comma; there is always at least one operation
+        operations.push("add", "/spec", Some(&*rendered.spec))?;
     }
+    let mut body = operations.0;
+    body.pop(); // the trailing comma; there is always at least one operation
     body.push(b']');
     Ok(body)
 }
