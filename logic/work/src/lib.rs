@@ -26,6 +26,7 @@ pub mod preview;
 pub mod protection;
 mod recent;
 pub mod removal;
+pub mod removed_works;
 pub mod scaling;
 pub mod schema_loss;
 pub mod stand_ins;

@@ -20,6 +20,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_piped_terminal_is_asked_about_the_claims_of_a_stateful_set,
         a_restore_keeps_the_claim_that_the_backup_lacks,
         a_restored_etcd_brings_back_no_deleted_set,
+        a_stopped_agent_remembers_a_deleted_set,
         a_smaller_stateful_set_keeps_its_claims,
         a_claim_stays_in_the_dialect_that_carries_no_label,
         a_kept_namespace_stays_with_what_stays_in_it,
@@ -306,16 +307,30 @@ async fn a_restore_keeps_the_claim_that_the_backup_lacks(servers: Arc<Servers>) 
 }
 
 async fn a_restored_etcd_brings_back_no_deleted_set(servers: Arc<Servers>) -> Result<()> {
+    restore_a_deleted_set(&servers, false).await
+}
+
+async fn a_stopped_agent_remembers_a_deleted_set(servers: Arc<Servers>) -> Result<()> {
+    restore_a_deleted_set(&servers, true).await
+}
+
+async fn restore_a_deleted_set(servers: &Servers, stops_agent: bool) -> Result<()> {
     let setup = Setup {
         hub: HubKind::Kubernetes,
         ..Setup::default()
     };
-    let mut site = Site::start(&servers, setup).await?;
+    let mut site = Site::start(servers, setup).await?;
     site.bed.back_up_etcd().await?;
     site.exits(0, "delete SET --yes", "").await?;
     let map = site.live("configmaps", "app");
     map.disappears().await?;
+    if stops_agent {
+        site.bed.stop_agent(EDGE).await?;
+    }
     site.bed.restore_etcd().await?;
+    if stops_agent {
+        site.bed.start_agent(EDGE).await?;
+    }
     // Only a held cluster can be sent back.
     site.sends_back().await?;
     map.appears().await.map(drop)

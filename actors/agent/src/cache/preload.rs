@@ -129,6 +129,11 @@ impl Preload {
         !self.has_records.send_replace(true) && !self.lock().records.is_empty()
     }
 
+    /// Returns whether the first list has ended.
+    pub(crate) fn has_records(&self) -> bool {
+        *self.has_records.borrow()
+    }
+
     /// Takes a record, after a short wait for the first list.
     pub(crate) async fn record(&self, name: &str) -> Option<AppliedManifestWork> {
         let mut has_records = self.has_records.subscribe();

@@ -4,7 +4,7 @@
 //! the versions match, a pass does not read the record. That halves the requests of an idle work
 //! with one object.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -19,33 +19,37 @@ use crate::client::applied_work;
 /// How long a cached record is trusted, in case the watch has silently died.
 const CACHE_TTL: Duration = Duration::from_secs(600);
 
-/// How many deleted works the agent remembers.
-const MAX_DELETED: usize = 1000;
-
 /// Versions of the records, by name, as the watch has seen them.
 #[derive(Debug, Default)]
 pub(crate) struct Records {
     versions: Mutex<HashMap<Arc<str>, u64>>,
     /// The records from this hub for another name of the cluster, each with that name.
     other_names: Mutex<BTreeMap<Arc<str>, String>>,
-    /// The last works whose records were removed, oldest first.
-    deleted: Mutex<VecDeque<Lineage>>,
+    /// The [works that were removed](muster_work::removed_works), as the watch has seen them.
+    removed: Mutex<Vec<Lineage>>,
 }
 
 impl Records {
-    pub(crate) fn note_deleted(&self, work: Lineage) {
-        let mut deleted = self.deleted.lock().unwrap_or_else(PoisonError::into_inner);
-        deleted.retain(|it| it.uid != work.uid);
-        if deleted.len() == MAX_DELETED {
-            deleted.pop_front();
-        }
-        deleted.push_back(work);
+    fn removed(&self) -> std::sync::MutexGuard<'_, Vec<Lineage>> {
+        self.removed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns whether an offer is of a work that this agent has deleted.
+    pub(crate) fn set_removed(&self, works: Vec<Lineage>) {
+        *self.removed() = works;
+    }
+
+    /// Returns whether this spec of a work is noted as removed.
+    pub(crate) fn is_removed(&self, work: &Lineage) -> bool {
+        let is_same = |it: &Lineage| {
+            (&it.uid, it.generation, &it.restore) == (&work.uid, work.generation, &work.restore)
+                && it.approval == work.approval
+        };
+        self.removed().iter().any(is_same)
+    }
+
+    /// Returns whether an offer is of a work that was removed.
     pub(crate) fn is_revived(&self, offer: &Offer) -> bool {
-        let deleted = self.deleted.lock().unwrap_or_else(PoisonError::into_inner);
-        deleted.iter().any(|it| offer.revives(it))
+        self.removed().iter().any(|it| offer.revives(it))
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<Arc<str>, u64>> {

@@ -6,6 +6,7 @@ pub(crate) mod hub_works;
 pub(crate) mod inventory;
 pub(crate) mod kept;
 pub(crate) mod lineage_annotations;
+pub(crate) mod removed_works;
 pub(crate) mod rest_mapper;
 pub(crate) mod served;
 pub(crate) mod spoke;

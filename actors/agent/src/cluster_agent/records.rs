@@ -15,6 +15,7 @@ use muster_api::work::AppliedManifestWork;
 use muster_contract::parts::split_name;
 use muster_runtime::supervision::{stop, tell, tell_past_limit};
 use muster_runtime::watching::{WatchEvent, watch};
+use muster_work::removed_works;
 use muster_workclient::events::RECEIVED_LABEL;
 use tracing::warn;
 
@@ -62,6 +63,8 @@ impl ClusterAgent {
             let own = record.spec.agent_id == env.identity.agent_id;
             if own {
                 env.preload.add(&record);
+            } else if record.metadata.name.as_deref() == Some(removed_works::RECORD_NAME) {
+                env.records.set_removed(removed_works::read(&record));
             }
             Record {
                 other_name: other_name(&record, &env.cluster)

@@ -31,7 +31,7 @@ use tracing::warn;
 use crate::application::{Application, is_follower};
 use crate::client::calls::{ApiError, if_found};
 use crate::client::rest_mapper::MapError;
-use crate::client::{applied_work, inventory};
+use crate::client::{applied_work, inventory, removed_works};
 use crate::env::{Env, HubLiveness};
 use crate::metrics::ReconcileResult;
 use crate::pass::hooks::{lives_on, run_delete_hooks};
@@ -119,14 +119,35 @@ async fn records_of(
     for work in application.members.iter().map(|it| &it.work) {
         let name = applied_work::name_of(&env.identity, &work.name);
         let record = applied_work::get(&env.spoke, &name).await?;
-        let record = record.filter(|it| !lineage::is_spared(env, it, work));
-        // Only the hub's API never uses the UID of a work again.
-        if record.is_some() && env.liveness() == HubLiveness::Always {
-            env.records.note_deleted(work.offer(&env.cluster).spec);
-        }
-        records.extend(record);
+        records.extend(record.filter(|it| !lineage::is_spared(env, it, work)));
     }
     Ok(records)
+}
+
+/// Notes the works of these records as removed, so that a restored hub does not install them again.
+async fn note_removed(
+    env: &Env,
+    application: &Application,
+    records: &[AppliedManifestWork],
+) -> Result<(), ApiError> {
+    let works = application.members.iter().map(|it| &it.work);
+    let new: Vec<_> = works
+        .filter(|work| (records.iter()).any(|it| it.spec.manifest_work_name == *work.name))
+        .map(|it| it.offer(&env.cluster).spec)
+        .filter(|it| !env.records.is_removed(it))
+        .collect();
+    // Only the hub's API never uses the UID of a work again.
+    if new.is_empty() || env.liveness() != HubLiveness::Always {
+        return Ok(());
+    }
+    match removed_works::add(&env.writer, &new).await {
+        Err(error) if error.is_forbidden() || error.is_invalid() => {
+            let (cluster, work) = (env.cluster.as_str(), application.first().name.as_str());
+            warn!(cluster, work, %error, "failed to note a removed work, which a restore may bring back");
+            Ok(())
+        }
+        added => added,
+    }
 }
 
 /// Removes the records of an application that is being deleted.
@@ -139,6 +160,7 @@ async fn remove_application(
     let Some(record) = records.first() else {
         return Ok(RecordRemoval::Gone);
     };
+    Box::pin(note_removed(env, application, &records)).await?;
     // The options may have changed just before the deletion, without a pass in between.
     let decoded = Decoded::leniently(application);
     let parts = Part::all(application, &decoded);

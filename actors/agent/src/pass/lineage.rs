@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 use crate::client::calls::ApiError;
 use crate::client::spoke::{Detail, Target};
-use crate::client::{applied_work, lineage_annotations};
+use crate::client::{applied_work, lineage_annotations, removed_works};
 use crate::env::Env;
 use crate::pass::part::Part;
 use crate::work::Work;
@@ -104,6 +104,10 @@ pub(super) async fn admit_new(
 ) -> Result<Option<Hold>, ApiError> {
     if let Some(other) = env.records.other_name() {
         return Ok(Some(Hold::OtherName(other)));
+    }
+    if !env.preload.has_records() {
+        let removed = removed_works::list(&env.spoke).await?;
+        env.records.set_removed(removed);
     }
     // An API server can serve a restored etcd before `muster store new-epoch` has run.
     if env.records.is_revived(offer) {

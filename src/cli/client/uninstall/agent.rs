@@ -12,6 +12,7 @@ use muster_ctl::error::CommandError;
 use muster_ctl::output::print_line;
 use muster_work::apply::runs;
 use muster_work::ownership::{Owner, OwnerChange};
+use muster_work::removed_works::RECORD_NAME;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -29,7 +30,7 @@ fn agent_of(record: &DynamicObject) -> &str {
 
 pub(super) async fn uninstall(remover: &Remover, id: Option<&str>) -> Result {
     let installation = Installation::find(remover, "agent").await?;
-    // The entries of `muster kept` belong to no agent.
+    // The entries of `muster kept` and the list of removed works belong to no agent.
     let of_works = format!("!{KEPT_KEY}");
     let records = remover.list(RECORDS, "", &of_works).await?;
     let mut others: BTreeSet<_> = records.iter().map(agent_of).collect();
@@ -62,6 +63,8 @@ pub(super) async fn uninstall(remover: &Remover, id: Option<&str>) -> Result {
     }
     if others.is_empty() {
         remover.delete_policy("muster-records").await?;
+        // The CRD stays if it is OCM's.
+        remover.delete(RECORDS, ["", RECORD_NAME]).await?;
         match remover
             .delete(["", "v1", "configmaps"], CLUSTER_NAMES)
             .await

@@ -73,7 +73,10 @@ fn cluster(history: &History, place: Role, name: &str, works: &[&Value]) -> Chec
         .all(place, objects::CRDS)
         .any(|it| it.name().starts_with("widgets."));
     let is_valid = |it: &&Value| it.name() != INVALID && (has_crd || it["kind"] != "Widget");
-    let records: Vec<_> = history.all(place, objects::RECORDS).collect();
+    let records = history.all(place, objects::RECORDS);
+    let records: Vec<_> = records
+        .filter(|it| it.name() != "muster-removed-works")
+        .collect();
     let mut unwanted = live.clone();
     for work in works {
         let first = live.get(&key(name, &work.manifests()[0]));
