@@ -91,7 +91,9 @@ impl ApplyError {
     pub(crate) const fn failure(&self) -> ApplyFailure {
         match self {
             Self::Plan(Failure::IgnoreFields(_)) => ApplyFailure::IgnoreFields,
-            Self::Plan(Failure::Adoption(Refusal::Key { .. })) => ApplyFailure::Key,
+            Self::Plan(Failure::Adoption(Refusal::Key { .. } | Refusal::DeletedKey { .. })) => {
+                ApplyFailure::Key
+            }
             Self::Terminating(_) | Self::Frozen(_) => ApplyFailure::WaitingForCluster,
             Self::HookRunning(_) => ApplyFailure::WaitingForHook,
             _ => ApplyFailure::Apply,

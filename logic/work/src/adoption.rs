@@ -42,6 +42,18 @@ pub enum Refusal {
         /// One of its claims.
         claim: String,
     },
+    /// The manifest would bring a deleted key back with values that its data no longer has.
+    #[error(
+        "Secret {secret} is the key to claim {claim} and was deleted, and its manifest has values \
+         from before an undo or a rollback; create it again, or apply the values that the data \
+         needs with --replace-secret {secret}"
+    )]
+    DeletedKey {
+        /// Its `namespace/name`.
+        secret: String,
+        /// One of its claims.
+        claim: String,
+    },
     /// A hook would have to delete the object.
     #[error(
         "muster did not create this object, and a hook with its name would replace it; rename the \

@@ -18,6 +18,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_takeover_replaces_no_password_even_if_the_cluster_was_not_asked,
         an_undo_brings_no_password_from_before_the_claim,
         an_undo_keeps_the_password_and_a_rollback_restores_it,
+        a_key_that_is_deleted_after_an_undo_never_gets_the_old_password,
         an_edit_of_a_set_replaces_a_password_only_with_permission,
         a_referenced_key_rotates,
         a_password_that_was_changed_in_the_cluster_is_no_drift,
@@ -134,6 +135,32 @@ async fn an_undo_keeps_the_password_and_a_rollback_restores_it(
         .await?;
     let restored = json!({"password": ONE, "user": TWO});
     key.has_data(restored).await.map(drop)
+}
+
+async fn a_key_that_is_deleted_after_an_undo_never_gets_the_old_password(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let mut site = Site::start(&servers, Driver::Kube).await?;
+    let (key, replace) = (
+        site.live("secrets", "db"),
+        format!("{APPLY} --replace-secret db"),
+    );
+    site.exits(0, APPLY, &chart("one")).await?;
+    site.exits(0, &replace, &chart("two")).await?;
+    site.exits(0, "rollout undo SET", "").await?;
+    site.exits(0, "rollout status SET --timeout 2m", "").await?;
+    key.delete().await?;
+    key.appears().await?;
+    has_password(&site, TWO).await?;
+
+    // An agent that has restarted knows only that the manifest is wrong.
+    site.bed.stop_agent(EDGE).await?;
+    key.delete().await?;
+    site.bed.start_agent(EDGE).await?;
+    is_protected(&site).await?;
+    key.is_absent().await?;
+    site.exits(0, &replace, &chart("two")).await?;
+    has_password(&site, TWO).await
 }
 
 async fn an_edit_of_a_set_replaces_a_password_only_with_permission(

@@ -8,6 +8,7 @@ use muster_work::apply::drift::{Drift, FIGHT_TIMEOUT, pause_after};
 use muster_work::apply::ledger::Ledger;
 use muster_work::apply::server_side::IgnoreFields;
 use muster_work::plan::goal::Last;
+use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::application::Application;
@@ -27,6 +28,8 @@ pub(crate) struct Memory {
     pub(crate) spec_digest: u64,
     /// By object.
     pub(crate) applied: HashMap<Box<str>, Last>,
+    /// The copies of the [superseded](muster_work::plan::goal::Superseded) keys, by object.
+    pub(crate) keys: HashMap<Box<str>, Value>,
     /// The [shape](Application::shape) of the application.
     pub(crate) shape: u64,
     /// For each of its works.
@@ -197,6 +200,7 @@ impl Memory {
     pub(crate) fn forget_objects(&mut self) {
         self.ledger = Ledger::default();
         self.applied.clear();
+        self.keys.clear();
         self.repairs.clear();
     }
 

@@ -224,6 +224,7 @@ fn forget_removed(pass: &mut Pass<'_>, is_unresolved: bool) {
             .retain(|object| objects.contains_key(object));
     }
     if !is_unresolved {
+        memory.keys.retain(|object, _| objects.contains_key(object));
         memory.ledger.retain(objects.keys().map(|key| &**key));
     }
 }

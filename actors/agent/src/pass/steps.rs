@@ -10,10 +10,10 @@ use muster_work::apply::Digest;
 use muster_work::apply::drift::Drift;
 use muster_work::apply::server_side::conflicts_only_with_own_updates;
 use muster_work::condition_rules::RulePlan;
-use muster_work::plan::goal::Want;
+use muster_work::plan::goal::{Superseded, Want};
 use muster_work::plan::object::{Next, ObjectPlan, Rejection};
 use muster_work::plan::step::Step;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tracing::info;
 
 use crate::apply_error::ApplyError;
@@ -124,6 +124,13 @@ impl Course<'_, '_> {
         } else if !memory.ledger.normalized.is_empty() {
             memory.ledger.normalized.remove(&Digest::of(&key));
         }
+        if let Some(Superseded { request, copy }) = plan.superseded_key() {
+            memory.ledger.superseded.insert(Digest::of(&key), request);
+            memory.keys.extend(copy.map(|it| (key.into(), it)));
+        } else if plan.past.superseded.is_some() && plan.live.is_some() {
+            memory.ledger.superseded.remove(&Digest::of(&key));
+            memory.keys.remove(key);
+        }
         if plan.goal.run.is_some() && plan.ended.is_none() {
             memory.ledger.runs.remove(&Digest::of(&key));
             memory.is_waiting |= plan.live.is_some();
@@ -145,7 +152,10 @@ impl Course<'_, '_> {
             Next::Peers => plan.shared_with(peers(env, limits, &plan.goal, live)),
             Next::Locked => {
                 let (mut search, going) = (KeySearch::default(), HashSet::new());
-                let locked = search.locked(&env.spoke, live, &plan.goal.key.claims, &going);
+                let meta = &subject.meta;
+                let missing = json!({"metadata": {"namespace": meta.namespace, "name": meta.name}});
+                let secret = plan.live.as_ref().unwrap_or(&missing);
+                let locked = search.locked(&env.spoke, secret, &plan.goal.key.claims, &going);
                 let claims = Box::pin(locked).await?.staying;
                 plan.locks(claims);
             }

@@ -28,6 +28,9 @@ pub struct Ledger {
     /// The fingerprint of each object that the server has stored differently from its manifest.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub normalized: BTreeMap<Digest, Digest>,
+    /// The keys whose values are not those of their manifests, each with [a request](crate::plan::goal::Superseded::request).
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub superseded: BTreeMap<Digest, Digest>,
     /// The current release of a work with hooks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<Release>,
@@ -60,13 +63,18 @@ impl Ledger {
 
     /// Forgets all objects but these.
     pub fn retain<'a>(&mut self, keys: impl Iterator<Item = &'a str>) {
-        if self.runs.is_empty() && self.completable.is_empty() && self.normalized.is_empty() {
+        if self.runs.is_empty()
+            && self.completable.is_empty()
+            && self.normalized.is_empty()
+            && self.superseded.is_empty()
+        {
             return;
         }
         let keys: HashSet<_> = keys.map(|key| Digest::of(&key)).collect();
         self.runs.retain(|key, _| keys.contains(key));
         self.completable.retain(|key, _| keys.contains(key));
         self.normalized.retain(|key, _| keys.contains(key));
+        self.superseded.retain(|key, _| keys.contains(key));
     }
 }
 

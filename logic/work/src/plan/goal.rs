@@ -169,6 +169,15 @@ impl Goal {
     }
 }
 
+/// A key that has kept its values when its manifest went back to earlier ones.
+#[derive(Debug)]
+pub struct Superseded {
+    /// The digest of the request to replace values in that manifest. It says nothing about a value.
+    pub request: Digest,
+    /// The Secret as this process has last seen it. It is never stored.
+    pub copy: Option<Value>,
+}
+
 /// What is known of the earlier applies of an object.
 #[derive(Debug, Default)]
 pub struct Past {
@@ -180,6 +189,8 @@ pub struct Past {
     pub was_ours: bool,
     /// Its fingerprint, if the server stores it differently from the manifest.
     pub normalized: Option<Digest>,
+    /// Set if it is a key whose values its manifest cannot restore.
+    pub superseded: Option<Superseded>,
     /// The result of its last run.
     pub ended: Option<Ended>,
     /// The generation of the application's first work.

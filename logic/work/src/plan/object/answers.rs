@@ -42,6 +42,10 @@ impl ObjectPlan {
     pub fn stored(&mut self, step: &Step, stored: Option<Value>, warnings: String) {
         match step {
             Step::Try(_) => return self.tried(),
+            // The key has yet to be compared with its manifest.
+            Step::Create(write) if self.restores_key(write) => {
+                (self.phase, self.written) = (Phase::Comparing, Some(Written::default()));
+            }
             Step::Create(_) | Step::Update(_) => {
                 let deleted = self.answers.deleted.take();
                 self.written = Some(Written {

@@ -27,6 +27,9 @@ impl ObjectPlan {
             return Ok(None);
         };
         let Some(live) = live else {
+            if let Some(next) = self.restore_key(content)? {
+                return Ok(Some(next));
+            }
             let successor = self.answers.successor.clone().map(Write::plain);
             let step = successor.map(Step::Create);
             let step = step.map_or_else(|| self.content_step(content, None), |it| Ok(Some(it)))?;

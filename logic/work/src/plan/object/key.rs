@@ -11,7 +11,7 @@ use crate::apply::runs::asks_for_recreation;
 use crate::keys::{
     Replacement, SUPERSEDED_ANNOTATION, may_always_change, request, request_number, source_of,
 };
-use crate::plan::goal::Content;
+use crate::plan::goal::{Content, Superseded, Want};
 use crate::plan::step::{Step, Write};
 use crate::protection::{Policy, has_kept_values, is_of_a_work, is_secret, writers};
 use crate::survey::is_of_any_agent;
@@ -150,6 +150,64 @@ impl ObjectPlan {
             "Secret {secret} is the key to claim {claim}, and keeps its present values for {values}; \
              --replace-secret {secret} replaces them"
         )))
+    }
+
+    /// Returns what to remember if the object is a key that has kept its values against its manifest.
+    pub fn superseded_key(&self) -> Option<Superseded> {
+        let (Want::Content(content), Some(live)) = (&self.goal.want, &self.live) else {
+            return None;
+        };
+        let noted = superseded(live);
+        let new = (!noted.is_empty()).then(|| content.manifest())?;
+        let mut names = live["data"].as_object()?.keys();
+        if !names.any(|name| noted.contains(&replacement_of(&new, live, name))) {
+            return None;
+        }
+        let mut copy = live.clone();
+        let fields = [
+            "name",
+            "namespace",
+            "labels",
+            "annotations",
+            "ownerReferences",
+        ];
+        let metadata = copy["metadata"].as_object_mut()?;
+        metadata.retain(|field, _| fields.contains(&field.as_str()));
+        Some(Superseded {
+            request: Digest::of(&request(&new)),
+            copy: Some(copy),
+        })
+    }
+
+    /// Brings such a key back as it was when someone deleted it. Fails if its values are unknown,
+    /// because the data would not open with those of the manifest.
+    pub(super) fn restore_key(&self, content: &Content) -> Result<Option<Next>, Failure> {
+        let (Some(known), None) = (&self.past.superseded, &self.answers.deleted) else {
+            return Ok(None);
+        };
+        let new = content.manifest();
+        let is_requested = request(&new).is_some()
+            && Digest::of(&request(&new)) != known.request
+            && !self.goal.key.is_undone;
+        if is_requested || may_always_change(&new) || !Policy::of(&self.goal.labels).is_on() {
+            return Ok(None);
+        }
+        let Some(claims) = &self.answers.locked else {
+            return Ok(Some(Next::Locked));
+        };
+        match (claims.first(), &known.copy) {
+            (None, _) => Ok(None),
+            (Some(_), Some(copy)) => Ok(Some(Next::Step(Step::Create(Write::plain(copy.clone()))))),
+            (Some(claim), None) => Err(Failure::Adoption(Refusal::DeletedKey {
+                secret: format!("{}/{}", self.goal.meta.namespace, self.goal.meta.name),
+                claim: claim.clone(),
+            })),
+        }
+    }
+
+    /// Returns whether a write is the one of [`Self::restore_key`].
+    pub(super) fn restores_key(&self, write: &Write) -> bool {
+        (self.past.superseded.as_ref()).is_some_and(|it| it.copy.as_ref() == Some(&write.object))
     }
 
     fn is_ours(&self, live: &Value) -> bool {
