@@ -112,6 +112,13 @@ fn is_owned(spec: &Value, meta: &Value) -> bool {
     }
 }
 
+/// Returns whether muster's agent has made the record of a work an owner of an object.
+fn is_inherited(work: &Value, live: &Value) -> bool {
+    let suffix = format!("-{}", text(&work["metadata"], "name"));
+    items(&live["metadata"]["ownerReferences"])
+        .any(|it| it["kind"] == "AppliedManifestWork" && text(it, "name").ends_with(&suffix))
+}
+
 fn condition(kind: &str, holds: bool, generation: &Value) -> Value {
     json!({"type": kind, "status": if holds { "True" } else { "False" }, "reason": "Checked", "message": "",
         "observedGeneration": generation, "lastTransitionTime": format!("{:.0}", Timestamp::now())})
@@ -233,13 +240,13 @@ impl State {
             // Only a write changes the owners of an object.
             let is_written = is_applied && strategy["type"] != "ReadOnly";
             let owns = is_written.then(|| is_owned(spec, &meta));
-            objects.insert(
-                path.clone(),
-                owns.unwrap_or(before.get(&path) == Some(&true)),
-            );
             let live = self.spoke.get(&path).await?;
             let exists = live.code == 200;
-            let values = feedback(spec, &meta, &live.ok().unwrap_or_default());
+            let live = live.ok().unwrap_or_default();
+            let owned = before.get(&path).copied();
+            let owns = owns.or(owned).unwrap_or_else(|| is_inherited(work, &live));
+            objects.insert(path, owns);
+            let values = feedback(spec, &meta, &live);
             all = [all[0] && is_applied, all[1] && exists];
             let conditions = [("Applied", is_applied), ("Available", exists)];
             let conditions = conditions.map(|it| condition(it.0, it.1, generation));

@@ -112,6 +112,11 @@ pub fn drop_leftovers(conditions: &mut Vec<Condition>) {
     }
 }
 
+/// Returns whether another agent has taken a protected work from muster's.
+pub fn has_switched_back(labels: &BTreeMap<String, String>, conditions: &[Condition]) -> bool {
+    was_ignored(labels, conditions) && EXTENSIONS.find(conditions).is_some()
+}
+
 /// Returns whether another agent has taken a work from muster's, and has yet to act on its orphaning rules.
 pub fn awaits_orphaning(
     safeguard: Option<Safeguard>,
@@ -120,8 +125,7 @@ pub fn awaits_orphaning(
     generation: i64,
 ) -> bool {
     let applied = find(conditions, WORK_APPLIED).and_then(|it| it.observed_generation);
-    was_ignored(labels, conditions)
-        && EXTENSIONS.find(conditions).is_some()
+    has_switched_back(labels, conditions)
         && (safeguard == Some(Safeguard::ReadOnly)
             || has_own_report(conditions) && applied != Some(generation))
 }

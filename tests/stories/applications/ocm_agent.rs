@@ -36,6 +36,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_key_moves_between_the_works_of_its_set,
         a_release_succeeds_after_a_switch_back,
         a_switch_back_brings_the_orphaning_rules_into_force,
+        a_deletion_right_after_a_switch_back_keeps_data,
         a_release_is_judged_after_a_switch_there_and_back,
     ]
 }
@@ -412,6 +413,30 @@ async fn a_switch_back_brings_the_orphaning_rules_into_force(servers: Arc<Server
         &app.bed.exits(0, "delete app --dry-run", "").await?,
         &["/data: keep"],
     )
+}
+
+async fn a_deletion_right_after_a_switch_back_keeps_data(servers: Arc<Servers>) -> Result<()> {
+    let app = App::start(&servers).await?;
+    let data = annotated(claim("data"), "muster.dev/health", "ignore");
+    let all = [config_map("own", ""), data, secret("db", "one"), database()];
+    app.apply(WAIT, &all).await?;
+    // The pause keeps the hub from giving the work what OCM's agent needs.
+    app.bed.exits(0, "rollout pause app", "").await?;
+    let (app, _agent) = switch(app).await?;
+    let is_taken = |it: &Value| {
+        let conditions = it["status"]["conditions"].to_string();
+        conditions.contains("AppliedManifestWorkComplete")
+    };
+    app.works("have OCM's agent", |all| all.iter().all(is_taken))
+        .await?;
+
+    app.bed.kubectl("delete mwrs app", "").await?;
+    app.live(&all[0]).disappears().await?;
+    for kept in &all[1..3] {
+        let live = app.live(kept).get().await?;
+        ensure!(live["metadata"]["deletionTimestamp"].is_null(), "{live}");
+    }
+    Ok(())
 }
 
 async fn a_release_is_judged_after_a_switch_there_and_back(servers: Arc<Servers>) -> Result<()> {

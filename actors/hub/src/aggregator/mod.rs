@@ -37,6 +37,7 @@ mod successors;
 mod survey;
 mod sweep;
 mod work_annotations;
+mod work_deletion;
 mod work_requests;
 
 use actix::{

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use kube::Api;
-use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Request};
+use kube::api::{Patch, PatchParams, PostParams, Request};
 use kube::core::Resource;
 use muster_api::constants as names;
 use muster_api::work::{ManifestWork, RawManifestWork};
@@ -26,6 +26,7 @@ use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::survey;
+use super::work_deletion::delete;
 use crate::views::{OwnedWork, WorkView};
 use crate::write_error::WriteError;
 
@@ -259,28 +260,6 @@ pub(super) async fn send(
             }
         }
         WorkRequest::Delete => delete(client, &key, order).await,
-    }
-}
-
-async fn delete(
-    client: kube::Client,
-    key: &WorkKey,
-    order: Option<serde_json::Value>,
-) -> Result<WriteOutcome, WriteError> {
-    let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
-    let deleted = async {
-        if let Some(order) = order {
-            let (params, patch) = (PatchParams::default(), Patch::Merge(order));
-            works.patch_metadata(&key.name, &params, &patch).await?;
-        }
-        works.delete(&key.name, &DeleteParams::default()).await
-    };
-    match deleted.await {
-        Ok(answer) => Ok(WriteOutcome::DeleteAccepted {
-            is_gone: answer.is_right(),
-        }),
-        Err(kube::Error::Api(status)) if status.is_not_found() => Ok(WriteOutcome::Absent),
-        Err(error) => Err(error.into()),
     }
 }
 
