@@ -24,7 +24,7 @@ fn marker() -> Value {
 }
 
 /// Returns the names that the resource of a manifest may have. The hub cannot ask the cluster.
-fn resources(manifest: &Value, all: &[Value]) -> BTreeSet<String> {
+fn resources(manifest: &Value, all: &[&Value]) -> BTreeSet<String> {
     let Gvk { group, kind, .. } = Gvk::of(manifest);
     let specs = all.iter().map(|it| &it["spec"]);
     let mut defining = specs.filter(|it| it["group"] == group && it["names"]["kind"] == kind);
@@ -90,7 +90,7 @@ fn namespaces(manifest: &Value) -> BTreeSet<&str> {
 }
 
 /// Returns the identifiers under which OCM's agent may know the object of a manifest.
-pub(crate) fn identifiers(manifest: &Value, all: &[Value]) -> Vec<Value> {
+pub(crate) fn identifiers(manifest: &Value, all: &[&Value]) -> Vec<Value> {
     let (group, name) = (Gvk::of(manifest).group, &manifest["metadata"]["name"]);
     let mut found = Vec::new();
     for resource in resources(manifest, all).iter().filter(|_| name.is_string()) {
@@ -102,7 +102,7 @@ pub(crate) fn identifiers(manifest: &Value, all: &[Value]) -> Vec<Value> {
 }
 
 fn strategies(
-    manifests: &[Value],
+    manifests: &[&Value],
     configs: &[Value],
     strategy: Option<&UpdateStrategy>,
     keys: &[&Value],
@@ -123,7 +123,7 @@ fn strategies(
         }
         entry
     };
-    let fixed = manifests.iter().filter(|it| has_kept_values(it));
+    let fixed = manifests.iter().copied().filter(|it| has_kept_values(it));
     let unasked = keys
         .iter()
         .filter(|it| Replacement::of(it) == Replacement::Nothing);
@@ -137,7 +137,7 @@ fn strategies(
     let Some(strategy) = strategy else {
         return entries;
     };
-    let types = manifests.iter().map(|it| {
+    let types = manifests.iter().copied().map(|it| {
         let Gvk { group, kind, .. } = Gvk::of(it);
         ((group, kind), it)
     });
@@ -150,22 +150,48 @@ fn strategies(
     entries
 }
 
+/// Returns a manifest without the schemas of a CRD, which are large and have no effect on stand-ins.
+pub fn abridged(mut manifest: Value) -> Value {
+    if manifest["kind"] == "CustomResourceDefinition"
+        && let Some(Value::Object(spec)) = manifest.get_mut("spec")
+    {
+        spec.remove("versions");
+    }
+    manifest
+}
+
 /// Adds the stand-ins for the `strategy` of all objects to a spec, and for the protection of its data
-/// if it `is_protected`.
-pub fn add(spec: &mut Value, strategy: Option<&UpdateStrategy>, is_protected: bool) {
+/// if it `is_protected`. A manifest in `left_out` counts instead of the one at its position in the spec.
+pub fn add(
+    spec: &mut Value,
+    left_out: &[Option<Value>],
+    strategy: Option<&UpdateStrategy>,
+    is_protected: bool,
+) {
     let list = |pointer| {
         spec.pointer(pointer)
             .and_then(Value::as_array)
             .map_or(&[][..], Vec::as_slice)
     };
     let (manifests, configs) = (list("/workload/manifests"), list("/manifestConfigs"));
-    let keys = manifests.iter().filter(|it| is_protected && may_be_key(it));
+    let manifests = manifests.iter().enumerate();
+    let manifests: Vec<&Value> = manifests
+        .map(|(index, own)| left_out.get(index).and_then(Option::as_ref).unwrap_or(own))
+        .collect();
+    let keys = manifests
+        .iter()
+        .copied()
+        .filter(|it| is_protected && may_be_key(it));
     let keys: Vec<_> = keys.collect();
-    let entries = strategies(manifests, configs, strategy, &keys);
+    let entries = strategies(&manifests, configs, strategy, &keys);
     let policy = &spec["deleteOption"]["propagationPolicy"];
-    let staying = manifests.iter().filter(|it| must_stay(it)).chain(keys);
+    let staying = manifests
+        .iter()
+        .copied()
+        .filter(|it| must_stay(it))
+        .chain(keys);
     let staying = staying.filter(|_| is_protected && policy != "Orphan");
-    let rules: Vec<_> = staying.flat_map(|it| identifiers(it, manifests)).collect();
+    let rules: Vec<_> = staying.flat_map(|it| identifiers(it, &manifests)).collect();
     let own = list("/deleteOption/selectivelyOrphans/orphaningRules").iter();
     let own: Vec<_> = own
         .filter(|_| policy == "SelectivelyOrphan")

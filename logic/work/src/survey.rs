@@ -107,10 +107,11 @@ pub fn unknown<'a>(old: &Value, unapplied: &BTreeSet<String>, new: &'a Value) ->
         });
         found.is_ok_and(|it| it.has_own_strategy)
     };
-    let all = manifests(new);
+    let all: Vec<&Value> = manifests(new).iter().collect();
     all.iter()
+        .copied()
         .filter(|it| includes(it) && !known.contains(&key_of(it)))
-        .filter(|it| !identifiers(it, all).iter().any(&mut is_permitted))
+        .filter(|it| !identifiers(it, &all).iter().any(&mut is_permitted))
         .collect()
 }
 

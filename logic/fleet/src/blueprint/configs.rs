@@ -75,6 +75,13 @@ struct User {
     sources: BTreeSet<Source>,
 }
 
+impl User {
+    /// Returns whether its digest differs from cluster to cluster.
+    fn varies(&self) -> bool {
+        !self.patches.is_empty() || !self.sources.is_empty()
+    }
+}
+
 /// The workloads of a revision that use its ConfigMaps and Secrets.
 #[derive(Debug, Default)]
 pub(super) struct Configs {
@@ -147,6 +154,12 @@ impl Configs {
         found
     }
 
+    /// Returns the positions of the workloads in a part whose digests differ from cluster to cluster.
+    pub(super) fn varying(&self, part: usize) -> impl Iterator<Item = usize> {
+        let own = self.users.iter().filter(move |it| it.place.0 == part);
+        own.filter(|it| it.varies()).map(|it| it.place.1)
+    }
+
     /// Gives the workloads in the spec of a part their digests.
     pub(super) fn stamp(
         &self,
@@ -157,9 +170,8 @@ impl Configs {
     ) {
         for user in self.users.iter().filter(|it| it.place.0 == part) {
             let own = self.digests.0.get(&user.key);
-            let varies = !user.patches.is_empty() || !user.sources.is_empty();
             let came_with = first.digests.as_ref().and_then(|it| it.0.get(&user.key));
-            if !varies && came_with.is_none_or(|it| Some(it) == own) {
+            if !user.varies() && came_with.is_none_or(|it| Some(it) == own) {
                 continue;
             }
             let selected = user.patches.iter();

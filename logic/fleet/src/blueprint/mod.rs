@@ -6,10 +6,17 @@
 //!
 //! Each step runs once, so a label whose value looks like a variable stays as it is. Each part of
 //! a large set is the template with other manifests, and goes the same way.
+//!
+//! Clusters with the same values share one spec, unless that uses their names. Any other spec is put
+//! together from the manifests that vary and the text of the rest.
 
+mod cache;
 mod configs;
+mod encoding;
 mod error;
 mod essentials;
+mod frame;
+mod heads;
 mod keeping;
 mod names;
 mod patch;
@@ -36,6 +43,7 @@ use muster_work::kind_rules::KindRules;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use self::cache::Cache;
 use self::configs::Configs;
 pub use self::configs::{
     CONFIG_DIGEST_ANNOTATION, ConfigDigests, FirstConfigs, RESTART_ON_CHANGE_ANNOTATION,
@@ -44,6 +52,8 @@ pub use self::error::{
     BlueprintError, MAX_LOOKUPS, MAX_OVERRIDES, MAX_PARTS, MAX_SECRET_REFS, RenderError,
 };
 pub use self::essentials::{Essentials, Shrinkage};
+use self::frame::Frame;
+pub(crate) use self::heads::heads;
 pub use self::keeping::{KEEPING_ANNOTATION, Keeping};
 pub use self::names::{Names, Objects};
 use self::patch::Patch;
@@ -97,15 +107,17 @@ impl Agent {
 #[derive(Debug)]
 struct Unrendered {
     spec: Arc<RawValue>,
-    /// For each kind of [`Agent`], the result and its stamp, if all clusters get the same.
-    shared: [OnceLock<(Arc<RawValue>, Stamp)>; 5],
+    /// `None` if the spec is no object.
+    frame: OnceLock<Option<Box<Frame>>>,
+    cache: Cache,
 }
 
 impl From<Arc<RawValue>> for Unrendered {
     fn from(spec: Arc<RawValue>) -> Self {
         Self {
             spec,
-            shared: Default::default(),
+            frame: OnceLock::new(),
+            cache: Cache::default(),
         }
     }
 }
@@ -495,16 +507,17 @@ impl Blueprint {
         !self.uses_values() || both.any(|it| is_with(it, true) || is_with(it, false))
     }
 
+    /// Returns for each override whether it selects a cluster, and the values that variables refer to.
+    fn used<'a>(&self, cluster: &'a ClusterValues) -> (Vec<bool>, Vec<Option<&'a String>>) {
+        let selected = self.patches.iter();
+        let selected = selected.map(|it| it.selector.matches(&cluster.labels));
+        let values = self.sources.iter().map(|it| it.value(cluster));
+        (selected.collect(), values.collect())
+    }
+
     fn inputs_with(&self, additions: Additions, cluster: Option<&ClusterValues>) -> u64 {
-        let used = cluster.filter(|_| self.uses_values()).map(|cluster| {
-            let selected: Vec<_> = self
-                .patches
-                .iter()
-                .map(|it| it.selector.matches(&cluster.labels))
-                .collect();
-            let values: Vec<_> = self.sources.iter().map(|it| it.value(cluster)).collect();
-            (selected, values)
-        });
+        let used = cluster.filter(|_| self.uses_values());
+        let used = used.map(|it| self.used(it));
         let mut hash = value_hash(&(additions.checks_health, used));
         if additions.forces_apply && self.variations.update_strategy.is_none() {
             hash = value_hash(&(hash, forced_apply()));

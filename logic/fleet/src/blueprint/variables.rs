@@ -127,6 +127,25 @@ pub(super) fn collect(
     })
 }
 
+/// What the variables in a value refer to. Each may include the earlier ones.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Usage {
+    #[default]
+    Nothing,
+    Values,
+    Name,
+}
+
+/// Returns what the variables in `value` refer to. A malformed one may refer to anything.
+pub(super) fn usage(value: &Value) -> Usage {
+    let mut found = Usage::Nothing;
+    let checked = replace(&mut value.clone(), &mut |variable| {
+        found = found.max(variable.source.map_or(Usage::Name, |_| Usage::Values));
+        Ok(Value::Null)
+    });
+    checked.map_or(Usage::Name, |()| found)
+}
+
 /// Returns the variables of a text, without the text around them. What is no variable stays an error, and
 /// is not copied.
 pub(crate) fn only(text: &str) -> String {

@@ -16,11 +16,11 @@ use muster_contract::annotations::{
 use muster_contract::consent::Consent;
 use muster_contract::safeguard::SAFEGUARD_ANNOTATION;
 use muster_contract::wanted::Wanted;
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::blueprint::{
-    Agent, Blueprint, ClusterValues, Essentials, Patcher, RenderError, Shrinkage, template_id,
+    Agent, Blueprint, ClusterValues, Essentials, Patcher, RenderError, Shrinkage, heads,
+    template_id,
 };
 use crate::release::{Failure, Mark, RELEASE_ANNOTATION};
 use crate::replicaset::Departing;
@@ -70,7 +70,7 @@ pub struct Rendered {
 }
 
 fn essentials(spec: &RawValue) -> Result<Essentials, RenderError> {
-    let spec: Value = serde_json::from_str(spec.get())?;
+    let spec = heads(spec)?;
     let manifests = spec["workload"]["manifests"].as_array();
     Ok(Essentials::of(manifests.into_iter().flatten().cloned()))
 }
@@ -113,21 +113,20 @@ impl WorkTemplate {
         let mut labels = BTreeMap::new();
         if self.part == 0 {
             // A cluster gets no part of a template unless it can get all.
-            for part in (1..=parts).filter(|_| blueprint.varies()) {
-                blueprint.render_part(part, cluster, values, patcher)?;
-            }
+            blueprint.check_parts(cluster, values, patcher)?;
         } else {
             labels.insert(PART_LABEL.to_owned(), self.part.to_string());
         }
         let (mut spec, mut stamp) =
             blueprint.render_work(self.part, cluster, values, patcher, self.agent)?;
         if let Some(status) = status {
-            let mut value = serde_json::from_str(spec.get())?;
-            let mut departing = Departing::find(status, &value);
+            let staying = blueprint.heads_of(self.part, &spec)?;
+            let mut departing = Departing::find(status, &staying);
             if self.part > parts {
                 departing = departing.with_data();
             }
             if !departing.is_empty() {
+                let mut value = serde_json::from_str(spec.get())?;
                 departing.hold_in(&mut value);
                 let held = blueprint.stamped(&value, values)?;
                 (spec, stamp) = (held.0, Some(held.1));

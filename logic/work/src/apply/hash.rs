@@ -26,6 +26,15 @@ const MAX_REMEMBERED_BYTES: usize = 16 << 10;
 ///
 /// Fails if a manifest is not valid JSON.
 pub fn spec_hash(spec: &ManifestWorkSpec) -> serde_json::Result<[u8; 32]> {
+    Ok(value_hash(&comparable_spec(spec)?))
+}
+
+/// Returns what [`spec_hash`] hashes. No manifest has an effect on the form of another.
+///
+/// # Errors
+///
+/// Fails if a manifest is not valid JSON.
+pub fn comparable_spec(spec: &ManifestWorkSpec) -> serde_json::Result<Value> {
     let mut spec = serde_json::to_value(spec)?;
     let manifests = spec
         .pointer_mut("/workload/manifests")
@@ -33,7 +42,7 @@ pub fn spec_hash(spec: &ManifestWorkSpec) -> serde_json::Result<[u8; 32]> {
     for manifest in manifests.into_iter().flatten() {
         strip_creation_timestamps(manifest);
     }
-    Ok(value_hash(&spec))
+    Ok(spec)
 }
 
 /// Returns the [`spec_hash`] of raw JSON. An absent or malformed spec matches no template.

@@ -32,6 +32,9 @@ mod update;
 
 pub use error::ApplyError;
 pub(crate) use hash::value_hash;
-pub use hash::{Digest, canonical_spec_hash, raw_spec_hash, spec_hash, strip_creation_timestamps};
+pub use hash::{
+    Digest, canonical_spec_hash, comparable_spec, raw_spec_hash, spec_hash,
+    strip_creation_timestamps,
+};
 pub use order::{apply_order, kind_rank};
 pub use update::{Desired, History, LastApplied, UpdatePlan, plan_update};
