@@ -10,13 +10,14 @@ use crate::annotations::{
     KEEP_VALUES_ANNOTATION, PROTECT_DATA_LABEL, RECREATE_ANNOTATION,
 };
 use crate::conditions::notes::EXTENSIONS;
-use crate::entries::{STAND_INS_MARKER, has_health_rules};
+use crate::entries::{HEALTH_RULES as RULES_RESOURCE, STAND_INS_MARKER, has_health_rules};
 use crate::parts::Header;
 use crate::reasons::REASON_APPLIED_WITH_EXTENSIONS;
 use jiff::Timestamp;
 use muster_api::Condition;
 use muster_api::conditions::is_true_for;
 use muster_api::constants::{APPLIED_MANIFEST_WORK_COMPLETE, WORK_APPLIED};
+use serde_json::{Value, json};
 
 /// Helm's annotation, whose value `keep` keeps an object.
 pub const HELM_POLICY_ANNOTATION: &str = "helm.sh/resource-policy";
@@ -32,6 +33,17 @@ pub const ARGO_KEEPS: [&str; 4] = [
 /// Flux's label or annotation, whose value `disabled` keeps an object.
 pub const FLUX_PRUNE: &str = "kustomize.toolkit.fluxcd.io/prune";
 
+const HOOK: &str = "helm.sh/hook";
+/// The extensions that a spec uses if it has them as a key.
+const KEYS: [&str; 7] = [
+    KEEP_ANNOTATION,
+    HELM_POLICY_ANNOTATION,
+    RECREATE_ANNOTATION,
+    KEEP_VALUES_ANNOTATION,
+    HOOK_VARIANTS_ANNOTATION,
+    DEFERRED_HOOK_ANNOTATION,
+    FLUX_PRUNE,
+];
 const SEPARATOR: &str = ", ";
 /// An agent that treats each work of a large set by itself runs the wrong hooks.
 const PARTS: &str = "the order of hooks across parts";
@@ -54,23 +66,30 @@ pub fn is_protected(labels: &BTreeMap<String, String>) -> bool {
     (labels.get(PROTECT_DATA_LABEL)).is_some_and(|it| it != "false")
 }
 
+fn has_key(spec: &str, key: &str) -> bool {
+    spec.contains(&format!("\"{key}\":"))
+}
+
+/// Returns values in whose JSON [`ignored`] finds all that it finds in the manifests of a spec.
+pub fn traces(spec: &str) -> Vec<Value> {
+    let keys = KEYS.into_iter().chain([HOOK, ARGO_OPTIONS]);
+    let keys = keys
+        .filter(|it| has_key(spec, it))
+        .map(|it| json!({it: ""}));
+    let options = ARGO_KEEPS.into_iter().filter(|it| spec.contains(it));
+    let rules = has_health_rules(spec).then(|| json!({"resource": RULES_RESOURCE}));
+    keys.chain(options.map(Value::from)).chain(rules).collect()
+}
+
 /// Returns the extensions that are keys in a spec, which is compact JSON, and the label that protects data.
+/// All that it searches manifests for must be in [`traces`].
 fn used(spec: &str, labels: &BTreeMap<String, String>) -> Vec<&'static str> {
-    let hook = labels.contains_key(HOOKS_LABEL).then_some("helm.sh/hook");
-    let all = [
-        KEEP_ANNOTATION,
-        HELM_POLICY_ANNOTATION,
-        RECREATE_ANNOTATION,
-        KEEP_VALUES_ANNOTATION,
-        HOOK_VARIANTS_ANNOTATION,
-        DEFERRED_HOOK_ANNOTATION,
-        FLUX_PRUNE,
-    ];
-    let is_key = |key: &&str| spec.contains(&format!("\"{key}\":"));
+    let hook = labels.contains_key(HOOKS_LABEL).then_some(HOOK);
+    let is_key = |key: &&str| has_key(spec, key);
     let protection = is_protected(labels).then_some(PROTECT_DATA_LABEL);
     let argo = (is_key(&ARGO_OPTIONS) && ARGO_KEEPS.iter().any(|it| spec.contains(it)))
         .then_some(ARGO_OPTIONS);
-    let keys = all.into_iter().chain(hook).filter(is_key).chain(argo);
+    let keys = KEYS.into_iter().chain(hook).filter(is_key).chain(argo);
     let has_parts = hook.is_some_and(|it| is_key(&it)) && Header::find(spec).is_some();
     let rules = has_health_rules(spec).then_some(HEALTH_RULES);
     (keys.chain(protection).chain(has_parts.then_some(PARTS)))
@@ -150,8 +169,6 @@ pub(crate) fn follows(key: &str, conditions: &[Condition], generation: i64) -> b
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::conditions::{Status, new};
 

@@ -7,6 +7,7 @@
 //! | To the hub | [`conditions::notes`], [`diff`], [`extensions`], [`inventory`], [`kept`], [`lease`] |
 //! | There and back | [`query`], [`reasons`] |
 //! | Names and values on which both agree | [`applied_work`], [`clock`], [`event_draft`], [`hash`], [`manifest`], [`secrets`] |
+//! | Between the hub's store and its readers | [`outline`] |
 //!
 //! How a transport encodes all this is in its own crate, which has both ends.
 
@@ -28,6 +29,7 @@ pub mod kept;
 pub mod lease;
 pub mod manifest;
 pub mod objects;
+pub mod outline;
 pub mod parts;
 pub mod query;
 pub mod reasons;

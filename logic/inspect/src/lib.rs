@@ -6,3 +6,4 @@ pub mod events;
 pub mod explain;
 pub mod fleet;
 pub mod images;
+pub mod outline;

@@ -7,6 +7,8 @@ pub use muster_contract::hash::Digest;
 use muster_contract::hash::sha256;
 pub(crate) use muster_contract::hash::value_hash;
 use muster_contract::manifest::strip_null_timestamps;
+use muster_contract::outline::Digests;
+use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -35,17 +37,34 @@ pub fn spec_hash(spec: &ManifestWorkSpec) -> serde_json::Result<[u8; 32]> {
 ///
 /// Fails if a manifest is not valid JSON.
 pub fn comparable_spec(spec: &ManifestWorkSpec) -> serde_json::Result<Value> {
-    let mut spec = serde_json::to_value(spec)?;
+    serde_json::to_value(spec).map(without_timestamps)
+}
+
+/// Returns the [`spec_hash`] of a parsed spec whose manifests were taken out, without parsing those again.
+///
+/// # Errors
+///
+/// Fails if `rest` is not a valid work spec.
+pub fn hash_of_pieces(rest: &Value, manifests: Vec<Value>) -> serde_json::Result<[u8; 32]> {
+    let mut spec = serde_json::to_value(ManifestWorkSpec::deserialize(rest)?)?;
+    if !manifests.is_empty() {
+        spec["workload"]["manifests"] = manifests.into();
+    }
+    Ok(value_hash(&without_timestamps(spec)))
+}
+
+fn without_timestamps(mut spec: Value) -> Value {
     let manifests = spec
         .pointer_mut("/workload/manifests")
         .and_then(Value::as_array_mut);
     for manifest in manifests.into_iter().flatten() {
         strip_creation_timestamps(manifest);
     }
-    Ok(spec)
+    spec
 }
 
-/// Returns the [`spec_hash`] of raw JSON. An absent or malformed spec matches no template.
+/// Returns the [`spec_hash`] of a spec, from its JSON or its [outline](muster_contract::outline). An
+/// absent or malformed spec matches no template.
 ///
 /// All works of a replica set have the same text, so each thread remembers its latest results.
 pub fn raw_spec_hash(spec: Option<&RawValue>) -> [u8; 32] {
@@ -55,6 +74,9 @@ pub fn raw_spec_hash(spec: Option<&RawValue>) -> [u8; 32] {
     let Some(text) = spec.map(RawValue::get) else {
         return [0; 32];
     };
+    if let Some(digests) = Digests::read(text) {
+        return digests.hash;
+    }
     let digest = (text.len() > MAX_REMEMBERED_BYTES).then(|| sha256(text.as_bytes()));
     let key = digest.as_ref().map_or(text.as_bytes(), |digest| digest);
     RECENT.with_borrow_mut(|recent| {

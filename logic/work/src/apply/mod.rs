@@ -33,7 +33,7 @@ mod update;
 pub use error::ApplyError;
 pub(crate) use hash::value_hash;
 pub use hash::{
-    Digest, canonical_spec_hash, comparable_spec, raw_spec_hash, spec_hash,
+    Digest, canonical_spec_hash, comparable_spec, hash_of_pieces, raw_spec_hash, spec_hash,
     strip_creation_timestamps,
 };
 pub use order::{apply_order, kind_rank};

@@ -135,14 +135,39 @@ pub fn unstamp(manifest: &mut Value) {
     }
 }
 
-/// Judges a workload of a `spec`, which is JSON, by its feedback. Returns `None` for any other object.
+/// Returns the stamps in a spec, which is compact JSON. Those of the hub need no escapes.
+fn stamps(spec: &str) -> Vec<&str> {
+    let key = format!("\"{FEEDBACK_ANNOTATION}\":\"");
+    // Much faster than a split, and most specs have none.
+    if !spec.contains(FEEDBACK_ANNOTATION) {
+        return Vec::new();
+    }
+    let texts = spec.split(key.as_str()).skip(1);
+    let stamps = texts.filter_map(|it| Some(it.split_once('"')?.0));
+    stamps.filter(|it| !it.contains('\\')).collect()
+}
+
+/// Returns values whose JSON has the same stamps as a spec, and [`PREFIX`] if the spec has that.
+pub fn traces(spec: &str) -> Vec<Value> {
+    let stamps = stamps(spec).into_iter();
+    let stamps = stamps.map(|it| json!({FEEDBACK_ANNOTATION: it}));
+    let prefix = spec.contains(PREFIX).then(|| Value::from(PREFIX));
+    stamps.chain(prefix).collect()
+}
+
+/// Judges a workload of a `spec`, which is compact JSON, by its feedback. Returns `None` for any other
+/// object.
 pub fn judge(meta: &ManifestResourceMeta, values: &[FeedbackValue], spec: &str) -> Option<Health> {
     let (group, version, kind) = (&*meta.group, &*meta.version, &*meta.kind);
     WORKLOADS
         .iter()
         .find(|it| it.1 == kind && group == "apps")?;
     let (mut object, mut conditions) = (Value::Null, Vec::new());
-    let mut is_old = spec.contains(&stamp_prefix(kind, &meta.namespace, &meta.name));
+    let (stamps, prefix) = (
+        stamps(spec),
+        stamp_prefix(kind, &meta.namespace, &meta.name),
+    );
+    let mut is_old = stamps.iter().any(|it| it.starts_with(&prefix));
     for FeedbackValue { name, value } in values {
         let field = name
             .strip_prefix(PREFIX)
@@ -156,7 +181,9 @@ pub fn judge(meta: &ManifestResourceMeta, values: &[FeedbackValue], spec: &str) 
             .map_or_else(|| json!(value.string), Value::from);
         match condition(field) {
             Some((type_, field)) => conditions.push(json!({"type": type_, field: value})),
-            None if field == STAMP => is_old &= !spec.contains(&value.to_string()),
+            None if field == STAMP => {
+                is_old &= !value.as_str().is_some_and(|it| stamps.contains(&it))
+            }
             None if field == CHECK => object["metadata"]["annotations"][HEALTH_ANNOTATION] = value,
             None => *field.split('.').fold(&mut object, |it, step| &mut it[step]) = value,
         }

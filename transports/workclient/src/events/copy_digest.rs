@@ -7,9 +7,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use muster_cloudevents::work::{
     DATA_TYPE_ANNOTATION, DIGEST_ANNOTATION, SEQUENCE_ANNOTATION, SOURCE_LABEL,
 };
+use muster_contract::hash::write_text;
 use siphasher::sip::SipHasher13;
-
-use super::digest::write_text;
 
 /// The labels and annotations that a work gains or loses on its way. One that is missing here only
 /// causes a needless send.

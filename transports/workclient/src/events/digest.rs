@@ -1,26 +1,7 @@
 //! Cheap digests that detect a change without decoding.
 
-use std::hash::Hasher;
-
+pub(super) use muster_contract::hash::text_digest as digest;
 use serde_json::value::RawValue;
-use siphasher::sip::SipHasher13;
-
-/// Ends a text in the input of a digest. No UTF-8 text has this byte.
-const END_OF_TEXT: u8 = 0xff;
-
-/// Adds a text to the input of a digest.
-pub(super) fn write_text(hasher: &mut SipHasher13, text: &str) {
-    hasher.write(text.as_bytes());
-    hasher.write_u8(END_OF_TEXT);
-}
-
-/// It goes into `specdigest` and the names of stored works, so it must not change.
-pub(super) fn digest(text: &str) -> u64 {
-    // 0 stands for none.
-    let mut hasher = SipHasher13::new();
-    write_text(&mut hasher, text);
-    hasher.finish().max(1)
-}
 
 /// Returns the digest of a raw status, or 0 if there is none.
 pub(super) fn status_digest(status: Option<&RawValue>) -> u64 {

@@ -65,6 +65,13 @@ mod tests {
     }
 
     #[test]
+    fn an_outline_is_no_template() {
+        let mut object = revision("ConfigMap", "");
+        object.data.0["spec"]["manifestWorkTemplate"]["$shared"] = "0".into();
+        assert_eq!(stored_template(&object), None);
+    }
+
+    #[test]
     fn a_concealed_revision_keeps_its_identity_and_comes_back_whole() {
         let set = ObjectMeta::default();
         assert_eq!(conceal(&mut revision("ConfigMap", ""), &set), None);

@@ -7,12 +7,13 @@ use muster_api::constants::{ABANDONED, ABANDONED_CLUSTER_DELETED};
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_api::{ClusterName, ResourceId, WorkName};
 use muster_cloudevents::work::status_hash;
+use muster_contract::outline::spec_digest;
 use muster_contract::reasons::NOT_SENDABLE;
 use serde_json::value::RawValue;
 
 use super::finalizer;
 use crate::events::copy_digest::metadata_digest;
-use crate::events::digest::{digest, status_digest};
+use crate::events::digest::status_digest;
 
 /// A work without its spec.
 #[derive(Debug)]
@@ -63,7 +64,7 @@ impl WorkSummary {
             deleting: meta.deletion_timestamp.is_some(),
             metadata_digest,
             spec_digest: (work.spec.filter(|_| needs_digest))
-                .and_then(|spec| NonZeroU64::new(digest(spec.get()))),
+                .and_then(|spec| NonZeroU64::new(spec_digest(spec.get()))),
             status_digest: status_digest(work.status.as_deref()),
             is_deferred: false,
             raw_status: work.status,

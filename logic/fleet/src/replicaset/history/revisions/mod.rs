@@ -157,7 +157,9 @@ pub fn masked_spec(revision: &ControllerRevision) -> Value {
 
 /// Returns the template stored in a ControllerRevision, unless it is [concealed](is_concealed).
 pub fn stored_template(object: &ControllerRevision) -> Option<&Value> {
-    object.data.0.pointer("/spec/manifestWorkTemplate")
+    let template = object.data.0.pointer("/spec/manifestWorkTemplate");
+    // No schema prunes a revision, and an outline could claim any hash.
+    template.filter(|it| it.get(muster_contract::outline::MARKER).is_none())
 }
 
 /// Returns the variations stored in a ControllerRevision, unless they are invalid.
