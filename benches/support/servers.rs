@@ -46,7 +46,7 @@ pub async fn hub_api_in(storage: Storage) -> Result<ApiServer> {
         objects: 10 << 30,
         ..Memory::DEFAULT_LIMITS
     };
-    let mut builder = ApiServer::builder()
+    let mut builder = muster_hub::share_specs(ApiServer::builder())
         .storage(storage)
         .memory_limits(limits)
         .index_labels(&muster_hub::LISTED_BY_LABEL);

@@ -26,6 +26,7 @@ mod queries;
 mod registration;
 mod router;
 mod set_messages;
+mod store;
 mod teams;
 mod uptime;
 mod views;
@@ -53,6 +54,7 @@ pub use queries::Queries;
 pub use queries::kept::KeptRequests;
 pub use registration::{register_cluster, register_cluster_with};
 pub use router::ReplicaSets;
+pub use store::share_specs;
 pub use work_source::{WorkSource, WorkSourceState};
 
 use muster_runtime::events::Recorder;

@@ -32,7 +32,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 impl Hub {
     /// Creates a hub without starting its actor. Its first deletions get these faults.
     async fn prepare(faults: Vec<Fault>) -> Self {
-        let world = World::start(muster_api::crds::hub()).await;
+        let builder = muster_hub::share_specs(muster_apiserver::ApiServer::builder());
+        let world = World::start_with(builder, muster_api::crds::hub()).await;
         register_cluster(&world.server.client(), "c1", &[].into())
             .await
             .unwrap();

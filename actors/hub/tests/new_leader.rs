@@ -113,7 +113,8 @@ async fn label(client: &Client, cluster: &str, env: &str) {
 
 /// Starts an API server with clusters c1 to c4 and a set that selects c1 to c3.
 async fn start_world() -> World {
-    let world = World::start(muster_api::crds::hub()).await;
+    let builder = muster_hub::share_specs(muster_apiserver::ApiServer::builder());
+    let world = World::start_with(builder, muster_api::crds::hub()).await;
     let client = world.server.client();
     for (cluster, env) in [
         ("c1", "prod"),

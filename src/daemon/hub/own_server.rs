@@ -235,7 +235,7 @@ fn configure(builder: ApiServerBuilder, settings: &Settings) -> Result<ApiServer
     if let Some(path) = &settings.hub.data_dir {
         create_data_dir(path)?;
     }
-    Ok(builder
+    Ok(muster_hub::share_specs(builder)
         .authorization(Authorization::Rbac)
         // RBAC leaves anonymous clients only the health and version endpoints.
         .anonymous(true)

@@ -75,7 +75,10 @@ impl Server {
         Ok(server)
     }
 
-    async fn start(&mut self, builder: ApiServerBuilder) -> Result<()> {
+    async fn start(&mut self, mut builder: ApiServerBuilder) -> Result<()> {
+        if self.place == Role::Hub {
+            builder = muster_hub::share_specs(builder);
+        }
         let builder = builder
             .storage(self.disk.storage(self.settings.has_disks))
             .watch_history(self.settings.watch_history)

@@ -63,7 +63,8 @@ impl Hub {
 
     /// Starts a hub whose controllers send their requests through `gate`.
     async fn start_with(clusters: usize, gate: Gate, settings: HubSettings) -> Self {
-        let mut world = World::start(muster_api::crds::hub()).await;
+        let builder = muster_hub::share_specs(muster_apiserver::ApiServer::builder());
+        let mut world = World::start_with(builder, muster_api::crds::hub()).await;
         world.gate = gate;
         let client = world.server.client();
         for n in 1..=clusters {
