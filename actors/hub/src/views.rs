@@ -30,7 +30,7 @@ use tracing::warn;
 /// The hash of a work spec. All zeros if it cannot be parsed.
 type SpecHash = [u8; 32];
 
-/// A ManifestWork with its spec left as JSON text.
+/// A ManifestWork with its spec, or only the [outline](muster_contract::outline) of that, as JSON text.
 #[derive(Debug, Clone, Deserialize, kube::Resource)]
 #[resource(inherit = "ManifestWork")]
 #[serde(from = "RawManifestWork")]

@@ -20,6 +20,7 @@ use actix::{
 use kube::Api;
 use kube::runtime::watcher;
 use muster_api::work::RawManifestWork;
+use muster_kubeclient::with_outlines;
 use muster_workclient::Bus;
 use muster_workclient::events::{ConnectionState, EventLink, SourceMessage, SourceSession};
 use serde::Serialize;
@@ -87,7 +88,7 @@ impl WorkSource {
         };
         let messages = watch_some(
             &self.deps.io,
-            Api::<RawManifestWork>::all(self.deps.client.clone()),
+            Api::<RawManifestWork>::all(with_outlines(&self.deps.client)),
             config,
             self.deps.health.stream("hub/event works"),
             move |event| store.summarize(event.ok()?),

@@ -22,6 +22,7 @@ mod login;
 mod login_error;
 mod multiplexer;
 mod object;
+mod outlines;
 mod own_writes;
 mod plugin;
 mod pool;
@@ -38,6 +39,7 @@ pub use kubeconfig::{InferError, config, infer_config, read_config, read_kubecon
 pub use list_watch::{Events, Step, Steps, answer_of, list_watch, watcher};
 pub use listing::{PAGE_SIZE, bounded_page, list_each};
 pub use object::{AnyObject, Versioned};
+pub use outlines::{ask_for_outlines, with_outlines};
 pub use own_writes::{OwnWrites, Writing};
 pub use plugin::keep_plugins_out_of_log;
 pub use pool::route;

@@ -209,9 +209,10 @@ async fn check_hub(settings: &Settings, cluster: &Cluster, report: &mut Report) 
             .await;
         }
         let name = format!("{}: works", cluster.name);
+        let client = muster_kubeclient::with_outlines(&server.client);
         if reads_works
             && let Some(demand) =
-                Demand::read(Api::namespaced(server.client, &cluster.name), &name, report).await
+                Demand::read(Api::namespaced(client, &cluster.name), &name, report).await
         {
             demand.check_watches(&format!("{}: watches", cluster.name), report);
         }

@@ -134,7 +134,8 @@ pub(crate) async fn check_hub(client: Client, settings: Option<&Settings>, repor
     if let Some(settings) = settings {
         Box::pin(check_issuers(settings, report)).await;
     }
-    if let Some(demand) = Demand::read(Api::all(client), "works", report).await {
+    let works = Api::all(muster_kubeclient::with_outlines(&client));
+    if let Some(demand) = Demand::read(works, "works", report).await {
         demand.check_watches("watches", report);
         let embedded = settings
             .map(|it| &it.broker)

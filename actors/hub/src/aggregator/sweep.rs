@@ -17,7 +17,7 @@ use muster_api::constants as names;
 use muster_api::work::ManifestWork;
 use muster_fleet::controller::Input;
 use muster_fleet::replicaset::{WorkFacts, WorkKey, owner_label};
-use muster_kubeclient::list_each;
+use muster_kubeclient::{list_each, with_outlines};
 use tracing::{debug, warn};
 
 use super::state::{Listing, Reconcile, ReplicaSetAggregator};
@@ -42,7 +42,7 @@ impl ReplicaSetAggregator {
     /// Lists the works of this set to fill the cache after a start or restart.
     pub(super) fn list_works(&mut self, ctx: &mut Context<Self>) {
         let params = ListParams::default().labels(&self.work_selector());
-        let works: Api<WorkView> = Api::all(self.deps.client.clone());
+        let works: Api<WorkView> = Api::all(with_outlines(&self.deps.client));
         let task = self.request(async move {
             let mut reducer = WorkReducer::default();
             let mut owned = Vec::new();
@@ -168,7 +168,7 @@ impl ReplicaSetAggregator {
 
 /// Returns `None` if the work is gone or belongs to no set.
 async fn fetch(client: kube::Client, key: WorkKey) -> kube::Result<Option<WorkFacts>> {
-    let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
+    let works: Api<WorkView> = Api::namespaced(with_outlines(&client), &key.cluster);
     let work = works.get_opt(&key.name).await?;
     let owned = work.and_then(|work| OwnedWork::new(work).ok());
     Ok(owned.map(|owned| owned.facts))

@@ -9,6 +9,7 @@ use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_contract::safeguard::{Safeguard, has_switched_back};
 use muster_fleet::controller::WriteOutcome;
 use muster_fleet::replicaset::WorkKey;
+use muster_kubeclient::with_outlines;
 use muster_work::switch_back::{Preparation, preparation};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -24,11 +25,10 @@ pub(super) async fn delete(
     key: &WorkKey,
     order: Option<Value>,
 ) -> Result<WriteOutcome, WriteError> {
-    let works: Api<RawManifestWork> = Api::namespaced(client, &key.cluster);
     let mut attempts = 0;
     loop {
         attempts += 1;
-        match Box::pin(attempt(&works, &key.name, order.as_ref())).await {
+        match Box::pin(attempt(&client, key, order.as_ref())).await {
             Err(error) if error.is_conflict() && attempts < ATTEMPTS => {}
             Err(error) if error.is_not_found() => return Ok(WriteOutcome::Absent),
             outcome => return outcome,
@@ -37,14 +37,18 @@ pub(super) async fn delete(
 }
 
 async fn attempt(
-    works: &Api<RawManifestWork>,
-    name: &str,
+    client: &Client,
+    WorkKey { cluster, name }: &WorkKey,
     order: Option<&Value>,
 ) -> Result<WriteOutcome, WriteError> {
+    let works: Api<RawManifestWork> = Api::namespaced(with_outlines(client), cluster);
     let (patching, mut deleting) = (PatchParams::default(), DeleteParams::default());
     // The work of a protected set always has an order.
     if let Some(order) = order {
-        let work = works.patch(name, &patching, &Patch::Merge(order)).await?;
+        let mut work = works.patch(name, &patching, &Patch::Merge(order)).await?;
+        if switched_back(&work).is_some() {
+            work = Api::namespaced(client.clone(), cluster).get(name).await?;
+        }
         let version = work.resource_version();
         if let Some(first) = needs(&work)? {
             if let Preparation::Patch(spec) = first {
@@ -64,17 +68,20 @@ async fn attempt(
     Ok(WriteOutcome::DeleteAccepted { is_gone })
 }
 
-fn needs(work: &RawManifestWork) -> Result<Option<Preparation>, WriteError> {
+/// Returns the safeguard and the status of a work that OCM's agent has taken over from muster's.
+fn switched_back(work: &RawManifestWork) -> Option<(Safeguard, ManifestWorkStatus)> {
     // Without a finalizer, no agent acts on the deletion.
     let is_held = !work.finalizers().is_empty() && work.metadata.deletion_timestamp.is_none();
-    let Some(safeguard) = Safeguard::read(work.annotations()).filter(|_| is_held) else {
-        return Ok(None);
-    };
+    let safeguard = Safeguard::read(work.annotations()).filter(|_| is_held)?;
     let status = work.status.as_deref().map_or("{}", RawValue::get);
     let status: ManifestWorkStatus = serde_json::from_str(status).unwrap_or_default();
-    if !has_switched_back(work.labels(), &status.conditions) {
+    has_switched_back(work.labels(), &status.conditions).then_some((safeguard, status))
+}
+
+fn needs(work: &RawManifestWork) -> Result<Option<Preparation>, WriteError> {
+    let Some((safeguard, status)) = switched_back(work) else {
         return Ok(None);
-    }
+    };
     let spec = serde_json::from_str(work.spec.as_deref().map_or("{}", RawValue::get))?;
     let generation = work.metadata.generation.unwrap_or_default();
     Ok(preparation(safeguard, generation, spec, &status))

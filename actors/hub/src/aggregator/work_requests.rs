@@ -1,9 +1,10 @@
 //! Requests that create, patch and delete works.
 //!
-//! The controller describes a write as a [`WorkRequest`]. A worker encodes and sends it, and hashes
-//! the spec in the response.
+//! The controller describes a write as a [`WorkRequest`]. A worker encodes and sends it, and reduces
+//! the response, for which the outline of the spec suffices.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use kube::Api;
@@ -11,6 +12,7 @@ use kube::api::{Patch, PatchParams, PostParams, Request};
 use kube::core::Resource;
 use muster_api::constants as names;
 use muster_api::work::{ManifestWork, RawManifestWork};
+use muster_apiserver::SentSpec;
 use muster_contract::annotations::{
     CONSENT_ANNOTATION, HOOK_EVENT_ANNOTATION, MIN_SUCCESS_ANNOTATION, REMOVAL_ANNOTATION,
     ROLLBACK_ANNOTATION, ROLLOUT_STARTED_ANNOTATION, RULES_CHANGED_ANNOTATION, TEMPLATE_ANNOTATION,
@@ -21,6 +23,7 @@ use muster_contract::safeguard::SAFEGUARD_ANNOTATION;
 use muster_fleet::blueprint::Patcher;
 use muster_fleet::controller::{Rendered, WorkPatch, WorkRequest, WriteOutcome};
 use muster_fleet::replicaset::WorkKey;
+use muster_kubeclient::{ask_for_outlines, with_outlines};
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -116,8 +119,41 @@ impl Operations {
     }
 }
 
+/// The body of a write, and the place of the spec in it.
+struct Encoded {
+    body: Vec<u8>,
+    spec: Option<SentSpec>,
+}
+
+impl Encoded {
+    fn with_spec(start: &[u8], spec: &Arc<RawValue>, end: &[u8]) -> Self {
+        let text = spec.get().as_bytes();
+        Self {
+            body: [start, text, end].concat(),
+            spec: Some(SentSpec {
+                range: start.len()..start.len() + text.len(),
+                text: Arc::clone(spec),
+            }),
+        }
+    }
+
+    /// Sends it as the body of `request`. The embedded server knows a spec again by its address.
+    async fn send(
+        self,
+        client: &kube::Client,
+        mut request: http::Request<Vec<u8>>,
+    ) -> kube::Result<WorkView> {
+        *request.body_mut() = self.body;
+        if let Some(spec) = self.spec {
+            request.extensions_mut().insert(spec);
+        }
+        ask_for_outlines(&mut request);
+        client.request(request).await
+    }
+}
+
 /// Encodes the changes as a JSON patch.
-fn encode(changes: &WorkPatch, rendered: Option<&Rendered>) -> Result<Vec<u8>, WriteError> {
+fn encode(changes: &WorkPatch, rendered: Option<&Rendered>) -> Result<Encoded, WriteError> {
     let mut operations = Operations(b"[".to_vec());
     for label in &changes.stale_labels {
         operations.push::<str>("remove", &metadata_path("labels", label), None)?;
@@ -129,12 +165,13 @@ fn encode(changes: &WorkPatch, rendered: Option<&Rendered>) -> Result<Vec<u8>, W
     if let Some(rendered) = rendered {
         operations.describe(changes, rendered)?;
         // Unlike "replace", "add" works whether or not the field exists.
-        operations.push("add", "/spec", Some(&*rendered.spec))?;
+        (operations.0).extend_from_slice(br#"{"op":"add","path":"/spec","value":"#);
+        return Ok(Encoded::with_spec(&operations.0, &rendered.spec, b"}]"));
     }
     let mut body = operations.0;
     body.pop(); // the trailing comma; there is always at least one operation
     body.push(b']');
-    Ok(body)
+    Ok(Encoded { body, spec: None })
 }
 
 /// Returns a JSON pointer (RFC 6901) to an entry of `labels` or `annotations`.
@@ -148,14 +185,13 @@ fn encode_work(
     key: &WorkKey,
     mut labels: BTreeMap<String, String>,
     rendered: Rendered,
-) -> serde_json::Result<Vec<u8>> {
+) -> serde_json::Result<Encoded> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
     struct Body<'a> {
         api_version: std::borrow::Cow<'a, str>,
         kind: std::borrow::Cow<'a, str>,
         metadata: Meta<'a>,
-        spec: &'a RawValue,
     }
     #[derive(Serialize)]
     struct Meta<'a> {
@@ -174,9 +210,11 @@ fn encode_work(
             labels: &labels,
             annotations: rendered.annotations,
         },
-        spec: &rendered.spec,
     };
-    serde_json::to_vec(&body)
+    let mut start = serde_json::to_vec(&body)?;
+    start.pop(); // the closing brace
+    start.extend_from_slice(br#","spec":"#);
+    Ok(Encoded::with_spec(&start, &rendered.spec, b"}"))
 }
 
 /// Encodes and sends one write. If that deletes the work, it gets the `order` first. Runs on a worker.
@@ -195,8 +233,8 @@ pub(super) async fn send(
                 return Ok(WriteOutcome::Absent);
             };
             let body = encode_work(&key, labels, rendered)?;
-            let request = Request::new(url).create(&PostParams::default(), body)?;
-            match client.request::<WorkView>(request).await {
+            let request = Request::new(url).create(&PostParams::default(), Vec::new())?;
+            match body.send(&client, request).await {
                 Ok(work) => Ok(stored(work)),
                 Err(kube::Error::Api(status)) if status.is_already_exists() => {
                     adopt(client, &key, &owner).await
@@ -207,7 +245,12 @@ pub(super) async fn send(
         WorkRequest::Patch(changes) => {
             let (mut status, template) = (None, changes.template.as_ref());
             if changes.hands_over || changes.only_values {
-                let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &key.cluster);
+                let reader = if changes.only_values {
+                    client.clone()
+                } else {
+                    with_outlines(&client)
+                };
+                let works: Api<RawManifestWork> = Api::namespaced(reader, &key.cluster);
                 let Some(work) = works.get_opt(&key.name).await? else {
                     return Ok(WriteOutcome::Absent);
                 };
@@ -241,8 +284,9 @@ pub(super) async fn send(
             let request = http::Request::patch(path)
                 .header(http::header::CONTENT_TYPE, "application/json-patch+json")
                 .header(http::header::ACCEPT, "application/json")
-                .body(encode(&changes, rendered.as_ref())?)?;
-            match client.request::<WorkView>(request).await {
+                .body(Vec::new())?;
+            let body = encode(&changes, rendered.as_ref())?;
+            match body.send(&client, request).await {
                 Ok(work) => Ok(stored(work)),
                 // Deleted in the meantime. The next reconcile recreates it.
                 Err(kube::Error::Api(status)) if status.is_not_found() => Ok(WriteOutcome::Absent),
@@ -250,7 +294,7 @@ pub(super) async fn send(
             }
         }
         WorkRequest::EndConsent => {
-            let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
+            let works: Api<WorkView> = Api::namespaced(with_outlines(&client), &key.cluster);
             let patch = json!({"metadata": {"annotations": {CONSENT_ANNOTATION: null}}});
             let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
             match works.patch(&key.name, &params, &patch).await {
@@ -269,7 +313,7 @@ async fn adopt(
     key: &WorkKey,
     owner: &str,
 ) -> Result<WriteOutcome, WriteError> {
-    let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
+    let works: Api<WorkView> = Api::namespaced(with_outlines(&client), &key.cluster);
     let work = works.get(&key.name).await?;
     let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
     let labels = Resource::meta(&work).labels.as_ref();
@@ -284,5 +328,32 @@ async fn adopt(
             "{}/{}",
             key.cluster, key.name
         )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_work_names_the_place_and_the_address_of_its_spec() {
+        let spec = json!({"workload": {"manifests": [{"kind": "Größe"}]}});
+        let text: Arc<RawValue> = serde_json::value::to_raw_value(&spec).unwrap().into();
+        let rendered = Rendered {
+            spec: Arc::clone(&text),
+            labels: BTreeMap::new(),
+            annotations: BTreeMap::new(),
+        };
+        let key = WorkKey {
+            cluster: "c1".into(),
+            name: "web".into(),
+        };
+        let encoded = encode_work(&key, BTreeMap::new(), rendered).unwrap();
+        let work: serde_json::Value = serde_json::from_slice(&encoded.body).unwrap();
+        assert_eq!(work["spec"], spec);
+        assert_eq!(work["metadata"]["name"], "web");
+        let sent = encoded.spec.unwrap();
+        assert!(Arc::ptr_eq(&sent.text, &text));
+        assert_eq!(&encoded.body[sent.range], text.get().as_bytes());
     }
 }

@@ -27,6 +27,7 @@ use kube::runtime::watcher;
 use muster_api::ClusterName;
 use muster_api::constants as names;
 use muster_fleet::departures::{AbandonReason, Departure, availability};
+use muster_kubeclient::with_outlines;
 use muster_runtime::supervision::{Snapshot, Stop};
 use muster_runtime::watching::{WatchEvent, watch};
 use serde::Serialize;
@@ -225,7 +226,7 @@ impl Departures {
             .map_or_else(ClusterName::default, |(name, _)| name.clone());
         self.round_in_flight = true;
         let task = self.deps.io.run(run_round(Round {
-            client: self.deps.client.clone(),
+            client: with_outlines(&self.deps.client),
             events: self.deps.events.clone(),
             grace: self.deps.settings.abandon_after,
             clusters,
@@ -314,7 +315,7 @@ impl Actor for Departures {
         ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
         let clusters = watch_clusters(&self.deps, "departures/managedclusters");
         ctx.add_stream(clusters.map(Event::Cluster));
-        let works: Api<WorkView> = Api::all(self.deps.client.clone());
+        let works: Api<WorkView> = Api::all(with_outlines(&self.deps.client));
         let labelled = watcher::Config::default().labels(names::ABANDONED);
         let stream = self.deps.health.stream("departures/manifestworks");
         let name = |work: WorkView| {

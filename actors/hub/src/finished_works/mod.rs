@@ -26,6 +26,7 @@ use kube::{Api, Client};
 use muster_api::{conditions, constants as names};
 use muster_contract::query::carrier::OTHER_WORKS;
 use muster_fleet::departures::is_unanswered;
+use muster_kubeclient::with_outlines;
 use muster_runtime::supervision::{IoError, Snapshot, Stop, Timer};
 use muster_runtime::watching::{WatchEvent, watch_steps};
 use muster_work::finished_works::{expires_at, time_until};
@@ -182,7 +183,7 @@ fn flatten(response: Result<Result<(), WriteError>, IoError>) -> Result<(), Writ
 /// Deletes the work if it is unchanged. Runs on a worker. The agent handles the work's objects
 /// according to its `propagationPolicy`.
 async fn delete(client: Client, name: Arc<ObjectName>, expiry: Expiry) -> Result<(), WriteError> {
-    let works: Api<WorkView> = Api::namespaced(client, &name.namespace);
+    let works: Api<WorkView> = Api::namespaced(with_outlines(&client), &name.namespace);
     let params = DeleteParams::default().preconditions(Preconditions {
         uid: Some(expiry.uid),
         resource_version: Some(expiry.resource_version),
@@ -226,7 +227,7 @@ impl FinishedWorks {
         let HubDeps {
             client, io, health, ..
         } = &self.deps;
-        let works: Api<WorkView> = Api::all(client.clone());
+        let works: Api<WorkView> = Api::all(with_outlines(client));
         let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
         let standalone = watcher::Config::default().labels(&format!("!{label},{OTHER_WORKS}"));
         let stream = health.stream("finished/manifestworks");

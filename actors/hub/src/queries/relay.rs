@@ -23,7 +23,7 @@ use muster_fleet::blueprint::Stamp;
 use muster_fleet::release::RELEASE_ANNOTATION;
 use muster_fleet::replicaset::owner_label;
 use muster_kubeclient::api_text::text;
-use muster_kubeclient::list_each;
+use muster_kubeclient::{list_each, with_outlines};
 use muster_query::kept::page_name;
 use muster_query::relay::{self, Action, Cluster, DryRuns, Order, Tried, View, Work};
 use muster_work::apply::raw_spec_hash;
@@ -197,12 +197,12 @@ impl<'a> Relay<'a> {
                 view.works.push(work);
             }
         };
-        list_each(
-            &Api::<RawManifestWork>::all(self.client.clone()),
-            &own,
-            each,
-        )
-        .await?;
+        let client = if has_specs {
+            self.client.clone()
+        } else {
+            with_outlines(self.client)
+        };
+        list_each(&Api::<RawManifestWork>::all(client), &own, each).await?;
         if view.documents.bytes() > relay::MAX_BYTES {
             return Err(relay::Error::TooLarge.into());
         }

@@ -18,6 +18,7 @@ use muster_fleet::replicaset::Defaults;
 use muster_fleet::replicaset::HELD_SINCE_ANNOTATION;
 use muster_fleet::replicaset::WorkKey;
 use muster_fleet::teams::TeamRules;
+use muster_kubeclient::with_outlines;
 use muster_runtime::watching::{WatchEvent, watch, watch_steps};
 use tokio::sync::watch;
 
@@ -114,7 +115,7 @@ pub(super) fn open_watches(deps: &HubDeps) -> [LocalBoxStream<'static, Event>; 6
     let sets: Api<SetView> = Api::all(client.clone());
     let placements: Api<Placement> = Api::all(client.clone());
     let decisions: Api<PlacementDecision> = Api::all(client.clone());
-    let works: Api<RawManifestWork> = Api::all(client.clone());
+    let works: Api<RawManifestWork> = Api::all(with_outlines(client));
     let owned = all().labels(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY);
     let mut reducer = WorkReducer::default();
     let mut events = WorkEvents::new(deps.events.clone());

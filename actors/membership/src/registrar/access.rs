@@ -10,7 +10,7 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::core::PartialObjectMeta;
 use kube::{Api, Client, Resource, ResourceExt};
 use muster_api::work::ManifestWork;
-use muster_kubeclient::list_each;
+use muster_kubeclient::{list_each, with_outlines};
 use muster_registration::cluster::{awaits_removal_order, cleanup_priority};
 use muster_registration::{liveness, names, rbac};
 use serde::Serialize;
@@ -150,7 +150,9 @@ impl Access<'_> {
         if add_ons == Some(StepState::WaitingForWorks) {
             return Ok(StepState::WaitingForWorks);
         }
-        delete_first(&self.local::<PartialObjectMeta<ManifestWork>>()).await
+        let works: Api<PartialObjectMeta<ManifestWork>> =
+            Api::namespaced(with_outlines(self.client), self.cluster);
+        delete_first(&works).await
     }
 }
 
