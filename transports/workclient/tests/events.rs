@@ -42,6 +42,9 @@ mod flaky;
 #[path = "events/restores.rs"]
 mod restores;
 
+#[path = "events/shared_specs.rs"]
+mod shared_specs;
+
 use flaky::Flaky;
 
 const DEADLINE: Duration = Duration::from_secs(600);

@@ -6,6 +6,7 @@ mod in_transit;
 mod index;
 mod message;
 mod session;
+mod shared_specs;
 mod status_patch;
 mod store;
 mod summary;

@@ -16,6 +16,7 @@ use muster_cloudevents::client::{ClientOptions, SourceClient, Subscription};
 use muster_cloudevents::presence::Presence;
 use muster_cloudevents::work::{Form, WorkCodec};
 use muster_cloudevents::{Dialect, Source};
+use muster_kubeclient::with_outlines;
 use muster_watchdog::Task;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
@@ -24,6 +25,7 @@ use tokio::task::JoinSet;
 use super::in_transit::InTransit;
 use super::index::{Change, SourceIndex};
 use super::message::SourceMessage;
+use super::shared_specs::SharedSpecs;
 use super::store::HubWorks;
 use super::summary::WorkSummary;
 use super::trust::Trust;
@@ -138,7 +140,9 @@ impl SourceSession {
         let (session, receiver) = Mailbox::new();
         let workers = Handle::current();
         let store = Arc::new(HubWorks {
+            outlines: with_outlines(&hub),
             client: hub,
+            specs: SharedSpecs::default(),
             codec,
             others: events.others,
             index: index.subscribe(),

@@ -15,8 +15,10 @@ use muster_cloudevents::presence::Presence;
 use muster_cloudevents::protocol::{Codec, StatusMeta};
 use muster_cloudevents::resync::{Resource, StatusHashes};
 use muster_cloudevents::work::{DIGEST_ANNOTATION, SEQUENCE_ANNOTATION, WorkCodec, status_hash};
+use muster_contract::outline::shared_name;
 use muster_metrics::Metric;
 use muster_workqueue::BackoffPolicy;
+use serde_json::value::RawValue;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -24,6 +26,7 @@ use super::finalizer;
 use super::in_transit::InTransit;
 use super::index::SourceIndex;
 use super::message::SourceMessage;
+use super::shared_specs::SharedSpecs;
 use super::status_patch::StatusPatch;
 use super::summary::WorkSummary;
 use super::trust::Trust;
@@ -44,7 +47,11 @@ pub const METRICS: &[Metric] = &[FAILED];
 /// The hub's works, as worker tasks see them. It reads the session's index and requests every
 /// change to it with a [`SourceMessage`].
 pub struct HubWorks {
+    /// Reads whole works.
     pub(super) client: Client,
+    /// Makes all other requests. Its works may have only the outline of their spec.
+    pub(super) outlines: Client,
+    pub(super) specs: SharedSpecs,
     pub(super) codec: WorkCodec,
     /// Clusters that use another transport.
     pub(super) others: BTreeSet<String>,
@@ -159,19 +166,39 @@ impl HubWorks {
     }
 
     fn api(&self, cluster: &str) -> Api<RawManifestWork> {
-        Api::namespaced(self.client.clone(), cluster)
+        Api::namespaced(self.outlines.clone(), cluster)
     }
 
-    /// Decodes a work for sending.
-    fn decode(&self, raw: RawManifestWork) -> Result<Arc<ManifestWork>, ReadError> {
-        let spec = match serde_json::from_str(raw.spec.as_ref().map_or("{}", |spec| spec.get())) {
-            Ok(spec) => spec,
-            // An invalid spec must not block a deletion.
-            Err(_) if raw.metadata.deletion_timestamp.is_some() => ManifestWorkSpec::default(),
-            Err(error) => return Err(ReadError::Invalid(error.into())),
+    /// Decodes a work for sending. If it has only the outline of a spec that is not known yet, this reads
+    /// the work again, and returns `None` if that is gone.
+    async fn decode(&self, raw: RawManifestWork) -> Result<Option<Arc<ManifestWork>>, ReadError> {
+        let Some(shared) = shared_name(spec_text(&raw)) else {
+            let spec = decode_spec(&raw)?;
+            return Ok(Some(self.annotated(raw.metadata, spec)));
         };
+        if let Some(spec) = self.specs.get(shared) {
+            let spec = Arc::unwrap_or_clone(spec);
+            return Ok(Some(self.annotated(raw.metadata, spec)));
+        }
+        let cluster = raw.metadata.namespace.as_deref().unwrap_or_default();
+        let name = raw.metadata.name.as_deref().unwrap_or_default();
+        let api = Api::<RawManifestWork>::namespaced(self.client.clone(), cluster);
+        let whole = api.get_opt(name).await.map_err(unavailable)?;
+        let Some(whole) = whole.filter(|it| it.metadata.uid == raw.metadata.uid) else {
+            return Ok(None);
+        };
+        // Only a valid spec has an outline, but another spec may have taken its place.
+        let spec = decode_spec(&whole)?;
+        if whole.metadata.resource_version == raw.metadata.resource_version {
+            (self.specs).insert(shared, spec_text(&whole).len(), spec.clone());
+        }
+        Ok(Some(self.annotated(whole.metadata, spec)))
+    }
+
+    /// Returns a work with the annotations that go with it to the agent.
+    fn annotated(&self, metadata: ObjectMeta, spec: ManifestWorkSpec) -> Arc<ManifestWork> {
         let mut work = ManifestWork {
-            metadata: raw.metadata,
+            metadata,
             spec,
             status: None,
         };
@@ -190,7 +217,20 @@ impl HubWorks {
             let annotations = work.metadata.annotations.get_or_insert_default();
             annotations.insert(DIGEST_ANNOTATION.to_owned(), format!("{digest:016x}"));
         }
-        Ok(Arc::new(work))
+        Arc::new(work)
+    }
+}
+
+fn spec_text(work: &RawManifestWork) -> &str {
+    work.spec.as_deref().map_or("{}", RawValue::get)
+}
+
+fn decode_spec(work: &RawManifestWork) -> Result<ManifestWorkSpec, ReadError> {
+    match serde_json::from_str(spec_text(work)) {
+        Ok(spec) => Ok(spec),
+        // An invalid spec must not block a deletion.
+        Err(_) if work.metadata.deletion_timestamp.is_some() => Ok(ManifestWorkSpec::default()),
+        Err(error) => Err(ReadError::Invalid(error.into())),
     }
 }
 
@@ -241,9 +281,10 @@ impl SourceStore for HubWorks {
             .get_opt(&name)
             .await
             .map_err(unavailable)?;
-        work.filter(|work| work.metadata.uid.as_deref() == Some(uid))
-            .map(|work| self.decode(work))
-            .transpose()
+        match work.filter(|work| work.metadata.uid.as_deref() == Some(uid)) {
+            Some(work) => Box::pin(self.decode(work)).await,
+            None => Ok(None),
+        }
     }
 
     /// Adds the finalizer. Without it, a work could leave the hub and stay on its cluster.
@@ -259,7 +300,10 @@ impl SourceStore for HubWorks {
         let patched = finalizer::set(&api, meta, true)
             .await
             .map_err(unavailable)?;
-        patched.map(|work| self.decode(work)).transpose()
+        match patched {
+            Some(work) => Box::pin(self.decode(work)).await,
+            None => Ok(None),
+        }
     }
 
     async fn store_status(
