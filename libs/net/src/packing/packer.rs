@@ -23,9 +23,23 @@ impl Measured for Arc<[u8]> {
     }
 }
 
+/// A spec that was sent, and its digest.
+#[derive(Clone)]
+struct Hashed(Arc<[u8]>, Digest);
+
+impl Measured for Hashed {
+    fn bytes(&self) -> usize {
+        self.0.len()
+    }
+}
+
 /// Compresses each spec once, and each pair of specs once, however many clusters get them.
 #[derive(Default)]
-pub struct Packer(Mutex<Recent<Key, Arc<[u8]>>>);
+pub struct Packer(
+    Mutex<Recent<Key, Arc<[u8]>>>,
+    /// The last spec of each length. Comparing with it is much faster than hashing.
+    Mutex<Recent<usize, Hashed>>,
+);
 
 /// Omits the specs, which can contain Secrets.
 impl fmt::Debug for Packer {
@@ -97,7 +111,7 @@ impl Packer {
     /// Packs a spec for a sender that does not keep the earlier one. `sent` identifies the spec that
     /// the receiver has, and then this one.
     pub fn pack_spec(&self, text: &[u8], sent: &mut Option<Digest>) -> Vec<u8> {
-        let spec = digest(text);
+        let spec = self.digest_of(text);
         // It is also the base of the next difference.
         let whole = self.whole(spec, text);
         let difference = |base| {
@@ -121,6 +135,16 @@ impl Packer {
             spec: &sent.replace(spec).and_then(difference).unwrap_or(whole),
         };
         message.write()
+    }
+
+    fn digest_of(&self, text: &[u8]) -> Digest {
+        let table = || self.1.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = table().get(&text.len()).cloned();
+        let last = last.filter(|it| *it.0 == *text);
+        let hashed = last.unwrap_or_else(|| Hashed(text.into(), digest(text)));
+        let found = hashed.1;
+        table().insert(text.len(), hashed);
+        found
     }
 
     fn whole(&self, spec: Digest, text: &[u8]) -> Arc<[u8]> {

@@ -42,6 +42,10 @@ impl<K: Eq + Hash, V: Measured> Recent<K, V> {
         self.young.insert(key, value);
     }
 
+    pub(super) fn get(&self, key: &K) -> Option<&V> {
+        self.young.get(key).or_else(|| self.old.get(key))
+    }
+
     pub(super) fn remove<Q: Eq + Hash + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,

@@ -1,7 +1,10 @@
 //! Validates the manifests of a work.
 
+use std::fmt;
+
 use muster_api::work::Manifest;
-use serde::Deserialize;
+use serde::de::{IgnoredAny, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 
 /// Maximum total size of a work's manifests.
 pub const MAX_MANIFEST_BYTES: usize = 500 * 1024;
@@ -49,7 +52,7 @@ struct Head {
     kind: String,
     #[serde(default)]
     metadata: HeadMeta,
-    items: Option<serde::de::IgnoredAny>,
+    items: Option<IgnoredAny>,
 }
 
 #[derive(Deserialize, Default)]
@@ -59,6 +62,46 @@ struct HeadMeta {
     name: String,
     #[serde(default)]
     generate_name: String,
+}
+
+/// Reads a manifest only until it has found a type and a fixed name, and then sets the flag.
+struct Start<'a>(&'a mut bool);
+
+impl<'de> Visitor<'de> for Start<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
+        let (mut has_version, mut has_kind, mut has_name) = (false, false, false);
+        while !(has_version && has_kind && has_name) {
+            match fields.next_key::<&str>()? {
+                Some("apiVersion") => has_version = !fields.next_value::<&str>()?.is_empty(),
+                Some("kind") => has_kind = !fields.next_value::<&str>()?.is_empty(),
+                Some("metadata") => {
+                    let meta: HeadMeta = fields.next_value()?;
+                    has_name = !meta.name.is_empty() && meta.generate_name.is_empty();
+                }
+                Some(_) => {
+                    fields.next_value::<IgnoredAny>()?;
+                }
+                None => return Ok(()),
+            }
+        }
+        *self.0 = true;
+        Ok(())
+    }
+}
+
+/// Spares the usual manifest a pass over its `spec`, which every cluster would repeat.
+fn starts_as_named_object(manifest: &Manifest) -> bool {
+    let mut is_named = false;
+    let mut json = serde_json::Deserializer::from_str(manifest.as_json());
+    // The parser takes the unread rest for an error.
+    let _ = json.deserialize_map(Start(&mut is_named));
+    is_named
 }
 
 /// Checks that a payload is a bundle at all. The agent reports other defects in the work's status.
@@ -104,6 +147,9 @@ pub fn check_manifests(manifests: &[Manifest]) -> Result<(), ManifestsError> {
     check_received(manifests)?;
     check_size(manifests)?;
     for (ordinal, manifest) in manifests.iter().enumerate() {
+        if starts_as_named_object(manifest) {
+            continue;
+        }
         let Head {
             api_version,
             kind,
@@ -148,6 +194,16 @@ mod tests {
 
     fn object(metadata: &Value) -> Value {
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
+    }
+
+    #[test]
+    fn the_start_of_a_usual_manifest_suffices() {
+        let mut usual = object(&json!({"name": "a"}));
+        usual["data"] = json!({"kind": ""});
+        usual["spec"] = json!({"replicas": 1});
+        assert!(starts_as_named_object(
+            &Manifest::from_value(&usual).unwrap()
+        ));
     }
 
     #[test]
