@@ -4,6 +4,7 @@ mod controllers;
 mod durability;
 mod hub;
 mod memory;
+mod shared_specs;
 
 use crate::support::Story;
 
@@ -12,6 +13,7 @@ pub(crate) fn stories() -> Vec<Story> {
         controllers::stories(),
         durability::stories(),
         memory::stories(),
+        shared_specs::stories(),
     ]
     .into_iter()
     .flatten()
