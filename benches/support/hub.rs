@@ -52,6 +52,7 @@ pub fn deps(client: Client) -> HubDeps {
         health: Health::new(),
         agents: None,
         notifications: None,
+        room: None,
         health_rules: [].into(),
         events: None,
         // A soak would be most of the time that is measured.

@@ -24,6 +24,7 @@ mod pending_deletions;
 mod placement_resolver;
 mod queries;
 mod registration;
+mod room;
 mod router;
 mod set_messages;
 mod store;
@@ -53,6 +54,7 @@ pub use placement_resolver::PlacementResolver;
 pub use queries::Queries;
 pub use queries::kept::KeptRequests;
 pub use registration::{register_cluster, register_cluster_with};
+pub use room::Room;
 pub use router::ReplicaSets;
 pub use store::share_specs;
 pub use work_source::{WorkSource, WorkSourceState};
@@ -94,6 +96,8 @@ pub struct HubDeps {
     pub notifications: Option<mpsc::Sender<Notification>>,
     /// The presence that agents report. `None` unless works are sent as events.
     pub agents: Option<watch::Receiver<Agents>>,
+    /// The budget of the store that has the works. `None` if that is Kubernetes.
+    pub room: Option<Room>,
     /// The health rules and the kinds of data of the settings.
     pub health_rules: muster_work::kind_rules::KindRules,
     /// Intervals and grace periods.

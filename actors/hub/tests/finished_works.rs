@@ -83,6 +83,7 @@ impl Hub {
             health: self.world.health.clone(),
             agents: None,
             notifications: None,
+            room: None,
             health_rules: [].into(),
             events: None,
             settings: HubSettings::default(),

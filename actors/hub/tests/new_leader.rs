@@ -71,6 +71,7 @@ impl Hub {
             health: world.health.clone(),
             agents: None,
             notifications: None,
+            room: None,
             health_rules: [].into(),
             events: None,
             settings: HubSettings {

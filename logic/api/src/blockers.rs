@@ -70,6 +70,8 @@ string_enum! {
         WriteRefused = "WriteRefused",
         /// The template cannot be rendered for the named cluster.
         NotRendered = "NotRendered",
+        /// The hub's store has no room for the works of clusters that the set has gained.
+        NoRoom = "NoRoom",
         /// No ManagedClusterSetBinding admits the set to some clusters.
         NotBound = "NotBound",
         /// Some clusters that have the set are suspended.

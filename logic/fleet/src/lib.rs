@@ -12,5 +12,6 @@ pub mod rehearsal;
 pub mod release;
 pub mod replicaset;
 pub mod rollout;
+pub mod room;
 pub mod stable_text;
 pub mod teams;

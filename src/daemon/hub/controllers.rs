@@ -8,7 +8,7 @@ use actix::Addr;
 use kube::Client;
 use muster_hub::{
     Departures, FinishedWorks, HubDeps, HubSettings, KeptRequests, PlacementResolver, Queries,
-    ReplicaSets, Teams, WorkSource,
+    ReplicaSets, Room, Teams, WorkSource,
 };
 use muster_membership::{Registrar, RegistrarDeps, Renewals};
 use muster_runtime::events::{Recorder, Reporter};
@@ -50,6 +50,7 @@ impl Plan {
         source: Option<Source>,
         notifications: Option<tokio::sync::mpsc::Sender<muster_hub::Notification>>,
         renewals: Option<Renewals>,
+        room: Option<Room>,
         context: &Context,
     ) -> Self {
         let registration = &settings.registration;
@@ -76,6 +77,7 @@ impl Plan {
                 )),
                 client,
                 notifications,
+                room,
                 health_rules: settings.kind_rules(),
                 agents: source.as_ref().map(|(events, _)| events.agents()),
                 io: context.io.clone(),

@@ -131,6 +131,7 @@ impl Hub {
             source,
             notifications,
             self.renewals(),
+            (self.api.own.as_ref()).map(|own| muster_hub::Room::new(own.api.clone())),
             context,
         );
         (self.plan, self.controllers) = (Some(Box::new(plan)), None);

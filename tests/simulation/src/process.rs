@@ -140,6 +140,7 @@ impl Process {
             registry: Registry::new(),
             health: health.clone(),
             notifications: None,
+            room: None,
             health_rules: [].into(),
             agents: source.as_ref().map(SourceSession::agents),
             // The clocks jump by an hour, and a soak would end by them.

@@ -5,6 +5,7 @@ mod durability;
 mod hub;
 mod memory;
 mod shared_specs;
+mod room;
 
 use crate::support::Story;
 
@@ -14,6 +15,7 @@ pub(crate) fn stories() -> Vec<Story> {
         durability::stories(),
         memory::stories(),
         shared_specs::stories(),
+        room::stories(),
     ]
     .into_iter()
     .flatten()

@@ -13,12 +13,16 @@ use super::state::{Reconcile, ReplicaSetAggregator};
 /// Added to soak and deadline timers, which may fire slightly early by the wall clock.
 const TIMER_SLACK: Duration = Duration::from_millis(5);
 
+/// How often a set that does not fit asks again. The store does not announce that it has room.
+const ROOM_INTERVAL: Duration = Duration::from_secs(1);
+
 impl Reconcile for ReplicaSetAggregator {
     fn reconcile(&mut self, ctx: &mut Context<Self>) {
         if !self.can_reconcile() {
             return;
         }
         self.schedule_presence(ctx);
+        self.review_room(ctx);
         if self.controller.is_deleting() {
             self.reconcile_deletion(ctx);
             return;
@@ -42,6 +46,20 @@ impl Reconcile for ReplicaSetAggregator {
 }
 
 impl ReplicaSetAggregator {
+    /// Claims room for the works that the set lacks, if the store has a budget.
+    fn review_room(&mut self, ctx: &mut Context<Self>) {
+        let Some(mut claim) = self.claim.take() else {
+            return;
+        };
+        let review = self.control(|it, around| it.review_room(around, |need| claim.shortage(need)));
+        claim.set(review.promised);
+        self.claim = Some(claim);
+        self.status.dirty |= review.has_changed;
+        if review.is_short && !self.timers.room.is_set() {
+            self.timers.room.set(ctx, ROOM_INTERVAL, Self::reconcile);
+        }
+    }
+
     /// Schedules a reconcile for the end of the next soak, deadline or wait of a removal.
     fn schedule_requeue(&mut self, ctx: &mut Context<Self>) {
         let at = self.controller.wake_at();

@@ -24,6 +24,7 @@ use super::lookup::Lookup;
 use super::phase_gauge::PhaseGauge;
 use super::retries::Retries;
 use crate::HubDeps;
+use crate::room::Claim;
 use crate::set_messages::{FromSet, Shared};
 use crate::views::ObjectName;
 use crate::write_error::WriteError;
@@ -41,6 +42,8 @@ pub struct ReplicaSetAggregator {
     /// Decides what to write.
     pub(super) controller: Controller,
     pub(super) shared: Shared,
+    /// What the set has yet to add to a store with a budget.
+    pub(super) claim: Option<Claim>,
     pub(super) lookups: Lookups,
     pub(super) retries: Retries,
     pub(super) listing: Listing,
@@ -192,6 +195,8 @@ pub(super) struct Timers {
     pub(super) secrets: Timer,
     /// Fires when the router is due a report of the clusters that the set is in.
     pub(super) presence: Timer,
+    /// Fires when clusters that wait for room are due another check.
+    pub(super) room: Timer,
 }
 
 /// What follows each response and timer. As a trait, it lets the steps of a reconcile ask for the
@@ -222,6 +227,7 @@ impl ReplicaSetAggregator {
         Self {
             controller: Controller::new(&id.namespace, &id.name, settings),
             shared,
+            claim: deps.room.clone().map(Claim::new),
             lookups: Lookups::default(),
             retries: Retries::default(),
             listing,

@@ -80,6 +80,7 @@ impl Hub {
             health: world.health.clone(),
             agents: None,
             notifications: None,
+            room: None,
             health_rules: [].into(),
             events: None,
             settings,

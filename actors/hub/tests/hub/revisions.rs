@@ -288,6 +288,7 @@ async fn a_restarted_hub_does_not_rewrite_existing_objects() {
         health: hub.world.health.clone(),
         agents: None,
         notifications: None,
+        room: None,
         health_rules: [].into(),
         events: None,
         settings: HubSettings::default(),

@@ -21,7 +21,8 @@ impl Controller {
             .or(unpinned.filter(|_| !blueprint.variations().is_pinned()))
             .or_else(|| self.content_error().map(str::to_owned))
             .or_else(|| compiled.error.as_ref().map(ToString::to_string))
-            .or_else(|| names.err().map(|it| it.to_string()));
+            .or_else(|| names.err().map(|it| it.to_string()))
+            .or_else(|| self.room.refusal.clone());
         let policy = Policy {
             default_soak: self.settings.min_success_time,
             resumed: self.resumed,
@@ -224,6 +225,7 @@ impl Controller {
     pub(super) fn update_pause(&mut self) {
         let mut pause = self.own_pause();
         (pause.clusters).extend(self.paused.iter().chain(self.set.barred()).cloned());
+        (pause.clusters).extend(self.room.held().into_iter().flatten().cloned());
         self.set.set_pause(pause);
     }
 
@@ -252,6 +254,7 @@ impl Controller {
             };
             has_changed |= self.set.set_barred(cluster, is_closed, is_suspended);
         }
+        self.check_room(only);
         if has_changed {
             self.notices.push(Notice::Barred);
             self.update_pause();

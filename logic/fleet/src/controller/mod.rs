@@ -15,6 +15,7 @@ mod messages;
 mod objects;
 mod record;
 mod revisions;
+mod room;
 mod shelf;
 mod state;
 #[cfg(test)]
@@ -28,5 +29,6 @@ pub use messages::{
     WorkRequest, WorkWrite, WriteOutcome,
 };
 pub use objects::{Compiled, SetView, SetViewSpec};
+pub use room::RoomReview;
 pub use state::{Controller, Settings, Surroundings, ValuesByCluster};
 pub use work_template::{Rendered, WorkTemplate};

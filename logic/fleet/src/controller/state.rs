@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use muster_api::ClusterName;
+use muster_api::blockers::Blocker;
 use muster_api::constants::REVISION_HISTORY_LIMIT_ANNOTATION;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_apimachinery::interner::Interner;
@@ -21,6 +22,7 @@ use crate::replicaset::{
     HistoryLimitError, Holds, HubState, RemovalRules, ReplicaSet, Revision, StatusDraft, View,
     WorkKey, held_since, history_limit,
 };
+use crate::room::Footprint;
 use crate::teams::TeamRules;
 
 /// The values of all ManagedClusters.
@@ -121,6 +123,36 @@ pub(super) struct Works {
     pub(super) written_labels: Interner<BTreeMap<String, String>>,
 }
 
+/// What the selected clusters have yet to add to the hub's store. Empty unless the hub asks.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Room {
+    /// The clusters without a work that have not been promised room.
+    pub(super) waiting: BTreeSet<ClusterName>,
+    /// Whether those have changed since the last review.
+    pub(super) has_other_waiting: bool,
+    /// The other clusters without a work.
+    pub(super) admitted: BTreeSet<ClusterName>,
+    /// The clusters whose works have no status yet.
+    pub(super) unreported: BTreeSet<ClusterName>,
+    /// Whether these three are up to date.
+    pub(super) is_sorted: bool,
+    /// The hash and the size of the last spec that was measured.
+    pub(super) footprint: Option<([u8; 32], Footprint)>,
+    /// Whether a set without works waits to learn how many clusters it has.
+    pub(super) holds_works: bool,
+    /// Why no cluster gets a set that has no works.
+    pub(super) refusal: Option<String>,
+    /// Why the waiting clusters of any other set do not get it.
+    pub(super) blocker: Option<Blocker>,
+}
+
+impl Room {
+    /// Returns the clusters that count as paused.
+    pub(super) fn held(&self) -> Option<&BTreeSet<ClusterName>> {
+        self.blocker.is_some().then_some(&self.waiting)
+    }
+}
+
 /// See the module documentation.
 #[derive(Debug, Clone)]
 pub struct Controller {
@@ -143,6 +175,7 @@ pub struct Controller {
     pub(super) record: Record,
     pub(super) revisions: Revisions,
     pub(super) works: Works,
+    pub(super) room: Room,
     pub(super) notices: Vec<Notice>,
 }
 
@@ -167,6 +200,7 @@ impl Controller {
             record: Record::default(),
             revisions: Revisions::default(),
             works: Works::default(),
+            room: Room::default(),
             notices: Vec::new(),
         }
     }
@@ -267,6 +301,7 @@ impl Controller {
             first_refused: first.map(|(key, text)| (key.cluster.to_string(), text.clone())),
             revision_error: self.revisions.error.clone().or(unread),
             revisions,
+            no_room: self.room.blocker.clone(),
         });
         self.set.status()
     }

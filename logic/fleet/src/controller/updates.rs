@@ -83,7 +83,7 @@ impl Controller {
             self.decide(around, &mut requests);
             self.plan_revisions(&mut requests);
         }
-        if self.is_deleting() || !self.record.holds_works {
+        if self.is_deleting() || !self.record.holds_works && !self.room.holds_works {
             self.plan_works(around, &mut requests);
         }
         let known = self.revisions.known.as_deref().unwrap_or_default();
@@ -98,6 +98,7 @@ impl Controller {
         let refused = unrendered.or_else(|| BlockerReason::WriteRefused.find_in(blockers));
         self.set.set_hub_state(HubState {
             first_refused: refused.map(|it| (it.name.clone(), it.message.clone())),
+            no_room: BlockerReason::NoRoom.find_in(blockers).cloned(),
             ..HubState::default()
         });
         self.set.take_actions(usize::MAX);
@@ -205,6 +206,7 @@ impl Controller {
         }
         let held = is_paused
             || self.set.barred().contains(&cluster)
+            || self.room.held().is_some_and(|it| it.contains(&cluster))
             || self.own_pause().clusters.contains(&cluster);
         self.set.set_cluster_pause(cluster, held);
     }

@@ -319,6 +319,8 @@ impl Controller {
         }
         if !is_same {
             self.check_bindings(Some(&cluster), around);
+        } else if self.room.unreported.contains(&cluster) {
+            self.check_room(Some(&cluster));
         }
     }
 }

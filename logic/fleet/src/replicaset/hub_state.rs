@@ -18,6 +18,8 @@ pub struct HubState {
     pub revision_error: Option<String>,
     /// Other errors in maintaining the revision history.
     pub revisions: Vec<String>,
+    /// The clusters for whose works the store has no room.
+    pub no_room: Option<Blocker>,
 }
 
 impl HubState {
@@ -43,6 +45,7 @@ impl HubState {
     /// Formats the errors, if any, for the status message.
     pub(super) fn text(&self, barred: impl Iterator<Item = String>) -> Option<String> {
         let mut all = Vec::from_iter(self.refusals());
+        all.extend(self.no_room.iter().map(|it| it.message.clone()));
         all.extend(self.revision_blocker().map(|it| it.message));
         all.extend(self.revisions.iter().cloned().chain(barred));
         (!all.is_empty()).then(|| all.join("; "))

@@ -17,6 +17,7 @@ mod config;
 mod defaults;
 mod delivery;
 mod dependencies;
+mod growth;
 mod history;
 mod hub_state;
 mod inputs;
@@ -36,6 +37,7 @@ pub(crate) use delivery::targets::Delivery;
 pub use dependencies::{
     Dependencies, MAX_DEPENDENCIES, Neighbour, Presence, Successor, find_cycle, qualified,
 };
+pub(crate) use growth::Lack;
 pub use history::concealed::{WrongSecret, conceal, reveal};
 pub use history::revisions::{
     DEFAULT_HISTORY_LIMIT, DesiredHistory, HistoryLimitError, Outcome, Revision, RevisionWrite,
@@ -79,6 +81,7 @@ pub use status::states::{ClusterState, SetState};
 pub use status::sums::{FeedbackSums, ResourceSum, ValueSum};
 pub use status::verdict::Verdict;
 pub use status::view::{ClusterView, Offer, ReleaseView, StageView, View, Wait};
+pub(crate) use status::wording::clusters;
 pub use takeover::{TAKE_OVER_OF_ANNOTATION, takeover_scope};
 pub use work_key::WorkKey;
 

@@ -173,7 +173,7 @@ impl PlacementContext<'_> {
             })
         };
         // Its work may have the template, with values that the cluster has lost.
-        if let Some(refusal) = self.refusal(cluster) {
+        if let Some(refusal) = self.refusal(cluster).or(self.lack_of_room(cluster, work)) {
             return unblocked(refusal);
         }
         let waiting = |reason, message: String| NodeState::new(State::Waiting, reason, message);
@@ -295,6 +295,14 @@ impl PlacementContext<'_> {
             },
         );
         refusal.map(|message| NodeState::new(State::Failed, reasons::WRITE_REFUSED, message))
+    }
+
+    /// Returns the verdict on a cluster for whose work the hub has no room. The hub names only the first.
+    fn lack_of_room(&self, cluster: &str, work: Option<&FetchedWork>) -> Option<NodeState> {
+        let blocker = BlockerReason::NoRoom.find_in(self.blockers)?;
+        let is_later = blocker.count > Some(1) && blocker.name.as_str() < cluster;
+        let is_meant = blocker.name == cluster || is_later && work.is_none();
+        is_meant.then(|| NodeState::new(State::Failed, reasons::NO_ROOM, &blocker.message))
     }
 
     /// Explains why the rollout has not reached the cluster.

@@ -12,6 +12,8 @@ pub const DELETING: &str = muster_api::constants::REASON_DELETING;
 pub const NOT_WRITTEN: &str = "NotWritten";
 /// No ManagedClusterSetBinding admits the set's namespace to the cluster.
 pub const NOT_BOUND: &str = "NotBound";
+/// The hub's store has no room for the work.
+pub const NO_ROOM: &str = "NoRoom";
 /// The hub's API server refused the work.
 pub const WRITE_REFUSED: &str = "WriteRefused";
 /// The set has a newer release than the cluster.

@@ -187,6 +187,8 @@ impl FetchedSet {
         // The hub treats a cluster without a binding as paused, so no other waits for it.
         let barred = BlockerReason::NotBound.find_in(&self.blockers);
         (all.paused).extend(barred.map(|it| ClusterName::from(&it.name)));
+        let no_room = BlockerReason::NoRoom.find_in(&self.blockers);
+        (all.paused).extend(no_room.map(|it| ClusterName::from(&it.name)));
         for (name, cluster) in &self.clusters {
             let agent = agent_verdict(cluster);
             let annotations = cluster.metadata.annotations.as_ref();

@@ -8,6 +8,7 @@ mod incidents;
 mod model;
 mod records;
 mod rehearsals;
+mod room;
 mod takeover;
 mod unusable;
 mod users;

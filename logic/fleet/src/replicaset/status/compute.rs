@@ -269,6 +269,7 @@ impl ReplicaSet {
         let all = [
             deletion.map(|it| Blocker::new(BlockerReason::DeletionWaiting, it)),
             unwritten.or_else(|| self.unrendered_blocker()),
+            hub.no_room.clone(),
             unbound,
             suspended,
             self.unknown.blocker(),

@@ -67,7 +67,7 @@ impl Progress {
             Self::Failed
         } else if verdict == Verdict::Ready {
             Self::Ready
-        } else if is_final {
+        } else if is_final || verdict == Verdict::Rolling && lacks_only_room(set) {
             Self::Failed
         } else {
             Self::UnderWay
@@ -119,6 +119,13 @@ pub fn blockers_of(set: &ManifestWorkReplicaSet) -> Vec<Blocker> {
         Some(Blocker::new(BlockerReason::InvalidPlacement, error).with_name(name))
     };
     (status.blockers.clone()).unwrap_or_else(|| Vec::from_iter(invalid_placement()))
+}
+
+/// Returns whether the release is complete, and the hub has no room for the clusters that lack it.
+fn lacks_only_room(set: &ManifestWorkReplicaSet) -> bool {
+    BlockerReason::NoRoom.find_in(&blockers_of(set)).is_some()
+        && Releases::read(set.metadata.annotations.as_ref())
+            .is_some_and(|it| it.current.state == State::Complete)
 }
 
 /// Returns whether a verdict is on the release that a set asks for. An abort, a retry and a restart

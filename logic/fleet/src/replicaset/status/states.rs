@@ -96,6 +96,7 @@ impl ReplicaSet {
             ClusterState::Unknown
         } else if matches!(status.phase, TimedOut | Failed | NotApplied)
             || refused.is_some_and(|it| it.0 == status.cluster)
+            || (self.hub_state.no_room.iter()).any(|it| it.name == status.cluster)
             || self.transit.returned.contains(status.cluster) && self.failure().is_none()
             || own.is_some_and(|it| it.degraded + it.failed > 0 || is_lost(it))
         {
