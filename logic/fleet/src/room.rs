@@ -1,14 +1,16 @@
 //! Estimates what the works of a set take in the store of an embedded hub.
+//!
+//! The sizes are rounded up from the works of podinfo, ingress-nginx, Argo CD and kube-prometheus.
 
 use crate::blueprint::Blueprint;
 use crate::replicaset::clusters;
 
 /// The metadata of a work with its managed fields, and its spec without the manifests.
-const WORK_BYTES: usize = 2_500;
+const WORK_BYTES: usize = 3_700;
 /// The conditions of a work, and the managed fields of its status.
-const STATUS_BYTES: usize = 1_500;
+const STATUS_BYTES: usize = 2_300;
 /// The status of one manifest, and its name in the outline of the spec.
-const MANIFEST_BYTES: usize = 900;
+const MANIFEST_BYTES: usize = 1_000;
 /// What the values of one cluster change in a shared spec.
 const EDIT_BYTES: usize = 256;
 /// The store keeps a smaller spec in each work.
