@@ -6,6 +6,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::schema;
 
+/// The most clusters that a blocker names beside the first. An entry has at most 110 bytes.
+pub const MAX_OTHERS: usize = 200;
+
+/// A further cluster that a blocker affects.
+#[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BlockedCluster {
+    /// Its name.
+    pub name: String,
+
+    /// When it began there, where the hub knows that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::date_time")]
+    pub since: Option<Time>,
+}
+
 /// Something that holds a set up.
 #[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -18,6 +33,11 @@ pub struct Blocker {
     /// The first cluster that it affects, or the placement that causes it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
+
+    /// The next clusters that it affects, up to 200.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "atomic"))]
+    pub others: Vec<BlockedCluster>,
 
     /// The number of clusters or works that it affects, where the hub counts them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -39,6 +59,7 @@ impl Blocker {
         Self {
             reason,
             name: String::new(),
+            others: Vec::new(),
             count: None,
             since: None,
             message: message.into(),
@@ -50,6 +71,33 @@ impl Blocker {
     pub fn with_name(mut self, name: &str) -> Self {
         name.clone_into(&mut self.name);
         self
+    }
+
+    /// Names the further clusters that fit, each with its start. Leaves out the first.
+    #[must_use]
+    pub fn with_others<'a>(
+        mut self,
+        clusters: impl Iterator<Item = (&'a str, Option<Time>)>,
+    ) -> Self {
+        let others = clusters.filter(|it| it.0 != self.name).take(MAX_OTHERS);
+        let others = others.map(|(name, since)| BlockedCluster {
+            name: name.to_owned(),
+            since,
+        });
+        self.others = others.collect();
+        self
+    }
+
+    /// Returns the clusters that it names, each with its start.
+    pub fn clusters(&self) -> impl Iterator<Item = (&str, Option<&Time>)> {
+        let others = self.others.iter();
+        let others = others.map(|it| (it.name.as_str(), it.since.as_ref()));
+        std::iter::once((self.name.as_str(), self.since.as_ref())).chain(others)
+    }
+
+    /// Returns whether it names this cluster.
+    pub fn names(&self, cluster: &str) -> bool {
+        self.clusters().any(|it| it.0 == cluster)
     }
 
     /// Counts the clusters or works.

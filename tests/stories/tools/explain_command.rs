@@ -246,6 +246,7 @@ async fn a_cluster_without_an_agent_holds_up_the_next(world: World) -> Result<()
 async fn a_work_that_the_hub_may_not_write_says_why(world: World) -> Result<()> {
     let fleet = Fleet::on(&world, "").await?;
     fleet.add_cluster("ghost", false).await?;
+    fleet.add_cluster("phantom", false).await?;
     fleet.create(&placement()).await?;
     fleet.create(&set(&json!([config_map("app")]))).await?;
     let said = fleet
@@ -259,6 +260,23 @@ async fn a_work_that_the_hub_may_not_write_says_why(world: World) -> Result<()> 
         said.contains("ManagedCluster ghost  failed, WriteRefused: "),
         "{said}"
     );
+    eventually(LIMIT, "both clusters to have failed", || async {
+        let said = fleet.explains(&["mwrs", "web"]).await?;
+        ensure!(
+            said.contains("ManagedCluster phantom  failed, WriteRefused: "),
+            "{said}"
+        );
+        let ended = fleet
+            .run(&["status", "--state=failed", "-o", "json"])
+            .await?;
+        let json: Value = serde_json::from_str(&ended.stdout)?;
+        ensure!(
+            json["sets"][0]["failed"] == 2 && json["clusters"][1]["name"] == "phantom",
+            "{json}"
+        );
+        Ok(())
+    })
+    .await?;
     fleet.muster.kill().await
 }
 

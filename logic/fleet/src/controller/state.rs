@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use muster_api::ClusterName;
-use muster_api::blockers::Blocker;
+use muster_api::blockers::{Blocker, MAX_OTHERS};
 use muster_api::constants::REVISION_HISTORY_LIMIT_ANNOTATION;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_apimachinery::interner::Interner;
@@ -295,10 +295,18 @@ impl Controller {
         let unrecorded = self.record.error.iter();
         revisions.extend(unrecorded.map(|it| format!("the release cannot be recorded: {it}")));
         let unread = self.shelf.other_error(self.spec_id()).map(str::to_owned);
+        let mut refused_clusters = BTreeSet::new();
+        for key in self.works.failed.keys() {
+            if refused_clusters.len() > MAX_OTHERS {
+                break;
+            }
+            refused_clusters.insert(key.cluster.to_string());
+        }
         self.set.set_hub_state(HubState {
             deleting: self.is_deleting(),
             refused: self.works.failed.len(),
             first_refused: first.map(|(key, text)| (key.cluster.to_string(), text.clone())),
+            refused_clusters,
             revision_error: self.revisions.error.clone().or(unread),
             revisions,
             no_room: self.room.blocker.clone(),

@@ -97,7 +97,9 @@ impl Controller {
         let unrendered = BlockerReason::NotRendered.find_in(blockers);
         let refused = unrendered.or_else(|| BlockerReason::WriteRefused.find_in(blockers));
         self.set.set_hub_state(HubState {
-            first_refused: refused.map(|it| (it.name.clone(), it.message.clone())),
+            refused_clusters: (refused.into_iter().flat_map(Blocker::clusters))
+                .map(|it| it.0.to_owned())
+                .collect(),
             no_room: BlockerReason::NoRoom.find_in(blockers).cloned(),
             ..HubState::default()
         });

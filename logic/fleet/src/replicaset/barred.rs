@@ -76,7 +76,9 @@ impl ReplicaSet {
                 self.namespace
             );
             let count = self.barred.len() - self.suspended.len();
+            let all = self.barred.difference(&self.suspended);
             blocker(BlockerReason::NotBound, first, count, &why)
+                .with_others(all.map(|it| (&**it, None)))
         });
         let suspended = self.suspended.first().map(|first| {
             let why = "spec.hubAcceptsClient is false";

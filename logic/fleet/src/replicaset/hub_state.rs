@@ -1,5 +1,7 @@
 //! Status inputs that come from the hub itself rather than from placements or works.
 
+use std::collections::BTreeSet;
+
 use muster_api::blockers::{Blocker, BlockerReason};
 
 use super::status::phrases::REVISIONS_NOT_KEPT;
@@ -14,6 +16,8 @@ pub struct HubState {
     pub refused: usize,
     /// Cluster and error message of the first refused work.
     pub first_refused: Option<(String, String)>,
+    /// The clusters of the refused works, as many as a blocker can name.
+    pub refused_clusters: BTreeSet<String>,
     /// Why revisions cannot be stored.
     pub revision_error: Option<String>,
     /// Other errors in maintaining the revision history.

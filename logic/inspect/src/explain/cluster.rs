@@ -182,13 +182,16 @@ impl PlacementContext<'_> {
             .find_in(self.blockers)
             .filter(|_| !self.deleting);
         let is_settled = current && self.selected.contains(cluster);
-        if !is_settled && barred.is_some_and(|it| it.name == cluster) {
+        if !is_settled && barred.is_some_and(|it| it.names(cluster)) {
             let message = "it gets no updates, because no ManagedClusterSetBinding admits the \
                            set's namespace";
             return unblocked(waiting(reasons::NOT_BOUND, message.to_owned()));
         }
-        // The hub names only the first barred cluster. A later cluster whose work is not written may be barred too.
-        let barred = barred.filter(|it| it.count > Some(1) && it.name.as_str() < cluster);
+        // The hub names only so many barred clusters. A later cluster whose work is not written may be barred too.
+        let barred = barred.filter(|it| {
+            let last = it.others.last().map_or(&it.name, |other| &other.name);
+            it.count > u32::try_from(it.others.len() + 1).ok() && last.as_str() < cluster
+        });
         let unwritten = |reason, message: &str| {
             unblocked(match barred {
                 Some(barred) => {
@@ -282,19 +285,22 @@ impl PlacementContext<'_> {
 
     /// Returns the verdict on a cluster whose work the hub could not write.
     fn refusal(&self, cluster: &str) -> Option<NodeState> {
-        let mut own = self.blockers.iter().filter(|it| it.name == cluster);
-        let refusal = own.find_map(
-            |Blocker {
-                 reason, message, ..
-             }| match reason {
-                BlockerReason::NotRendered => Some(format!("its work was not written: {message}")),
-                BlockerReason::WriteRefused => {
-                    Some(format!("the hub API rejected its work: {message}"))
-                }
-                _ => None,
-            },
-        );
-        refusal.map(|message| NodeState::new(State::Failed, reasons::WRITE_REFUSED, message))
+        let unwritten = [BlockerReason::NotRendered, BlockerReason::WriteRefused];
+        let mut all = self.blockers.iter();
+        let own = all.find(|it| unwritten.contains(&it.reason) && it.names(cluster))?;
+        let (first, error) = (&own.name, &own.message);
+        let message = if first != cluster {
+            format!("its work was not written, nor was that of {first}: {error}")
+        } else if own.reason == BlockerReason::NotRendered {
+            format!("its work was not written: {error}")
+        } else {
+            format!("the hub API rejected its work: {error}")
+        };
+        Some(NodeState::new(
+            State::Failed,
+            reasons::WRITE_REFUSED,
+            message,
+        ))
     }
 
     /// Returns the verdict on a cluster for whose work the hub has no room. The hub names only the first.
@@ -358,8 +364,9 @@ fn offline_verdict(
     if let Some(offline) = managed.map(agent_verdict).filter(|agent| !agent.is_ok()) {
         return Some(offline);
     }
-    let offline = BlockerReason::AgentOffline.find_in(blockers);
-    let since = offline.filter(|it| it.name == cluster)?.since.as_ref()?.0;
+    let offline = BlockerReason::AgentOffline.find_in(blockers)?;
+    let (_, since) = offline.clusters().find(|it| it.0 == cluster)?;
+    let since = since?.0;
     let message = "its agent is offline";
     Some(NodeState::new(State::Unknown, reasons::AGENT_AWAY, message).since(since))
 }

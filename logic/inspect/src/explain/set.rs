@@ -186,9 +186,9 @@ impl FetchedSet {
         let mut all = Absences::default();
         // The hub treats a cluster without a binding as paused, so no other waits for it.
         let barred = BlockerReason::NotBound.find_in(&self.blockers);
-        (all.paused).extend(barred.map(|it| ClusterName::from(&it.name)));
         let no_room = BlockerReason::NoRoom.find_in(&self.blockers);
-        (all.paused).extend(no_room.map(|it| ClusterName::from(&it.name)));
+        let barred = barred.into_iter().chain(no_room).flat_map(Blocker::clusters);
+        (all.paused).extend(barred.map(|it| ClusterName::from(it.0)));
         for (name, cluster) in &self.clusters {
             let agent = agent_verdict(cluster);
             let annotations = cluster.metadata.annotations.as_ref();
@@ -201,10 +201,10 @@ impl FetchedSet {
             (all.paused).extend(is_paused(annotations).then(|| name.into()));
         }
         // A bus misses an agent before its heartbeats do, or although they go on.
-        if let Some(away) = BlockerReason::AgentOffline.find_in(&self.blockers) {
-            let since = away.since.as_ref().map_or(self.now, |it| it.0);
-            let cluster = ClusterName::from(&away.name);
-            all.offline.entry(cluster).or_insert(since);
+        let away = BlockerReason::AgentOffline.find_in(&self.blockers);
+        for (name, since) in away.into_iter().flat_map(Blocker::clusters) {
+            let since = since.map_or(self.now, |it| it.0);
+            all.offline.entry(ClusterName::from(name)).or_insert(since);
         }
         all
     }

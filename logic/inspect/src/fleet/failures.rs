@@ -32,7 +32,7 @@ impl Failures {
 impl SetLine {
     /// Returns whether the report needs the [`Failures`] of the set.
     pub fn needs_view(&self) -> bool {
-        self.progress != Progress::Ready
+        self.progress != Progress::Ready || self.has_unwritten
     }
 }
 

@@ -143,7 +143,9 @@ pub struct SetLine {
     /// Its placements, if a cluster of theirs has no work.
     unserved: Vec<String>,
     /// A bus misses an agent before its heartbeats do, or although they go on.
-    offline: Option<Blocker>,
+    offline: BTreeMap<String, Option<Timestamp>>,
+    /// Whether the hub cannot write some of its works.
+    has_unwritten: bool,
 }
 
 /// The clusters that one decision of a placement selects.
@@ -200,8 +202,13 @@ impl SetLine {
     pub fn read(set: &ManifestWorkReplicaSet) -> Self {
         let status = set.status.clone().unwrap_or_default();
         let blockers = status.blockers.as_deref().unwrap_or_default();
+        let offline = BlockerReason::AgentOffline.find_in(blockers);
+        let unwritten = [BlockerReason::NotRendered, BlockerReason::WriteRefused];
         Self {
-            offline: BlockerReason::AgentOffline.find_in(blockers).cloned(),
+            offline: (offline.into_iter().flat_map(Blocker::clusters))
+                .map(|(name, since)| (name.to_owned(), since.map(|it| it.0)))
+                .collect(),
+            has_unwritten: blockers.iter().any(|it| unwritten.contains(&it.reason)),
             progress: Progress::from_set(set),
             is_removal_pending: pending_removal(&status).is_some(),
             phase: (status.phase.clone()).or_else(|| replicaset::Verdict::read(&status)?.phase()),
@@ -228,10 +235,9 @@ impl SetLine {
     /// in its work, if it has a work.
     fn compare(&self, (namespace, name): &Id, release: Option<u32>, row: &mut ClusterRow) {
         let name = format!("{namespace}/{name}");
-        if let Some(away) = self.offline.as_ref().filter(|it| it.name == row.name)
+        if let Some(&since) = self.offline.get(&row.name)
             && row.state < ClusterState::Unknown
         {
-            let since = away.since.as_ref().map(|it| it.0);
             row.take(ClusterState::Unknown, since, || {
                 "its agent is offline".to_owned()
             });

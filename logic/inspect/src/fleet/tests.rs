@@ -330,7 +330,7 @@ fn an_offline_cluster_is_unknown_although_its_last_report_on_a_set_is_a_failure(
 #[test]
 fn a_cluster_that_only_a_set_knows_to_be_offline_is_unknown() {
     let set = json!({"metadata": {}, "spec": {}, "status": {"blockers": [
-        {"reason": "AgentOffline", "name": "c1", "since": HELD}]}});
+        {"reason": "AgentOffline", "name": "c0", "others": [{"name": "c1", "since": HELD}]}]}});
     let web = SetLine::read(&serde_json::from_value(set).unwrap());
     let mut row = ClusterRow::new("c1", None);
     web.compare(&Id::default(), Some(1), &mut row);

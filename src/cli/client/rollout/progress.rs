@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use kube::ResourceExt;
 use kube::runtime::{WatchStreamExt, watcher};
+use muster_api::blockers::Blocker;
 use muster_api::replicaset::{
     ManifestWorkReplicaSetSummary, PlacementSummary, ReleaseCount, RolloutStatus, WaitsFor,
 };
@@ -198,6 +199,8 @@ struct Document<'a> {
     waits_for: Option<&'a WaitsFor>,
     /// Why the release has failed. A timeout of the command leaves this null.
     failure: Option<Failure>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    blockers: Option<&'a [Blocker]>,
     summary: ManifestWorkReplicaSetSummary,
     placements: &'a [PlacementSummary],
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -305,6 +308,7 @@ fn document(
         waits_for: status.waits_for.as_ref(),
         failure: Failure::read(meta.annotations.as_ref())
             .filter(|_| Verdict::read(&status).is_some_and(Verdict::has_release_failed)),
+        blockers: status.blockers.as_deref().filter(|it| !it.is_empty()),
         summary: status.summary,
         placements: &status.placements_summary,
         rollout: status.rollout.as_ref(),

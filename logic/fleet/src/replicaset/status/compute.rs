@@ -1,11 +1,12 @@
 //! Computes the status of a replica set.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use muster_api::blockers::{Blocker, BlockerReason};
+use muster_api::blockers::{Blocker, BlockerReason, MAX_OTHERS};
 use muster_api::constants as names;
 use muster_api::set_options::OfflinePolicy;
 
@@ -268,7 +269,7 @@ impl ReplicaSet {
         let [unbound, suspended] = self.barred_blockers();
         let all = [
             deletion.map(|it| Blocker::new(BlockerReason::DeletionWaiting, it)),
-            unwritten.or_else(|| self.unrendered_blocker()),
+            (unwritten.or_else(|| self.unrendered_blocker())).map(|it| self.with_unwritten(it)),
             hub.no_room.clone(),
             unbound,
             suspended,
@@ -278,6 +279,16 @@ impl ReplicaSet {
             self.extension_blocker(),
         ];
         all.into_iter().flatten().collect()
+    }
+
+    /// Names the other clusters whose works are not written, for either reason.
+    fn with_unwritten(&self, blocker: Blocker) -> Blocker {
+        let refused = self.hub_state.refused_clusters.iter();
+        let mut all: BTreeSet<&str> = refused.map(String::as_str).collect();
+        if !matches!(self.course(), Course::Back { .. }) {
+            all.extend(self.unrendered.keys().take(MAX_OTHERS + 1).map(|it| &**it));
+        }
+        blocker.with_others(all.into_iter().map(|it| (it, None)))
     }
 
     /// After a release has failed, the hub no longer tries to write the works that it could not render.

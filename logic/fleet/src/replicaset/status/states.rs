@@ -91,12 +91,11 @@ impl ReplicaSet {
         let own = status.work.map(|it| Counts::from_work(it, true));
         // An object that a release has just added is missing for a moment.
         let is_lost = |it: Counts| it.unavailable > 0 && !self.policy.is(State::Rolling);
-        let refused = self.hub_state.first_refused.as_ref();
         if self.offline.contains_key(status.cluster) {
             ClusterState::Unknown
         } else if matches!(status.phase, TimedOut | Failed | NotApplied)
-            || refused.is_some_and(|it| it.0 == status.cluster)
-            || (self.hub_state.no_room.iter()).any(|it| it.name == status.cluster)
+            || self.hub_state.refused_clusters.contains(status.cluster)
+            || (self.hub_state.no_room.iter().flat_map(Blocker::clusters)).any(|it| it.0 == status.cluster)
             || self.transit.returned.contains(status.cluster) && self.failure().is_none()
             || own.is_some_and(|it| it.degraded + it.failed > 0 || is_lost(it))
         {

@@ -59,6 +59,12 @@ impl Unknown {
         );
         let mut blocker = Blocker::new(BlockerReason::AgentOffline, message);
         blocker.since = Some(Time(*since));
-        Some(blocker.with_name(cluster).with_count(number))
+        let all = (self.clusters.keys()).map(|(since, name)| (&**name, Some(Time(*since))));
+        Some(
+            blocker
+                .with_name(cluster)
+                .with_others(all)
+                .with_count(number),
+        )
     }
 }

@@ -273,6 +273,30 @@ fn a_deselected_offline_cluster_does_not_affect_readiness() {
 }
 
 #[test]
+fn the_blockers_and_the_view_name_every_refused_or_offline_cluster() {
+    let mut set = set(&["c1", "c2", "c3", "c4"], &RolloutPlan::default());
+    set.set_work(key("c1"), work(NEW, "AV"));
+    set.set_work(key("c2"), work(NEW, "AV"));
+    let offline = ["c1", "c2"].map(|it| (it.into(), Timestamp::UNIX_EPOCH));
+    set.set_offline(Arc::new(offline.into_iter().collect()));
+    set.set_hub_state(HubState {
+        refused: 2,
+        first_refused: Some(("c3".to_owned(), "no way".to_owned())),
+        refused_clusters: ["c3", "c4"].map(str::to_owned).into(),
+        ..HubState::default()
+    });
+    let blockers = json!(set.status().blockers);
+    assert_eq!(blockers[0]["others"], json!([{"name": "c4"}]));
+    assert_eq!(
+        blockers[1]["others"],
+        json!([{"name": "c2", "since": "1970-01-01T00:00:00Z"}])
+    );
+    let views = set.cluster_views(&Holds::default());
+    let failed = views.iter().filter(|it| it.state == ClusterState::Failed);
+    assert_eq!(failed.count(), 2);
+}
+
+#[test]
 fn refused_writes_appear_in_the_conditions() {
     let mut set = set(&["c1", "c2"], &RolloutPlan::default());
     set.set_work(key("c1"), work(NEW, "AV"));

@@ -367,6 +367,23 @@ fn a_cluster_that_only_the_set_knows_to_be_offline_is_unknown() {
 }
 
 #[test]
+fn every_cluster_that_a_blocker_names_has_its_state() {
+    for (reason, state, cause) in [
+        ("AgentOffline", ClusterState::Unknown, "AgentAway"),
+        ("WriteRefused", ClusterState::Failed, "WriteRefused"),
+        ("NotRendered", ClusterState::Failed, "WriteRefused"),
+    ] {
+        let blocker = json!({"reason": reason, "name": "c1", "since": SINCE,
+            "others": [{"name": "c2", "since": SINCE}]});
+        let mut fleet = Fleet::new(&["c1", "c2", "c3"], "").blocked(&blocker);
+        fleet.works = ["c1", "c2", "c3"].map(|it| work(it, &healthy())).into();
+        let c2 = cluster(&fleet, "c2");
+        assert_eq!((c2.cluster_state, &*c2.reason), (Some(state), cause));
+        assert_eq!(cluster(&fleet, "c3").state, State::Ok);
+    }
+}
+
+#[test]
 fn a_cluster_that_cannot_be_rendered_has_failed_although_its_work_is_healthy() {
     let unrendered = json!({"reason": "NotRendered", "name": "c1", "message": "no such label"});
     let fleet = Fleet::new(&["c1"], "").with_work(work("c1", &healthy()));
