@@ -235,11 +235,18 @@ async fn documents(status: Status<'_>, site: &Site, terminal: &Terminal) -> Resu
     Ok(history)
 }
 
-/// The row of a paused or frozen set in `muster status` has the time of the dashboard.
+/// The row of a paused, frozen or rolled back set in `muster status` has the time of the dashboard.
 async fn start_of_hold(row: &Value, site: &Site) -> Result<()> {
     let overview: Value = serde_json::from_str(&site.hub()?.get("/dashboard/overview").await?.1)?;
     let view = &overview["actors"]["ReplicaSetAggregator"][0]["state"]["view"];
-    let is_held = view["state"] == "paused" || view["state"] == "frozen";
+    let states = [
+        "paused",
+        "frozen",
+        "rolling-back",
+        "rolled-back",
+        "rollback-incomplete",
+    ];
+    let is_held = states.iter().any(|it| view["state"] == *it);
     ensure!(
         !is_held || row["since"] == view["since"],
         "muster status has {row}, and the dashboard {view}"

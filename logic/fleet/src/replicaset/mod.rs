@@ -72,8 +72,8 @@ pub(crate) use status::phrases::OFFLINE_SINCE;
 pub use status::problems::{MAX_PROBLEM_BYTES, ProblemKind, WorkProblem};
 pub use status::progress::blockers_of;
 pub use status::progress::{
-    Progress, deferred_clusters, is_stopped, is_under_way, pending_removal, progress_line,
-    progress_text,
+    Progress, deferred_clusters, failure_of, is_stopped, is_under_way, pending_removal,
+    progress_line, progress_text,
 };
 pub use status::running::what_runs;
 pub use status::set_health::{STALLED_AFTER, SetHealth};

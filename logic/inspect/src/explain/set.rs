@@ -442,7 +442,11 @@ fn held_back(set: &ManifestWorkReplicaSet, blockers: &[Blocker]) -> Option<NodeS
         names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING,
     )?;
     let verdict = replicaset::Verdict::read(status)?;
-    if verdict.has_release_failed() || verdict == replicaset::Verdict::Invalid {
+    if verdict.has_release_failed() {
+        let since = replicaset::failure_of(set).map(|it| it.time);
+        return Some(NodeState::from_condition(State::Failed, progressing).since(since));
+    }
+    if verdict == replicaset::Verdict::Invalid {
         // A set that was ready was not progressing either, so that condition keeps its time.
         let kind = names::MANIFEST_WORK_REPLICA_SET_CONDITION_READY;
         let ready = conditions::find(&status.conditions, kind)?;

@@ -220,7 +220,8 @@ impl SetLine {
             freeze: Freeze::read(set.metadata.annotations.as_ref()).describe(Timestamp::now()),
             pause: Pause::with_freeze(set.metadata.annotations.as_ref()),
             holds: Holds::read(set.metadata.annotations.as_ref()),
-            since: held_since(set.metadata.annotations.as_ref(), &status),
+            since: (replicaset::failure_of(set).map(|it| it.time))
+                .or_else(|| held_since(set.metadata.annotations.as_ref(), &status)),
             record: Releases::read(set.metadata.annotations.as_ref()).map(Box::new),
             releases: status.releases,
             waits_for: status.waits_for,
@@ -374,7 +375,7 @@ pub struct SetRow {
     /// What keeps the rollout from going on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<WaitsFor>,
-    /// Since when a removal, an approval, a freeze, a pause or the lack of clusters holds it up.
+    /// Since when a failed release, a removal, an approval, a freeze, a pause or the lack of clusters holds it up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
 }

@@ -20,7 +20,7 @@ use muster_ctl::revisions::readable_history;
 use muster_ctl::table::table;
 use muster_ctl::target::Target;
 use muster_fleet::release::{Failure, Releases};
-use muster_fleet::replicaset::{Progress, Verdict, progress_line};
+use muster_fleet::replicaset::{Progress, failure_of, progress_line};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -306,8 +306,7 @@ fn document(
         release: Releases::read(meta.annotations.as_ref()).map(|it| it.current.number),
         releases: &status.releases,
         waits_for: status.waits_for.as_ref(),
-        failure: Failure::read(meta.annotations.as_ref())
-            .filter(|_| Verdict::read(&status).is_some_and(Verdict::has_release_failed)),
+        failure: failure_of(set),
         blockers: status.blockers.as_deref().filter(|it| !it.is_empty()),
         summary: status.summary,
         placements: &status.placements_summary,

@@ -106,6 +106,12 @@ impl Progress {
     }
 }
 
+/// Returns why and when the release of a set has failed, if its status says that it has.
+pub fn failure_of(set: &ManifestWorkReplicaSet) -> Option<Failure> {
+    let verdict = Verdict::read(set.status.as_ref()?)?;
+    Failure::read(set.metadata.annotations.as_ref()).filter(|_| verdict.has_release_failed())
+}
+
 /// Returns the blockers of a set. OCM's CRD prunes the field, and leaves only the condition of an
 /// invalid placement.
 pub fn blockers_of(set: &ManifestWorkReplicaSet) -> Vec<Blocker> {

@@ -172,6 +172,17 @@ fn a_refused_spec_has_failed_since_the_set_was_last_ready_or_progressing() {
 }
 
 #[test]
+fn a_rollback_counts_from_the_failure_of_its_release() {
+    let time = "2026-01-01T23:58:00Z";
+    let mut fleet = Fleet::new(&["c1"], "").with_work(outdated("c1"));
+    let failure = json!({"template": "0", "reason": "it crashes", "time": time});
+    fleet.set["metadata"]["annotations"]["muster.dev/failed"] = json!(failure.to_string());
+    let all = ["Ready", "Progressing"].map(|it| condition(it, "False", 1, "RolledBack", ""));
+    fleet.set["status"]["conditions"] = json!(all);
+    assert_eq!(fleet.explain().since, time.parse().ok());
+}
+
+#[test]
 fn an_invalid_strategy_or_group_is_reported_on_its_placement() {
     let invalid = json!({"type": "Progressive", "progressive": {"maxConcurrency": "many"}});
     let fleet = Fleet::new(&["c1"], "").strategy(invalid);
