@@ -9,6 +9,7 @@ use futures::{Stream, StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
 use super::call::Call;
+use super::excerpt::Excerpt;
 use super::table::Table;
 use crate::model::api_error::{ApiError, ApiResult};
 use crate::model::budget::Budget;
@@ -121,8 +122,15 @@ pub(super) async fn body(call: &Arc<Call>, page: Page, mut metadata: Value) -> A
             let mut head = list.to_string();
             head.pop();
             let (mut separator, call): (&[u8], _) = (b"", call.clone());
+            let excerpt = Excerpt::of(&call);
             let items = page.chunks(budget, move |object, out| {
                 out.extend(std::mem::replace(&mut separator, b","));
+                let short =
+                    excerpt.and_then(|it| it.json(&call.def.kind, &call.api_version, object));
+                if let Some(short) = short {
+                    out.extend(short);
+                    return;
+                }
                 match call.packed("", object, None) {
                     Some(line) => out.extend([b'\n'].into_iter().chain(line)),
                     None => item(object, out),

@@ -14,6 +14,7 @@ pub(crate) mod crd_lifecycle;
 mod decode;
 pub(crate) mod delete;
 mod escalation;
+mod excerpt;
 pub(crate) mod field_manager;
 mod graceful_deletion;
 pub(crate) mod internal;
