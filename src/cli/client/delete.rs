@@ -18,6 +18,7 @@ use muster_ctl::output::print_line;
 use muster_ctl::target::CONCURRENT_WRITES;
 use muster_ctl::target::Target;
 use muster_ctl::value_parsers::duration;
+use muster_ctl::works::Detail;
 use muster_ctl::{fetch, print, process};
 use muster_fleet::replicaset::{Progress, depends_on, find_cycle, qualified};
 use muster_kubeclient::list_each;
@@ -178,7 +179,9 @@ impl Deletion {
         missing: CommandError,
     ) -> Result<(), CommandError> {
         let mut works = Vec::new();
-        let listed = target.works(|work| works.push(work.metadata)).await;
+        let listed = target
+            .works(Detail::Conditions, |work| works.push(work.metadata))
+            .await;
         works.retain(|it| it.deletion_timestamp.is_some());
         if listed.is_err() || works.is_empty() {
             return Err(missing);
@@ -406,7 +409,7 @@ async fn remains(target: &Target, uid: Option<&str>) -> Result<Option<Pending>, 
         }
         clusters.insert(cluster);
     };
-    match target.works(each).await {
+    match target.works(Detail::Conditions, each).await {
         // A team may not read the works of its clusters.
         Err(error) if error.is_forbidden() => {}
         listed => listed?,

@@ -11,7 +11,6 @@ use muster_apimachinery::age::age;
 use muster_contract::query::carrier::OTHER_WORKS;
 use muster_contract::secrets::mask;
 use muster_inspect::fleet::WorkLine;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::completion;
@@ -22,6 +21,7 @@ use muster_ctl::error::{CommandError, failed_to, finish};
 use muster_ctl::names::{cluster_name, work_name};
 use muster_ctl::output::{Output, document, print_line};
 use muster_ctl::table::{one_line, table};
+use muster_ctl::works::{self, Detail};
 use muster_ctl::{print, process};
 
 const HEADER: [&str; 8] = [
@@ -95,12 +95,14 @@ impl WorksArgs {
                 None => Api::all_with(client.clone(), &resource),
             };
             let types = TypeMeta::resource::<RawManifestWork>();
+            let mut items = Vec::new();
             let complete = |mut work: DynamicObject| {
                 work.types = Some(types.clone());
                 work.metadata.managed_fields = None;
-                work
+                items.push(work);
             };
-            let items = self.list(&client, api, complete).await?;
+            let listed = list_each(&api, &self.params(), complete).await;
+            self.check(&client, listed, items.is_empty()).await?;
             let mut list = json!({"apiVersion": "v1", "kind": "List", "items": items});
             if !self.show_secrets && mask(&mut list) {
                 print::note("the values of Secrets are hidden; --show-secrets prints them");
@@ -108,13 +110,10 @@ impl WorksArgs {
             return print_line(document(&list, "the works", output)?);
         }
         let columns = HEADER.len() - usize::from(self.output.is_none());
-        let api = match &self.cluster {
-            Some(cluster) => Api::namespaced(client.clone(), cluster),
-            None => Api::all(client.clone()),
-        };
-        let rows = self
-            .list(&client, api, |work| row(&work)[..columns].to_vec())
-            .await?;
+        let (params, cluster, mut rows) = (self.params(), self.cluster.as_deref(), Vec::new());
+        let each = |work| rows.push(row(&work)[..columns].to_vec());
+        let listed = works::list(&client, cluster, &params, Detail::Conditions, each).await;
+        self.check(&client, listed, rows.is_empty()).await?;
         if rows.is_empty() {
             print::note("no works found");
             return Ok(());
@@ -122,17 +121,8 @@ impl WorksArgs {
         print_line(table(&HEADER[..columns], rows))
     }
 
-    /// Fails if a work or cluster that was asked for by name does not exist.
-    async fn list<K, T>(
-        &self,
-        client: &Client,
-        api: Api<K>,
-        reduce: impl Fn(K) -> T,
-    ) -> Result<Vec<T>, CommandError>
-    where
-        K: Clone + DeserializeOwned + std::fmt::Debug,
-    {
-        let params = ListParams {
+    fn params(&self) -> ListParams {
+        ListParams {
             field_selector: self
                 .name
                 .as_ref()
@@ -144,11 +134,18 @@ impl WorksArgs {
                     .fold(OTHER_WORKS.to_owned(), |all, it| format!("{all},{it}")),
             ),
             ..ListParams::default()
-        };
-        let mut items = Vec::new();
-        let listed = list_each(&api, &params, |work| items.push(reduce(work))).await;
+        }
+    }
+
+    /// Fails if the list has, or if a work or cluster that was asked for by name does not exist.
+    async fn check(
+        &self,
+        client: &Client,
+        listed: kube::Result<()>,
+        is_empty: bool,
+    ) -> Result<(), CommandError> {
         listed.map_err(failed_to("list ManifestWorks"))?;
-        if items.is_empty() {
+        if is_empty {
             if let Some(cluster) = &self.cluster
                 && missing_namespace_error(client, cluster).await.is_some()
             {
@@ -158,7 +155,7 @@ impl WorksArgs {
                 return Err(CommandError::NotFound(format!("work {name}")));
             }
         }
-        Ok(items)
+        Ok(())
     }
 }
 

@@ -11,6 +11,7 @@ use muster_ctl::error::{CommandError, finish};
 use muster_ctl::output::print_line;
 use muster_ctl::target::Target;
 use muster_ctl::value_parsers::duration;
+use muster_ctl::works::Detail;
 use muster_ctl::{fetch, print, process};
 use muster_work::health::pods::NO_RESTARTS;
 use muster_work::plan::departure::BORROWED_ANNOTATION;
@@ -203,7 +204,7 @@ async fn running_image(target: &Target) -> Result<String, CommandError> {
             );
         }
     };
-    target.works(visit).await?;
+    target.works(Detail::Status, visit).await?;
     match (images.pop_first(), images.pop_first()) {
         (Some((image, _)), None) => Ok(image),
         (Some((first, here)), Some((second, there))) => Err(target.refused(format_args!(

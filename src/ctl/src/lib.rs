@@ -25,3 +25,4 @@ pub mod table;
 pub mod target;
 pub mod terminal;
 pub mod value_parsers;
+pub mod works;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use k8s_openapi::NamespaceResourceScope;
-use kube::api::Api;
+use kube::api::{Api, ListParams};
 use kube::{Client, Resource, ResourceExt};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
@@ -16,6 +16,7 @@ use crate::access::{Access, is_missing};
 use crate::error::CommandError;
 use crate::fetch;
 use crate::relay::Relay;
+use crate::works::{self, Detail};
 
 /// The most requests in flight when a command writes to every cluster of a set.
 pub const CONCURRENT_WRITES: usize = 16;
@@ -66,9 +67,15 @@ impl Target {
     }
 
     /// Calls `each` with the works of the set.
-    pub async fn works(&self, each: impl FnMut(RawManifestWork)) -> Result<(), CommandError> {
+    pub async fn works(
+        &self,
+        detail: Detail,
+        each: impl FnMut(RawManifestWork),
+    ) -> Result<(), CommandError> {
         let Access { client, namespace } = &self.access;
-        Ok(fetch::works(client, namespace, &self.name, each).await?)
+        let params = ListParams::default().labels(&fetch::works_selector(namespace, &self.name));
+        let listed = works::list(client, None, &params, detail, each).await;
+        Ok(listed.map_err(fetch::unread_works(namespace, &self.name))?)
     }
 
     /// Returns whether a restore holds one of the set's clusters, which then has other values than the hub.
@@ -80,7 +87,7 @@ impl Target {
                 let conditions = FetchedWork::read(work).status.conditions;
                 is_held |= WorkConditions::read(&conditions).is_held;
             };
-            if self.works(each).await.is_err() {
+            if self.works(Detail::Conditions, each).await.is_err() {
                 // A member of a team may read no works.
                 let outdated = set.annotations().get(OUTDATED_ANNOTATION);
                 return outdated.and_then(|it| it.parse().ok()) == set.metadata.generation;

@@ -5,8 +5,9 @@ use std::collections::HashMap;
 use axum::extract::State;
 use axum::http::Uri;
 use muster_ctl::fetch;
+use muster_ctl::works::Detail;
 use muster_fleet::replicaset::ClusterState;
-use muster_inspect::explain::{Node, explain_set};
+use muster_inspect::explain::{FetchedSet, Node, explain_set};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -40,18 +41,30 @@ pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) 
     let overview = feed.current().await;
     offload(&TURNS, async move || {
         let (namespace, name) = set_name(asked.get("set"))?;
-        let (fetched, notes) = fetch::set(&hub, read_set(&hub, namespace, name).await?).await?;
-        let mut tree = explain_set(&fetched);
+        let set = read_set(&hub, namespace, name).await?;
+        let detail = Detail::for_tree(&set);
+        let (mut fetched, notes) = fetch::set(&hub, set, detail).await?;
         let overview: Value = overview.parse().unwrap_or_default();
-        take_states(&mut tree, set_in(&overview, asked.get("set")));
-        let matched = tree.narrow(MAX_CLUSTERS, |cluster| {
-            let known = fetched.clusters.get(&cluster.name);
-            let labels = known.and_then(|it| it.metadata.labels.as_ref());
-            let state = cluster.cluster_state.unwrap_or_default().to_string();
-            ["", &cluster.name].contains(&asked.get("cluster"))
-                && ["", &state].contains(&asked.get("state"))
-                && selector.matches_with(|key| Some(&**labels?.get(key)?))
-        });
+        let narrowed = |fetched: &FetchedSet| {
+            let mut tree = explain_set(fetched);
+            take_states(&mut tree, set_in(&overview, asked.get("set")));
+            let matched = tree.narrow(MAX_CLUSTERS, |cluster| {
+                let known = fetched.clusters.get(&cluster.name);
+                let labels = known.and_then(|it| it.metadata.labels.as_ref());
+                let state = cluster.cluster_state.unwrap_or_default().to_string();
+                ["", &cluster.name].contains(&asked.get("cluster"))
+                    && ["", &state].contains(&asked.get("state"))
+                    && selector.matches_with(|key| Some(&**labels?.get(key)?))
+            });
+            (tree, matched)
+        };
+        let (mut tree, mut matched) = narrowed(&fetched);
+        if detail == Detail::Conditions {
+            let shown = tree.children.iter().flat_map(|it| &it.children);
+            let shown = shown.map(|it| it.name.clone()).collect();
+            fetch::add_objects(&hub, &mut fetched, shown).await?;
+            (tree, matched) = narrowed(&fetched);
+        }
         Ok(json!({"tree": tree, "matched": matched, "notes": notes}))
     })
     .await

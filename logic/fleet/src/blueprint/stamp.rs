@@ -34,6 +34,11 @@ impl Stamp {
         valid.map_or((spec, 0), |stamp| (stamp.revision, stamp.inputs))
     }
 
+    /// Returns the revision of a rendered work whose spec nobody else has written.
+    pub fn revision(annotations: Option<&BTreeMap<String, String>>) -> Option<[u8; 32]> {
+        Self::parse(annotations?.get(RENDERED_ANNOTATION)?).map(|it| it.revision)
+    }
+
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('.');
         let (hex, mut revision) = (parts.next()?, [0; 32]);

@@ -25,7 +25,8 @@ use super::reasons;
 pub struct FetchedWork {
     /// The metadata, without the managed fields.
     pub metadata: ObjectMeta,
-    /// Canonical hash of its spec, or that of the revision that it was rendered from.
+    /// Canonical hash of its spec, or that of the revision that it was rendered from. Zero if it was
+    /// read without its spec, and is not rendered.
     pub spec_hash: [u8; 32],
     /// The status.
     pub status: ManifestWorkStatus,
@@ -43,8 +44,12 @@ impl FetchedWork {
             .transpose();
         let unreadable = status.as_ref().err().map(ToString::to_string);
         let annotations = work.metadata.annotations.as_ref();
+        let spec_hash = match work.spec.as_deref() {
+            None => Stamp::revision(annotations).unwrap_or_default(),
+            spec => Stamp::origin(annotations, raw_spec_hash(spec)).0,
+        };
         Self {
-            spec_hash: Stamp::origin(annotations, raw_spec_hash(work.spec.as_deref())).0,
+            spec_hash,
             metadata: work.metadata,
             status: status.ok().flatten().unwrap_or_default(),
             unreadable,

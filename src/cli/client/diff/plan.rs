@@ -20,6 +20,7 @@ use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::fetch;
 use muster_ctl::parts;
 use muster_ctl::target::Target;
+use muster_ctl::works::Detail;
 use muster_fleet::application::Objects;
 use muster_fleet::blueprint::FirstConfigs;
 use muster_fleet::blueprint::{Blueprint, ClusterValues, Patcher, Variations};
@@ -368,7 +369,7 @@ async fn existing(
     };
     match view {
         Some(view) => view.works.iter().map(|it| view.whole(it)).for_each(each),
-        None => target.works(each).await?,
+        None => target.works(Detail::Whole, each).await?,
     }
     Ok(clusters)
 }

@@ -118,7 +118,8 @@ impl ExplainCommand {
             let (mut explanation, output, hub) = match self {
                 Self::Mwrs(args) => {
                     let target = args.set.open().await?;
-                    (read::set(&target).await?, args.show.output, target.access)
+                    let read = Box::pin(read::set(&target, args.show.output.is_some())).await?;
+                    (read, args.show.output, target.access)
                 }
                 Self::Work(args) => {
                     let hub = Access::open(&args.access).await?;

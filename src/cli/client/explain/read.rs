@@ -1,5 +1,9 @@
 //! Fetches the objects needed for an explanation.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
 use kube::api::{Api, ListParams};
 use kube::core::NamespaceResourceScope;
 use kube::{Resource, ResourceExt};
@@ -13,12 +17,13 @@ use muster_ctl::error::CommandError;
 use muster_ctl::fetch;
 use muster_ctl::names::RuleArg;
 use muster_ctl::target::Target;
+use muster_ctl::works::Detail;
 use muster_fleet::release::Releases;
 use muster_fleet::replicaset::blockers_of;
 use muster_fleet::replicaset::owner_label;
 use muster_inspect::explain::{
     FetchedRule, FetchedWork, explain_owner, explain_rule, explain_set, explain_work_on_cluster,
-    mark_behind,
+    mark_behind, work_verdict,
 };
 use serde::de::DeserializeOwned;
 
@@ -26,10 +31,26 @@ use super::explanation::Explanation;
 use crate::cli::client::failure_log::FailureLog;
 use crate::cli::client::pagination::{Notes, list_each, optional};
 
-/// Reads a set with its placements, their decisions, its works and their clusters.
-pub(super) async fn set(target: &Target) -> Result<Explanation, CommandError> {
-    let client = &target.access.client;
-    let (fetched, mut notes) = fetch::set(client, target.get().await?).await?;
+/// In a large set, the objects of so many clusters are read.
+const MAX_DETAILED: usize = 20;
+
+/// Reads a set with its placements, their decisions, its works and their clusters. `is_whole` says
+/// that every object will be shown.
+pub(super) async fn set(target: &Target, is_whole: bool) -> Result<Explanation, CommandError> {
+    let (client, set) = (&target.access.client, target.get().await?);
+    let detail = if is_whole {
+        Detail::Status
+    } else {
+        Detail::for_tree(&set)
+    };
+    let (mut fetched, mut notes) = fetch::set(client, set, detail).await?;
+    if detail == Detail::Conditions {
+        let worst = worst_clusters(&fetched.works);
+        Box::pin(fetch::add_objects(client, &mut fetched, worst)).await?;
+        notes.push(format!(
+            "the objects are those of the worst {MAX_DETAILED} clusters; -o wide reads all"
+        ));
+    }
     let log = FailureLog::of_current(client, &fetched.set).await;
     Ok(Explanation {
         failure_log: log
@@ -40,6 +61,22 @@ pub(super) async fn set(target: &Target) -> Result<Explanation, CommandError> {
         owner: None,
         notes,
     })
+}
+
+/// Returns the clusters with the worst works. Ties go to the oldest, as among causes.
+fn worst_clusters(works: &[FetchedWork]) -> Vec<String> {
+    let mut all: Vec<&FetchedWork> = works.iter().collect();
+    all.sort_by_cached_key(|work| {
+        let verdict = work_verdict(&work.metadata, &work.status.conditions);
+        (
+            Reverse(verdict.state),
+            verdict.since.unwrap_or(Timestamp::MAX),
+        )
+    });
+    let mut seen = BTreeSet::new();
+    let clusters = all.into_iter().map(FetchedWork::cluster);
+    let clusters = clusters.filter(|it| seen.insert(*it)).take(MAX_DETAILED);
+    clusters.map(str::to_owned).collect()
 }
 
 /// Reads a work, its cluster and its owning set.
@@ -285,7 +322,7 @@ mod tests {
             access: access(&server),
             name: "web".to_owned(),
         };
-        let explanation = set(&target).await.unwrap();
+        let explanation = set(&target, false).await.unwrap();
         let missing = "could not be read: 404 page not found";
         assert_eq!(
             explanation.notes[..3],

@@ -7,6 +7,7 @@ use muster_inspect::fleet::{Failures, Fleet, Id, SetLine};
 
 use muster_ctl::error::CommandError;
 use muster_ctl::fetch::{self, FetchError, Notes};
+use muster_ctl::works::Detail;
 
 /// The failures of each set, with the state of the set for which they were read.
 #[derive(Default)]
@@ -41,7 +42,10 @@ async fn read(client: &Client, (namespace, name): &Id) -> Result<Failures, Fetch
     let found = fetch::get(&Api::namespaced(client.clone(), namespace), name).await;
     let what = format!("mwrs {namespace}/{name}");
     match found.map_err(|source| FetchError { what, source })? {
-        Some(set) => Ok(Failures::of(&fetch::set(client, set).await?.0)),
+        Some(set) => {
+            let (fetched, _) = fetch::set(client, set, Detail::Conditions).await?;
+            Ok(Failures::of(&fetched))
+        }
         None => Ok(Failures::default()),
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use kube::ResourceExt;
 use kube::api::{Api, Patch, PatchParams};
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
@@ -13,7 +12,7 @@ use muster_api::{conditions, constants as names};
 use muster_contract::annotations::ROLLOUT_STARTED_ANNOTATION;
 use muster_fleet::release::{Failure, PROVENANCE_ANNOTATION, Refusal, Releases, RevisionId, State};
 use muster_fleet::replicaset::{Pause, Progress};
-use muster_inspect::explain::{FetchedWork, work_verdict};
+use muster_inspect::explain::work_verdict;
 use serde_json::json;
 
 use super::standing::Standing;
@@ -21,9 +20,11 @@ use super::undo;
 use super::update::{Change, Write, annotate, update_set};
 use super::user::{signature, user};
 use crate::error::CommandError;
+use crate::fetch;
 use crate::print;
 use crate::revisions::revisions;
 use crate::target::{CONCURRENT_WRITES, Target};
+use crate::works::Detail;
 
 /// How often and for how long `retry` checks that the hub has noticed it.
 const NOTICE_INTERVAL: Duration = Duration::from_millis(50);
@@ -169,15 +170,14 @@ async fn restart_deadlines(
     now: Timestamp,
 ) -> Result<(), CommandError> {
     let mut unfinished = Vec::new();
-    let each = |work: RawManifestWork| {
-        let name = work.name_any();
-        let work = FetchedWork::read(work);
+    let (client, namespace) = (&target.access.client, &target.access.namespace);
+    for work in fetch::works(client, namespace, &target.name, Detail::Conditions).await? {
         let verdict = work_verdict(&work.metadata, &work.status.conditions);
         if work.spec_hash == *revision && !verdict.is_ok() {
-            unfinished.push((work.cluster().to_owned(), name));
+            let cluster = work.cluster().to_owned();
+            unfinished.push((cluster, work.metadata.name.unwrap_or_default()));
         }
-    };
-    target.works(each).await?;
+    }
     let patch = json!({"metadata": {"annotations": {ROLLOUT_STARTED_ANNOTATION: now}}});
     let (patch, params) = (&Patch::Merge(patch), &PatchParams::default());
     let writes = stream::iter(unfinished).map(|(cluster, name)| async move {

@@ -15,6 +15,7 @@ use serde_json::json;
 
 use crate::error::{CommandError, failed_to};
 use crate::target::{CONCURRENT_WRITES, Target};
+use crate::works::Detail;
 
 /// With no `clusters`, it sends back all that are held.
 pub(super) async fn run(target: &Target, clusters: &[String]) -> Result<String, CommandError> {
@@ -37,7 +38,7 @@ pub(super) async fn run(target: &Target, clusters: &[String]) -> Result<String, 
         }
         works.push((work.cluster().to_owned(), work.metadata));
     };
-    target.works(each).await?;
+    target.works(Detail::Conditions, each).await?;
     if let Some(other) = clusters.iter().find(|it| !held.contains(*it)) {
         return Err(target.refused(format_args!("cluster {other} is not held after a restore")));
     } else if let Some(cluster) = unreachable {

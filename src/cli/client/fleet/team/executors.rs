@@ -11,6 +11,7 @@ use muster_api::set::ManifestWorkReplicaSet;
 use muster_contract::conditions::notes::EXECUTOR_UNUSABLE;
 use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::output::print_line;
+use muster_ctl::works::Detail;
 use muster_ctl::{fetch, print};
 use muster_fleet::cluster_sets::Membership;
 use muster_fleet::replicaset::revision_hash;
@@ -58,8 +59,9 @@ pub(super) async fn wait(
     while is_open(&tally) && began.elapsed() < limit {
         sleep(delay).await;
         delay = MAX_DELAY.min(delay * 3 / 2);
-        let each = |work| tally.add(&FetchedWork::read(work), &revision);
-        fetch::works(client, EXECUTORS_NAMESPACE, team, each).await?;
+        for work in fetch::works(client, EXECUTORS_NAMESPACE, team, Detail::Status).await? {
+            tally.add(&work, &revision);
+        }
     }
     tally.report(team)
 }
