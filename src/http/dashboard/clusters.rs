@@ -15,15 +15,16 @@ use muster_api::cluster::ManagedCluster;
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as OWNER_LABEL;
 use muster_api::work::RawManifestWork;
 use muster_api::{conditions, constants as names};
+use muster_apimachinery::validation::is_dns_label;
 use muster_contract::clock::AgentClock;
 use muster_contract::query::carrier::OTHER_WORKS;
 use muster_contract::reasons::MANIFEST_DRIFTED;
 use muster_ctl::error::failed_to;
 use muster_ctl::fetch::{Notes, optional};
+use muster_ctl::works::{self, Detail};
 use muster_fleet::blueprint::template_id;
 use muster_fleet::replicaset::{ClusterState, is_paused, owner_label};
 use muster_inspect::explain::{FetchedWork, WorkStart, agent_verdict, work_verdict};
-use muster_inspect::images::images;
 use muster_kubeclient::list_each;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -31,6 +32,7 @@ use tokio::sync::Semaphore;
 
 use super::api::{Answer, Parameters, Refusal, offload};
 use super::feed::Feed;
+use super::images::{Contents, with_image};
 use super::viewer::Viewer;
 
 const PAGE_SIZE: usize = 50;
@@ -148,36 +150,6 @@ fn viewed(sets: &Sets<'_>, notes: &mut Notes) -> BTreeMap<String, Cluster> {
     all
 }
 
-fn images_of(work: &RawManifestWork) -> BTreeSet<String> {
-    let spec = work.spec.as_ref().and_then(|spec| spec.get().parse().ok());
-    images(&spec.unwrap_or_default()).into_iter().collect()
-}
-
-/// Returns the clusters in which one of the sets has an image whose name contains `part`. If that
-/// is empty, any work counts.
-async fn with_image(
-    hub: &Client,
-    sets: &Sets<'_>,
-    part: &str,
-) -> Result<BTreeSet<String>, Refusal> {
-    let (mut found, owned) = (BTreeSet::new(), ListParams::default().labels(OWNER_LABEL));
-    let has = |text: &str| text.to_lowercase().contains(part);
-    let listed = list_each(&Api::all(hub.clone()), &owned, |work: RawManifestWork| {
-        if work
-            .labels()
-            .get(OWNER_LABEL)
-            .is_some_and(|it| sets.contains_key(it))
-            && work.spec.as_ref().is_some_and(|it| has(it.get()))
-            && (part.is_empty() || images_of(&work).iter().any(|it| has(it)))
-        {
-            found.extend(work.metadata.namespace);
-        }
-    })
-    .await;
-    listed.map_err(failed_to("list the works"))?;
-    Ok(found)
-}
-
 /// Keeps the clusters that one of the sets selects, or has a work in.
 async fn keep_clusters_of(
     hub: &Client,
@@ -186,7 +158,7 @@ async fn keep_clusters_of(
 ) -> Result<(), Refusal> {
     let has_others = |set: &Value| is_cut(set) || items(&set["view"]["leaving"]).next().is_some();
     let others = if sets.values().any(|it| has_others(it.1)) {
-        with_image(hub, sets, "").await?
+        with_image(hub, sets.keys(), "").await?
     } else {
         BTreeSet::new()
     };
@@ -197,16 +169,17 @@ async fn keep_clusters_of(
 /// No snapshot has these works, and the order and the filter need their states.
 async fn add_works_without_a_set(
     hub: &Client,
+    only: Option<&str>,
     all: &mut BTreeMap<String, Cluster>,
 ) -> Result<(), Refusal> {
     let params = ListParams::default().labels(&format!("!{OWNER_LABEL},{OTHER_WORKS}"));
-    let listed = list_each(&Api::all(hub.clone()), &params, |work: RawManifestWork| {
+    let each = |work: RawManifestWork| {
         let (name, work) = (work.name_any(), FetchedWork::read(work));
         let verdict = work_verdict(&work.metadata, &work.status.conditions);
         let cluster = all.entry(work.cluster().to_owned()).or_default();
         cluster.works.entry(name).or_default().state = verdict.state.into();
-    })
-    .await;
+    };
+    let listed = works::list(hub, only, &params, Detail::Conditions, each).await;
     listed.map_err(failed_to("list the works"))?;
     Ok(())
 }
@@ -222,31 +195,32 @@ pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) 
         let (overview, mut notes) = (overview.parse().unwrap_or_default(), Notes::new());
         let sets = sets_of(&overview, &set);
         let mut all = viewed(&sets, &mut notes);
+        // The name becomes a part of a path.
+        let only = Some(asked.get("cluster")).filter(|it| is_dns_label(it));
         if sees_all {
-            let listed = list_each(
-                &Api::all(hub.clone()),
-                &ListParams::default(),
-                |it: ManagedCluster| {
-                    let (known, agent) =
-                        (all.entry(it.name_any()).or_default(), agent_verdict(&it));
-                    (known.own.state, known.own.since, known.own.message) =
-                        (agent.state.into(), agent.since, agent.message);
-                    if is_paused(it.metadata.annotations.as_ref())
-                        && known.own.state < ClusterState::Paused
-                    {
-                        known.own.state = ClusterState::Paused;
-                        let paused =
-                            (known.sets.values()).filter(|cell| cell.state == ClusterState::Paused);
-                        known.own.since = paused.filter_map(|cell| cell.since).min();
-                    }
-                    known.clock = AgentClock::of(&it);
-                    known.labels = it.metadata.labels.unwrap_or_default();
-                },
-            )
+            let params = ListParams {
+                field_selector: only.map(|name| format!("metadata.name={name}")),
+                ..ListParams::default()
+            };
+            let listed = list_each(&Api::all(hub.clone()), &params, |it: ManagedCluster| {
+                let (known, agent) = (all.entry(it.name_any()).or_default(), agent_verdict(&it));
+                (known.own.state, known.own.since, known.own.message) =
+                    (agent.state.into(), agent.since, agent.message);
+                if is_paused(it.metadata.annotations.as_ref())
+                    && known.own.state < ClusterState::Paused
+                {
+                    known.own.state = ClusterState::Paused;
+                    let paused =
+                        (known.sets.values()).filter(|cell| cell.state == ClusterState::Paused);
+                    known.own.since = paused.filter_map(|cell| cell.since).min();
+                }
+                known.clock = AgentClock::of(&it);
+                known.labels = it.metadata.labels.unwrap_or_default();
+            })
             .await;
             optional(listed, "ManagedClusters", &mut notes)?;
             if set.is_empty() {
-                add_works_without_a_set(&hub, &mut all).await?;
+                add_works_without_a_set(&hub, only, &mut all).await?;
             } else {
                 keep_clusters_of(&hub, &sets, &mut all).await?;
             }
@@ -257,7 +231,7 @@ pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) 
             );
         }
         if !image.is_empty() {
-            let found = with_image(&hub, &sets, &image).await?;
+            let found = with_image(&hub, sets.keys(), &image).await?;
             // A cluster with an unconfirmed work may still run that image.
             let may_have = |it: &Cluster| it.sets.values().any(|it| it.is_unconfirmed);
             all.retain(|name, it| found.contains(name) || may_have(it));
@@ -288,8 +262,10 @@ pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) 
             all.len(),
             Vec::new(),
         );
+        let mut contents = Contents::new(&hub, asked.get("images") != "none");
         for mut cluster in all.into_iter().skip(offset).take(PAGE_SIZE) {
-            read_works(&hub, &sets, sees_all && set.is_empty(), &mut cluster).await?;
+            let read = contents.works_in(&cluster.name).await?;
+            add_works(read, &sets, sees_all && set.is_empty(), &mut cluster);
             let mut row = json!(cluster);
             row["state"] = json!(cluster.state());
             rows.push(row);
@@ -300,19 +276,12 @@ pub(super) async fn get(State(feed): State<Feed>, uri: Uri, mut viewer: Viewer) 
 }
 
 /// Adds what only the works of a cluster know.
-async fn read_works(
-    hub: &Client,
+fn add_works(
+    read: Vec<(BTreeSet<String>, FetchedWork)>,
     sets: &Sets<'_>,
     with_others: bool,
     cluster: &mut Cluster,
-) -> Result<(), Refusal> {
-    let (api, mut read) = (Api::namespaced(hub.clone(), &cluster.name), Vec::new());
-    let params = ListParams::default().labels(OTHER_WORKS);
-    let listed = list_each(&api, &params, |it| {
-        read.push((images_of(&it), FetchedWork::read(it)));
-    })
-    .await;
-    listed.map_err(failed_to(format!("list the works of {}", cluster.name)))?;
+) {
     for (images, work) in read {
         let cell = match sets.get(work.label(OWNER_LABEL)) {
             Some((id, set)) => cluster.sets.entry((*id).to_owned()).or_insert_with(|| {
@@ -362,5 +331,4 @@ async fn read_works(
         cell.has_drifted |= conditions::is_true(all, MANIFEST_DRIFTED);
         cell.images.extend(images);
     }
-    Ok(())
 }

@@ -24,6 +24,7 @@ mod clusters;
 mod code_flow;
 mod explain;
 mod feed;
+mod images;
 mod revisions;
 mod viewer;
 

@@ -52,7 +52,7 @@ const worstOf = (cluster) => Object.entries({ ...(cluster.own.state !== "ok" && 
 function Paged({ title, show }) {
   const [filter, setFilter] = useFilter();
   /** @type {Read} */
-  const read = useRoute("clusters", filter);
+  const read = useRoute("clusters", title === "Matrix" ? filter : { ...filter, images: "none" });
   const [offset, { total = 0, pageSize = 0, clusters = [], notes = [] } = {}] = [Number(filter.offset ?? 0), read.data];
   // A button that went away or were disabled would lose the focus.
   const turn = (/** @type {string} */ label, /** @type {number} */ by, /** @type {boolean} */ isPossible) => html`<button id=${label.toLowerCase()}
