@@ -1,6 +1,8 @@
 //! Summarizes a fleet: its replica sets, its clusters, and the works that no set owns.
 
+mod alike;
 mod failures;
+mod selection;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +13,6 @@ use muster_api::blockers::{Blocker, BlockerReason};
 use muster_api::cluster::ManagedCluster;
 use muster_api::conditions;
 use muster_api::constants as names;
-use muster_api::placement::PlacementDecision;
 use muster_api::replicaset::{
     ManifestWorkReplicaSetStatus, ReleaseCount, ReplicaSetPhase, WaitsFor,
 };
@@ -28,7 +29,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::explain::{NodeState, State, WorkStart, agent_verdict, reasons, work_verdict};
 
+pub use alike::Alike;
 pub use failures::Failures;
+pub use selection::DecisionLine;
 
 /// Namespace and name of an object; the namespace of a work is its cluster.
 pub type Id = (String, String);
@@ -140,31 +143,13 @@ pub struct SetLine {
     record: Option<Box<Releases>>,
     releases: Vec<ReleaseCount>,
     waits_for: Option<WaitsFor>,
-    /// Its placements, if a cluster of theirs has no work.
-    unserved: Vec<String>,
+    placements: Vec<String>,
+    /// Whether a cluster of theirs has no work.
+    has_unserved: bool,
     /// A bus misses an agent before its heartbeats do, or although they go on.
     offline: BTreeMap<String, Option<Timestamp>>,
     /// Whether the hub cannot write some of its works.
     has_unwritten: bool,
-}
-
-/// The clusters that one decision of a placement selects.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct DecisionLine {
-    placement: String,
-    clusters: Vec<String>,
-}
-
-impl DecisionLine {
-    /// Summarizes a decision.
-    pub fn read(decision: &PlacementDecision) -> Self {
-        let labels = decision.metadata.labels.as_ref();
-        let placement = labels.and_then(|it| it.get(names::PLACEMENT_LABEL));
-        Self {
-            placement: placement.cloned().unwrap_or_default(),
-            clusters: replicaset::Decision::read(decision).clusters,
-        }
-    }
 }
 
 /// The fields of a cluster needed for the report.
@@ -225,11 +210,25 @@ impl SetLine {
             record: Releases::read(set.metadata.annotations.as_ref()).map(Box::new),
             releases: status.releases,
             waits_for: status.waits_for,
-            unserved: (set.spec.placement_refs.iter())
-                .filter(|_| status.summary.total < status.summary.desired_total)
+            placements: (set.spec.placement_refs.iter())
                 .map(|it| it.name.clone())
                 .collect(),
+            has_unserved: status.summary.total < status.summary.desired_total,
         }
+    }
+
+    /// The works of another hub have other numbers.
+    fn own_record(&self) -> Option<&Releases> {
+        self.record.as_deref().filter(|it| !it.is_inherited)
+    }
+
+    /// An undo gives the manifests that a cluster has a new number, and leaves its work as it is.
+    fn shown(&self, release: u32) -> u32 {
+        let shown = self.own_record().and_then(|record| {
+            let revision = record.get(release)?.revision;
+            record.shown_for(Pin { revision, release })
+        });
+        shown.map_or(release, |it| it.number)
     }
 
     /// Tells the row of a cluster whether the set is paused there, or has a newer release than the one
@@ -243,14 +242,7 @@ impl SetLine {
                 "its agent is offline".to_owned()
             });
         }
-        // The works of another hub have other numbers.
-        let record = self.record.as_ref().filter(|it| !it.is_inherited);
-        // An undo gives the manifests that a cluster has a new number, and leaves its work as it is.
-        let shown = release.and_then(|release| {
-            let revision = record?.get(release)?.revision;
-            record?.shown_for(Pin { revision, release })
-        });
-        let release = shown.map(|it| it.number).or(release);
+        let (record, release) = (self.own_record(), release.map(|it| self.shown(it)));
         let ahead = record.and_then(|it| match release {
             Some(release) => it.ahead_of(Some(it.get(release)?)),
             None => Some(&it.current),
@@ -316,6 +308,8 @@ pub struct Fleet {
     pub decisions: BTreeMap<Id, DecisionLine>,
     /// The failed clusters of the sets that are not ready.
     pub failures: BTreeMap<Id, Failures>,
+    /// The clusters of large sets whose works were not read.
+    pub alike: BTreeMap<Id, Alike>,
 }
 
 /// A serializable status report for a fleet.
@@ -511,29 +505,6 @@ impl SurplusRow {
 }
 
 impl Fleet {
-    /// Returns whether the report needs the decisions.
-    pub fn needs_decisions(&self) -> bool {
-        self.sets.values().any(|it| !it.unserved.is_empty())
-    }
-
-    /// Returns the selected clusters without a work, for these sets by their owner labels.
-    fn unserved<'a>(&'a self, sets: &BTreeMap<String, &'a Id>) -> BTreeSet<(&'a Id, &'a str)> {
-        let mut all = BTreeSet::new();
-        for id in sets.values() {
-            for placement in &self.sets[*id].unserved {
-                let decisions = self.decisions.iter();
-                let own = decisions.filter(|(key, it)| key.0 == id.0 && it.placement == *placement);
-                all.extend(own.flat_map(|it| &it.1.clusters).map(|it| (*id, &**it)));
-            }
-        }
-        for ((cluster, _), work) in &self.works {
-            if let Some(id) = sets.get(&work.owner) {
-                all.remove(&(*id, &**cluster));
-            }
-        }
-        all
-    }
-
     /// Builds a report for the whole fleet, or for the sets in one namespace and their works.
     pub fn report(&self, namespace: Option<&str>) -> FleetReport {
         let shown = |id: &Id| namespace.is_none_or(|namespace| id.0 == namespace);
@@ -599,12 +570,8 @@ impl Fleet {
                 });
             }
         }
-        for (id, cluster) in self.unserved(&sets) {
-            let row = clusters
-                .entry(cluster)
-                .or_insert_with(|| ClusterRow::new(cluster, self.clusters.get(cluster)));
-            self.sets[id].compare(id, None, row);
-        }
+        self.add_alike(&mut clusters);
+        self.add_unserved(&sets, &mut clusters);
         self.add_failures(shown, &mut failed, &mut clusters);
         let sets: Vec<SetRow> = self
             .sets

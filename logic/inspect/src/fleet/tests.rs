@@ -351,3 +351,50 @@ fn a_cluster_without_a_work_lacks_a_set_that_has_no_release_yet() {
         assert_eq!(row.state, expected);
     }
 }
+
+#[test]
+fn a_large_set_is_summed_up_only_if_its_status_accounts_for_every_cluster() {
+    let clusters: Vec<String> = (100..200).map(|it| format!("c{it}")).collect();
+    let decided: Vec<Value> = (clusters.iter())
+        .map(|it| json!({"clusterName": it, "reason": ""}))
+        .collect();
+    let decision = json!({"status": {"decisions": decided},
+        "metadata": {"labels": {"cluster.open-cluster-management.io/placement": "all"}}});
+    let decision = DecisionLine::read(&serde_json::from_value(decision).unwrap());
+    let record = json!({"number": 1, "revision": "1", "manifests": "1", "state": "Complete",
+        "log": []});
+    let (id, mut web) = set("default", "web", "Ready", "True");
+    web.desired = 100;
+    web.record = Some(serde_json::from_value(record).unwrap());
+    web.releases = vec![ReleaseCount {
+        release: 1,
+        clusters: 100,
+        healthy: 99,
+    }];
+    let healthy = json!(["Applied", "Available"].map(|it| condition(it, "True", HELD)));
+    for is_offline in [true, false] {
+        let mut whole = Fleet::default();
+        whole.sets.insert(id.clone(), web.clone());
+        whole.decisions.insert(id.clone(), decision.clone());
+        for cluster in &clusters {
+            let is_late = cluster == "c150";
+            let conditions = if is_late { &Value::Null } else { &healthy };
+            let (key, mut line) = work(cluster, "web-1", Some("default.web"), conditions);
+            line.release = 1;
+            whole.works.insert(key, line);
+            let mut line = ClusterLine::default();
+            if is_late && is_offline {
+                line.agent = NodeState::new(State::Unknown, "R", "it is offline");
+            }
+            whole.clusters.insert(cluster.clone(), line);
+        }
+        let (samples, mut sampled) = (whole.samples(), whole.clone());
+        assert_eq!(samples.len(), 1 + usize::from(is_offline));
+        sampled.works.retain(|key, _| samples.contains(&key.0));
+        sampled.sum_up(&samples);
+        assert_eq!(sampled.alike.contains_key(&id), is_offline);
+        if is_offline {
+            assert_eq!(sampled.report(None), whole.report(None));
+        }
+    }
+}

@@ -1,113 +1,108 @@
 //! Reads the sets, works and clusters of the fleet.
 
+use futures::{StreamExt, TryStreamExt, stream};
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
+use muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as OWNER_LABEL;
 use muster_api::placement::PlacementDecision;
 use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
+use muster_contract::query::carrier::OTHER_WORKS;
+use muster_fleet::replicaset::owner_label;
 use muster_inspect::fleet::{ClusterLine, DecisionLine, Fleet, Id, SetLine, WorkLine};
 
 use crate::cli::client::pagination::{Notes, list_each, optional};
-use muster_ctl::error::CommandError;
+use muster_ctl::error::{CommandError, failed_to};
+use muster_ctl::fetch::{CONCURRENT_READS, works_selector};
+use muster_ctl::works::{self, Detail};
 
-/// The note for a user who [goes without works](Apis::goes_without_works).
-pub(super) const NO_WORKS: &str = "this user cannot list ManifestWorks, so clusters are left out; muster explain shows those of a set";
+/// A team's member cannot list works, and the status of the team's sets is all there is to show.
+const NO_WORKS: &str = "this user cannot list ManifestWorks, so clusters are left out; muster explain shows those of a set";
 
-/// API clients for the resources of the fleet.
-pub(super) struct Apis {
-    pub(super) sets: Api<ManifestWorkReplicaSet>,
-    pub(super) works: Api<RawManifestWork>,
-    pub(super) clusters: Api<ManagedCluster>,
-    pub(super) decisions: Api<PlacementDecision>,
-    /// Whether the sets are those of one namespace.
-    is_namespaced: bool,
+fn id_of(object: &impl ResourceExt) -> Id {
+    (object.namespace().unwrap_or_default(), object.name_any())
 }
 
-/// Reduces a set to its line in the report.
-pub(super) fn set_line(set: &ManifestWorkReplicaSet) -> (Id, SetLine) {
-    let id = (set.namespace().unwrap_or_default(), set.name_any());
-    (id, SetLine::read(set))
-}
-
-/// Reduces a work to its line in the report.
-pub(super) fn work_line(work: &RawManifestWork) -> (Id, WorkLine) {
-    let id = (work.namespace().unwrap_or_default(), work.name_any());
-    (id, WorkLine::read(work))
-}
-
-/// Reduces a decision to its clusters.
-pub(super) fn decision_line(decision: &PlacementDecision) -> (Id, DecisionLine) {
-    let id = (
-        decision.namespace().unwrap_or_default(),
-        decision.name_any(),
-    );
-    (id, DecisionLine::read(decision))
-}
-
-impl Apis {
-    pub(super) fn new(client: Client, namespace: Option<&str>) -> Self {
-        Self {
-            sets: match namespace {
-                Some(namespace) => Api::namespaced(client.clone(), namespace),
-                None => Api::all(client.clone()),
-            },
-            decisions: match namespace {
-                Some(namespace) => Api::namespaced(client.clone(), namespace),
-                None => Api::all(client.clone()),
-            },
-            works: Api::all(client.clone()),
-            clusters: Api::all(client),
-            is_namespaced: namespace.is_some(),
-        }
-    }
-
-    /// Returns whether to go on without the works. A team's member cannot list them, and the status
-    /// of the team's sets is all there is to show.
-    pub(super) fn goes_without_works(&self, error: &kube::Error) -> bool {
-        self.is_namespaced && matches!(error, kube::Error::Api(status) if status.code == 403)
-    }
-
-    /// Reads the fleet once.
-    pub(super) async fn read(&self) -> Result<(Fleet, Notes), CommandError> {
-        let mut fleet = Fleet::default();
-        let mut notes = Notes::new();
-        let all = ListParams::default();
-        let failed = |what: &str, source| CommandError::Api {
-            what: format!("list {what}"),
-            source,
+/// Reads the fleet, or the sets of one namespace with their works.
+pub(super) async fn read(
+    client: &Client,
+    namespace: Option<&str>,
+) -> Result<(Fleet, Notes), CommandError> {
+    let (mut fleet, mut notes, all) = (Fleet::default(), Notes::new(), ListParams::default());
+    let (sets, decisions): (Api<ManifestWorkReplicaSet>, Api<PlacementDecision>) = match namespace {
+        Some(namespace) => (
+            Api::namespaced(client.clone(), namespace),
+            Api::namespaced(client.clone(), namespace),
+        ),
+        None => (Api::all(client.clone()), Api::all(client.clone())),
+    };
+    let each = |set: ManifestWorkReplicaSet| {
+        fleet.sets.insert(id_of(&set), SetLine::read(&set));
+    };
+    let listed = list_each(&sets, &all, each).await;
+    listed.map_err(failed_to("list ManifestWorkReplicaSets"))?;
+    let each = |cluster: ManagedCluster| {
+        let line = ClusterLine::read(&cluster);
+        fleet.clusters.insert(cluster.name_any(), line);
+    };
+    let listed = list_each(&Api::all(client.clone()), &all, each).await;
+    optional(listed, "ManagedClusters", &mut notes)?;
+    if fleet.needs_decisions() {
+        let each = |it: PlacementDecision| {
+            fleet.decisions.insert(id_of(&it), DecisionLine::read(&it));
         };
-        list_each(&self.sets, &all, |set| {
-            fleet.sets.extend([set_line(&set)]);
-        })
-        .await
-        .map_err(|source| failed("ManifestWorkReplicaSets", source))?;
-        let listed = list_each(
-            &self.works,
-            &all.clone()
-                .labels(muster_contract::query::carrier::OTHER_WORKS),
-            |work| {
-                fleet.works.extend([work_line(&work)]);
-            },
-        )
-        .await;
-        match listed {
-            Err(error) if self.goes_without_works(&error) => {
-                return Ok((fleet, vec![NO_WORKS.to_owned()]));
-            }
-            listed => listed.map_err(|source| failed("ManifestWorks", source))?,
-        }
-        let listed = list_each(&self.clusters, &all, |cluster| {
-            let agent = ClusterLine::read(&cluster);
-            fleet.clusters.insert(cluster.name_any(), agent);
-        })
-        .await;
-        optional(listed, "ManagedClusters", &mut notes)?;
-        if fleet.needs_decisions() {
-            let each = |it| fleet.decisions.extend([decision_line(&it)]);
-            let listed = list_each(&self.decisions, &all, each).await;
-            optional(listed, "PlacementDecisions", &mut notes)?;
-        }
-        Ok((fleet, notes))
+        let listed = list_each(&decisions, &all, each).await;
+        optional(listed, "PlacementDecisions", &mut notes)?;
     }
+    match Box::pin(add_works(client, namespace.is_some(), &mut fleet)).await {
+        Err(kube::Error::Api(status)) if namespace.is_some() && status.code == 403 => {
+            let fleet = Fleet {
+                sets: fleet.sets,
+                ..Fleet::default()
+            };
+            return Ok((fleet, vec![NO_WORKS.to_owned()]));
+        }
+        listed => listed.map_err(failed_to("list ManifestWorks"))?,
+    }
+    Ok((fleet, notes))
+}
+
+/// Reads the works that the status of their sets cannot stand for.
+async fn add_works(client: &Client, is_namespaced: bool, fleet: &mut Fleet) -> kube::Result<()> {
+    let samples = fleet.samples();
+    let lists = (samples.iter()).map(|it| (Some(it.clone()), OTHER_WORKS.to_owned()));
+    fleet.works.extend(lines(client, lists.collect()).await?);
+    fleet.sum_up(&samples);
+    let lists = if is_namespaced {
+        let open = (fleet.sets.keys()).filter(|id| !fleet.alike.contains_key(*id));
+        open.map(|id| (None, works_selector(&id.0, &id.1)))
+            .collect()
+    } else if fleet.alike.is_empty() {
+        vec![(None, OTHER_WORKS.to_owned())]
+    } else {
+        let summed = fleet.alike.keys().map(|id| owner_label(&id.0, &id.1));
+        let summed = summed.collect::<Vec<_>>().join(",");
+        vec![(
+            None,
+            format!("{OTHER_WORKS},{OWNER_LABEL} notin ({summed})"),
+        )]
+    };
+    fleet.works.extend(lines(client, lists).await?);
+    Ok(())
+}
+
+/// Reads lists of works, each in a cluster or in all, and with a label selector.
+async fn lines(
+    client: &Client,
+    lists: Vec<(Option<String>, String)>,
+) -> kube::Result<Vec<(Id, WorkLine)>> {
+    let reads = stream::iter(lists).map(|(cluster, labels)| async move {
+        let (params, mut all) = (ListParams::default().labels(&labels), Vec::new());
+        let each = |work: RawManifestWork| all.push((id_of(&work), WorkLine::read(&work)));
+        let cluster = cluster.as_deref();
+        let listed = works::list(client, cluster, &params, Detail::Conditions, each).await;
+        listed.map(|()| all)
+    });
+    Box::pin(reads.buffered(CONCURRENT_READS).try_concat()).await
 }

@@ -15,7 +15,6 @@ use muster_fleet::replicaset::ClusterState;
 use muster_inspect::explain::State;
 use muster_inspect::fleet::FleetReport;
 
-use fleet_apis::Apis;
 use fleet_tables::Printer;
 use muster_ctl::access::{Access, HubArgs, missing_namespace_error};
 use muster_ctl::clock::hub_time;
@@ -76,9 +75,9 @@ impl StatusArgs {
             let client = access.client.clone();
             printer.lead = hub_time(&client).await.duration_since(Timestamp::now());
             if self.watch {
-                return follow::follow(client, namespace, &mut printer).await;
+                return Box::pin(follow::follow(client, namespace, &mut printer)).await;
             }
-            let (mut fleet, mut notes) = Apis::new(client.clone(), namespace).read().await?;
+            let (mut fleet, mut notes) = Box::pin(fleet_apis::read(&client, namespace)).await?;
             let mut views = Views::default();
             views.complete(&client, &mut fleet, &mut notes).await;
             let report = fleet.report(namespace);
