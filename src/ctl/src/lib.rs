@@ -17,6 +17,7 @@ pub mod output;
 pub mod parts;
 pub mod print;
 pub mod process;
+pub mod progress;
 pub mod query;
 pub mod relay;
 pub mod revisions;

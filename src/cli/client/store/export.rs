@@ -15,6 +15,7 @@ use super::identity::Identity;
 use super::kinds::{Ours, kinds, resource, team_labels};
 use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::print;
+use muster_ctl::progress::Metered;
 use muster_kubeclient::list_each;
 
 /// Stands for standard input or output.
@@ -45,6 +46,7 @@ pub(super) async fn export(
         Some(draft) => Box::new(draft.as_file()),
         None => Box::new(io::stdout()),
     };
+    let sink = Metered::new(sink, "writing the backup", None);
     let mut output = keys.encrypt(sink).map_err(failed)?;
     identity
         .map(|it| it.write(&mut output))

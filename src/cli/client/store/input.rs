@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
 use std::path::{Path, PathBuf};
 
 use muster_apiserver::{Backup, Keyring};
+use muster_ctl::progress::Metered;
 use muster_yaml::documents;
 use tempfile::NamedTempFile;
 
@@ -51,7 +52,10 @@ impl Input {
             dir.map(crate::daemon::create_data_dir).transpose()?;
             let mut draft = dir.map_or_else(NamedTempFile::new, NamedTempFile::new_in)?;
             draft.write_all(&start)?;
-            io::copy(&mut stdin, &mut draft)?;
+            io::copy(
+                &mut Metered::new(&mut stdin, "receiving the backup", None),
+                &mut draft,
+            )?;
             copy = Some(draft);
         }
         Ok(Self {
@@ -72,7 +76,9 @@ impl Input {
 
     /// Streams the file. One with a byte order mark, as Windows saves it, is decoded in memory.
     fn text(&self) -> io::Result<Box<dyn BufRead + Send>> {
-        let mut reader = BufReader::new(File::open(&self.path)?);
+        let file = File::open(&self.path)?;
+        let total = Some(file.metadata()?.len());
+        let mut reader = BufReader::new(Metered::new(file, "reading the backup", total));
         if reader.fill_buf()?.first().is_none_or(u8::is_ascii) {
             return self.keys.decrypt(reader);
         }
