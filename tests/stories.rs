@@ -117,6 +117,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::installing::rights::stories(),
         stories::rollouts::rollout::stories(),
         stories::rollouts::rollout_command::stories(),
+        stories::tools::reading::stories(),
         stories::tools::status_command::stories(),
         // Late, because their shared node runs until the end.
         stories::containers::stories(),

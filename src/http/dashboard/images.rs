@@ -108,9 +108,9 @@ impl<'a> Contents<'a> {
 
 /// Returns the clusters in which a set with one of these owner labels has an image whose name contains
 /// `part`. If that is empty, any work counts.
-pub(super) async fn with_image(
+pub(super) async fn with_image<'a>(
     hub: &Client,
-    owners: impl Iterator<Item = &String>,
+    owners: impl Iterator<Item = &'a String>,
     part: &str,
 ) -> Result<BTreeSet<String>, Refusal> {
     let has = |text: &str| text.to_lowercase().contains(part);

@@ -7,4 +7,5 @@ pub(crate) mod docs;
 pub(crate) mod examples;
 pub(crate) mod explain_command;
 pub(crate) mod kubectl;
+pub(crate) mod reading;
 pub(crate) mod status_command;

@@ -388,13 +388,13 @@ fn a_large_set_is_summed_up_only_if_its_status_accounts_for_every_cluster() {
             }
             whole.clusters.insert(cluster.clone(), line);
         }
-        let (samples, mut sampled) = (whole.samples(), whole.clone());
+        let (samples, mut partial) = (whole.samples(), whole.clone());
         assert_eq!(samples.len(), 1 + usize::from(is_offline));
-        sampled.works.retain(|key, _| samples.contains(&key.0));
-        sampled.sum_up(&samples);
-        assert_eq!(sampled.alike.contains_key(&id), is_offline);
+        partial.works.retain(|key, _| samples.contains(&key.0));
+        partial.sum_up(&samples);
+        assert_eq!(partial.alike.contains_key(&id), is_offline);
         if is_offline {
-            assert_eq!(sampled.report(None), whole.report(None));
+            assert_eq!(partial.report(None), whole.report(None));
         }
     }
 }
