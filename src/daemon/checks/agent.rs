@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kube::{Api, Client};
+use kube::Client;
 use muster_api::constants::WORK_GROUP_NAME as WORK;
 use muster_membership::{Enrollment, Ineligible, check_eligibility};
 use muster_net::client::Connector;
@@ -209,10 +209,9 @@ async fn check_hub(settings: &Settings, cluster: &Cluster, report: &mut Report) 
             .await;
         }
         let name = format!("{}: works", cluster.name);
-        let client = muster_kubeclient::with_outlines(&server.client);
         if reads_works
             && let Some(demand) =
-                Demand::read(Api::namespaced(client, &cluster.name), &name, report).await
+                Demand::read(&server.client, Some(&cluster.name), &name, report).await
         {
             demand.check_watches(&format!("{}: watches", cluster.name), report);
         }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kube::api::ListParams;
-use kube::{Api, ResourceExt};
+use kube::{Client, ResourceExt};
 use muster_api::work::RawManifestWork;
-use muster_kubeclient::list_each;
+use muster_ctl::works::{self, Detail};
 use muster_workclient::api_text::text;
 use serde_json::value::RawValue;
 use tokio::time::timeout;
@@ -36,13 +36,16 @@ pub(super) struct Demand {
 impl Demand {
     /// Lists the works. A failure is reported under `name`.
     pub(super) async fn read(
-        api: Api<RawManifestWork>,
+        client: &Client,
+        cluster: Option<&str>,
         name: &str,
         report: &mut Report,
     ) -> Option<Self> {
         let mut demand = Self::default();
         let all = ListParams::default().labels(muster_contract::query::carrier::OTHER_WORKS);
-        let listed = list_each(&api, &all, |work| demand.add(&work));
+        let listed = works::list(client, cluster, &all, Detail::Status, |work| {
+            demand.add(&work)
+        });
         let listed = timeout(LIST_TIMEOUT, Box::pin(listed)).await;
         match listed {
             Ok(Ok(())) => return Some(demand),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kube::{Api, Client};
+use kube::Client;
 use muster_api::conditions::TRUE;
 use muster_api::constants::WORK_GROUP_NAME as WORK;
 use muster_apiserver::Identity;
@@ -134,8 +134,7 @@ pub(crate) async fn check_hub(client: Client, settings: Option<&Settings>, repor
     if let Some(settings) = settings {
         Box::pin(check_issuers(settings, report)).await;
     }
-    let works = Api::all(muster_kubeclient::with_outlines(&client));
-    if let Some(demand) = Demand::read(works, "works", report).await {
+    if let Some(demand) = Demand::read(&client, None, "works", report).await {
         demand.check_watches("watches", report);
         let embedded = settings
             .map(|it| &it.broker)
