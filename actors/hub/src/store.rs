@@ -3,13 +3,31 @@
 use muster_api::constants as names;
 use muster_apiserver::{ApiServerBuilder, SharedSpecs};
 
+const WORKS: &str = "manifestworks.work.open-cluster-management.io";
+const SET_LABEL: &str = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
+
+/// What a fix, a rollback or a narrower selection may create.
+const NEEDED_FOR_CHANGES: &[(&str, Option<&str>)] = &[
+    ("controllerrevisions.apps", None),
+    ("secrets", None),
+    ("leases.coordination.k8s.io", None),
+    ("placements.cluster.open-cluster-management.io", None),
+    (
+        "placementdecisions.cluster.open-cluster-management.io",
+        None,
+    ),
+    (WORKS, Some(SET_LABEL)),
+    (WORKS, Some(muster_contract::query::carrier::LABEL)),
+];
+
 /// Has a server store each large spec of works and sets once, however many objects have it.
 pub fn share_specs(builder: ApiServerBuilder) -> ApiServerBuilder {
     builder
+        .keep_room_for(NEEDED_FOR_CHANGES)
         .share_specs(SharedSpecs {
-            resource: "manifestworks.work.open-cluster-management.io",
+            resource: WORKS,
             outline: muster_inspect::outline::outline,
-            generated_label: Some(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY),
+            generated_label: Some(SET_LABEL),
         })
         .share_specs(SharedSpecs {
             resource: "manifestworkreplicasets.work.open-cluster-management.io",

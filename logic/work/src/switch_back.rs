@@ -25,9 +25,9 @@ pub enum Preparation {
 /// Returns the identifiers of the objects that must stay. One that is missing must not be created now.
 fn data(spec: &Value, status: &ManifestWorkStatus) -> Vec<Value> {
     let all = spec["workload"]["manifests"].as_array();
-    let all = all.map_or(&[][..], Vec::as_slice);
+    let all: Vec<_> = all.into_iter().flatten().collect();
     let staying = all.iter().filter(|it| must_stay(it) || may_be_key(it));
-    let staying: Vec<_> = staying.flat_map(|it| identifiers(it, all)).collect();
+    let staying: Vec<_> = staying.flat_map(|it| identifiers(it, &all)).collect();
     (status.resource_status.manifests.iter())
         .filter(|it| find(&it.conditions, MANIFEST_AVAILABLE).is_none_or(|it| it.status != FALSE))
         .map(|it| {
@@ -66,7 +66,7 @@ pub fn preparation(
             type_: UpdateStrategyType::ReadOnly,
             server_side_apply: None,
         };
-        stand_ins::add(&mut spec, Some(&reading), true);
+        stand_ins::add(&mut spec, &[], Some(&reading), true);
     }
     let reads = |at: &usize| spec["manifestConfigs"][*at]["updateStrategy"]["type"] == "ReadOnly";
     let first = first_stand_in(&spec).filter(reads);

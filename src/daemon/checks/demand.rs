@@ -44,7 +44,7 @@ impl Demand {
         let mut demand = Self::default();
         let all = ListParams::default().labels(muster_contract::query::carrier::OTHER_WORKS);
         let listed = works::list(client, cluster, &all, Detail::Status, |work| {
-            demand.add(&work)
+            demand.add(&work);
         });
         let listed = timeout(LIST_TIMEOUT, Box::pin(listed)).await;
         match listed {

@@ -4,8 +4,8 @@ mod controllers;
 mod durability;
 mod hub;
 mod memory;
-mod shared_specs;
 mod room;
+mod shared_specs;
 
 use crate::support::Story;
 

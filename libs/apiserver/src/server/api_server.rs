@@ -52,6 +52,7 @@ pub struct ApiServerBuilder {
     crds: Vec<(CustomResourceDefinition, bool)>,
     indexed_labels: &'static [(&'static str, &'static str)],
     shared_specs: Vec<SharedSpecs>,
+    needed_for_changes: &'static [(&'static str, Option<&'static str>)],
     history_events: usize,
     watch_queues: WatchQueues,
     memory: Memory,
@@ -138,6 +139,16 @@ impl ApiServerBuilder {
         self
     }
 
+    /// Lets new objects of these resources into a store that is too full for others, because a change
+    /// of existing objects needs them. With a label, that holds only for the objects that have it.
+    pub const fn keep_room_for(
+        mut self,
+        needed: &'static [(&'static str, Option<&'static str>)],
+    ) -> Self {
+        self.needed_for_changes = needed;
+        self
+    }
+
     /// Sets how many past events per resource a watch can resume from.
     pub fn watch_history(mut self, events: usize) -> Self {
         self.history_events = events;
@@ -211,6 +222,7 @@ impl ApiServerBuilder {
         );
         state.requires_namespaces = self.requires_namespaces;
         state.transient = self.transient;
+        state.needed_for_changes = self.needed_for_changes;
         state.policies = Policies::new(&self.policies);
         let inner = Arc::new(state);
         let mut setup = Setup {
@@ -258,6 +270,7 @@ impl ApiServer {
             crds: Vec::new(),
             indexed_labels: &[],
             shared_specs: Vec::new(),
+            needed_for_changes: &[],
             history_events: HISTORY_EVENTS,
             watch_queues: WATCH_QUEUES,
             memory: Memory::DEFAULT_LIMITS,

@@ -49,6 +49,7 @@ pub(crate) use change::{Expect, ObjectId, WriteError};
 pub(crate) use event::{Event, EventQueue};
 pub use open_error::OpenError;
 pub(crate) use partial::{Omitted, Partial};
+pub(crate) use room::Purpose;
 pub use room::{Demand, Shortage};
 pub(crate) use snapshot::Snapshot;
 pub(crate) use stored::{ObjectKey, Stored, head};

@@ -4,16 +4,23 @@
 use super::cache::State;
 use super::change::{Write, WriteError};
 use super::stored::{OVERHEAD_BYTES, Stored};
-use crate::resources::builtin::SECRETS;
 
-/// A change of an application needs new objects of these resources.
-const NEEDED_FOR_CHANGES: [&str; 2] = ["controllerrevisions.apps", SECRETS];
-/// The fractions of the budget that other new objects, those objects and statuses leave free.
+/// The fractions of the budget that new objects, statuses and the new objects of a change leave free.
 const LEFT_BY_NEW: usize = 16;
-const LEFT_BY_NEEDED: usize = 32;
-const LEFT_BY_STATUS: usize = 64;
+const LEFT_BY_STATUS: usize = 32;
+const LEFT_BY_CHANGE: usize = 64;
 /// With a disk, this fraction of an outlined object counts. It is paged out, and much smaller there.
 const PAGED_SHARE: usize = 4;
+
+/// What a write is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Ordinary,
+    /// It changes only a status.
+    Status,
+    /// A change of existing objects may need it as a new object.
+    Change,
+}
 
 /// What new objects with shared specs would add.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,7 +29,7 @@ pub struct Demand {
     pub objects: usize,
     /// The JSON of all of them, with statuses and without the specs that they share.
     pub own_bytes: usize,
-    /// Each distinct spec, once.
+    /// Each distinct spec once, and all of the objects whose specs are too small to be shared.
     pub spec_bytes: usize,
 }
 
@@ -59,10 +66,7 @@ impl State {
 
     pub(super) fn shortage(&self, demand: Demand) -> Option<Shortage> {
         let limit = self.limits.object_bytes;
-        let own = match demand.spec_bytes {
-            0 => demand.own_bytes,
-            _ => self.outlined_weight(demand.own_bytes),
-        };
+        let own = self.outlined_weight(demand.own_bytes);
         let needed = demand.objects * OVERHEAD_BYTES + own + demand.spec_bytes;
         let free = self.free_below(limit - limit / LEFT_BY_NEW);
         (needed > free).then_some(Shortage {
@@ -78,17 +82,15 @@ impl State {
         &self,
         write: &Write,
         new_base: Option<&Stored>,
-        is_status: bool,
+        purpose: Purpose,
     ) -> Result<usize, WriteError> {
         let (limit, new) = (self.limits.object_bytes, &write.draft);
         let old = self.get(&write.id.resource, &write.id.key);
         let usable = match old {
             Some(old) if write.removed || new.deleting && !old.deleting => return Ok(0),
-            Some(_) if is_status => limit - limit / LEFT_BY_STATUS,
+            Some(_) if purpose == Purpose::Status => limit - limit / LEFT_BY_STATUS,
             Some(_) => limit,
-            None if NEEDED_FOR_CHANGES.contains(&&*write.id.resource) => {
-                limit - limit / LEFT_BY_NEEDED
-            }
+            None if purpose == Purpose::Change => limit - limit / LEFT_BY_CHANGE,
             None => limit - limit / LEFT_BY_NEW,
         };
         let left_base = old.and_then(|it| it.base()).filter(|base| {

@@ -6,6 +6,7 @@ use super::Store;
 use super::cache::{Pending, State};
 use super::change::{Expect, ObjectId, Write, WriteError};
 use super::driver::Commit;
+use super::room::Purpose;
 use super::specs::{SPECS, base_key, base_text, base_tombstone, new_base};
 use super::stored::Stored;
 
@@ -19,13 +20,6 @@ fn base_id(name: &str) -> ObjectId {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Object,
-    Status,
-    Removal,
-}
-
 impl Store {
     /// Stores an object that has no resource version, and returns it with its new one.
     pub(crate) async fn put(
@@ -34,17 +28,19 @@ impl Store {
         expect: Expect,
         draft: Stored,
     ) -> Result<Arc<Stored>, WriteError> {
-        self.write(resource, expect, draft, Kind::Object).await
+        self.put_for(Purpose::Ordinary, resource, expect, draft)
+            .await
     }
 
-    /// Like [`Self::put`], for a change of the status alone.
-    pub(crate) async fn put_status(
+    /// Like [`Self::put`], with the room of a purpose.
+    pub(crate) async fn put_for(
         &self,
+        purpose: Purpose,
         resource: &Arc<str>,
         expect: Expect,
         draft: Stored,
     ) -> Result<Arc<Stored>, WriteError> {
-        self.write(resource, expect, draft, Kind::Status).await
+        self.write(resource, expect, draft, Some(purpose)).await
     }
 
     /// Removes an object. `draft` is its final state for the deletion event.
@@ -54,18 +50,19 @@ impl Store {
         revision: u64,
         draft: Stored,
     ) -> Result<Arc<Stored>, WriteError> {
-        self.write(resource, Expect::Revision(revision), draft, Kind::Removal)
+        self.write(resource, Expect::Revision(revision), draft, None)
             .await
     }
 
+    /// A removal has no `purpose`.
     async fn write(
         &self,
         resource: &Arc<str>,
         expect: Expect,
         draft: Stored,
-        kind: Kind,
+        purpose: Option<Purpose>,
     ) -> Result<Arc<Stored>, WriteError> {
-        let is_leaving = kind == Kind::Removal || draft.deleting;
+        let is_leaving = purpose.is_none() || draft.deleting;
         let draft = (self.sharer).outline(&self.cache, resource, draft, is_leaving);
         let write = Write {
             id: ObjectId {
@@ -74,14 +71,14 @@ impl Store {
             },
             expect,
             draft,
-            removed: kind == Kind::Removal,
+            removed: purpose.is_none(),
         };
         let commit = loop {
             let settled = self.cache.settled.notified();
             {
                 let mut state = self.cache.lock();
                 if !must_wait(&state, &write) {
-                    break self.begin(&mut state, write, kind)?;
+                    break self.begin(&mut state, write, purpose.unwrap_or(Purpose::Ordinary))?;
                 }
             }
             settled.await;
@@ -95,7 +92,12 @@ impl Store {
     }
 
     /// Checks a write, and submits it after its base if the store lacks that.
-    fn begin(&self, state: &mut State, write: Write, kind: Kind) -> Result<Commit, WriteError> {
+    fn begin(
+        &self,
+        state: &mut State,
+        write: Write,
+        purpose: Purpose,
+    ) -> Result<Commit, WriteError> {
         state.check(&write.id, write.expect)?;
         let mut missing = None;
         if let Some(name) = write.draft.base_name() {
@@ -106,7 +108,7 @@ impl Store {
                 missing = Some(write.draft.base().ok_or_else(unknown)?);
             }
         }
-        let growth = state.reserve(&write, missing.map(|it| &**it), kind == Kind::Status)?;
+        let growth = state.reserve(&write, missing.map(|it| &**it), purpose)?;
         if let Some(base) = missing {
             let draft = match base.revision {
                 0 => base.unlinked(),

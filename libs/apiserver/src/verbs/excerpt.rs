@@ -37,7 +37,7 @@ impl Excerpt {
     }
 
     /// Returns the JSON of an item. It keeps a spec that several managers have written, because a
-    /// client cannot tell from the metadata what that has become.
+    /// client cannot tell from the metadata what that has become. With `None`, the item is whole.
     pub(super) fn json(self, kind: &str, api_version: &str, object: &Stored) -> Option<Vec<u8>> {
         let partial = object.without(&["spec", "status", MANAGED_FIELDS]).ok()?;
         let omitted = &partial.omitted;
@@ -50,6 +50,9 @@ impl Excerpt {
         serde_json::to_writer(&mut json, &partial.object["metadata"]).ok()?;
         let managers = omitted.managed_fields.as_deref().unwrap_or_default();
         let is_edited = memchr::memmem::find_iter(managers, br#""f:spec":"#).count() > 1;
+        if is_edited && object.is_outlined() {
+            return None;
+        }
         if let Some(spec) = field("spec").filter(|_| is_edited) {
             json.extend_from_slice(br#","spec":"#);
             json.extend_from_slice(spec);

@@ -13,7 +13,7 @@ use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::field_error::FieldError;
 use crate::resources::patch::{Patch, PatchKind};
 use crate::resources::strategy::Part;
-use crate::store::{Expect, WriteError};
+use crate::store::{Expect, Purpose, WriteError};
 
 pub(crate) async fn patch(call: &Call, part: Part) -> ApiResult<Answer> {
     if call.is_apply() {
@@ -63,7 +63,7 @@ async fn patch_status_text(call: &Call, kind: PatchKind) -> ApiResult<Option<Ans
             match call
                 .server
                 .store
-                .put_status(&call.def.key, unchanged, draft)
+                .put_for(Purpose::Status, &call.def.key, unchanged, draft)
                 .await
             {
                 Ok(stored) => stored,

@@ -64,6 +64,8 @@ pub(crate) struct ServerState {
     /// Whether objects can only be created in a namespace that exists.
     pub(crate) requires_namespaces: bool,
     pub(crate) transient: Option<Transient>,
+    /// See [`keep_room_for`](crate::ApiServerBuilder::keep_room_for).
+    pub(crate) needed_for_changes: &'static [(&'static str, Option<&'static str>)],
     /// Set once the objects are loaded and their types are served.
     is_ready: AtomicBool,
     /// Changes when a shared storage has been loaded again.
@@ -108,6 +110,7 @@ impl ServerState {
             stopping: CancellationToken::new(),
             requires_namespaces: true,
             transient: None,
+            needed_for_changes: &[],
             is_ready: AtomicBool::new(false),
             reloads: watch::Sender::default(),
             withheld: watch::Sender::default(),

@@ -22,7 +22,7 @@ use crate::model::{object, validation};
 use crate::resources::managed;
 use crate::resources::strategy::{self, Part};
 use crate::schema;
-use crate::store::{Expect, ObjectKey, Omitted, Partial, Stored, WriteError};
+use crate::store::{Expect, ObjectKey, Omitted, Partial, Purpose, Stored, WriteError};
 use crate::wire::encoding::Encoding;
 use crate::wire::negotiate::Form;
 
@@ -63,6 +63,19 @@ fn for_response(call: &Call, object: Value) -> Option<Value> {
     (call.media.encoding != Encoding::Json && call.media.form == Form::Object).then_some(object)
 }
 
+fn purpose(call: &Call, draft: &Stored) -> Purpose {
+    let is_needed = |(resource, label): &(&str, Option<&str>)| {
+        *resource == &*call.def.key && label.is_none_or(|it| draft.label(it).is_some())
+    };
+    if call.subresource() == Some("status") {
+        Purpose::Status
+    } else if call.server.needed_for_changes.iter().any(is_needed) {
+        Purpose::Change
+    } else {
+        Purpose::Ordinary
+    }
+}
+
 /// Encodes and stores an object.
 ///
 /// Trees are freed before the commit. After it they have left the CPU cache, and the task may have
@@ -71,11 +84,9 @@ async fn store(call: &Call, expect: Expect, mut new: Partial) -> Result<Written,
     let base = sent_spec::restore(call, &mut new)?;
     let draft = draft(&call.def, &mut new.object, &new.omitted);
     base.inspect(|base| draft.link(base));
-    let (mut tree, store) = (for_response(call, new.object), &call.server.store);
-    let stored = match call.subresource() {
-        Some("status") => store.put_status(&call.def.key, expect, draft).await?,
-        _ => store.put(&call.def.key, expect, draft).await?,
-    };
+    let (mut tree, purpose) = (for_response(call, new.object), purpose(call, &draft));
+    let store = &call.server.store;
+    let stored = store.put_for(purpose, &call.def.key, expect, draft).await?;
     sent_spec::remember(call, &stored);
     if let Some(tree) = &mut tree {
         object::set_meta(tree, "resourceVersion", stored.revision.to_string().into());

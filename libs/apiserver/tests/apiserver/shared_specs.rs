@@ -191,7 +191,11 @@ async fn any_writes_kills_and_restores_leave_the_objects_of_a_server_that_does_n
         let (empty, mut specs) = (sharing.memory().objects, HashMap::new());
         for step in 0..90 {
             let namespace = format!("n{}", random.random_range(0..4));
-            let place = if random.random() { &namespace } else { "any" };
+            let place = if random.random() {
+                namespace.as_str()
+            } else {
+                "any"
+            };
             let (key, path) = (
                 (random.random_range(0..3), place.to_owned()),
                 path_of(&namespace),

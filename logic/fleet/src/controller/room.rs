@@ -94,7 +94,9 @@ impl Controller {
         let first = room.waiting.first().filter(|_| !is_new);
         let blocker = text.zip(first).map(|(text, first)| {
             let blocker = Blocker::new(BlockerReason::NoRoom, text);
-            blocker.with_name(first).with_count(room.waiting.len())
+            let others = room.waiting.iter().map(|it| (it.as_str(), None));
+            let blocker = blocker.with_name(first).with_others(others);
+            blocker.with_count(room.waiting.len())
         });
         let has_others = std::mem::take(&mut room.has_other_waiting) && blocker.is_some();
         let is_pause_stale = has_others || room.blocker.is_some() != blocker.is_some();

@@ -187,7 +187,10 @@ impl FetchedSet {
         // The hub treats a cluster without a binding as paused, so no other waits for it.
         let barred = BlockerReason::NotBound.find_in(&self.blockers);
         let no_room = BlockerReason::NoRoom.find_in(&self.blockers);
-        let barred = barred.into_iter().chain(no_room).flat_map(Blocker::clusters);
+        let barred = barred
+            .into_iter()
+            .chain(no_room)
+            .flat_map(Blocker::clusters);
         (all.paused).extend(barred.map(|it| ClusterName::from(it.0)));
         for (name, cluster) in &self.clusters {
             let agent = agent_verdict(cluster);

@@ -182,7 +182,7 @@ pub fn judge(meta: &ManifestResourceMeta, values: &[FeedbackValue], spec: &str) 
         match condition(field) {
             Some((type_, field)) => conditions.push(json!({"type": type_, field: value})),
             None if field == STAMP => {
-                is_old &= !value.as_str().is_some_and(|it| stamps.contains(&it))
+                is_old &= !value.as_str().is_some_and(|it| stamps.contains(&it));
             }
             None if field == CHECK => object["metadata"]["annotations"][HEALTH_ANNOTATION] = value,
             None => *field.split('.').fold(&mut object, |it, step| &mut it[step]) = value,

@@ -226,7 +226,7 @@ mod tests {
                     None => next.remove(&object.key),
                 };
             }
-            let has_dictionaries = rows.finish().unwrap();
+            rows.finish().unwrap();
             // The compressor must not rely on what a failed transaction has written.
             if round > 0 && random.random_bool(0.2) {
                 continue;
@@ -247,7 +247,6 @@ mod tests {
             }
             assert!(found.iter().eq(expected.values()), "round {round}");
             assert_eq!(reader.0.into_values().collect::<BTreeSet<_>>(), needed);
-            assert_eq!(has_dictionaries, !needed.is_empty());
             counts.insert(needed.len());
         }
         assert!(counts.is_superset(&[0, 1, 2].into()), "{counts:?}");
@@ -262,7 +261,9 @@ mod tests {
             for object in [object(1, 1), object(2, 1)] {
                 rows.set(resource, &object.key, Some(&object)).unwrap();
             }
-            assert_eq!(rows.finish().unwrap(), is_compressed);
+            rows.finish().unwrap();
+            let dictionaries = write.open_table(DICTIONARIES).unwrap();
+            assert_eq!(dictionaries.first().unwrap().is_some(), is_compressed);
         }
     }
 

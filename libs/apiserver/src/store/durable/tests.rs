@@ -123,10 +123,7 @@ fn store_on(disk: Drive) -> Store {
         Keyring::default(),
         move |_| disk.open(),
     );
-    Store {
-        cache,
-        driver: Some(Box::new(durable)),
-    }
+    Store::new(cache, Some(Box::new(durable)))
 }
 
 fn draft(name: &str) -> Stored {

@@ -95,7 +95,7 @@ impl ReplicaSet {
             ClusterState::Unknown
         } else if matches!(status.phase, TimedOut | Failed | NotApplied)
             || self.hub_state.refused_clusters.contains(status.cluster)
-            || (self.hub_state.no_room.iter().flat_map(Blocker::clusters)).any(|it| it.0 == status.cluster)
+            || (self.hub_state.no_room.iter()).any(|it| it.names(status.cluster))
             || self.transit.returned.contains(status.cluster) && self.failure().is_none()
             || own.is_some_and(|it| it.degraded + it.failed > 0 || is_lost(it))
         {
