@@ -30,13 +30,13 @@ use tracing::{info, warn};
 use crate::area_router::{Observed, QueueMailbox, Superseded};
 use crate::catch_up::{Action, CatchUp};
 use crate::cluster_reader::ClusterReader;
-use crate::gone_namespaces::in_gone_namespaces;
 use crate::metrics::SinkMetrics;
 use crate::sink_buffer::{EventCounts, SinkBuffer};
 use crate::sink_routes::{SetRoutes, SinkRoutes};
 use crate::sink_task::SinkTask;
 use crate::sinks::{Sink, SinkError, Stored};
 use crate::state_file::{Delivered, StateFile, StateFileError};
+use crate::unselected;
 
 /// A batch costs a commit or a write, so large batches pay off.
 const BATCH_EVENTS: usize = 200;
@@ -329,7 +329,7 @@ impl EventQueue {
         }));
     }
 
-    /// Reads the sink for objects whose type or namespace went while no state file recorded them.
+    /// Reads the sink for objects whose type or rule went while no state file recorded them.
     fn search_unwatched(&mut self, ctx: &mut Context<Self>) {
         if self.task_busy || self.stopping.is_some() || self.delivery == Delivery::BackingOff {
             return;
@@ -346,7 +346,7 @@ impl EventQueue {
                 Ok(None) => {}
                 Ok(Some(stored)) => {
                     (actor.routes).delete_gone(&actor.sink, &stored, &mut actor.buffer);
-                    actor.delete_of_gone_namespaces(stored, ctx);
+                    actor.check_unselected(stored, ctx);
                     actor.schedule_comparison(ctx);
                 }
                 Err(error) if error.lost => actor.delivery_failed(error, ctx),
@@ -362,12 +362,13 @@ impl EventQueue {
         }));
     }
 
-    fn delete_of_gone_namespaces(&self, mut stored: Vec<Stored>, ctx: &mut Context<Self>) {
+    fn check_unselected(&self, mut stored: Vec<Stored>, ctx: &mut Context<Self>) {
         stored.retain(|it| self.routes.is_unselected(&self.sink, it));
         if stored.is_empty() {
             return;
         }
-        let check = in_gone_namespaces(Arc::clone(&self.deps.reader), stored);
+        let (reader, catalog) = (Arc::clone(&self.deps.reader), self.routes.catalog());
+        let check = unselected::deleted(reader, catalog, stored);
         let check = self.deps.io.run(check).into_actor(self);
         ctx.spawn(check.map(|gone, actor, ctx| {
             let gone = gone.unwrap_or_default();

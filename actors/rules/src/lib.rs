@@ -29,7 +29,6 @@ mod cluster_reader;
 mod config;
 mod discovery;
 mod event_queue;
-mod gone_namespaces;
 mod gone_types;
 mod informer_commands;
 mod metrics;
@@ -51,6 +50,7 @@ mod status_writer;
 mod supervisor_state;
 #[cfg(test)]
 mod tests;
+mod unselected;
 
 pub use config::{ClusterDeps, RuleSettings, RulesDeps};
 pub use event_queue::EventQueueState;

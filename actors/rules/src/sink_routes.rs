@@ -8,11 +8,11 @@ use muster_informers::Area;
 use muster_watchrules::watch_rules::{Catalog, Exclusions, RuleNames, RuleSnapshot};
 
 use crate::area_router::{Routers, Superseded};
-use crate::gone_namespaces::is_unselected;
 use crate::gone_types::{deleting_rules, is_gone};
 use crate::observation::Route;
 use crate::sink_buffer::SinkBuffer;
 use crate::sinks::Stored;
+use crate::unselected::is_unselected;
 
 /// The complete desired routing of a cluster, sent to every queue. It is idempotent.
 #[derive(Debug, Clone, Default, Message)]
@@ -136,12 +136,12 @@ impl SinkRoutes {
         buffer.delete_unwatched(gone.collect());
     }
 
-    /// Returns whether an object that the search has found goes if its namespace has.
+    /// Returns whether an object that the search has found goes once the cluster lacks it.
     pub(crate) fn is_unselected(&self, sink: &str, stored: &Stored) -> bool {
         is_unselected(&self.desired.snapshot, &self.desired.catalog, sink, stored)
     }
 
-    /// Deletes objects of namespaces that are gone, unless a rule has come to select them.
+    /// Deletes objects that the cluster lacks, unless a rule has come to select them.
     pub(crate) fn delete_unselected(
         &self,
         sink: &str,
@@ -150,7 +150,7 @@ impl SinkRoutes {
     ) {
         let unselected = stored.into_iter().filter(|it| self.is_unselected(sink, it));
         let deletions = unselected.map(|Stored { key, .. }| {
-            // An event needs a rule, and the name of this one went with its namespace.
+            // An event needs a rule, and the name of this one is not known any more.
             let rules: RuleNames = Arc::new([Arc::<str>::from(format!("{}/", key.namespace))]);
             (key, rules)
         });
@@ -163,6 +163,10 @@ impl SinkRoutes {
             Some(router) if router.generation > generation => Err(Superseded(Arc::clone(router))),
             _ => Ok(()),
         }
+    }
+
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        Arc::clone(&self.desired.catalog)
     }
 
     pub(crate) const fn active(&self) -> &BTreeMap<Area, Arc<Route>> {

@@ -66,7 +66,7 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
     ruled.create_rule(&workloads).await?;
     lacks(&repository, &moved).await?;
     let root = format!("clusters/{}/", ruled.agent.name());
-    let unselected = push_unselected(&repository, &root).await?;
+    let unselected = push_unselected(&ruled, &repository, &root).await?;
     for seed in 0..number("MUSTER_SINK_ROUNDS", 4) {
         let mut rng = StdRng::seed_from_u64(seed);
         let killed_at = rng.random_range(0..STEPS);
@@ -104,9 +104,7 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
                 ),
             }
         }
-        // What a WatchRule leaves that went with its namespace while the agent was down.
-        let lost = format!("{root}v1/configmaps/lost-{seed}/app.yaml");
-        repository.push(&lost, Some(APP))?;
+        let lost = lose_namespaces(&ruled, &repository, &root, seed).await?;
         if seed % 2 == 1 {
             std::fs::remove_dir_all(&state)?;
         }
@@ -122,7 +120,9 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
         }
         ruled.agent.run().await?;
         agrees(&repository, &folder, &cluster).await?;
-        lacks(&repository, &lost).await?;
+        for file in &lost {
+            lacks(&repository, file).await?;
+        }
     }
     for file in &unselected {
         repository.file_is(file, |it| it == APP).await?;
@@ -134,8 +134,32 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
     Ok(())
 }
 
-/// One file is of a namespace that exists, and the other of a cluster whose folder is inside `root`.
-async fn push_unselected(repository: &Repository, root: &str) -> Result<[String; 2]> {
+/// Returns the files that two WatchRules leave, which went with their namespaces while the agent was
+/// down. One of those namespaces exists again.
+async fn lose_namespaces(
+    ruled: &RuleFixture,
+    repository: &Repository,
+    root: &str,
+    seed: u64,
+) -> Result<[String; 2]> {
+    let namespaces = [format!("lost-{seed}"), format!("again-{seed}")];
+    let create = ["create", "namespace", &namespaces[1]];
+    ruled.kubectl(&create).await?;
+    let files = namespaces.map(|it| format!("{root}v1/configmaps/{it}/app.yaml"));
+    for file in &files {
+        repository.push(file, Some(APP))?;
+    }
+    Ok(files)
+}
+
+/// One file is of an object that exists, and the other of a cluster whose folder is inside `root`.
+async fn push_unselected(
+    ruled: &RuleFixture,
+    repository: &Repository,
+    root: &str,
+) -> Result<[String; 2]> {
+    let create = ["-n", "default", "create", "configmap", "app"];
+    ruled.agent.spoke().kubectl(&create).await?.ok()?;
     let folders = ["v1/configmaps/default", "inner/v1/configmaps/lost-0"];
     let files = folders.map(|it| format!("{root}{it}/app.yaml"));
     for file in &files {

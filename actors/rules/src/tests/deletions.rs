@@ -209,7 +209,7 @@ fn the_objects_of_a_type_that_is_gone_are_deleted_if_a_rule_selects_them() {
         hash: None,
     });
     routes.delete_gone("git", &stored, &mut buffer);
-    // If their namespaces are gone, so are the objects of served types that no rule selects.
+    // The objects of served types that no rule selects go if the cluster lacks them.
     routes.delete_unselected("git", stored.to_vec(), &mut buffer);
     let events = buffer.next_batch(10, 1 << 20);
     let names: Vec<&str> = events.iter().map(|it| &*it.key.name).collect();
