@@ -35,7 +35,7 @@ pub(crate) struct Env {
     pub(crate) preload: Preload,
     pub(crate) access: Access,
     /// Objects that works want but do not own yet.
-    pub(crate) claims: Claims,
+    pub(crate) claims: Arc<Claims>,
     pub(crate) freezes: Freezes,
     pub(crate) events: Events,
     current: watch::Sender<Current>,
@@ -95,9 +95,10 @@ impl Env {
             Some(_) => HubLiveness::Unknown,
         };
         let spoke = Spoke::new(&deps.cluster, deps.spoke.clone(), deps.health.clone());
+        let claims = Arc::<Claims>::default();
         Self {
             cluster: deps.cluster.clone(),
-            hub: Hub::new(deps.hub.clone(), &deps.cluster),
+            hub: Hub::new(deps.hub.clone(), &deps.cluster, Arc::clone(&claims)),
             lag: deps.hub_link.as_ref().map(|it| it.lag.clone()),
             writer: Writer::new(deps.spoke.clone(), spoke.clone()),
             spoke,
@@ -108,7 +109,7 @@ impl Env {
             records: Records::default(),
             preload: Preload::new(),
             access: Access::default(),
-            claims: Claims::default(),
+            claims,
             freezes: Freezes::default(),
             events: Events::new(deps.io.clone(), deps.spoke.clone()),
             current: watch::Sender::new(Current::new(

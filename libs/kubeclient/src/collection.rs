@@ -140,16 +140,11 @@ impl Collection {
     /// one. It would compress a list too, but then with the texts of several teams in one window.
     pub(crate) async fn read(&self, seen: AnyObject) -> Result<Option<AnyObject>> {
         let request = self.requests.get(seen.name(), &GetParams::default());
-        let mut request = request.map_err(Error::BuildRequest)?;
-        (request.headers_mut()).insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
-        let mut bytes = match read_list(&self.client, request, || MAX_EVENT_BYTES).await {
+        let request = request.map_err(Error::BuildRequest)?;
+        let text = match read_compressed(&self.client, request).await {
             Err(Error::Api(status)) if status.code == 404 => return Ok(None),
             answer => answer?,
         };
-        if bytes.starts_with(&GZIP_MAGIC) {
-            bytes = packing::gunzip(&bytes, MAX_EVENT_BYTES).map_err(Error::ReadEvents)?;
-        }
-        let text = String::from_utf8(bytes).map_err(Error::FromUtf8)?;
         let object = (self.decoder.object)(&text).map_err(Error::SerdeError)?;
         Ok(Some(object).filter(|it| it.uid() == seen.uid()))
     }
@@ -233,6 +228,23 @@ impl Collection {
     pub(crate) fn timeout_seconds(&self) -> u32 {
         self.config.timeout.unwrap_or(DEFAULT_TIMEOUT_SECONDS)
     }
+}
+
+/// Returns the JSON of one object, which the server compresses if it is large.
+///
+/// # Errors
+///
+/// Fails if the object cannot be read.
+pub async fn read_compressed(
+    client: &Client,
+    mut request: http::Request<Vec<u8>>,
+) -> Result<String> {
+    (request.headers_mut()).insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
+    let mut bytes = read_list(client, request, || MAX_EVENT_BYTES).await?;
+    if bytes.starts_with(&GZIP_MAGIC) {
+        bytes = packing::gunzip(&bytes, MAX_EVENT_BYTES).map_err(Error::ReadEvents)?;
+    }
+    String::from_utf8(bytes).map_err(Error::FromUtf8)
 }
 
 /// What an [`Inventory`] needs of a page.

@@ -32,7 +32,7 @@ mod throttling;
 
 pub use apply_patch::apply_patch;
 pub use client::{client, multiplexed_client, unchecked_client};
-pub use collection::Collection;
+pub use collection::{Collection, read_compressed};
 pub use deadline::ListTooLarge;
 pub use go_escapes::with_go_escapes;
 pub use kubeconfig::{InferError, config, infer_config, read_config, read_kubeconfig};

@@ -10,6 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use muster_api::WorkName;
 use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
 use serde_json::Value;
+use tokio::sync::Notify;
 
 use crate::client::spoke::Target;
 use crate::work::Work;
@@ -24,11 +25,15 @@ struct Claim {
 
 /// The claims of all works of a cluster.
 #[derive(Debug, Default)]
-pub(crate) struct Claims(Mutex<HashMap<WorkName, Claim>>);
+pub(crate) struct Claims {
+    all: Mutex<HashMap<WorkName, Claim>>,
+    /// Tells of each new state of a work.
+    changed: Notify,
+}
 
 impl Claims {
     fn lock(&self) -> MutexGuard<'_, HashMap<WorkName, Claim>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Claims every object for a work until this spec of it is settled.
@@ -38,6 +43,7 @@ impl Claims {
             unsettled: None,
         };
         self.lock().insert(work.name.clone(), claim);
+        self.changed.notify_waiters();
     }
 
     /// Takes a newer state of the same spec, so that no second copy of the spec stays in memory.
@@ -48,6 +54,7 @@ impl Claims {
         {
             claim.work = work.clone();
         }
+        self.changed.notify_waiters();
     }
 
     /// Takes any state of a work. Returns whether that needs a pass.
@@ -65,6 +72,18 @@ impl Claims {
     /// Returns the latest state of a work.
     pub(crate) fn work(&self, name: &str) -> Option<Work> {
         self.lock().get(name).map(|claim| claim.work.clone())
+    }
+
+    /// Waits for a state of the same work that is not older than `wanted`.
+    pub(crate) async fn reached(&self, wanted: &Work) -> Work {
+        loop {
+            let changed = self.changed.notified();
+            let known = self.work(&wanted.name);
+            match known.filter(|it| it.uid == wanted.uid && !it.is_older_than(wanted)) {
+                Some(work) => return work,
+                None => changed.await,
+            }
+        }
     }
 
     /// Returns the latest state of every work.

@@ -11,6 +11,7 @@ use kube::Client;
 use kube::client::Body;
 use kube::core::Status;
 use kube::core::response::StatusDetails;
+use muster_kubeclient::read_compressed;
 use muster_work::apply::refusal::{is_immutable, shorten, warning_text};
 use muster_workqueue::Retry;
 use serde::de::DeserializeOwned;
@@ -250,6 +251,15 @@ impl Calls {
         let warnings =
             warnings.filter_map(|it| warning_text(&String::from_utf8_lossy(it.as_bytes())));
         Ok((body, warnings.collect()))
+    }
+
+    /// Like [`Self::send`], for a read of one object that is worth compressing.
+    pub(crate) async fn read_large<T: DeserializeOwned>(
+        &self,
+        request: Result<Request<Vec<u8>>, kube::core::request::Error>,
+    ) -> Result<T, ApiError> {
+        let text = within_limit(read_compressed(&self.0, request?)).await?;
+        serde_json::from_str(&text).map_err(|error| ApiError::Malformed(error.to_string()))
     }
 
     /// Sends a request whose answer is text.

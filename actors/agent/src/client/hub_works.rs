@@ -1,10 +1,12 @@
 //! Reads and patches the cluster's works on the hub.
 
 use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
 
 use http::header::{ACCEPT, HeaderValue};
 use jiff::Timestamp;
-use kube::api::{DeleteParams, GetParams, Patch, PatchParams, Preconditions};
+use kube::api::{DeleteParams, GetParams, ObjectMeta, Patch, PatchParams, Preconditions};
 use kube::core::Request;
 use muster_api::Condition;
 use muster_api::constants::{DEFAULT_FIELD_MANAGER, MANIFEST_WORK_FINALIZER};
@@ -15,13 +17,17 @@ use muster_work::feedback::{RefusedValues, StatusBudget};
 use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
+use tokio::time::timeout;
 
+use crate::cache::claims::Claims;
 use crate::client::calls::{ApiError, Calls, if_found};
 use crate::metrics::{self, PatchResult};
 use crate::work::Work;
 
 /// Maximum number of attempts when patches conflict.
 const TRIES: usize = 4;
+/// How long the watch may take to bring the state that a write has conflicted with.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(2);
 const METADATA: &str =
     "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 
@@ -38,14 +44,17 @@ pub(crate) struct Hub {
     calls: Calls,
     namespace: String,
     own_writes: OwnWrites,
+    /// Has each work as the watch has brought it.
+    claims: Arc<Claims>,
 }
 
 impl Hub {
-    pub(crate) fn new(client: kube::Client, cluster: &str) -> Self {
+    pub(crate) fn new(client: kube::Client, cluster: &str, claims: Arc<Claims>) -> Self {
         Self {
             calls: Calls::new(client),
             namespace: cluster.to_owned(),
             own_writes: OwnWrites::default(),
+            claims,
         }
     }
 
@@ -61,19 +70,41 @@ impl Hub {
         ))
     }
 
-    async fn get(&self, work: &Work) -> Result<Option<Work>, ApiError> {
+    /// Returns the state that a write has conflicted with, or `None` if the work is gone.
+    ///
+    /// The watch brings that state anyway, and as a difference. So the whole work is read only if
+    /// the watch is late, or if the hub has gone back.
+    async fn after_conflict(&self, work: &Work) -> Result<Option<Work>, ApiError> {
+        let Some(metadata) = self.metadata(work).await? else {
+            return Ok(None);
+        };
+        let wanted = work.after_write(&metadata, None);
+        if wanted.resource_version == work.resource_version {
+            return Ok(Some(wanted));
+        }
+        if work.is_older_than(&wanted)
+            && let Ok(watched) = timeout(WATCH_TIMEOUT, self.claims.reached(&wanted)).await
+        {
+            return Ok(Some(watched));
+        }
         let request = self.requests().get(&work.name, &GetParams::default());
+        let raw: Option<RawManifestWork> = if_found(self.calls.read_large(request).await)?;
+        let read = raw.map(|raw| successor(work, raw));
+        Ok(read.filter(|it| it.uid == work.uid))
+    }
+
+    /// Reads only the metadata that a work has now. Returns `None` if the work is gone.
+    async fn metadata(&self, work: &Work) -> Result<Option<ObjectMeta>, ApiError> {
+        let request = self.requests().get(&work.name, &GetParams::default());
+        let request = request.map(for_metadata);
         let raw: Option<RawManifestWork> = if_found(self.calls.send(request).await)?;
-        Ok(raw.map(|raw| successor(work, raw)))
+        let metadata = raw.map(|it| it.metadata);
+        Ok(metadata.filter(|it| it.uid.as_deref() == Some(&*work.uid)))
     }
 
     /// Reads only the generation that a work has now. Returns `None` if the work is gone.
     pub(crate) async fn generation(&self, work: &Work) -> Result<Option<i64>, ApiError> {
-        let request = self.requests().get(&work.name, &GetParams::default());
-        let request = request.map(for_metadata);
-        let raw: Option<RawManifestWork> = if_found(self.calls.send(request).await)?;
-        let same = raw.filter(|it| it.metadata.uid.as_deref() == Some(&*work.uid));
-        Ok(same.and_then(|it| it.metadata.generation))
+        Ok(self.metadata(work).await?.and_then(|it| it.generation))
     }
 
     /// Adds the agent's finalizer.
@@ -94,9 +125,9 @@ impl Hub {
             finalizers.retain(|name| name != MANIFEST_WORK_FINALIZER);
             match if_found(self.set_finalizers(&work, &finalizers).await) {
                 Err(error) if error.is_conflict() && attempt < TRIES => {
-                    match self.get(&work).await? {
-                        Some(fresh) if fresh.uid == work.uid => work = fresh,
-                        _ => break,
+                    match Box::pin(self.after_conflict(&work)).await? {
+                        Some(fresh) => work = fresh,
+                        None => break,
                     }
                 }
                 answer => return answer.map(|_| ()),
@@ -160,7 +191,7 @@ impl Hub {
     /// or `None` if it is gone.
     ///
     /// Lists are replaced whole, so the patch requires the resource version. After a conflict, the
-    /// work is read and the status composed again.
+    /// status is composed again for the newer work.
     pub(crate) async fn patch_status(
         &self,
         work: &Work,
@@ -207,14 +238,14 @@ impl Hub {
                 }
                 Err(error) if error.is_conflict() && attempt < TRIES => {
                     metrics::status_patched(PatchResult::Conflict);
-                    match self.get(&work).await? {
+                    match Box::pin(self.after_conflict(&work)).await? {
                         // The hub has lost this spec. The watch is about to bring the one it has.
                         Some(fresh) if work.is_undone_by(&fresh) => return Ok(Some(work)),
-                        Some(fresh) if fresh.uid == work.uid => {
+                        Some(fresh) => {
                             present = Cow::Owned(fresh.status());
                             work = fresh;
                         }
-                        _ => return Ok(None),
+                        None => return Ok(None),
                     }
                 }
                 Err(error) => {

@@ -368,6 +368,35 @@ async fn a_status_conflict_is_retried_without_backoff() {
 }
 
 #[actix::test]
+async fn a_status_conflict_reads_the_whole_work_only_if_the_watch_is_late() {
+    // The first read is that of the metadata.
+    for (is_late, reads) in [(false, 1), (true, 2)] {
+        let world = AgentFixture::with(|settings| settings.poll_interval = NO_POLL).await;
+        let mut is_first = true;
+        world.hub_gate.fail(move |method, path| {
+            let is_status = method == "PATCH" && path.ends_with("/status");
+            (is_status && std::mem::take(&mut is_first)).then_some(Fault::Held)
+        });
+        world.create_work("w", workload([good()])).await;
+        world.hub_gate.wait_for_held().await;
+        if is_late {
+            world.hub_gate.mute_watches();
+        }
+        let note = json!({"metadata": {"annotations": {"note": "crossed"}}});
+        world.patch_work("w", note).await;
+        world.hub_gate.release();
+        world.settled("w").await;
+        assert_eq!(world.hub_gate.responses(409), 1);
+        let path = format!(
+            "/apis/work.open-cluster-management.io/v1/namespaces/{CLUSTER}/manifestworks/w"
+        );
+        assert_eq!(world.hub_gate.reads()[&path], reads, "late: {is_late}");
+        world.end().await;
+        tokio::time::resume();
+    }
+}
+
+#[actix::test]
 async fn a_rejected_status_write_is_retried() {
     let world = AgentFixture::with(|settings| settings.poll_interval = NO_POLL).await;
     world.hub_gate.fail(|method, path| {
