@@ -299,6 +299,11 @@ impl Work {
             .unwrap_or_default()
     }
 
+    /// Returns the size of the status as JSON.
+    pub(crate) fn status_bytes(&self) -> usize {
+        self.status.len()
+    }
+
     /// Whether the work has the agent's finalizer. Nothing is applied without it.
     pub fn has_finalizer(&self) -> bool {
         self.finalizers

@@ -486,10 +486,14 @@ impl ManifestWork {
             TimerKind::Requeue | TimerKind::Repair | TimerKind::Thaw => {
                 self.dispatch(Event::PassRequested, ctx);
             }
-            TimerKind::Report => self.dispatch(Event::ReportDue, ctx),
-            TimerKind::Recheck => {
-                self.is_recheck_due = true;
-                self.dispatch(Event::ReportDue, ctx);
+            TimerKind::Report | TimerKind::Recheck => {
+                let rest = self.memory.status_rest.remaining();
+                if rest.is_zero() {
+                    self.is_recheck_due |= matches!(timer, TimerKind::Recheck);
+                    self.dispatch(Event::ReportDue, ctx);
+                } else {
+                    self.arm(timer, rest, ctx);
+                }
             }
             TimerKind::Poll => self.poll(Event::PollDue, ctx),
             TimerKind::Drift => {

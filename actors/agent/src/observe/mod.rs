@@ -13,6 +13,6 @@ mod subscriptions;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use pace::Pace;
+pub(crate) use pace::{Pace, Rest};
 pub(crate) use pending::PendingObservations;
 pub(crate) use subscriptions::{Reading, Subscriptions};

@@ -3,6 +3,9 @@
 //! The first changes are reported immediately. An object that changes constantly is throttled, but
 //! its final value is always reported. Reports slow down as the bucket drains, so the last change of
 //! a short burst does not find it empty.
+//!
+//! Every report sends the whole status. So a large one gets no burst, and changes gather during a
+//! [`Rest`] after each write.
 
 use std::time::Duration;
 
@@ -14,6 +17,33 @@ const BURST: u32 = 10;
 
 /// The time it takes to earn one more report.
 const REFILL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The status of about 25 objects. A smaller one compresses to little more than its request.
+const LARGE_STATUS_BYTES: u32 = 16 << 10;
+/// The rest after a large status, for each of its bytes.
+const REST_PER_BYTE: Duration = Duration::from_micros(25);
+/// A verdict or a repair waits no longer than this.
+const MAX_REST: Duration = Duration::from_secs(1);
+
+/// The time in which an application reports nothing, because it has just written a large status.
+#[derive(Debug, Default)]
+pub(crate) struct Rest(Option<Instant>);
+
+impl Rest {
+    /// Takes note of a status that was written.
+    pub(crate) fn after_status(&mut self, bytes: usize) {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        if bytes >= LARGE_STATUS_BYTES {
+            let end = Instant::now() + (REST_PER_BYTE * bytes).min(MAX_REST);
+            self.0 = self.0.max(Some(end));
+        }
+    }
+
+    pub(crate) fn remaining(&self) -> Duration {
+        let remaining = |end: Instant| end.saturating_duration_since(Instant::now());
+        self.0.map_or(Duration::ZERO, remaining)
+    }
+}
 
 /// The token bucket of one work.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::application::Application;
 use crate::cache::records::KnownRecord;
 use crate::client::hub_works::Refused;
-use crate::observe::Subscriptions;
+use crate::observe::{Rest, Subscriptions};
 use crate::pass::rechecks::Rechecks;
 use crate::plans::Plans;
 use crate::work::Work;
@@ -41,6 +41,8 @@ pub(crate) struct Memory {
     /// The watched objects.
     pub(crate) subscriptions: Subscriptions,
     pub(crate) rechecks: Rechecks,
+    /// Holds reports back after a large status.
+    pub(crate) status_rest: Rest,
     /// Nothing is watched, because the work is ready (`watch.stop_when_ready`).
     pub(crate) resting: bool,
     /// When the work last changed.
@@ -184,6 +186,13 @@ impl Memory {
         self.repairs
             .retain(|_, it| it.last.elapsed() < FIGHT_TIMEOUT);
         self
+    }
+
+    /// Takes note of the state that a patch of the status has left a work in.
+    pub(crate) fn note_status(&mut self, before: &Work, after: Option<&Work>) {
+        if let Some(after) = after.filter(|it| !it.has_status_of(before)) {
+            self.status_rest.after_status(after.status_bytes());
+        }
     }
 
     /// Returns whether drift was repaired at this time or later.

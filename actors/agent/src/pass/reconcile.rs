@@ -386,6 +386,8 @@ impl Job<'_> {
             let written = hub
                 .patch_feedback(part.work, part.before, refused, compose)
                 .await;
+            let after = written.as_ref().ok().and_then(Option::as_ref);
+            outcome.memory.note_status(part.work, after);
             outcome.written(self.env, at, written);
         }
         let observed = self.parts.iter().enumerate();

@@ -62,6 +62,7 @@ pub(crate) async fn report(
                 .hub
                 .patch_feedback(work, &before, &mut part.refused, compose)
                 .await;
+            memory.note_status(work, written.as_ref().ok().and_then(Option::as_ref));
             outcome.written(env, at, written);
         }
         outcome.again |= needs_pass;

@@ -22,6 +22,7 @@ mod immutable;
 mod interrupted;
 mod jobs;
 mod keeping;
+mod large_statuses;
 mod new_works;
 mod other_writers;
 mod parts;
