@@ -28,8 +28,10 @@ use crate::work::Work;
 const TRIES: usize = 4;
 /// How long the watch may take to bring the state that a write has conflicted with.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(2);
-const METADATA: &str =
-    "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
+/// Only muster's API server knows the first. It has the UID, the resource version, the generation and
+/// the finalizers, which are less than a tenth of the metadata of a set's work.
+const METADATA: &str = "application/json;as=Receipt;g=muster.dev;v=v1,\
+    application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 
 /// The parts of a work's status that the hub has rejected.
 #[derive(Debug, Default)]
@@ -93,7 +95,7 @@ impl Hub {
         Ok(read.filter(|it| it.uid == work.uid))
     }
 
-    /// Reads only the metadata that a work has now. Returns `None` if the work is gone.
+    /// Reads only the [`METADATA`] that a work has now. Returns `None` if the work is gone.
     async fn metadata(&self, work: &Work) -> Result<Option<ObjectMeta>, ApiError> {
         let request = self.requests().get(&work.name, &GetParams::default());
         let request = request.map(for_metadata);
@@ -182,7 +184,9 @@ impl Hub {
         let answer: RawManifestWork = self.calls.send(request).await?;
         let written = work.after_write(&answer.metadata, status);
         // A webhook may have changed the spec with this write. The watch then reads the new one.
-        let is_whole = answer.metadata.generation.unwrap_or_default() == work.generation;
+        let is_same_spec = answer.metadata.generation.unwrap_or_default() == work.generation;
+        // A receipt has no name, and neither labels nor annotations.
+        let is_whole = is_same_spec && answer.metadata.name.is_some();
         writing.succeeded(|| written.raw(answer.metadata).filter(|_| is_whole));
         Ok(written)
     }

@@ -22,6 +22,7 @@ use crate::wire::body::ApiBody;
 use crate::wire::encoding::Encoding;
 use crate::wire::negotiate::Form;
 use crate::wire::path::ResourcePath;
+use crate::wire::receipt;
 
 /// A write runs in the blocking pool if its body and the stored object together exceed this size.
 const MAX_INLINE_BYTES: usize = 32 << 10;
@@ -238,12 +239,18 @@ fn encode(verb: Verb, call: &Call, answer: Answer) -> Response<ApiBody> {
         (Answer::Object(code, stored), Form::Table) => {
             value_response(code, encoding, &Table::of_one(call, &stored, true))
         }
+        (Answer::Object(code, stored), Form::Receipt) => {
+            let body = ApiBody::whole(receipt::of(&stored.metadata()));
+            response(code, encoding.media_type(), body)
+        }
         (Answer::Object(code, stored), _) => response(
             code,
             encoding.media_type(),
             ApiBody::whole(encoding.transcode(call.json(&stored))),
         ),
-        (Answer::Value(code, value), Form::Metadata) if value["kind"] != "Status" => {
+        (Answer::Value(code, value), Form::Metadata | Form::Receipt)
+            if value["kind"] != "Status" =>
+        {
             let metadata = json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
                 "metadata": value["metadata"]});
             value_response(code, encoding, &metadata)

@@ -290,7 +290,7 @@ impl ApiService {
             .filter(|d| d.namespaced || path.namespace.is_none())
             .cloned()
             .ok_or_else(|| no_such_resource(&types, &path.group))?;
-        let media = media(&parts.headers, &def, is_watch)?;
+        let media = media(&parts.headers, &def, &path, is_watch)?;
         let has_many = budget.used() >= WATCH_BYTES;
         // Parsed selectors are much larger than their text.
         let query_bytes = parts.uri.query().map_or(0, str::len);
@@ -365,10 +365,16 @@ fn no_such_resource(types: &Types, group: &str) -> ApiError {
 }
 
 /// Picks the media type of the response. Custom resources and tables have no protobuf form.
-fn media(headers: &HeaderMap, def: &ResourceDef, watch: bool) -> ApiResult<Media> {
+fn media(
+    headers: &HeaderMap,
+    def: &ResourceDef,
+    path: &path::ResourcePath,
+    watch: bool,
+) -> ApiResult<Media> {
     let offered = |media: Media| match (media.form, media.encoding) {
         (Form::AggregatedDiscovery, _) | (Form::Table, Encoding::Protobuf) => false,
         (Form::Object, Encoding::Protobuf) => def.builtin.is_some(),
+        (Form::Receipt, _) => path.name.is_some() && !watch,
         (_, encoding) => !(watch && encoding == Encoding::Yaml),
     };
     negotiate::accepted(headers, offered).ok_or_else(|| {

@@ -8,4 +8,5 @@ pub(crate) mod negotiate;
 pub(crate) mod path;
 pub(crate) mod protobuf;
 pub(crate) mod query;
+pub(crate) mod receipt;
 pub(crate) mod yaml;

@@ -15,6 +15,8 @@ pub(crate) enum Form {
     Table,
     /// `meta.k8s.io/v1` PartialObjectMetadata(List).
     Metadata,
+    /// A [receipt](super::receipt) for one object, which only muster's agent asks for.
+    Receipt,
     /// `apidiscovery.k8s.io/v2` lists.
     AggregatedDiscovery,
 }
@@ -62,6 +64,7 @@ fn parse_range(range: &str) -> Option<((f32, u8), Media)> {
     let form = match (kind, group, version) {
         // muster's client names the second before metadata, which it wants only from other servers.
         ("", _, _) | ("Objects", "muster.dev", "v1") => Form::Object,
+        ("Receipt", "muster.dev", "v1") if encoding == Encoding::Json => Form::Receipt,
         ("Table", "meta.k8s.io", "v1") => Form::Table,
         ("PartialObjectMetadata" | "PartialObjectMetadataList", "meta.k8s.io", "v1") => {
             Form::Metadata

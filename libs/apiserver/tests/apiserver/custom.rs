@@ -353,6 +353,33 @@ async fn tables_have_the_definitions_columns() {
 }
 
 #[tokio::test]
+async fn a_receipt_names_only_the_state_of_one_object() {
+    let client = server().await.client();
+    let api = widgets(client.clone(), "v1");
+    api.create(&PostParams::default(), &widget("a", json!({"size": 3})))
+        .await
+        .unwrap();
+    let path = "/apis/example.com/v1/namespaces/default/widgets";
+    let accepted = "application/json;as=Receipt;g=muster.dev;v=v1,application/json";
+    let patch = json!({"metadata": {"finalizers": ["example.com/a"], "labels": {"a": "b"}}});
+    let request = http::Request::patch(format!("{path}/a"))
+        .header("accept", accepted)
+        .header("content-type", "application/merge-patch+json")
+        .body(patch.to_string().into_bytes())
+        .unwrap();
+    let receipt: Value = client.request(request).await.unwrap();
+    let now = api.get("a").await.unwrap().metadata;
+    let expected = json!({"uid": now.uid, "resourceVersion": now.resource_version,
+        "generation": 1, "finalizers": ["example.com/a"]});
+    assert_eq!(receipt["metadata"], expected);
+
+    let request = http::Request::get(path).header("accept", accepted);
+    let request = request.body(Vec::new()).unwrap();
+    let list: Value = client.request(request).await.unwrap();
+    assert_eq!(list["items"][0]["spec"]["size"], 3);
+}
+
+#[tokio::test]
 async fn an_invalid_definition_stops_the_build() {
     let mut bad = crd();
     bad.spec.versions[0].storage = false;
