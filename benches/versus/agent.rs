@@ -9,9 +9,10 @@ use muster_api::work::ManifestWork;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::mirror::{CUT_OFF, Mirror, create, latency, write_all};
+use super::mirror::{CUT_OFF, Mirror, create, latencies, latency, write_all};
 use super::subject::{Program, Reading, requests};
 use crate::support::fixtures;
+use crate::support::rounds::percentile;
 use crate::support::size::{lasting, sized};
 use crate::tests_support::Cluster;
 use crate::tests_support::works::{values, work_condition};
@@ -20,6 +21,7 @@ const WORKS: usize = sized(500, 20);
 /// How many more works ask for a watch, and how many ConfigMaps drift.
 const SOME: usize = 10;
 const POLLED_CHANGES: usize = 20;
+const WATCHED_CHANGES: usize = sized(200, 10);
 const GAP: Duration = Duration::from_millis(100);
 const IDLE: Duration = lasting(15_000, 1_000);
 
@@ -74,6 +76,15 @@ impl Site<'_> {
             .await
     }
 
+    /// Returns the 99th percentile of the milliseconds that watched feedback takes.
+    async fn watched(&self) -> Result<f64> {
+        // The agent has opened its watch by then.
+        sleep(Duration::from_secs(2)).await;
+        let change = async |index: usize| self.feedback("watch", index % SOME, index + 1).await;
+        let times = latencies(WATCHED_CHANGES, GAP, change).await?;
+        Ok(percentile(&times, 0.99))
+    }
+
     /// Edits one of `SOME` ConfigMaps, which include the first and the last. Returns the wait for its repair.
     async fn drift(&self, index: usize, state: &str) -> Result<impl Future<Output = Result<()>>> {
         let name = format!("poll-{}", index * (WORKS - 1) / (SOME - 1));
@@ -112,6 +123,7 @@ pub(super) async fn measure(program: &Program, server: &Cluster) -> Result<Vec<R
     let mut add = |name: &str, value, unit| all.push((name.to_owned(), value, unit));
     let agent = program.agent(server, "edge")?;
     site.fill("Watch", SOME).await?;
+    add("watched feedback alone, p99", site.watched().await?, "ms");
 
     let (before, began) = (requests(server).await?, Instant::now());
     site.fill("Poll", WORKS).await?;
@@ -140,7 +152,8 @@ pub(super) async fn measure(program: &Program, server: &Cluster) -> Result<Vec<R
             // Between the polled changes.
             sleep(GAP).await;
             latency(SOME * 4, GAP * 5 / 2, async |index| {
-                site.feedback("watch", index % SOME, index + 1).await
+                let replicas = WATCHED_CHANGES + index + 1;
+                site.feedback("watch", index % SOME, replicas).await
             })
             .await
         };

@@ -72,12 +72,21 @@ impl Mirror {
     }
 }
 
-/// Starts changes on a schedule, and returns the median of the milliseconds that they take.
+/// Returns the median of the [`latencies`].
 pub(super) async fn latency(
     count: usize,
     gap: Duration,
     change: impl AsyncFn(usize) -> Result<()>,
 ) -> Result<f64> {
+    Ok(median(&latencies(count, gap, change).await?))
+}
+
+/// Starts changes on a schedule, and returns the milliseconds that they take.
+pub(super) async fn latencies(
+    count: usize,
+    gap: Duration,
+    change: impl AsyncFn(usize) -> Result<()>,
+) -> Result<Vec<f64>> {
     let (began, change) = (Instant::now(), &change);
     let all = (0..count).map(|index| async move {
         let due = began + gap * u32::try_from(index)?;
@@ -85,7 +94,7 @@ pub(super) async fn latency(
         timeout(CUT_OFF, change(index)).await.unwrap_or(Ok(()))?;
         anyhow::Ok(millis(due.elapsed().min(CUT_OFF)))
     });
-    Ok(median(&try_join_all(all).await?))
+    try_join_all(all).await
 }
 
 /// Runs `write` for each index, four at a time.

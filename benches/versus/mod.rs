@@ -1,8 +1,8 @@
 //! muster beside OCM's `work` binary: black boxes with default settings, on a real kube-apiserver.
 //!
-//! `MUSTER_OCM` has the path of that binary. The two take turns, each time on a new server that is both
-//! hub and cluster. No controller runs there, so the bench writes the statuses. Less is better in
-//! every figure.
+//! `MUSTER_OCM` has the path of that binary, which also runs without its rate limit. The three take
+//! turns, each time on a new server that is both hub and cluster. No controller runs there, so the
+//! bench writes the statuses. Less is better in every figure.
 
 mod agent;
 mod hub;
@@ -20,6 +20,8 @@ use crate::support::servers;
 use crate::support::size::sized;
 use crate::tests_support::{Servers, install_definitions};
 
+/// The name of the second baseline. Each figure is reported once for each baseline.
+pub(crate) const UNLIMITED: &str = "OCM without its rate limit";
 const ROUNDS: usize = sized(3, 1);
 
 pub(crate) fn run() -> Result<()> {
@@ -32,13 +34,17 @@ pub(crate) fn run() -> Result<()> {
         ),
         None => eprintln!("MUSTER_OCM does not name OCM's work binary, so nothing is compared"),
     }
-    let ocm = ocm.map(Program::Ocm);
-    servers::block_on_for(Duration::from_secs(3600), async {
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let mut peers = Vec::new();
+    if let Some(path) = ocm {
+        peers.push(("OCM", Program::Ocm(path.clone()), Vec::new()));
+        peers.push((UNLIMITED, Program::Unlimited(path), Vec::new()));
+    }
+    servers::block_on_for(Duration::from_secs(5400), async {
+        let mut ours = Vec::new();
         for _ in 0..ROUNDS {
             ours.push(Box::pin(round(&Program::Muster)).await?);
-            if let Some(ocm) = &ocm {
-                theirs.push(Box::pin(round(ocm)).await?);
+            for (_, program, theirs) in &mut peers {
+                theirs.push(Box::pin(round(program)).await?);
             }
         }
         let mut report = Report::start();
@@ -46,10 +52,12 @@ pub(crate) fn run() -> Result<()> {
             let values =
                 |rounds: &[Vec<Reading>]| rounds.iter().map(|it| it[at].1).collect::<Vec<_>>();
             let figure = Figure::of_rounds(name, &values(&ours), unit);
-            report.add(match ocm {
-                Some(_) => figure.below_rounds(&values(&theirs), "OCM"),
-                None => figure,
-            });
+            for (peer, _, theirs) in &peers {
+                report.add(figure.clone().below_rounds(&values(theirs), *peer));
+            }
+            if peers.is_empty() {
+                report.add(figure);
+            }
         }
         Ok(())
     })

@@ -20,15 +20,20 @@ pub(super) type Reading = (String, f64, &'static str);
 pub(super) enum Program {
     Muster,
     Ocm(PathBuf),
+    /// OCM without its rate limit.
+    Unlimited(PathBuf),
 }
 
 impl Program {
     /// Both agents take the same flags.
     pub(super) fn agent(&self, server: &Cluster, cluster: &str) -> Result<Running> {
-        let line = format!(
+        let mut line = format!(
             "agent --spoke-cluster-name={cluster} --workload-source-config=FILE --spoke-kubeconfig=FILE {}",
-            common_flags()
+            self.common_flags()
         );
+        if matches!(self, Self::Unlimited(_)) {
+            line.push_str(" --hub-kube-api-qps=-1");
+        }
         self.start(server, &line)
     }
 
@@ -38,9 +43,9 @@ impl Program {
                 "hub --set=hub.api=kubeconfig --set=hub.kubeconfig=FILE --set=transport.driver=kube"
                     .to_owned()
             }
-            Self::Ocm(_) => format!(
+            Self::Ocm(_) | Self::Unlimited(_) => format!(
                 "manager --feature-gates=ManifestWorkReplicaSet=true {}",
-                common_flags()
+                self.common_flags()
             ),
         };
         self.start(server, &line)
@@ -50,7 +55,7 @@ impl Program {
         let (file, home) = (server.kubeconfig().to_string_lossy(), tempfile::tempdir()?);
         let mut command = match self {
             Self::Muster => Command::new(PROGRAM),
-            Self::Ocm(path) => Command::new(path),
+            Self::Ocm(path) | Self::Unlimited(path) => Command::new(path),
         };
         let child = command
             .args(line.split(' ').map(|it| it.replace("FILE", &file)))
@@ -63,13 +68,17 @@ impl Program {
             .spawn()?;
         Ok(Running { child, _home: home })
     }
-}
 
-fn common_flags() -> String {
-    let [port] = free_ports();
-    format!(
-        "--kubeconfig=FILE --namespace=default --disable-leader-election --listen=127.0.0.1:{port}"
-    )
+    fn common_flags(&self) -> String {
+        let [port] = free_ports();
+        let rate = match self {
+            Self::Muster | Self::Ocm(_) => "",
+            Self::Unlimited(_) => " --kube-api-qps=-1",
+        };
+        format!(
+            "--kubeconfig=FILE --namespace=default --disable-leader-election --listen=127.0.0.1:{port}{rate}"
+        )
+    }
 }
 
 pub(super) struct Running {
