@@ -52,6 +52,7 @@ fn main() -> Result<()> {
         Some("feedback_latency") => agent::feedback_latency::run(),
         Some("idle_agent") => agent::idle_agent::run(),
         Some("connected") => connected::run(),
+        Some("platform") => connected::platform::run(),
         Some("wire") => connected::wire::run(),
         Some("large_set") => hub::large_set::run(),
         Some("many_sets") => hub::many_sets::run(),

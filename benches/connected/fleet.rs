@@ -17,8 +17,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::link::Link;
 use super::options::Driver;
-use super::site::{LIMIT, Site, client_config};
+use super::site::{LIMIT, Site, admin_client, client_config};
 use super::stand_in;
+use super::statuses::Statuses;
 use crate::support::hub::cluster;
 use crate::support::process::{Process, commands};
 use crate::support::servers;
@@ -37,6 +38,8 @@ struct Plan {
     servers: Vec<String>,
     /// The hub's CA and its key.
     identity_dir: PathBuf,
+    /// The port of the hub's API, if one reader gets the specs there for all stand-ins.
+    api_port: Option<u16>,
 }
 
 /// The state of the stand-ins. The counts of events are since the last [`Fleet::reset`].
@@ -59,12 +62,27 @@ pub(super) struct Fleet {
 impl Fleet {
     /// Registers the clusters, and returns once all their stand-ins are up.
     pub(super) async fn start(site: &Site, clusters: usize) -> Result<Self> {
+        Box::pin(Self::start_with(site, clusters, None)).await
+    }
+
+    /// The same for large applications: the stand-ins read no spec, and report on every manifest.
+    pub(super) async fn start_frugal(site: &Site, clusters: usize) -> Result<Self> {
+        Box::pin(Self::start_with(
+            site,
+            clusters,
+            Some(site.hubs[0].api_port),
+        ))
+        .await
+    }
+
+    async fn start_with(site: &Site, clusters: usize, api_port: Option<u16>) -> Result<Self> {
         site.register(clusters).await?;
         let plan = Plan {
             clusters,
             driver: site.driver,
             servers: site.agent_urls(),
             identity_dir: site.identity_dir(),
+            api_port,
         };
         let mut process = Process::start(&[STAND_INS, &serde_json::to_string(&plan)?])?;
         site.until_accepted(clusters).await?;
@@ -125,6 +143,8 @@ pub(crate) fn run() -> Result<()> {
     servers::block_on_for(Duration::MAX, async {
         let read = |name| std::fs::read_to_string(plan.identity_dir.join(name));
         let ca = Authority::new(read("ca.crt")?, Key::parse(&read("ca.key")?)?)?;
+        let admin = plan.api_port.map(|it| admin_client(&plan.identity_dir, it));
+        let statuses = Statuses::new(admin.transpose()?);
         let (mut waiting, mut links) = (Vec::new(), Vec::new());
         for index in 0..plan.clusters {
             let link = Arc::<Link>::default();
@@ -136,7 +156,7 @@ pub(crate) fn run() -> Result<()> {
         while let Some(command) = commands.recv().await {
             let mut due = Instant::now();
             for (index, hub) in waiting.drain(..).enumerate() {
-                stand_in::start(&cluster(index), plan.driver, &hub, &links[index])?;
+                stand_in::start(&cluster(index), plan.driver, &hub, &links[index], &statuses)?;
                 due += pause;
                 sleep_until(due).await;
             }

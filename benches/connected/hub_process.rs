@@ -1,6 +1,8 @@
 //! A hub as users run it, and what it uses.
 
+use std::collections::HashMap;
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -9,12 +11,13 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use muster_net::client::Connector;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
 use super::options::Driver;
 use crate::support::servers::until;
 
-const START_LIMIT: Duration = Duration::from_secs(180);
+const START_LIMIT: Duration = Duration::from_secs(600);
 /// The unit of CPU times in `/proc`.
 const TICK: Duration = Duration::from_millis(10);
 
@@ -35,6 +38,18 @@ pub(super) fn logged(program: &Path, log: &Path) -> Result<Command> {
     command.stdin(Stdio::null()).stdout(Stdio::null());
     command.stderr(log).kill_on_drop(true);
     Ok(command)
+}
+
+/// Adds a user time in a `stat` file and the system time after it.
+fn cpu_in(stat: &str, position: usize) -> Result<Duration> {
+    let (_, fields) = stat.rsplit_once(')').context("malformed stat")?;
+    let times = fields.split_whitespace().skip(position).take(2);
+    Ok(TICK * times.map(str::parse::<u32>).sum::<Result<u32, _>>()?)
+}
+
+/// Returns the CPU time of the processes that this one has waited for.
+pub(super) fn children_cpu() -> Result<Duration> {
+    cpu_in(&fs::read_to_string("/proc/self/stat")?, 13)
 }
 
 impl HubProcess {
@@ -76,6 +91,18 @@ impl HubProcess {
         Ok(self.child.take().context("no hub runs")?.kill().await?)
     }
 
+    /// Stops it as a service manager does.
+    pub(super) async fn stop(&mut self) -> Result<()> {
+        let id = Pid::from_raw(self.id()?.try_into()?).context("no process")?;
+        kill_process(id, Signal::TERM)?;
+        let mut child = self.child.take().context("no hub runs")?;
+        let status = child.wait().await?;
+        if !status.success() {
+            eprintln!("the hub has stopped with {status}");
+        }
+        Ok(())
+    }
+
     /// Returns the last lines of its log.
     pub(super) fn log_tail(&self) -> String {
         let log = fs::read_to_string(self.config.with_extension("log")).unwrap_or_default();
@@ -83,7 +110,8 @@ impl HubProcess {
         lines[lines.len().saturating_sub(20)..].join("\n")
     }
 
-    async fn get(&self, path: &str) -> Result<String> {
+    /// Reads a path of its telemetry port.
+    pub(super) async fn get(&self, path: &str) -> Result<String> {
         let url = format!("http://127.0.0.1:{}{path}", self.telemetry_port);
         let request = http::Request::get(url).body(Bytes::new())?;
         let socket = Box::pin(Connector::default().connect_to(request.uri())).await?;
@@ -113,25 +141,44 @@ impl HubProcess {
         Ok(value.context(series.to_owned())?.parse()?)
     }
 
-    fn proc_file(&self, name: &str) -> Result<String> {
+    fn id(&self) -> Result<u32> {
         let id = self.child.as_ref().and_then(Child::id);
-        let id = id.context("no hub runs")?;
-        Ok(fs::read_to_string(format!("/proc/{id}/{name}"))?)
+        id.context("no hub runs")
+    }
+
+    fn proc_file(&self, name: &str) -> Result<String> {
+        Ok(fs::read_to_string(format!("/proc/{}/{name}", self.id()?))?)
+    }
+
+    fn proc_number(&self, name: &str, field: &str) -> Result<f64> {
+        let text = self.proc_file(name)?;
+        let line = text.lines().find(|line| line.starts_with(field));
+        let number = line.and_then(|line| line.split_whitespace().nth(1));
+        Ok(number.context("the hub has ended")?.parse()?)
     }
 
     /// Returns its user and system time.
     pub(super) fn cpu(&self) -> Result<Duration> {
-        let stat = self.proc_file("stat")?;
-        let (_, fields) = stat.rsplit_once(')').context("malformed stat")?;
-        let times = fields.split_whitespace().skip(11).take(2);
-        Ok(TICK * times.map(str::parse::<u32>).sum::<Result<u32, _>>()?)
+        cpu_in(&self.proc_file("stat")?, 11)
     }
 
     /// Returns `VmRSS` or `VmHWM`, in MB.
     pub(super) fn memory(&self, field: &str) -> Result<f64> {
-        let status = self.proc_file("status")?;
-        let line = status.lines().find(|line| line.starts_with(field));
-        let kib = line.and_then(|line| line.split_whitespace().nth(1));
-        Ok(kib.context("the hub has ended")?.parse::<f64>()? * 1.024e-3)
+        Ok(self.proc_number("status", field)? * 1.024e-3)
+    }
+
+    /// Returns the bytes that it has written to disks. Files in memory do not count.
+    pub(super) fn written(&self) -> Result<f64> {
+        self.proc_number("io", "write_bytes")
+    }
+
+    /// Returns the bytes that its open files take on the disk, also those without a name.
+    #[allow(clippy::cast_precision_loss, reason = "no store has 2^52 bytes")]
+    pub(super) fn disk(&self) -> Result<f64> {
+        let open = fs::read_dir(format!("/proc/{}/fd", self.id()?))?;
+        let open = open.filter_map(|it| fs::metadata(it.ok()?.path()).ok());
+        let files = open.filter(fs::Metadata::is_file);
+        let blocks: HashMap<_, _> = files.map(|it| (it.ino(), it.blocks())).collect();
+        Ok(blocks.values().sum::<u64>() as f64 * 512.0)
     }
 }

@@ -10,8 +10,11 @@ pub(crate) mod fleet;
 mod hub_process;
 mod link;
 mod options;
+pub(crate) mod platform;
 mod site;
 mod stand_in;
+mod statuses;
+mod unread;
 pub(crate) mod wire;
 
 use std::time::Duration;
@@ -265,14 +268,21 @@ async fn large_application(report: &mut Report, options: &Options, driver: Drive
     fleet.stop().await
 }
 
+/// Starts a database, or says that this machine has none.
+async fn postgres() -> Result<Option<Postgres>> {
+    match Box::pin(Postgres::start(&Parts::find()?, true)).await {
+        Err(error) if error.is::<MissingPart>() => {
+            eprintln!("skipped PostgreSQL: {error}");
+            Ok(None)
+        }
+        database => database.map(Some),
+    }
+}
+
 /// Kills the leader of two hubs on PostgreSQL, which have half of the stand-ins each.
 async fn failover(report: &mut Report, options: &Options, driver: Driver) -> Result<()> {
-    let database = match Postgres::start(&Parts::find()?, true).await {
-        Err(error) if error.is::<MissingPart>() => {
-            eprintln!("skipped the two hubs on PostgreSQL: {error}");
-            return Ok(());
-        }
-        database => database?,
+    let Some(database) = postgres().await? else {
+        return Ok(());
     };
     let clusters = *options.sizes.last().context("no size")?;
     let mut site = Box::pin(Site::start(&options.program, driver, Some(&database))).await?;

@@ -65,6 +65,63 @@ impl FromStr for Part {
     }
 }
 
+/// Where a hub keeps its objects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Store {
+    File,
+    Postgres,
+}
+
+impl FromStr for Store {
+    type Err = anyhow::Error;
+
+    fn from_str(name: &str) -> Result<Self> {
+        match name {
+            "file" => Ok(Self::File),
+            "postgres" => Ok(Self::Postgres),
+            _ => bail!("{name:?} is neither file nor postgres"),
+        }
+    }
+}
+
+/// A step of `platform`. All but the installation can be left out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    Install,
+    Update,
+    Commands,
+    Restart,
+    Backup,
+}
+
+impl FromStr for Step {
+    type Err = anyhow::Error;
+
+    fn from_str(name: &str) -> Result<Self> {
+        match name {
+            "install" => Ok(Self::Install),
+            "update" => Ok(Self::Update),
+            "commands" => Ok(Self::Commands),
+            "restart" => Ok(Self::Restart),
+            "backup" => Ok(Self::Backup),
+            _ => bail!("{name:?} is none of install, update, commands, restart and backup"),
+        }
+    }
+}
+
+/// The options of `platform`, which runs each combination of the first four.
+pub(super) struct PlatformOptions {
+    pub(super) sizes: Vec<usize>,
+    pub(super) stores: Vec<Store>,
+    pub(super) drivers: Vec<Driver>,
+    /// Whether each application has `${cluster.name}`.
+    pub(super) substitute: Vec<bool>,
+    pub(super) steps: Vec<Step>,
+    /// The hub and the commands.
+    pub(super) program: PathBuf,
+}
+
+/// The options of `connected`.
 pub(super) struct Options {
     /// In ascending order, and at least one.
     pub(super) sizes: Vec<usize>,
@@ -84,21 +141,46 @@ fn list<T: FromStr<Err: Into<anyhow::Error>>>(name: &str, default: &str) -> Resu
     items.collect::<Result<Vec<T>>>().context(name.to_owned())
 }
 
+fn sizes(default: &str) -> Result<Vec<usize>> {
+    let mut sizes = list::<usize>("MUSTER_BENCH_CLUSTERS", default)?;
+    sizes.sort_unstable();
+    ensure!(sizes[0] >= 2, "MUSTER_BENCH_CLUSTERS: a size is below 2");
+    Ok(sizes)
+}
+
+fn program() -> PathBuf {
+    let program = std::env::var_os("MUSTER_BENCH_PROGRAM");
+    program.map_or_else(|| env!("CARGO_BIN_EXE_muster").into(), Into::into)
+}
+
 impl Options {
     pub(super) fn read() -> Result<Self> {
-        let sizes = if SMOKE_RUN { "2,6" } else { "100,1000,10000" };
-        let mut sizes = list::<usize>("MUSTER_BENCH_CLUSTERS", sizes)?;
-        sizes.sort_unstable();
-        ensure!(sizes[0] >= 2, "MUSTER_BENCH_CLUSTERS: a size is below 2");
-        let program = std::env::var_os("MUSTER_BENCH_PROGRAM");
         Ok(Self {
-            sizes,
+            sizes: sizes(if SMOKE_RUN { "2,6" } else { "100,1000,10000" })?,
             drivers: list("MUSTER_BENCH_DRIVERS", "kube,grpc")?,
             parts: list("MUSTER_BENCH_PARTS", "fleet,real,large,failover")?,
             hold: Duration::from_secs(
                 list::<u64>("MUSTER_BENCH_HOLD", &sized(600, 2).to_string())?[0],
             ),
-            program: program.map_or_else(|| env!("CARGO_BIN_EXE_muster").into(), Into::into),
+            program: program(),
+        })
+    }
+}
+
+impl PlatformOptions {
+    pub(super) fn read() -> Result<Self> {
+        let (clusters, drivers, substitute) = if SMOKE_RUN {
+            ("4", "kube,grpc", "true")
+        } else {
+            ("1000,10000", "kube", "false,true")
+        };
+        Ok(Self {
+            sizes: sizes(clusters)?,
+            stores: list("MUSTER_BENCH_STORES", "file,postgres")?,
+            drivers: list("MUSTER_BENCH_DRIVERS", drivers)?,
+            substitute: list("MUSTER_BENCH_SUBSTITUTE", substitute)?,
+            steps: list("MUSTER_BENCH_STEPS", "update,commands,restart,backup")?,
+            program: program(),
         })
     }
 }

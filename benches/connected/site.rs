@@ -1,4 +1,4 @@
-//! One hub on a file or two on PostgreSQL, and what an administrator does there.
+//! The hubs of one store, and what an administrator does there.
 
 use std::fmt::Write;
 use std::fs;
@@ -24,6 +24,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::application::Shape;
 use super::hub_process::{HubProcess, logged};
 use super::options::Driver;
 use crate::support::fixtures;
@@ -39,7 +40,7 @@ pub(super) struct Site {
     /// The first one leads.
     pub(super) hubs: Vec<HubProcess>,
     /// The administrator's client of the last hub.
-    admin: Client,
+    pub(super) admin: Client,
     program: PathBuf,
     dir: TempDir,
 }
@@ -50,6 +51,14 @@ pub(super) fn client_config(server: &str, ca: &str) -> Result<Config> {
     let mut config = Config::new(server.parse()?);
     config.root_cert = Some(cas.iter().map(|it| it.to_vec()).collect());
     Ok(config)
+}
+
+/// Returns the administrator's client of the hub with this identity.
+pub(super) fn admin_client(identity_dir: &Path, port: u16) -> Result<Client> {
+    let read = |name| fs::read_to_string(identity_dir.join(name));
+    let mut config = client_config(&format!("https://127.0.0.1:{port}"), &read("ca.crt")?)?;
+    config.auth_info.token = Some(read("token")?.into());
+    Ok(muster_kubeclient::multiplexed_client(config)?)
 }
 
 /// Creates the set in the first round, and changes it in the others. Waits until it has rolled out.
@@ -73,43 +82,74 @@ async fn roll_out_template(admin: &Client, round: usize, template: &Value) -> Re
 }
 
 impl Site {
+    /// Starts one hub on a file, or two on PostgreSQL.
     pub(super) async fn start(
         program: &Path,
         driver: Driver,
         database: Option<&Postgres>,
     ) -> Result<Self> {
+        Box::pin(Self::start_hubs(
+            program,
+            driver,
+            database,
+            database.is_some(),
+        ))
+        .await
+    }
+
+    /// Starts one hub on either store.
+    pub(super) async fn start_one(
+        program: &Path,
+        driver: Driver,
+        database: Option<&Postgres>,
+    ) -> Result<Self> {
+        Box::pin(Self::start_hubs(program, driver, database, false)).await
+    }
+
+    async fn start_hubs(
+        program: &Path,
+        driver: Driver,
+        database: Option<&Postgres>,
+        has_standby: bool,
+    ) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let data = dir.path().join("data");
         let mut settings = format!("hub.data_dir = '{}'\n", data.display());
         if let Some(database) = database {
-            // The times that docs/scaling.md recommends for a fast failover.
-            write!(
+            writeln!(
                 settings,
-                "hub.store = 'postgres://muster@{}/muster'\npostgres.password_file = '{}'
-                 hub.lease_duration = '15s'\nhub.lease_renew_deadline = '10s'
-                 hub.lease_retry_period = '2s'",
+                "hub.store = 'postgres://muster@{}/muster'\npostgres.password_file = '{}'",
                 database.address(),
                 database.password_file().display()
             )?;
         }
+        if has_standby {
+            // The times that docs/scaling.md recommends for a fast failover.
+            settings.push_str(
+                "hub.lease_duration = '15s'\nhub.lease_renew_deadline = '10s'
+                 hub.lease_retry_period = '2s'",
+            );
+        }
         let mut hubs = Vec::new();
-        for number in 0..=usize::from(database.is_some()) {
+        for number in 0..=usize::from(has_standby) {
             let config = dir.path().join(format!("hub-{number}.toml"));
             let mut hub = HubProcess::new(program, config, driver, &settings)?;
             hub.start().await.with_context(|| hub.log_tail())?;
             hubs.push(hub);
         }
-        let read = |name| fs::read_to_string(muster::daemon::identity_dir(&data).join(name));
         let port = hubs.last().context("no hub")?.api_port;
-        let mut config = client_config(&format!("https://127.0.0.1:{port}"), &read("ca.crt")?)?;
-        config.auth_info.token = Some(read("token")?.into());
         Ok(Self {
             driver,
             hubs,
-            admin: muster_kubeclient::multiplexed_client(config)?,
+            admin: admin_client(&muster::daemon::identity_dir(&data), port)?,
             program: program.to_owned(),
             dir,
         })
+    }
+
+    /// Returns the folder with the settings `hub-0.toml` and the data directory `data`.
+    pub(super) fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
     pub(super) fn identity_dir(&self) -> PathBuf {
@@ -133,7 +173,8 @@ impl Site {
 
     /// Like [`Self::roll_out`], with an application of Argo CD's size that gets a new image tag.
     pub(super) async fn roll_out_large(&self, round: usize) -> Result<()> {
-        let template = json!({"workload": {"manifests": super::application::generated(round)}});
+        let manifests = Shape::ARGO_CD.objects("default", round);
+        let template = json!({"workload": {"manifests": manifests}});
         roll_out_template(&self.admin, round, &template).await
     }
 

@@ -9,18 +9,19 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::StreamExt;
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::api::{Patch, PatchParams};
+use kube::api::{ObjectMeta, Patch, PatchParams};
 use kube::client::Body;
 use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt};
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
-use muster_api::work::{ManifestWork, ManifestWorkSpec, RawManifestWork};
+use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::client::{
     AgentClient, AgentEntry, AgentStore, ClientOptions, ReadError, SpecOutcome, WriteError,
 };
 use muster_cloudevents::resync::Resource;
-use muster_cloudevents::work::{Form, SOURCE_LABEL, WorkCodec, status_hash};
+use muster_cloudevents::work::{Form, SOURCE_LABEL, WorkCodec, deleted_condition};
 use muster_cloudevents::{Agent, Dialect, Topics};
 use muster_contract::objects::{CA_CONFIG_MAP, CA_NAMESPACE};
 use muster_grpc::client::{Grpc, GrpcOptions};
@@ -33,18 +34,21 @@ use tokio::time::sleep;
 
 use super::link::Link;
 use super::options::Driver;
+use super::statuses::{Answer, Statuses, is_of_set};
+use super::unread::{self, METADATA};
 use crate::support::events::agent_of;
-use crate::support::fixtures;
-use crate::support::instant_agents::is_unanswered;
 
 /// How often an agent checks its certificate and the hub's CAs.
 const CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
-/// What an agent wants in the response to a write.
-const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
-
 /// Starts a stand-in, which runs as long as the process.
-pub(super) fn start(cluster: &str, driver: Driver, hub: &Client, link: &Arc<Link>) -> Result<()> {
+pub(super) fn start(
+    cluster: &str,
+    driver: Driver,
+    hub: &Client,
+    link: &Arc<Link>,
+    statuses: &Arc<Statuses>,
+) -> Result<()> {
     let member = Member::start(MemberDeps {
         cluster: cluster.to_owned(),
         hub: hub.clone(),
@@ -57,22 +61,33 @@ pub(super) fn start(cluster: &str, driver: Driver, hub: &Client, link: &Arc<Link
         registry: Registry::new(),
         health: Health::new(),
     });
+    let reader = if statuses.reads_specs() {
+        unread::client(hub.clone())
+    } else {
+        hub.clone()
+    };
+    let statuses = Arc::clone(statuses);
     let subscription = match driver {
         Driver::Kube => {
-            answer_watched_works(Api::namespaced(hub.clone(), cluster));
+            let [watched, written] = [reader, hub.clone()].map(|it| Api::namespaced(it, cluster));
+            answer_watched_works(watched, written, statuses);
             None
         }
         Driver::Grpc => {
             let (form, dialect) = (Form::Bundles, Dialect::SdkGo(Topics::standard(None)));
             // The client has the address and the credentials.
             let bus = Grpc::new(GrpcOptions::new("hub:1"), cluster, &form.data_type())?
-                .with_transport(Some(muster::daemon::grpc_transport(hub.clone())));
+                .with_transport(Some(muster::daemon::grpc_transport(reader)));
             let agent = Agent::new(agent_of(cluster), cluster, dialect, WorkCodec(form))?;
             let options = ClientOptions {
                 is_direct: true,
                 ..ClientOptions::default()
             };
-            let works = Arc::new(Works(Mutex::default(), Arc::clone(link)));
+            let works = Arc::new(Works {
+                kept: Mutex::default(),
+                link: Arc::clone(link),
+                statuses,
+            });
             Some(AgentClient::new(agent, works, options).subscribe(&bus))
         }
     };
@@ -101,18 +116,35 @@ fn empty_cluster() -> Client {
     Client::new(tower::service_fn(answer), "default")
 }
 
-fn answer_watched_works(api: Api<RawManifestWork>) {
+fn answer_watched_works(
+    watched: Api<RawManifestWork>,
+    api: Api<RawManifestWork>,
+    statuses: Arc<Statuses>,
+) {
     let (config, health) = (watcher::Config::default(), Health::new().stream("works"));
-    let io = Io::current();
-    let mut works = watch(&io, api.clone(), config, health, |work| {
-        is_unanswered(&work).then_some(work)
-    });
+    let (io, mut seen) = (Io::current(), HashMap::new());
+    let mut works = watch(
+        &io,
+        watched,
+        config,
+        health,
+        move |work: RawManifestWork| {
+            let (has_finalizer, work) = (!work.finalizers().is_empty(), work.metadata);
+            let state = (
+                work.generation,
+                has_finalizer,
+                work.deletion_timestamp.is_some(),
+            );
+            let is_new = seen.insert(work.uid.clone(), state) != Some(state);
+            (is_new && is_of_set(&work)).then_some(work)
+        },
+    );
     actix::spawn(async move {
         while let Some(event) = works.next().await {
             if let WatchEvent::Item(Some(work)) | WatchEvent::Changed(Some(work)) = event {
-                let api = api.clone();
+                let (api, statuses) = (api.clone(), Arc::clone(&statuses));
                 let answered = tokio::spawn(async move {
-                    while Box::pin(answer(&api, &work)).await.is_err() {
+                    while is_retried(Box::pin(answer(&api, &work, &statuses)).await) {
                         sleep(Duration::from_secs(1)).await;
                     }
                 });
@@ -122,41 +154,61 @@ fn answer_watched_works(api: Api<RawManifestWork>) {
     });
 }
 
-/// Adds the finalizer to a new work, and reports on the event that this causes.
-async fn answer(api: &Api<RawManifestWork>, work: &RawManifestWork) -> kube::Result<()> {
-    let (name, params) = (work.name_any(), PatchParams::default());
+/// Returns whether an answer has failed, and its work may still exist.
+fn is_retried(result: Result<()>) -> bool {
+    result.is_err_and(|error| {
+        !matches!(error.downcast_ref::<kube::Error>(), Some(kube::Error::Api(it)) if it.code == 404)
+    })
+}
+
+/// Adds the finalizer to a new work, and reports on the event that this causes. Releases a deleted work.
+async fn answer(api: &Api<RawManifestWork>, work: &ObjectMeta, statuses: &Statuses) -> Result<()> {
+    let (name, params) = (
+        work.name.as_deref().unwrap_or_default(),
+        PatchParams::default(),
+    );
     let requests = kube::core::Request::new(api.resource_url());
-    let request = if work.finalizers().is_empty() {
-        let patch = json!({"metadata": {"finalizers": [MANIFEST_WORK_FINALIZER]}});
-        requests.patch(&name, &params, &Patch::Merge(patch))
+    let is_deleted = work.deletion_timestamp.is_some();
+    let request = if is_deleted || work.finalizers.iter().all(Vec::is_empty) {
+        let finalizers = (!is_deleted).then_some([MANIFEST_WORK_FINALIZER]);
+        let patch = json!({"metadata": {"finalizers": finalizers}});
+        requests.patch(name, &params, &Patch::Merge(patch))
     } else {
-        let status = fixtures::event_status(work.metadata.generation.unwrap_or_default());
-        let patch = Patch::Merge(json!({"status": status}));
-        requests.patch_subresource("status", &name, &params, &patch)
+        let answer = statuses.of(work).await?;
+        requests.patch_subresource("status", name, &params, &Patch::Merge(&answer.patch))
     };
     let mut request = request.map_err(kube::Error::BuildRequest)?;
     let accepted = http::HeaderValue::from_static(METADATA);
     request.headers_mut().insert(http::header::ACCEPT, accepted);
     let client = api.clone().into_client();
-    client.request_text(request).await.map(drop)
+    client.request_text(request).await?;
+    Ok(())
 }
 
-/// The works that have arrived as events, by UID.
-struct Works(Mutex<HashMap<String, Arc<ManifestWork>>>, Arc<Link>);
+/// A work without its spec and status, and the status that it shares with others.
+type Kept = (ManifestWork, Arc<Answer>);
+
+/// The works that have arrived as events.
+struct Works {
+    /// By UID.
+    kept: Mutex<HashMap<String, Kept>>,
+    link: Arc<Link>,
+    statuses: Arc<Statuses>,
+}
 
 impl Works {
-    fn all(&self) -> MutexGuard<'_, HashMap<String, Arc<ManifestWork>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn all(&self) -> MutexGuard<'_, HashMap<String, Kept>> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn entry(work: &ManifestWork) -> AgentEntry {
+fn entry((work, _): &Kept) -> AgentEntry {
     let source = work.labels().get(SOURCE_LABEL);
     AgentEntry {
         uid: Resource::uid(work).into(),
         source: source.map_or("", String::as_str).into(),
         version: work.version(),
-        deleting: false,
+        deleting: work.is_deleting(),
     }
 }
 
@@ -164,33 +216,54 @@ impl AgentStore for Works {
     type Resource = ManifestWork;
 
     fn entries(&self) -> Vec<AgentEntry> {
-        self.all().values().map(|work| entry(work)).collect()
+        self.all().values().map(entry).collect()
     }
 
     fn find(&self, uid: &str) -> Option<AgentEntry> {
-        self.all().get(uid).map(|work| entry(work))
+        self.all().get(uid).map(entry)
     }
 
     async fn get(&self, uid: &str) -> Result<Option<Arc<ManifestWork>>, ReadError> {
-        Ok(self.all().get(uid).cloned())
+        let kept = self.all().get(uid).cloned();
+        Ok(kept.map(|(mut work, answer)| {
+            work.status = Some(answer.status.clone());
+            Arc::new(work)
+        }))
     }
 
     fn status_hash(&self, uid: &str) -> String {
-        let hash = |work: &Arc<ManifestWork>| work.status.as_ref().map(status_hash);
-        self.all().get(uid).and_then(hash).unwrap_or_default()
+        let hash = self.all().get(uid).map(|(_, it)| it.hash.clone());
+        hash.unwrap_or_default()
     }
 
     fn digest(&self, uid: &str) -> Option<u32> {
-        copy_digest(&self.all().get(uid)?.metadata)
+        copy_digest(&self.all().get(uid)?.0.metadata)
     }
 
     async fn store_spec(&self, mut work: ManifestWork) -> Result<SpecOutcome, WriteError> {
-        self.1.specs.fetch_add(1, Ordering::SeqCst);
-        let status = serde_json::from_value(fixtures::event_status(work.version()));
-        work.status = Some(status.map_err(WriteError::new)?);
+        self.link.specs.fetch_add(1, Ordering::SeqCst);
         work.spec = ManifestWorkSpec::default();
-        self.all()
-            .insert(Resource::uid(&work).to_owned(), Arc::new(work));
+        let answer = if work.is_deleting() {
+            let cluster = work.namespace().unwrap_or_default();
+            let status = ManifestWorkStatus {
+                conditions: vec![deleted_condition(&cluster, Timestamp::now())],
+                ..ManifestWorkStatus::default()
+            };
+            Answer::new(status).map_err(WriteError::new)?
+        } else if is_of_set(&work.metadata) {
+            let answer = self.statuses.of(&work.metadata).await;
+            answer.map_err(WriteError::new)?
+        } else {
+            return Ok(SpecOutcome::Stored);
+        };
+        let uid = Resource::uid(&work).to_owned();
+        self.all().insert(uid, (work, answer));
         Ok(SpecOutcome::SendStatus)
+    }
+
+    async fn sent(&self, work: &ManifestWork) {
+        if work.is_deleting() {
+            self.all().remove(Resource::uid(work));
+        }
     }
 }

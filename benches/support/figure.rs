@@ -135,6 +135,8 @@ pub struct Report {
     bench: String,
     common: Map<String, Value>,
     figures: Vec<Figure>,
+    /// Whether it shows each figure at once.
+    is_live: bool,
 }
 
 impl Report {
@@ -158,11 +160,22 @@ impl Report {
             bench,
             common,
             figures: Vec::new(),
+            is_live: false,
         }
+    }
+
+    /// Also shows each figure on standard error when it is added, for a long bench.
+    #[must_use]
+    pub fn live(mut self) -> Self {
+        self.is_live = true;
+        self
     }
 
     /// Takes a figure and prints its line.
     pub fn add(&mut self, figure: Figure) {
+        if self.is_live {
+            eprintln!("{}  {}", figure.row().join("  "), figure.params);
+        }
         let figure = Figure {
             bench: self.bench.clone(),
             gate: gates::passes(&figure.name, figure.value, figure.ratio),

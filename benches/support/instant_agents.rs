@@ -75,7 +75,7 @@ impl InstantAgents {
 }
 
 /// Returns whether a work has no status of its generation.
-pub fn is_unanswered(work: &RawManifestWork) -> bool {
+fn is_unanswered(work: &RawManifestWork) -> bool {
     let generation = work.metadata.generation.unwrap_or_default();
     let status = work.status.as_ref().map_or("", |status| status.get());
     !status.contains(&format!("\"observedGeneration\":{generation},"))
