@@ -78,6 +78,8 @@ impl Application {
         let image = format!("{}-{version}", self.image);
         let mut yaml = self.yaml.replace(self.image, &image);
         if substitutes {
+            // kube-prometheus has `${1}` as text.
+            yaml = yaml.replace("${", "$${");
             yaml.push_str(
                 "\n---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: cluster}\n\
                  data: {name: \"${cluster.name}\"}\n",

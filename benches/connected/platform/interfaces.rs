@@ -26,7 +26,7 @@ const COMMANDS: [(&str, i32); 12] = [
     ("rollout history argo-cd", 0),
     ("rollout pause argo-cd", 0),
     ("rollout resume argo-cd", 0),
-    ("check --config hub-0.toml", FOUND_FAILURE),
+    ("check hub --config hub-0.toml", FOUND_FAILURE),
 ];
 const PATHS: [&str; 6] = [
     "/metrics",
