@@ -42,14 +42,14 @@ async fn report(hub: &Rest) -> Result<()> {
         json!({"type": it, "status": "True", "reason": "Done", "message": "",
             "observedGeneration": 1, "lastTransitionTime": "2026-01-02T00:00:00Z"})
     });
-    let patch = json!({"status": {"conditions": conditions}});
+    let status = json!({"status": {"conditions": conditions}});
     let listed = hub.get(&format!("{WORK_API}/manifestworks")).await?.ok()?;
     for work in listed["items"].as_array().into_iter().flatten() {
         let text = |field: &str| work["metadata"][field].as_str().unwrap_or_default();
         let (cluster, name) = (text("namespace"), text("name"));
         if cluster != "simulated" && work["status"]["conditions"].is_null() {
             let path = format!("{WORK_API}/namespaces/{cluster}/manifestworks/{name}/status");
-            hub.merge_patch(&path, &patch).await?.ok()?;
+            hub.merge_patch(&path, &status).await?.ok()?;
         }
     }
     Ok(())

@@ -122,7 +122,7 @@ impl Write {
             request = request.extension(SentSpec { range, text });
         }
         let body = [
-            before,
+            before.as_str(),
             self.spec.as_deref().map_or("", RawValue::get),
             after,
         ]
