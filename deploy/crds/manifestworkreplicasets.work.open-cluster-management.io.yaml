@@ -2,7 +2,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    muster.dev/crd-revision: "10"
+    muster.dev/crd-revision: "11"
   name: manifestworkreplicasets.work.open-cluster-management.io
 spec:
   group: work.open-cluster-management.io
@@ -944,6 +944,24 @@ spec:
                     name:
                       description: The first cluster that it affects, or the placement that causes it.
                       type: string
+                    others:
+                      description: The next clusters that it affects, up to 200.
+                      items:
+                        description: A further cluster that a blocker affects.
+                        properties:
+                          name:
+                            description: Its name.
+                            type: string
+                          since:
+                            description: When it began there, where the hub knows that.
+                            format: date-time
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      maxItems: 200
+                      type: array
+                      x-kubernetes-list-type: atomic
                     reason:
                       description: >-
                         The kind of blocker, such as AgentOffline or WriteRefused. Later releases may
