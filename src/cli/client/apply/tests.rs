@@ -1,4 +1,4 @@
-//! Applies that meet other clients between their read and their write.
+//! Applies that are refused, or meet other clients between their read and their write.
 
 use clap::Parser;
 use kube::ResourceExt;
@@ -126,5 +126,26 @@ async fn a_pause_that_is_set_during_the_question_stays() {
         target.get().await.unwrap().annotations()[PAUSED_ANNOTATION],
         "true"
     );
+    server.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_bad_variable_in_a_part_is_refused_before_anything_is_written() {
+    let (server, target) = hub().await;
+    let flags = Line::parse_from(["-l", "a=b", "--substitute", "--part-objects", "1"]).flags;
+    let documents = |text: &str| {
+        Vec::from([("a", ""), ("b", text)].map(|(name, text)| Document {
+            origin: "test".to_owned(),
+            object: json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name},
+                "data": {"text": text}}),
+        }))
+    };
+    let escaped = Box::pin(Proposal::read(&target, documents("$${1}"), &flags, true)).await;
+    let parts = json!(escaped.unwrap().objects.parts).to_string();
+    assert!(parts.contains("$${1}"), "{parts}");
+    let bad = Box::pin(Proposal::read(&target, documents("${1}"), &flags, true)).await;
+    let error = bad.map(drop).unwrap_err().to_string();
+    let expected = "substitute: ConfigMap default/b: data.text: ${1}: expected cluster.name";
+    assert!(error.contains(expected), "{error}");
     server.shutdown().await;
 }

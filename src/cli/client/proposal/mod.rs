@@ -16,7 +16,7 @@ use muster_api::set::ManifestWorkReplicaSet;
 use muster_fleet::application::{Bundle, EarlierValues, Objects, runs_hooks, target_namespace};
 use muster_fleet::blueprint::Shrinkage;
 use muster_fleet::release::Releases;
-use muster_fleet::replicaset::Choices;
+use muster_fleet::replicaset::{Choices, ConfigError, SetConfig};
 use muster_yaml::documents::Document;
 use serde::de::DeserializeOwned;
 
@@ -155,6 +155,14 @@ fn claim(set: &mut ManifestWorkReplicaSet, origin: Option<&Origin>) -> Result<()
     Ok(())
 }
 
+/// Compiles a new set with its parts, as the hub does once it has read them. Admission sees only the set.
+fn compile(objects: &Objects) -> Result<(), ConfigError> {
+    let config = SetConfig::of(&objects.set)?;
+    let contents = objects.parts.iter().map(|it| it.data.0.clone());
+    config.blueprint.with_parts(contents.collect())?;
+    Ok(())
+}
+
 impl Proposal {
     /// Says so if the hub would hold the change, because it drops workloads or data.
     pub(super) fn announce_brake(&self) {
@@ -242,6 +250,8 @@ impl Proposal {
         let keys = KeysAtRisk::find(&mut bundle, &mut set, flags, earlier)?;
         let objects = Objects::new(set, placement, &bundle, &flags.changes());
         let objects = objects.map_err(CommandError::usage)?;
+        compile(&objects)
+            .map_err(|error| CommandError::Refused(format!("mwrs {namespace}/{name}: {error}")))?;
         if objects.set.spec.options.substitute.is_none()
             && let Some(object) = bundle.first_with_variable()
         {
