@@ -19,6 +19,7 @@ mod holds;
 mod inputs;
 mod keeping;
 mod lookup;
+mod part_names;
 mod parts;
 mod peaks;
 mod phase_gauge;

@@ -34,6 +34,7 @@ impl Reconcile for ReplicaSetAggregator {
         }
         self.reconcile_freeze(ctx);
         self.store_keeping(ctx);
+        self.read_part_names(ctx);
         if self.confirm_set(ctx) == Pending {
             return self.schedule_status(ctx);
         }

@@ -11,7 +11,7 @@ use kube::api::{ObjectMeta, Patch, PatchParams};
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_contract::freeze::Freeze;
-use muster_fleet::blueprint::Keeping;
+use muster_fleet::blueprint::{Keeping, Names};
 use muster_fleet::controller::{Controller, SetView, Settings};
 use muster_fleet::replicaset::{Holds, Peaks, WorkKey};
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Running, Timer};
@@ -71,6 +71,20 @@ pub(super) struct Lookups {
     pub(super) peaks: StoredPeaks,
     pub(super) keeping: StoredKeeping,
     pub(super) holds: StoredHolds,
+    pub(super) part_names: PartNames,
+}
+
+/// Reads the objects of a large set that cannot be loaded.
+#[derive(Debug, Default)]
+pub(super) struct PartNames {
+    pub(super) lookup: Lookup,
+    /// The hash of the spec that this is about.
+    pub(super) revision: Option<[u8; 32]>,
+    pub(super) names: Option<Names>,
+    /// Whether they are from all parts. A part cannot change.
+    pub(super) is_complete: bool,
+    /// Whether a missing part has had its time to appear.
+    pub(super) has_waited: bool,
 }
 
 /// Writes since when the set and its clusters are paused.

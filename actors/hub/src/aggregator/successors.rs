@@ -104,10 +104,10 @@ impl Handler<IsSuccessor> for ReplicaSetAggregator {
         let mut clusters = is_known
             .then(|| self.controller.set().expected_clusters())
             .flatten();
-        let object = match self.controller.blueprint().filter(|it| it.has_parts()) {
+        let object = match self.object_names() {
             None => Some("objects that it has yet to read".to_owned()),
             Some(own) => {
-                let (own, its, within) = (own.names(), other.blueprint.names(), within.as_deref());
+                let (its, within) = (other.blueprint.names(), within.as_deref());
                 let mut object = own.as_written().shared(&its.as_written(), within);
                 let set = self.controller.set();
                 let is_by_cluster = if object.is_some() {
@@ -149,14 +149,10 @@ impl Handler<Wants> for ReplicaSetAggregator {
         let is_expected =
             !self.can_reconcile() || self.controller.set().is_expected_in(&asked.cluster);
         // Parts that it has yet to read may have any object.
-        let has_failed = self.controller.content_error().is_some();
-        let own = self
-            .controller
-            .blueprint()
-            .filter(|it| it.has_parts() || has_failed);
+        let own = self.object_names();
         let objects = asked.objects.iter().copied().filter(|_| is_expected);
         let values = self.shared.values.borrow().get(&asked.cluster).cloned();
-        let own = own.map(|it| it.names().in_cluster(&asked.cluster, values.as_deref()));
+        let own = own.map(|it| it.in_cluster(&asked.cluster, values.as_deref()));
         let wanted =
             objects.filter(|it| own.iter().all(|own| own.contains(*it, within.as_deref())));
         MessageResult(wanted.collect())

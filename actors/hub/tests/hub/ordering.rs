@@ -137,6 +137,39 @@ async fn an_object_that_moves_between_parts_always_has_a_work() {
 }
 
 #[actix::test]
+async fn a_set_with_invalid_or_missing_parts_holds_back_only_the_sets_that_share_an_object() {
+    let hub = Hub::start(1).await;
+    let spec = |name: &str| json!({"manifestWorkTemplate": {"workload": {"manifests": [config_map(name)]}}});
+    hub.create_placement("all", json!({})).await;
+    for name in ["old", "other"] {
+        hub.create_set(name, &["all"], spec(name)).await;
+    }
+    hub.wait_for_works(&["c1", "c1"]).await;
+    hub.create_part("invalid", &["old", "a${1}"]).await;
+    let mut large = spec("a");
+    large["substitute"] = true.into();
+    large["parts"] = json!(["invalid"]);
+    hub.create_set("web", &["all"], large).await;
+    hub.says("web", "nothing is written: substitute: ").await;
+
+    let delete = DeleteParams::default();
+    for name in ["old", "other"] {
+        hub.sets().delete(name, &delete).await.unwrap();
+    }
+    hub.says(
+        "old",
+        "to arrive there, which also has ConfigMap default/old",
+    )
+    .await;
+    hub.wait_for_objects("old").await;
+
+    hub.patch_set("web", json!({"spec": {"parts": ["missing"]}}))
+        .await;
+    hub.wait_for_works(&[]).await;
+    hub.stop().await;
+}
+
+#[actix::test]
 async fn a_set_follows_its_dependency_cluster_by_cluster_and_leaves_before_it() {
     let hub = Hub::start(2).await;
     hub.create_placement("all", json!({})).await;

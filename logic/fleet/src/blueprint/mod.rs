@@ -409,6 +409,16 @@ impl Blueprint {
         (self.summary.names).get_or_init(|| Names::of(self.manifests()))
     }
 
+    /// Returns the objects of its template and of these parts, whether or not those are valid.
+    pub fn names_with(&self, contents: Vec<Value>) -> Names {
+        let manifests = |mut data: Value| match data.get_mut("manifests").map(Value::take) {
+            Some(Value::Array(all)) => all,
+            _ => Vec::new(),
+        };
+        let further = contents.into_iter().flat_map(manifests);
+        Names::of(self.template.manifests().into_iter().chain(further))
+    }
+
     /// Returns the hash that identifies its revision.
     pub const fn hash(&self) -> [u8; 32] {
         self.hash
