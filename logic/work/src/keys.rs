@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 pub use crate::protection::KEY_ANNOTATION;
 use crate::protection::{PROTECTED_ANNOTATION, Policy};
 
-/// Annotation on a Secret: digests of the values that an undo or a rollback has not brought back.
+/// Annotation on a Secret: digests of the values that an undo or a rollback has not brought back, or that the agent has not written into a key that it has created again.
 pub const SUPERSEDED_ANNOTATION: &str = "muster.dev/superseded-values";
 
 /// A Secret with more claims counts as the key to every claim of its namespace.

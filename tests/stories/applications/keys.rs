@@ -19,6 +19,7 @@ pub(super) fn stories() -> Vec<Story> {
         an_undo_brings_no_password_from_before_the_claim,
         an_undo_keeps_the_password_and_a_rollback_restores_it,
         a_key_that_is_deleted_after_an_undo_never_gets_the_old_password,
+        a_deleted_key_gets_back_its_changed_or_kept_password,
         an_edit_of_a_set_replaces_a_password_only_with_permission,
         a_referenced_key_rotates,
         a_password_that_was_changed_in_the_cluster_is_no_drift,
@@ -160,6 +161,48 @@ async fn a_key_that_is_deleted_after_an_undo_never_gets_the_old_password(
     is_protected(&site).await?;
     key.is_absent().await?;
     site.exits(0, &replace, &chart("two")).await?;
+    has_password(&site, TWO).await
+}
+
+async fn a_deleted_key_gets_back_its_changed_or_kept_password(servers: Arc<Servers>) -> Result<()> {
+    let mut site = Site::start(&servers, Driver::Kube).await?;
+    let key = site.live("secrets", "db");
+    site.exits(0, APPLY, &chart("one")).await?;
+    key.merge(json!({"data": {"password": TWO}})).await?;
+    is_protected(&site).await?;
+    key.delete().await?;
+    reports(&site, "keeps its present values").await?;
+    has_password(&site, TWO).await?;
+
+    let keep = format!("{APPLY} --keep-values db");
+    site.exits(0, &keep, &chart("three")).await?;
+    key.delete().await?;
+    key.appears().await?;
+    has_password(&site, TWO).await?;
+
+    site.bed.stop_agent(EDGE).await?;
+    key.delete().await?;
+    site.bed.start_agent(EDGE).await?;
+    reports(&site, "had other values than its manifest").await?;
+    key.is_absent().await?;
+    let replace = format!("{APPLY} --keep-values= --replace-secret db");
+    site.exits(0, &replace, &chart("one")).await?;
+    has_password(&site, ONE).await?;
+
+    // The edit of a kept value needs no write, and is noted all the same.
+    site.exits(0, &keep, &chart("one")).await?;
+    key.merge(json!({"data": {"password": TWO}})).await?;
+    eventually(LIMIT, "the note in the record", || async {
+        let path = "/apis/work.open-cluster-management.io/v1/appliedmanifestworks";
+        let list = site.bed.cluster().rest().get(path).await?.ok()?;
+        let records = list["items"].as_array().into_iter().flatten();
+        let texts = records.map(Value::to_string);
+        let own: String = texts.filter(|it| it.contains(&site.name)).collect();
+        has(&own, &["superseded"])
+    })
+    .await?;
+    key.delete().await?;
+    key.appears().await?;
     has_password(&site, TWO).await
 }
 
@@ -414,9 +457,14 @@ async fn a_printed_set_replaces_no_password(servers: Arc<Servers>) -> Result<()>
 
 /// Waits until the agent has refused to write the Secret.
 async fn is_protected(site: &Site) -> Result<()> {
-    eventually(LIMIT, "the agent's refusal", || async {
+    reports(site, "KeyProtected").await
+}
+
+/// Waits until the status of a work has this text.
+async fn reports(site: &Site, text: &str) -> Result<()> {
+    eventually(LIMIT, "the agent's report", || async {
         let works = site.bed.kubectl("get manifestworks -n edge -o json", "");
-        has(&works.await?, &["KeyProtected"])
+        has(&works.await?, &[text])
     })
     .await
 }

@@ -133,6 +133,8 @@ async fn idle_plan<'a>(
                 let peers = peers(pass.env, pass.limits, &plan.goal, plan.live.as_ref()?);
                 plan.shared_with(peers);
             }
+            // Only a pass takes note of the values of a key.
+            Next::Done if plan.past.key.is_some() || plan.seen_key().is_some() => return None,
             Next::Done if !plan.is_contended && plan.withheld.is_none() => return Some(plan),
             _ => return None,
         }

@@ -14,7 +14,7 @@ use muster_work::apply::{Desired, Digest};
 use muster_work::keys::request;
 use muster_work::manifest_config::EffectiveConfig;
 use muster_work::ownership::OwnerChange;
-use muster_work::plan::goal::{Content, Disposal, Goal, KeyFacts, Past, Superseded, Want};
+use muster_work::plan::goal::{Content, Disposal, Goal, KeyFacts, Past, SeenKey, Want};
 use muster_work::plan::hook;
 use muster_work::plan::object::{Failure, ObjectPlan};
 use muster_work::plan::sequence::Role;
@@ -180,11 +180,13 @@ fn past(pass: &Pass<'_>, subject: &Subject<'_>) -> Past {
         !ledger.runs.is_empty() || !ledger.normalized.is_empty() || !ledger.superseded.is_empty();
     let id = is_listed.then(|| Digest::of(&subject.key));
     let request = id.as_ref().and_then(|id| ledger.superseded.get(id));
+    let recorded = request.map(|it| SeenKey {
+        request: it.clone(),
+        is_superseded: true,
+        copy: None,
+    });
     Past {
-        superseded: request.map(|it| Superseded {
-            request: it.clone(),
-            copy: pass.memory.keys.get(&*subject.key).cloned(),
-        }),
+        key: pass.memory.keys.get(&*subject.key).cloned().or(recorded),
         last: pass.memory.applied.get(&*subject.key).cloned(),
         is_applied: match pass.dry_run {
             Some(dry_run) => dry_run.unchanged.binary_search(&subject.at).is_ok(),

@@ -7,8 +7,7 @@ use muster_contract::inventory::Item;
 use muster_work::apply::drift::{Drift, FIGHT_TIMEOUT, pause_after};
 use muster_work::apply::ledger::Ledger;
 use muster_work::apply::server_side::IgnoreFields;
-use muster_work::plan::goal::Last;
-use serde_json::Value;
+use muster_work::plan::goal::{Last, SeenKey};
 use tokio::time::Instant;
 
 use crate::application::Application;
@@ -28,8 +27,8 @@ pub(crate) struct Memory {
     pub(crate) spec_digest: u64,
     /// By object.
     pub(crate) applied: HashMap<Box<str>, Last>,
-    /// The copies of the [superseded](muster_work::plan::goal::Superseded) keys, by object.
-    pub(crate) keys: HashMap<Box<str>, Value>,
+    /// What it has last seen of its keys, by object.
+    pub(crate) keys: HashMap<Box<str>, SeenKey>,
     /// The [shape](Application::shape) of the application.
     pub(crate) shape: u64,
     /// For each of its works.

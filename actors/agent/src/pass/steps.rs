@@ -10,7 +10,7 @@ use muster_work::apply::Digest;
 use muster_work::apply::drift::Drift;
 use muster_work::apply::server_side::conflicts_only_with_own_updates;
 use muster_work::condition_rules::RulePlan;
-use muster_work::plan::goal::{Superseded, Want};
+use muster_work::plan::goal::Want;
 use muster_work::plan::object::{Next, ObjectPlan, Rejection};
 use muster_work::plan::step::Step;
 use serde_json::{Value, json};
@@ -103,6 +103,8 @@ impl Course<'_, '_> {
                 break answered;
             }
         };
+        // Also after an error, which may be the refusal to replace a value.
+        self.note_key(&plan);
         let (memory, key) = (&mut *self.pass.memory, &*self.subject.key);
         // An error may outdate the last apply, and another work may write a read-only object.
         let last = memory.applied.remove(key);
@@ -123,13 +125,6 @@ impl Course<'_, '_> {
             (memory.ledger.normalized).insert(Digest::of(&key), fingerprint);
         } else if !memory.ledger.normalized.is_empty() {
             memory.ledger.normalized.remove(&Digest::of(&key));
-        }
-        if let Some(Superseded { request, copy }) = plan.superseded_key() {
-            memory.ledger.superseded.insert(Digest::of(&key), request);
-            memory.keys.extend(copy.map(|it| (key.into(), it)));
-        } else if plan.past.superseded.is_some() && plan.live.is_some() {
-            memory.ledger.superseded.remove(&Digest::of(&key));
-            memory.keys.remove(key);
         }
         if plan.goal.run.is_some() && plan.ended.is_none() {
             memory.ledger.runs.remove(&Digest::of(&key));
@@ -235,6 +230,25 @@ impl Course<'_, '_> {
         derived
             .await
             .is_some_and(|it| read::is_true(&it, MANIFEST_COMPLETE))
+    }
+
+    /// Takes note of the values of a key, for the case that someone deletes it.
+    fn note_key(&mut self, plan: &ObjectPlan) {
+        let is_seen = matches!(plan.goal.want, Want::Content(_)) && plan.live.is_some();
+        if !is_seen || self.pass.dry_run.is_some() {
+            return;
+        }
+        let (memory, key) = (&mut *self.pass.memory, &*self.subject.key);
+        if plan.past.key.is_some() {
+            memory.ledger.superseded.remove(&Digest::of(&key));
+            memory.keys.remove(key);
+        }
+        if let Some(seen) = plan.seen_key() {
+            if seen.is_superseded {
+                (memory.ledger.superseded).insert(Digest::of(&key), seen.request.clone());
+            }
+            memory.keys.insert(key.into(), seen);
+        }
     }
 
     /// Takes note of warnings, drift and fights.

@@ -28,7 +28,7 @@ pub struct Ledger {
     /// The fingerprint of each object that the server has stored differently from its manifest.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub normalized: BTreeMap<Digest, Digest>,
-    /// The keys whose values are not those of their manifests, each with [a request](crate::plan::goal::Superseded::request).
+    /// The Secrets whose values are not those of their manifests, each with [a request](crate::plan::goal::SeenKey::request).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub superseded: BTreeMap<Digest, Digest>,
     /// The current release of a work with hooks.

@@ -169,12 +169,14 @@ impl Goal {
     }
 }
 
-/// A key that has kept its values when its manifest went back to earlier ones.
-#[derive(Debug)]
-pub struct Superseded {
-    /// The digest of the request to replace values in that manifest. It says nothing about a value.
+/// What an agent has last seen of a Secret that is or may be a key.
+#[derive(Debug, Clone)]
+pub struct SeenKey {
+    /// The digest of the last request to replace its values that is spent. It says nothing about a value.
     pub request: Digest,
-    /// The Secret as this process has last seen it. It is never stored.
+    /// Whether it had a value that its manifest lacked. Only then does a restart keep the request.
+    pub is_superseded: bool,
+    /// The Secret, if this process has seen it. It is never stored.
     pub copy: Option<Value>,
 }
 
@@ -189,8 +191,8 @@ pub struct Past {
     pub was_ours: bool,
     /// Its fingerprint, if the server stores it differently from the manifest.
     pub normalized: Option<Digest>,
-    /// Set if it is a key whose values its manifest cannot restore.
-    pub superseded: Option<Superseded>,
+    /// Set if it is a key, or a Secret whose values its manifest cannot restore.
+    pub key: Option<SeenKey>,
     /// The result of its last run.
     pub ended: Option<Ended>,
     /// The generation of the application's first work.

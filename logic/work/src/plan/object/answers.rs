@@ -48,9 +48,11 @@ impl ObjectPlan {
             }
             Step::Create(_) | Step::Update(_) => {
                 let deleted = self.answers.deleted.take();
+                // A restored key is still new, and gets back the annotations that an apply removes.
+                let is_restored = self.written.as_ref().is_some_and(|it| it.before.is_none());
                 self.written = Some(Written {
                     is_recreated: deleted.is_some(),
-                    before: deleted.or(self.live.take()),
+                    before: deleted.or(self.live.take().filter(|_| !is_restored)),
                     warnings,
                 });
                 (self.phase, self.past.normalized) = (Phase::Applied, None);

@@ -9,9 +9,10 @@ use crate::adoption::Refusal;
 use crate::apply::Digest;
 use crate::apply::runs::asks_for_recreation;
 use crate::keys::{
-    Replacement, SUPERSEDED_ANNOTATION, may_always_change, request, request_number, source_of,
+    Claims, Replacement, SUPERSEDED_ANNOTATION, may_always_change, request, request_number,
+    source_of,
 };
-use crate::plan::goal::{Content, Superseded, Want};
+use crate::plan::goal::{Content, SeenKey, Want};
 use crate::plan::step::{Step, Write};
 use crate::protection::{Policy, has_kept_values, is_of_a_work, is_secret, writers};
 use crate::survey::is_of_any_agent;
@@ -52,6 +53,14 @@ fn lost_values<'a>(write: &Write, live: &'a Value) -> Vec<&'a str> {
     lost.map(|it| &**it.0).collect()
 }
 
+/// Names the values of a Secret that a manifest would not bring back.
+fn other_values<'a>(new: &Value, live: &'a Value) -> Vec<&'a str> {
+    let values = live["data"].as_object().into_iter().flatten();
+    let other =
+        values.filter(|(name, old)| *old != "" && value_in(new, name).as_ref() != Some(*old));
+    other.map(|it| &**it.0).collect()
+}
+
 /// Identifies one replacement of a value. A new request makes it another one. The digest has both
 /// values or neither, so that a reader of the metadata cannot test guesses of one.
 fn replacement_of(new: &Value, live: &Value, name: &str) -> Value {
@@ -66,6 +75,37 @@ fn superseded(live: &Value) -> Vec<Value> {
         .unwrap_or_default()
 }
 
+/// Returns the object that creates a deleted key again, unless its manifest has the same values.
+fn restored(new: &Value, seen: &Value) -> Option<Value> {
+    let names = other_values(new, seen);
+    if names.is_empty() {
+        return None;
+    }
+    // The agent becomes the writer of every value, and must not take those of others for drift.
+    let mut noted = superseded(seen);
+    for name in names.into_iter().filter(|it| is_of_the_cluster(seen, it)) {
+        let digest = replacement_of(new, seen, name);
+        if !noted.contains(&digest) {
+            noted.push(digest);
+        }
+    }
+    let mut copy = seen.clone();
+    let fields = [
+        "name",
+        "namespace",
+        "labels",
+        "annotations",
+        "ownerReferences",
+    ];
+    let metadata = copy["metadata"].as_object_mut()?;
+    metadata.retain(|field, _| fields.contains(&field.as_str()));
+    if !noted.is_empty() {
+        let note = Value::from(noted).to_string();
+        copy["metadata"]["annotations"][SUPERSEDED_ANNOTATION] = note.into();
+    }
+    Some(copy)
+}
+
 /// Makes a write keep these values. Returns whether it still adds an entry.
 fn keep_in(write: &mut Write, live: &Value, names: &[&str]) -> bool {
     if !write.object["data"].is_object() {
@@ -76,6 +116,10 @@ fn keep_in(write: &mut Write, live: &Value, names: &[&str]) -> bool {
             texts.remove(*name);
         }
         write.object["data"][*name] = live["data"][*name].clone();
+    }
+    // In a key that the agent has created again, an apply would remove the note.
+    if let Some(note) = live["metadata"]["annotations"].get(SUPERSEDED_ANNOTATION) {
+        write.object["metadata"]["annotations"][SUPERSEDED_ANNOTATION] = note.clone();
     }
     let fields = ["data", "stringData"].map(|it| write.object[it].as_object());
     let mut entries = fields.into_iter().flatten().flat_map(Map::keys);
@@ -152,52 +196,56 @@ impl ObjectPlan {
         )))
     }
 
-    /// Returns what to remember if the object is a key that has kept its values against its manifest.
-    pub fn superseded_key(&self) -> Option<Superseded> {
+    /// Returns what to remember of a key, or of a Secret whose values its manifest cannot restore. Whether
+    /// data needs that is only asked once it is gone.
+    pub fn seen_key(&self) -> Option<SeenKey> {
         let (Want::Content(content), Some(live)) = (&self.goal.want, &self.live) else {
             return None;
         };
-        let noted = superseded(live);
-        let new = (!noted.is_empty()).then(|| content.manifest())?;
-        let mut names = live["data"].as_object()?.keys();
-        if !names.any(|name| noted.contains(&replacement_of(&new, live, name))) {
+        // The cluster gives each new Secret of that type a new token.
+        if !is_secret(self.goal.id())
+            || !Policy::of(&self.goal.labels).is_on()
+            || !self.is_ours(live)
+            || live["type"] == "kubernetes.io/service-account-token"
+        {
             return None;
         }
-        let mut copy = live.clone();
-        let fields = [
-            "name",
-            "namespace",
-            "labels",
-            "annotations",
-            "ownerReferences",
-        ];
-        let metadata = copy["metadata"].as_object_mut()?;
-        metadata.retain(|field, _| fields.contains(&field.as_str()));
-        Some(Superseded {
-            request: Digest::of(&request(&new)),
-            copy: Some(copy),
+        let (new, noted) = (content.manifest(), superseded(live));
+        let names = other_values(&new, live);
+        let is_key = !self.goal.key.claims.is_empty() || !Claims::annotated(live).is_empty();
+        let is_withheld =
+            (names.iter()).any(|name| noted.contains(&replacement_of(&new, live, name)));
+        let spent = request(if is_withheld { &new } else { live });
+        (is_key || !names.is_empty()).then(|| SeenKey {
+            request: Digest::of(&spent),
+            is_superseded: !names.is_empty(),
+            copy: Some(live.clone()),
         })
     }
 
-    /// Brings such a key back as it was when someone deleted it. Fails if its values are unknown,
-    /// because the data would not open with those of the manifest.
+    /// Brings a key back as it was when someone deleted it, so that only [`Self::spare_key`] decides about
+    /// its values. Fails if those are unknown, because the data would not open with those of the manifest.
     pub(super) fn restore_key(&self, content: &Content) -> Result<Option<Next>, Failure> {
-        let (Some(known), None) = (&self.past.superseded, &self.answers.deleted) else {
+        let (Some(seen), None) = (&self.past.key, &self.answers.deleted) else {
             return Ok(None);
         };
-        let new = content.manifest();
-        let is_requested = request(&new).is_some()
-            && Digest::of(&request(&new)) != known.request
-            && !self.goal.key.is_undone;
+        let (new, key) = (content.manifest(), &self.goal.key);
+        let goes_back = key.is_undone || key.is_from_backup || self.goal.disposal.to_restore;
+        let is_requested =
+            request(&new).is_some() && Digest::of(&request(&new)) != seen.request && !goes_back;
         if is_requested || may_always_change(&new) || !Policy::of(&self.goal.labels).is_on() {
+            return Ok(None);
+        }
+        let copy = seen.copy.as_ref().and_then(|it| restored(&new, it));
+        if seen.copy.is_some() && copy.is_none() {
             return Ok(None);
         }
         let Some(claims) = &self.answers.locked else {
             return Ok(Some(Next::Locked));
         };
-        match (claims.first(), &known.copy) {
+        match (claims.first(), copy) {
             (None, _) => Ok(None),
-            (Some(_), Some(copy)) => Ok(Some(Next::Step(Step::Create(Write::plain(copy.clone()))))),
+            (Some(_), Some(copy)) => Ok(Some(Next::Step(Step::Create(Write::plain(copy))))),
             (Some(claim), None) => Err(Failure::Adoption(Refusal::DeletedKey {
                 secret: format!("{}/{}", self.goal.meta.namespace, self.goal.meta.name),
                 claim: claim.clone(),
@@ -207,7 +255,10 @@ impl ObjectPlan {
 
     /// Returns whether a write is the one of [`Self::restore_key`].
     pub(super) fn restores_key(&self, write: &Write) -> bool {
-        (self.past.superseded.as_ref()).is_some_and(|it| it.copy.as_ref() == Some(&write.object))
+        let Want::Content(content) = &self.goal.want else {
+            return false;
+        };
+        matches!(self.restore_key(content), Ok(Some(Next::Step(Step::Create(own)))) if own.object == write.object)
     }
 
     fn is_ours(&self, live: &Value) -> bool {
@@ -224,7 +275,7 @@ impl ObjectPlan {
     }
 
     fn may_replace(&self, new: &Value, live: &Value, name: &str, is_superseded: bool) -> bool {
-        if has_kept_values(new) || may_always_change(new) {
+        if has_kept_values(new) && !is_superseded || may_always_change(new) {
             return true;
         }
         if self.goal.key.is_from_backup || is_superseded {
@@ -274,6 +325,26 @@ mod tests {
             assert_eq!(keep_in(&mut write, &live, &lost), is_needed);
             assert_eq!(lost_values(&write, &live).join(","), "");
         }
+    }
+
+    #[test]
+    fn a_key_is_restored_with_a_note_of_the_values_that_others_have_written() {
+        let manager =
+            |name: &str, field: &str| json!({"manager": name, "fieldsV1": {"f:data": {field: {}}}});
+        let seen = json!({"data": {"ours": "YQ==", "theirs": "Yg=="}, "metadata": {"uid": "1",
+            "managedFields": [manager("work-agent", "f:ours"), manager("app", "f:theirs")]}});
+        let same = json!({"stringData": {"ours": "a", "theirs": "b", "new": "c"}});
+        assert_eq!(restored(&same, &seen), None);
+
+        let new = json!({"stringData": {"ours": "c", "new": "c"}});
+        let copy = restored(&new, &seen).unwrap();
+        assert_eq!(copy["data"], seen["data"]);
+        assert!(copy["metadata"]["uid"].is_null());
+        assert_eq!(superseded(&copy), [replacement_of(&new, &copy, "theirs")]);
+
+        let mut write = Write::plain(new);
+        assert!(keep_in(&mut write, &copy, &["ours", "theirs"]));
+        assert_eq!(superseded(&write.object), superseded(&copy));
     }
 
     #[test]
