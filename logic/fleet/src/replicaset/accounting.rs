@@ -301,7 +301,7 @@ impl ReplicaSet {
         if changed {
             self.measure(&key.cluster);
         }
-        if !has_template || !self.transit.is_empty() || self.unplaced.is_some() {
+        if !has_template || !self.transit.is_empty() || self.unplaced_in(&key.cluster).is_some() {
             self.observe_transit(&key.cluster);
         }
         None

@@ -116,7 +116,7 @@ pub struct ReplicaSet {
     /// Label keys dropped from the template, which must be removed from the works.
     pub(super) retired_labels: BTreeSet<String>,
     pub(super) placements: BTreeMap<String, Placement>,
-    /// Stands in for the placements that are missing or undecided. It has only a standby, and no works.
+    /// Stands in for a placement in the clusters that none selects. It has only a standby, and no works.
     pub(super) unplaced: Option<Placement>,
     /// Boxed, because up to half of the table is empty.
     pub(super) works: HashMap<WorkKey, Box<Work>>,

@@ -1,9 +1,11 @@
-//! Deadlines and rollbacks while a placement is missing or cannot roll out, or an agent's clock is wrong.
+//! Deadlines and rollbacks while a placement is missing or cannot roll out, a removal waits, or an agent's
+//! clock is wrong.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
 use jiff::SignedDuration;
+use muster_api::constants::REMOVAL_APPROVAL_ANNOTATION;
 use serde_json::json;
 
 use super::hub::{Groups, Hub, NEW, NEWER, OLD};
@@ -141,6 +143,54 @@ fn the_work_of_a_missing_placement_goes_back_with_that_of_another() {
     hub.write();
     let images: Vec<_> = hub.api.works.values().map(|it| it.content.image).collect();
     assert_eq!(images, [OLD; 4]);
+}
+
+/// Leaves prod one cluster. The removal from the others waits for an approval.
+fn narrow_prod(hub: &mut Hub, cluster: &str) {
+    let brake = json!({"minClusters": 1, "percent": 1, "requireApproval": true});
+    hub.set_option("massRemoval", brake);
+    hub.place(in_groups(&[GROUPS[0], ("prod", "1", &[cluster])]));
+}
+
+#[test]
+fn a_cluster_whose_removal_waits_goes_back_from_a_failed_or_undone_release() {
+    for (is_undone, restarts) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut hub = hanging();
+        hub.report(if is_undone { "b c" } else { "c" }, "AVp");
+        hub.write();
+        narrow_prod(&mut hub, "b");
+        assert_eq!(hub.write(), "");
+        if restarts {
+            hub.restart();
+            hub.write();
+        }
+        hub.wait(601);
+        if is_undone {
+            hub.undo(None);
+        }
+        hub.finish();
+        assert_eq!(images(&hub), [OLD; 3], "{is_undone} {restarts}");
+        assert_eq!(hub.set().pending_removals(), 1);
+
+        hub.annotate(REMOVAL_APPROVAL_ANNOTATION, Some(hub.now.to_string()));
+        assert_eq!(hub.write(), "c");
+        assert!(hub.content("c").is_none());
+    }
+}
+
+#[test]
+fn a_cluster_whose_removal_waits_keeps_its_deadline_and_goes_back_alone() {
+    let mut hub = hanging();
+    hub.wait(300);
+    hub.set_region("d", 1);
+    narrow_prod(&mut hub, "d");
+    assert_eq!(hub.write(), "d");
+    hub.wait(301);
+    assert_eq!(hub.write(), "b c");
+    assert_eq!(
+        (images(&hub), hub.state()),
+        ([NEW, OLD, OLD], State::Rolling)
+    );
 }
 
 #[test]

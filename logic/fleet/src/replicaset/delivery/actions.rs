@@ -111,7 +111,9 @@ impl ReplicaSet {
         {
             let is_refused = self.policy.invalid.is_some() || self.unplaced_in(&cluster).is_some();
             let awaits_status = if is_refused && !self.is_being_deleted() {
-                self.only_go_back(&cluster, &mut actions)
+                let may_leave = self.policy.invalid.is_none() && !self.is_held(&cluster);
+                let leaves = may_leave && self.leave(&cluster, &mut actions);
+                !leaves && self.only_go_back(&cluster, &mut actions)
             } else {
                 self.reconcile_cluster(&cluster, &mut actions)
             };
@@ -158,7 +160,7 @@ impl ReplicaSet {
         })
     }
 
-    /// A spec that the hub refuses, or a missing placement, stops every write but those of a rollback.
+    /// A refused spec, a missing placement or a removal that waits stops every write but those of a rollback.
     fn only_go_back(&self, cluster: &ClusterName, actions: &mut Vec<WorkAction>) -> bool {
         let (delivery, mut all) = (self.delivery(cluster), Vec::new());
         let goes_back = delivery.is_due && delivery.is_rollback;
@@ -172,6 +174,14 @@ impl ReplicaSet {
         awaits_status
     }
 
+    /// Deletes the works of a cluster that is not wanted, unless that has to wait. Returns whether it does.
+    fn leave(&self, cluster: &ClusterName, actions: &mut Vec<WorkAction>) -> bool {
+        let (before, stranded) = (actions.len(), self.parts.firsts_in(cluster).cloned());
+        let firsts = self.live_works_in(cluster).chain(stranded);
+        self.delete(firsts.collect(), Finding::Unwanted, actions);
+        actions.len() > before
+    }
+
     /// Adds the writes for a cluster. Returns whether a change of a status there may cause more.
     fn reconcile_cluster(&self, cluster: &ClusterName, actions: &mut Vec<WorkAction>) -> bool {
         let Some(template) = &self.template else {
@@ -182,13 +192,12 @@ impl ReplicaSet {
             actions.extend(self.label_paused(cluster));
             return false; // resuming marks the cluster dirty again
         }
-        let mut others: BTreeSet<WorkKey> = self.live_works_in(cluster).collect();
         let unplaced = self.unplaced_in(cluster);
         if is_deleted || unplaced.is_none() && !self.is_selected(cluster) {
-            others.extend(self.parts.firsts_in(cluster).cloned());
-            self.delete(others, Finding::Unwanted, actions);
+            self.leave(cluster, actions);
             return false;
         }
+        let mut others: BTreeSet<WorkKey> = self.live_works_in(cluster).collect();
         let delivery = self.delivery(cluster);
         let parts = delivery
             .earlier

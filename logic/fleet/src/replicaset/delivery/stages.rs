@@ -61,7 +61,7 @@ pub(crate) struct Place<'a> {
     pub(crate) placement: &'a Placement,
     pub(crate) rollout: &'a Rollout,
     pub(crate) wave: usize,
-    /// Empty while its placement is missing or undecided.
+    /// Empty if no placement selects it.
     pub(crate) stage: &'a str,
 }
 
@@ -129,7 +129,7 @@ impl ReplicaSet {
     pub(crate) fn review_others(&self, releases: &Releases) -> Option<(u32, Review)> {
         let mut sizes = BTreeMap::<&str, usize>::new();
         let mut results = BTreeMap::<(u32, &str), Results<'_>>::new();
-        let placements = self.placements.values().chain(&self.unplaced);
+        let placements = self.placements.values().chain(self.counted_unplaced());
         let facts = placements.flat_map(|it| &it.facts);
         for cluster in facts.flat_map(|it| &it.clusters).collect::<BTreeSet<_>>() {
             let Some(place) = self.place_of(cluster) else {

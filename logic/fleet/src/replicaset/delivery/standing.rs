@@ -75,8 +75,8 @@ impl ReplicaSet {
         rollouts.map(Rollout::stuck).sum()
     }
 
-    /// Returns the placement that schedules a cluster: the first one that selects it, or the stand-in
-    /// for a missing one.
+    /// Returns the placement that schedules a cluster: the first one that selects it, or else the
+    /// stand-in.
     pub(crate) fn primary_placement(&self, cluster: &str) -> Option<&Placement> {
         let names = self
             .template
@@ -101,16 +101,16 @@ impl ReplicaSet {
         self.primary_placement(cluster).and_then(Placement::order)
     }
 
-    /// Returns whether no rollout judges a cluster, because the spec is refused or its placement
-    /// is missing or cannot roll out.
+    /// Returns whether no rollout judges a cluster, because the spec is refused, no placement
+    /// selects it, or its placement cannot roll out.
     pub(crate) fn is_refused_in(&self, cluster: &str) -> bool {
         let has_standby = |it: &Placement| it.standby.is_some();
         self.policy.invalid.is_some() || self.primary_placement(cluster).is_some_and(has_standby)
     }
 
-    /// Returns whether that may be so for any cluster.
+    /// Returns whether that may be so for any cluster that counts for its release.
     pub(crate) fn is_refused_anywhere(&self) -> bool {
-        let mut all = self.placements.values().chain(&self.unplaced);
+        let mut all = self.placements.values().chain(self.counted_unplaced());
         self.policy.invalid.is_some() || all.any(|it| it.standby.is_some())
     }
 }

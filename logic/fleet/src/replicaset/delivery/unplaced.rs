@@ -1,6 +1,7 @@
-//! The clusters that keep their works because a placement is missing or undecided.
+//! The clusters that have a work and are not selected: a placement is missing or undecided, or their
+//! removal waits.
 //!
-//! They get no release, but are still judged and go back, as under a refused spec. Nothing that outlasts
+//! They get no release, but keep their deadlines and go back, as under a refused spec. Nothing that outlasts
 //! a restart has their groups, so they are one wave of an unknown stage.
 
 use std::collections::BTreeSet;
@@ -14,25 +15,27 @@ use crate::replicaset::state::{Placement, Replan, ReplicaSet};
 use crate::rollout::{Group, Groups, Rollout};
 
 impl ReplicaSet {
-    /// Returns the first placement that is missing or undecided, if a cluster may have to go back.
+    /// Returns the first placement that is missing or undecided.
     fn first_undecided(&self) -> Option<&PlacementRef> {
-        let (references, releases) = (&self.template.as_ref()?.placements, &self.policy.releases);
-        let found = references.iter().find(|reference| {
+        self.template.as_ref()?.placements.iter().find(|reference| {
             let placement = self.placements.get(&reference.name);
             placement.is_some_and(|it| !it.is_decided())
-        })?;
-        let goes_back = (releases.iter()).any(|record| record.all().any(|it| it.goes_back));
-        (self.policy.fails || goes_back).then_some(found)
+        })
     }
 
-    /// Returns a placement that stands in for it, with the clusters that have a work and are not selected.
+    fn may_go_back(&self) -> bool {
+        let mut records = self.policy.releases.iter();
+        self.policy.fails || records.any(|record| record.all().any(|it| it.goes_back))
+    }
+
+    /// Returns a placement that stands in for theirs, if they may have to go back.
     pub(super) fn new_unplaced(&self) -> Option<Placement> {
-        let reference = self.first_undecided()?;
+        let template = self.template.as_ref().filter(|_| self.may_go_back())?;
+        let reference = self.first_undecided().or(template.placements.first())?;
         let valid = reference.strategy.as_ref().ok();
         let strategy = valid.or(reference.salvaged.as_ref())?;
-        let clusters: BTreeSet<_> = (self.works.iter())
-            .filter(|(key, it)| !it.facts.deleting && !self.is_selected(&key.cluster))
-            .map(|(key, _)| key.cluster.clone())
+        let clusters: BTreeSet<_> = (self.doubtful_clusters())
+            .filter(|it| !self.is_selected(it) && self.first_work(it).is_some())
             .collect();
         if clusters.is_empty() {
             return None;
@@ -59,10 +62,16 @@ impl ReplicaSet {
         self.unplaced.as_ref().filter(|it| it.selects(cluster))
     }
 
+    /// Returns that stand-in, if its clusters may still be selected, and so count for their release. A
+    /// cluster that a user has taken out must not fail the release for the others.
+    pub(super) fn counted_unplaced(&self) -> Option<&Placement> {
+        (self.unplaced.as_ref()).filter(|_| self.first_undecided().is_some())
+    }
+
     /// Asks for a new plan if the stand-in lacks a cluster, as when a work was still being created.
     pub(crate) fn notice_unplaced(&mut self, cluster: &ClusterName) {
-        if self.first_undecided().is_some()
-            && self.primary_placement(cluster).is_none()
+        if self.primary_placement(cluster).is_none()
+            && self.may_go_back()
             && self.first_work(cluster).is_some()
         {
             self.replan.get_or_insert(Replan::Clusters);
