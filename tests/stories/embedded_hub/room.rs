@@ -74,8 +74,8 @@ async fn no_cluster_gets_a_set_until_it_fits(servers: Arc<Servers>) -> Result<()
 
     // The set fits, but not its revision and its works too.
     let large = manifest(&"x".repeat(200_000));
-    for (line, input) in [(APPLY, large.as_str()), ("explain mwrs shop", "")] {
-        let said = muster(&hub, 3, line, input).await?;
+    for (code, line, input) in [(3, APPLY, large.as_str()), (0, "explain mwrs shop", "")] {
+        let said = muster(&hub, code, line, input).await?;
         let text = "the hub has no room for 2 clusters: the works that it has yet to write need 1 \
                     MiB, and 0 of 16 MiB are free, so raise hub.max_objects_mib";
         ensure!(said.contains(text), "{said}");
@@ -108,7 +108,7 @@ async fn a_full_store_stops_no_fix_no_undo_and_no_deletion(servers: Arc<Servers>
     let said = muster(&hub, 3, APPLY, &manifest("2")).await?;
     ensure!(said.contains("the hub has no room for 1 cluster"), "{said}");
     works_have(&hub, &["2", "2"]).await?;
-    let said = muster(&hub, 3, "explain mwrs shop", "").await?;
+    let said = muster(&hub, 0, "explain mwrs shop", "").await?;
     ensure!(said.contains("NoRoom"), "{said}");
 
     muster(&hub, 0, "rollout undo shop", "").await?;

@@ -361,11 +361,11 @@ async fn a_receipt_names_only_the_state_of_one_object() {
         .unwrap();
     let path = "/apis/example.com/v1/namespaces/default/widgets";
     let accepted = "application/json;as=Receipt;g=muster.dev;v=v1,application/json";
-    let patch = json!({"metadata": {"finalizers": ["example.com/a"], "labels": {"a": "b"}}});
+    let change = json!({"metadata": {"finalizers": ["example.com/a"], "labels": {"a": "b"}}});
     let request = http::Request::patch(format!("{path}/a"))
         .header("accept", accepted)
         .header("content-type", "application/merge-patch+json")
-        .body(patch.to_string().into_bytes())
+        .body(change.to_string().into_bytes())
         .unwrap();
     let receipt: Value = client.request(request).await.unwrap();
     let now = api.get("a").await.unwrap().metadata;

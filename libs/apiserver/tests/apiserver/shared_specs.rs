@@ -51,7 +51,10 @@ fn spec(version: usize, place: &str) -> Arc<RawValue> {
     let count = if version == 0 { 2 } else { SPEC_BYTES / 20 };
     let item = |at: usize| match at % 500 {
         1 => format!("größe-{place}"),
-        _ => format!("{:017x}", (at * 7919 + version).pow(3)),
+        _ => format!(
+            "{:017x}",
+            (at * 7919 + version).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+        ),
     };
     let items: Vec<_> = (0..count).map(item).collect();
     to_raw_value(&json!({"items": items, "option": version % 2}))
