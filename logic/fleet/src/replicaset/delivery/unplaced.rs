@@ -58,7 +58,7 @@ impl ReplicaSet {
     }
 
     /// Returns that stand-in, if it has this cluster.
-    pub(super) fn unplaced_in(&self, cluster: &str) -> Option<&Placement> {
+    pub(in crate::replicaset) fn unplaced_in(&self, cluster: &str) -> Option<&Placement> {
         self.unplaced.as_ref().filter(|it| it.selects(cluster))
     }
 
