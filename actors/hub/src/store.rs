@@ -4,6 +4,7 @@ use muster_api::constants as names;
 use muster_apiserver::{ApiServerBuilder, SharedSpecs};
 
 const WORKS: &str = "manifestworks.work.open-cluster-management.io";
+const SETS: &str = "manifestworkreplicasets.work.open-cluster-management.io";
 const SET_LABEL: &str = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
 
 /// What a fix, a rollback or a narrower selection may create.
@@ -16,6 +17,7 @@ const NEEDED_FOR_CHANGES: &[(&str, Option<&str>)] = &[
         "placementdecisions.cluster.open-cluster-management.io",
         None,
     ),
+    (SETS, None),
     (WORKS, Some(SET_LABEL)),
     (WORKS, Some(muster_contract::query::carrier::LABEL)),
 ];
@@ -27,11 +29,14 @@ pub fn share_specs(builder: ApiServerBuilder) -> ApiServerBuilder {
         .share_specs(SharedSpecs {
             resource: WORKS,
             outline: muster_inspect::outline::outline,
+            // The stamp starts with the revision, which names the values of its Secrets.
+            origin: |all| all.get(names::RENDERED_ANNOTATION)?.split('.').next(),
             generated_label: Some(SET_LABEL),
         })
         .share_specs(SharedSpecs {
-            resource: "manifestworkreplicasets.work.open-cluster-management.io",
+            resource: SETS,
             outline: |_| Some("{}".to_owned()),
+            origin: |_| None,
             generated_label: None,
         })
 }

@@ -113,6 +113,23 @@ async fn a_full_store_stops_no_fix_no_undo_and_no_deletion(servers: Arc<Servers>
 
     muster(&hub, 0, "rollout undo shop", "").await?;
     works_have(&hub, &["1", "1"]).await?;
+    // No client may add another byte.
+    let rest = hub.cluster.rest();
+    let mut size = 1 << 17;
+    let listed = rest.get(&format!("{MAPS}?limit=4")).await?.ok()?;
+    for number in 0..usize::MAX {
+        let name = listed["items"][number % 4]["metadata"]["name"].as_str();
+        let path = format!("{MAPS}/{}", name.unwrap_or_default());
+        let growth = json!({"data": {format!("k{number}"): "x".repeat(size)}});
+        let code = rest.merge_patch(&path, &growth).await?.code;
+        ensure!([200, 413].contains(&code), "{code}");
+        if code == 413 {
+            if size == 0 {
+                break;
+            }
+            size /= 4;
+        }
+    }
     muster(&hub, 0, "delete shop --yes", "").await?;
     works_have(&hub, &[]).await
 }

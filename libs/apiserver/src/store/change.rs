@@ -20,7 +20,7 @@ pub(crate) enum WriteError {
     NamespaceTerminating,
     #[error("the memory budget for objects ({0} bytes) is used up; delete objects or raise it")]
     Full(usize),
-    #[error("the storage's write queue is full")]
+    #[error("the storage is busy with other writes")]
     Busy,
     #[error("storage failed: {0}")]
     Failed(String),

@@ -9,6 +9,10 @@ use super::stored::{OVERHEAD_BYTES, Stored};
 const LEFT_BY_NEW: usize = 16;
 const LEFT_BY_STATUS: usize = 32;
 const LEFT_BY_CHANGE: usize = 64;
+/// The server's own controllers may exceed the budget by this fraction, and at least by that size. A
+/// change without its revision could not be rolled back.
+const OVERDRAFT_SHARE: usize = 8;
+const MIN_OVERDRAFT_BYTES: usize = 64 << 20;
 /// With a disk, this fraction of an outlined object counts. It is paged out, and much smaller there.
 const PAGED_SHARE: usize = 4;
 
@@ -18,8 +22,10 @@ pub(crate) enum Purpose {
     Ordinary,
     /// It changes only a status.
     Status,
-    /// A change of existing objects may need it as a new object.
+    /// A change of existing objects may need it.
     Change,
+    /// The same, from a controller in this process.
+    OwnChange,
 }
 
 /// What new objects with shared specs would add.
@@ -82,12 +88,18 @@ impl State {
         &self,
         write: &Write,
         new_base: Option<&Stored>,
-        purpose: Purpose,
+        (purpose, shares_specs): (Purpose, bool),
     ) -> Result<usize, WriteError> {
         let (limit, new) = (self.limits.object_bytes, &write.draft);
         let old = self.get(&write.id.resource, &write.id.key);
+        let overdraft = (limit / OVERDRAFT_SHARE).max(MIN_OVERDRAFT_BYTES);
         let usable = match old {
             Some(old) if write.removed || new.deleting && !old.deleting => return Ok(0),
+            _ if purpose == Purpose::OwnChange => limit.saturating_add(overdraft),
+            // The order of a deletion or a rollback must get in after those controllers.
+            Some(_) if purpose == Purpose::Change && shares_specs => {
+                limit.saturating_add(overdraft)
+            }
             Some(_) if purpose == Purpose::Status => limit - limit / LEFT_BY_STATUS,
             Some(_) => limit,
             None if purpose == Purpose::Change => limit - limit / LEFT_BY_CHANGE,

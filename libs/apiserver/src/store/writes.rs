@@ -108,7 +108,8 @@ impl Store {
                 missing = Some(write.draft.base().ok_or_else(unknown)?);
             }
         }
-        let growth = state.reserve(&write, missing.map(|it| &**it), purpose)?;
+        let shares_specs = self.sharing(&write.id.resource).is_some();
+        let growth = state.reserve(&write, missing.map(|it| &**it), (purpose, shares_specs))?;
         if let Some(base) = missing {
             let draft = match base.revision {
                 0 => base.unlinked(),

@@ -8,12 +8,12 @@ use super::call::{Answer, Call};
 use super::decode::{self, FieldValidation};
 use super::previous;
 use super::status_text::{self, Patched};
-use super::write::{check_name, check_uid, finish, update_object};
+use super::write::{check_name, check_uid, finish, purpose, update_object};
 use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::field_error::FieldError;
 use crate::resources::patch::{Patch, PatchKind};
 use crate::resources::strategy::Part;
-use crate::store::{Expect, Purpose, WriteError};
+use crate::store::{Expect, WriteError};
 
 pub(crate) async fn patch(call: &Call, part: Part) -> ApiResult<Answer> {
     if call.is_apply() {
@@ -59,11 +59,11 @@ async fn patch_status_text(call: &Call, kind: PatchKind) -> ApiResult<Option<Ans
         None => return Ok(None),
         Some(Patched::Unchanged) => current,
         Some(Patched::Draft(draft)) => {
-            let unchanged = Expect::Revision(current.revision);
+            let (unchanged, purpose) = (Expect::Revision(current.revision), purpose(call, &draft));
             match call
                 .server
                 .store
-                .put_for(Purpose::Status, &call.def.key, unchanged, draft)
+                .put_for(purpose, &call.def.key, unchanged, draft)
                 .await
             {
                 Ok(stored) => stored,

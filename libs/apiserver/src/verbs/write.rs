@@ -63,16 +63,17 @@ fn for_response(call: &Call, object: Value) -> Option<Value> {
     (call.media.encoding != Encoding::Json && call.media.form == Form::Object).then_some(object)
 }
 
-fn purpose(call: &Call, draft: &Stored) -> Purpose {
-    let is_needed = |(resource, label): &(&str, Option<&str>)| {
+pub(super) fn purpose(call: &Call, draft: &Stored) -> Purpose {
+    let mut all = call.server.needed_for_changes.iter();
+    let needed = all.find(|(resource, label)| {
         *resource == &*call.def.key && label.is_none_or(|it| draft.label(it).is_some())
-    };
-    if call.subresource() == Some("status") {
-        Purpose::Status
-    } else if call.server.needed_for_changes.iter().any(is_needed) {
-        Purpose::Change
-    } else {
-        Purpose::Ordinary
+    });
+    match (needed, call.subresource() == Some("status"), call.remote) {
+        // The statuses of labelled objects come from outside, also through a controller.
+        (Some((_, None)), _, false) | (Some(_), false, false) => Purpose::OwnChange,
+        (_, true, _) => Purpose::Status,
+        (Some(_), false, true) => Purpose::Change,
+        (None, false, _) => Purpose::Ordinary,
     }
 }
 

@@ -40,6 +40,7 @@ async fn start(storage: Storage, shares: bool, objects: usize) -> ApiServer {
         builder = builder.share_specs(SharedSpecs {
             resource: "widgets.example.com",
             outline,
+            origin: |all| Some(all.get("origin").map_or("", String::as_str)),
             generated_label: Some("generated"),
         });
     }
@@ -343,4 +344,30 @@ async fn a_full_store_has_room_for_a_status_a_change_and_a_deletion() {
         .send(&server)
         .await
         .unwrap();
+}
+
+#[tokio::test]
+async fn a_spec_of_another_origin_keeps_no_replaced_text_in_the_store() {
+    let server = start(Storage::Memory, true, 1 << 30).await;
+    let (namespaces, passwords) = (["n1", "n2", "n3"], ["first", "second", "third", "fourth"]);
+    for namespace in namespaces {
+        Write::create(namespace, spec(1, "first"))
+            .send(&server)
+            .await
+            .unwrap();
+    }
+    for password in &passwords[1..] {
+        for namespace in namespaces {
+            let spec = spec(1, &format!("{password}-{namespace}"));
+            let change = json!({"metadata": {"annotations": {"origin": password}}, "spec": *spec});
+            let write = Write::plain(Method::PATCH, path_of(namespace), change);
+            write.send(&server).await.unwrap();
+        }
+        let backup = get(&server, Request::get(BACKUP_PATH)).await;
+        let kept = passwords
+            .iter()
+            .filter(|it| backup.contains(&format!("größe-{it}")));
+        assert_eq!(kept.collect::<Vec<_>>(), [password]);
+        assert_eq!(backup.matches("\n# spec ").count(), 1);
+    }
 }

@@ -1,8 +1,9 @@
 //! Takes the spec out of an object that is about to be stored.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::edits::{self, Edit};
@@ -12,10 +13,10 @@ use crate::store::stored::{ObjectKey, Stored};
 
 /// A smaller spec is not much larger than its outline.
 const MIN_BYTES: usize = 2 << 10;
-/// The bases that are tried for one name. A rollout has a few variants on their way at once.
-const BASES_PER_NAME: usize = 4;
-/// The names whose bases are remembered. Beyond that, all are forgotten.
-const NAMES: usize = 4096;
+/// The bases that are tried for one family. A rollout has a few variants on their way at once.
+const BASES_PER_FAMILY: usize = 4;
+/// The families whose bases are remembered. Beyond that, all are forgotten.
+const FAMILIES: usize = 4096;
 
 /// A resource whose objects share their specs.
 #[derive(Clone, Copy, Debug)]
@@ -25,8 +26,25 @@ pub struct SharedSpecs {
     /// Turns a spec into its outline: a small, compact JSON object, which is stored with each object
     /// and which clients can ask for in place of the spec. With `None`, the object is stored whole.
     pub outline: fn(&str) -> Option<String>,
+    /// Names, by an object's annotations, what its spec was made from. Only specs of one origin are
+    /// stored as edits of each other, so that no edit keeps a replaced password in the store.
+    pub origin: fn(&BTreeMap<String, String>) -> Option<&str>,
     /// Objects with this label are made by a controller, so a backup need not repeat their specs.
     pub generated_label: Option<&'static str>,
+}
+
+/// The name of objects, and the origin of their specs.
+type Family = (Arc<str>, String);
+
+fn family(shared: &SharedSpecs, object: &Stored) -> Option<Family> {
+    #[derive(Deserialize)]
+    struct Metadata {
+        #[serde(default)]
+        annotations: BTreeMap<String, String>,
+    }
+    let metadata: Metadata = serde_json::from_slice(&object.metadata()).ok()?;
+    let origin = (shared.origin)(&metadata.annotations)?;
+    Some((object.key.name.clone(), origin.to_owned()))
 }
 
 /// A base, which the store may not have yet or any more.
@@ -36,8 +54,8 @@ type Recent = (ObjectKey, Weak<Stored>);
 #[derive(Default)]
 pub(in crate::store) struct Sharer {
     pub(in crate::store) resources: Vec<SharedSpecs>,
-    /// By the name of the objects that they were made for, newest first.
-    recent: Mutex<HashMap<Arc<str>, Vec<Recent>>>,
+    /// By the name and the origin of the objects that they were made for, newest first.
+    recent: Mutex<HashMap<Family, Vec<Recent>>>,
 }
 
 impl Sharer {
@@ -78,10 +96,11 @@ impl Sharer {
         } else {
             let outline = (shared.outline)(spec)?;
             let exact = cache.lock().base(&digest).cloned();
-            let (base, edits) = exact.map_or_else(
-                || self.similar(cache, &draft.key, spec, current.and_then(Stored::base_name)),
-                |base| (base, Vec::new()),
-            );
+            let (base, edits) = match (exact, family(shared, draft)) {
+                (Some(base), _) => (base, Vec::new()),
+                (None, Some(family)) => self.similar(cache, family, spec),
+                (None, None) => (Arc::new(new_base(spec)), Vec::new()),
+            };
             let reference = Reference {
                 base: &base.key.name,
                 digest: &digest,
@@ -97,23 +116,15 @@ impl Sharer {
         Some(outlined)
     }
 
-    /// Returns the base of a namesake with the edits to it, or else a new base. It never builds on
-    /// the object's `former` base, which would keep a replaced password in the store for ever.
-    fn similar(
-        &self,
-        cache: &Cache,
-        key: &ObjectKey,
-        spec: &str,
-        former: Option<&str>,
-    ) -> (Arc<Stored>, Vec<Edit>) {
+    /// Returns a base of the same family with the edits to it, or else a new base.
+    fn similar(&self, cache: &Cache, family: Family, spec: &str) -> (Arc<Stored>, Vec<Edit>) {
         // Held throughout, so that the first objects of a rollout agree on one base.
         let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        if recent.len() >= NAMES {
+        if recent.len() >= FAMILIES {
             recent.clear();
         }
-        let bases = recent.entry(key.name.clone()).or_default();
-        let mut others = bases.iter().filter(|it| Some(&*it.0.name) != former);
-        let found = others.find_map(|(key, unstored)| {
+        let bases = recent.entry(family).or_default();
+        let found = bases.iter().find_map(|(key, unstored)| {
             let stored = cache.lock().base(&key.name).cloned();
             let base = stored.or_else(|| unstored.upgrade())?;
             let edits = edits::between(str::from_utf8(&base_text(&base)).ok()?, spec)?;
@@ -122,7 +133,7 @@ impl Sharer {
         found.unwrap_or_else(|| {
             let base = Arc::new(new_base(spec));
             bases.insert(0, (base_key(&base.key.name), Arc::downgrade(&base)));
-            bases.truncate(BASES_PER_NAME);
+            bases.truncate(BASES_PER_FAMILY);
             (base, Vec::new())
         })
     }
