@@ -599,7 +599,8 @@ impl Rollout {
         if is_waiting != (before == RolloutPhase::Waiting) {
             stage.set_waiting(&cluster, is_waiting, blocked);
         }
-        if stage.waiting.is_empty() && stage.failing.is_empty() && stage.started == 0 {
+        let has_failures = !stage.failing.is_empty() || stage.has_too_many_returns();
+        if stage.waiting.is_empty() && !has_failures && stage.started == 0 {
             self.busy.remove(&number);
         } else {
             self.busy.insert(number);

@@ -1,6 +1,7 @@
 //! The failed clusters of a rollout, and whether they are too many.
 
 use jiff::Timestamp;
+use muster_api::ClusterName;
 
 use super::engine::Rollout;
 use super::phase::RolloutPhase;
@@ -36,6 +37,15 @@ impl Rollout {
         for stage in &mut self.stages {
             stage.counts_returns = counts_returns;
         }
+    }
+
+    /// Lets it go on however many clusters have gone back alone, as an undo must.
+    #[must_use]
+    pub fn passing_returns(mut self) -> Self {
+        for stage in &mut self.stages {
+            stage.passes_returns = true;
+        }
+        self
     }
 
     /// Returns how many clusters of a wave may fail.
@@ -77,16 +87,32 @@ impl Rollout {
         })
     }
 
-    /// Returns the details if clusters of a stage [have failed](Self::has_failed).
-    pub fn failures_in(&self, stage: usize, retried: Option<Timestamp>) -> Option<Stopped<'_>> {
-        let stage = self.stages.get(stage)?;
+    /// Returns the first cluster of a stage that has gone back alone, if too many have. Only then does it
+    /// cost O(clusters).
+    fn first_excess_return(&self, number: usize) -> Option<&ClusterName> {
+        if !self.stages.get(number)?.has_too_many_returns() {
+            return None;
+        }
+        let all = self.members.iter();
+        all.filter(|(_, it)| it.stage == number && it.phase == RolloutPhase::RolledBack)
+            .map(|(cluster, _)| cluster)
+            .min()
+    }
+
+    /// Returns the details if clusters of a stage [have failed](Self::has_failed), or too many have gone
+    /// back alone.
+    pub fn failures_in(&self, number: usize, retried: Option<Timestamp>) -> Option<Stopped<'_>> {
+        let stage = self.stages.get(number)?;
         let failed = || {
             let failing = stage.failing.iter();
             failing.filter(|it| self.has_failed(it, retried))
         };
+        let first = failed()
+            .next()
+            .or_else(|| self.first_excess_return(number))?;
         Some(Stopped {
             group: stage.group.as_ref(),
-            first: failed().next()?,
+            first: first.as_str(),
             failures: retried.map_or(stage.failing.len(), |_| failed().count()) + stage.returns(),
             allowed: stage.max_failures,
         })
@@ -94,7 +120,7 @@ impl Rollout {
 
     /// Returns the details if more clusters of a stage [have failed](Self::has_failed) than it allows.
     pub fn too_many_failures(&self, retried: Option<Timestamp>) -> Option<Stopped<'_>> {
-        if self.tally.failed + self.tally.timed_out == 0 {
+        if self.tally.failed + self.tally.timed_out + self.tally.rolled_back == 0 {
             return None;
         }
         let stages = self.busy.iter().copied();

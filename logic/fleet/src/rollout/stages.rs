@@ -33,6 +33,8 @@ pub(super) struct Stage {
     pub(super) group: Option<Group>,
     /// Whether the clusters that have gone back alone count as failures.
     pub(super) counts_returns: bool,
+    /// Whether those exceed the limit only together with a cluster that is still failing.
+    pub(super) passes_returns: bool,
     /// Maximum number of concurrent clusters. `None` means the whole group.
     pub(super) concurrency: Option<u32>,
     /// Whether it starts one cluster, then a tenth of them, and then the rest.
@@ -63,6 +65,7 @@ impl Stage {
         Self {
             group,
             counts_returns: false,
+            passes_returns: false,
             concurrency,
             grows: false,
             max_failures,
@@ -141,7 +144,15 @@ impl Stage {
 
     /// Returns whether the stage exceeds its failure limit.
     pub(super) fn exceeds_max_failures(&self) -> bool {
-        !self.failing.is_empty() && self.failing.len() + self.returns() > self.max_failures as usize
+        let failures = self.failing.len() + self.returns();
+        self.has_too_many_returns()
+            || !self.failing.is_empty() && failures > self.max_failures as usize
+    }
+
+    /// Returns whether the clusters that have gone back alone exceed that limit by themselves. They may
+    /// have failed while no placement selected them, or in another stage.
+    pub(super) const fn has_too_many_returns(&self) -> bool {
+        !self.passes_returns && self.returns() > self.max_failures as usize
     }
 
     /// Returns the number of clusters that have gone back alone, if those count as failures.

@@ -193,6 +193,99 @@ fn a_cluster_whose_removal_waits_keeps_its_deadline_and_goes_back_alone() {
     );
 }
 
+const TWO_CANARIES: &Groups<'_> = &[("canary", "0", &["a", "b"]), ("prod", "1", &["c"])];
+
+/// Selects no cluster. The removal waits for an approval.
+fn select_nothing(hub: &mut Hub) {
+    let brake = json!({"minClusters": 1, "percent": 1, "requireApproval": true});
+    hub.set_option("massRemoval", brake);
+    hub.place(selects(&[]));
+}
+
+/// Lets clusters miss their deadline and go back alone, after they have lost their placement.
+fn fail_unselected(hub: &mut Hub, clusters: &str, lose: fn(&mut Hub)) {
+    hub.report(clusters, "AP");
+    lose(hub);
+    assert_eq!(hub.write(), "");
+    hub.wait(601);
+    assert_eq!(hub.succeed(), clusters);
+    assert_eq!((hub.write(), hub.state()), (String::new(), State::Rolling));
+}
+
+#[track_caller]
+fn assert_failed(hub: &mut Hub, count: &str) {
+    let reason = hub.failure().unwrap().reason;
+    assert!(reason.contains(count), "{reason}");
+    assert!(hub.api.works.values().all(|it| it.content.image == OLD));
+}
+
+#[test]
+fn a_canary_that_has_failed_while_unselected_fails_the_release_on_its_return() {
+    // Without a placement, all clusters are one group, which tolerates the failure.
+    let strategy = json!({"type": "ProgressivePerGroup", "progressivePerGroup":
+        {"maxFailures": 1, "mandatoryDecisionGroups": [{"groupName": "canary"}]}});
+    let losses: [fn(&mut Hub); 3] = [select_nothing, deleted_placement, lost_decisions];
+    for (number, lose) in losses.into_iter().enumerate() {
+        for restarts in [false, true] {
+            let mut hub = Hub::new(strategy.clone(), &json!({}), TWO_CANARIES);
+            assert_eq!(hub.write(), "a b");
+            hub.report("b", "AVp");
+            fail_unselected(&mut hub, "a", lose);
+            hub.place(in_groups(TWO_CANARIES));
+            if restarts {
+                hub.restart();
+            }
+            assert_eq!(hub.succeed(), "b", "{number} {restarts}");
+            let count = "1 cluster failed in group canary, and maxFailures allows 0";
+            assert_failed(&mut hub, count);
+
+            hub.wait(1);
+            hub.retry();
+            hub.finish();
+            assert_eq!((images(&hub), hub.state()), ([NEW; 3], State::Complete));
+        }
+    }
+}
+
+#[test]
+fn a_first_wave_that_has_failed_while_unselected_lets_no_other_cluster_start() {
+    let options = json!({"growingWaves": true});
+    let mut hub = Hub::new(json!({"type": "All"}), &options, GROUPS);
+    assert_eq!(hub.write(), "a");
+    fail_unselected(&mut hub, "a", select_nothing);
+    hub.place(in_groups(GROUPS));
+    assert_eq!(hub.write(), "");
+    assert_failed(&mut hub, "1 cluster failed, and maxFailures allows 0");
+}
+
+#[test]
+fn a_release_that_has_failed_everywhere_while_unselected_fails_and_reaches_no_new_cluster() {
+    let selections: [&[&str]; 2] = [&["a", "b", "c"], &["a", "b", "c", "d"]];
+    for clusters in selections {
+        let mut hub = Hub::new(json!({"type": "All"}), &json!({}), GROUPS);
+        assert_eq!(hub.write(), "a b c");
+        fail_unselected(&mut hub, "a b c", select_nothing);
+        hub.set_region("d", 1);
+        hub.place(selects(clusters));
+        hub.write();
+        assert_failed(&mut hub, "3 clusters failed, and maxFailures allows 0");
+    }
+}
+
+#[test]
+fn a_release_goes_on_if_a_failed_cluster_stays_out_or_is_tolerated() {
+    let selections: [(u32, &[&str]); 2] = [(0, &["b", "c"]), (1, &["a", "b", "c"])];
+    for (allowed, clusters) in selections {
+        let strategy = json!({"type": "All", "all": {"maxFailures": allowed}});
+        let mut hub = Hub::new(strategy, &json!({"growingWaves": true}), GROUPS);
+        assert_eq!(hub.write(), "a");
+        fail_unselected(&mut hub, "a", select_nothing);
+        hub.place(selects(clusters));
+        hub.finish();
+        assert_eq!((images(&hub), hub.failure()), ([OLD, NEW, NEW], None));
+    }
+}
+
 #[test]
 fn a_first_release_does_not_recover_because_its_placement_cannot_roll_out() {
     let strategy = json!({"type": "ProgressivePerGroup"});

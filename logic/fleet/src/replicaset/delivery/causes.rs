@@ -35,8 +35,11 @@ impl ReplicaSet {
                         "no cluster of the first group succeeded".to_owned(),
                     )
                 };
+                // The work of a cluster that has gone back no longer shows the problem.
+                let why = (self.late_failure_of(first))
+                    .map_or_else(|| self.describe_failure(first), |it| it.reason.clone());
                 Some(Cause {
-                    reason: format!("{}; {count}", self.describe_failure(first)),
+                    reason: format!("{why}; {count}"),
                     cluster: Some(first.to_owned()),
                 })
             })

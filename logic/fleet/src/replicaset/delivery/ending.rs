@@ -228,14 +228,14 @@ impl Clusters for ReplicaSet {
     }
 
     fn has_recovered(&mut self, cluster: &str) -> bool {
-        use RolloutPhase::{Failed, Progressing, Started, TimedOut};
+        use RolloutPhase::{Failed, Progressing, RolledBack, Started, TimedOut};
         self.policy.invalid.is_none()
             && self.catch_up_with_current()
             && !self.is_refused_anywhere()
             && self.cause_of_failure().is_none()
             && !matches!(
                 self.phase_of(cluster),
-                Some(Started | Progressing | Failed | TimedOut)
+                Some(Started | Progressing | Failed | TimedOut | RolledBack)
             )
             && !self.has_undone_takeover()
     }

@@ -378,7 +378,7 @@ impl ReplicaSet {
             rollout = rollout.tolerating(strategy, CANARY);
         }
         if policy.is_undo() {
-            rollout = rollout.without_soak();
+            rollout = rollout.without_soak().passing_returns();
         }
         (rollout, unknown)
     }
