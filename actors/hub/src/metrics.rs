@@ -68,7 +68,7 @@ pub(super) const SET_CLUSTERS: Metric = Metric::gauge(
             ),
             (
                 "failed",
-                "it has failed, missed its deadline or is stuck in a rollback",
+                "it has failed, missed its deadline, cannot get its work or is stuck in a rollback",
             ),
             (
                 "rolled_back",

@@ -87,7 +87,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    pub(super) fn slot(&mut self, phase: RolloutPhase) -> &mut u32 {
+    pub(crate) fn slot(&mut self, phase: RolloutPhase) -> &mut u32 {
         match phase {
             RolloutPhase::Waiting => &mut self.waiting,
             RolloutPhase::Held => &mut self.held,

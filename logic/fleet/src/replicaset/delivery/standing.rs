@@ -1,8 +1,10 @@
 //! Where the rollouts of a set stand, and each cluster in them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use muster_api::blockers::Blocker;
 
 use super::transit::Leg;
 use crate::replicaset::state::{Placement, ReplicaSet};
@@ -57,12 +59,23 @@ impl ReplicaSet {
         tally
     }
 
-    /// Like [`Self::tally`], but a cluster that is stuck in its rollback counts as failed.
+    /// Like [`Self::tally`], but a cluster that is stuck in its rollback, or whose work cannot be
+    /// written, counts as failed.
     pub fn outcomes(&self) -> Tally {
-        let mut tally = self.tally();
+        let (mut tally, hub) = (self.tally(), &self.hub_state);
+        let mut failed: BTreeSet<&str> = hub.refused_clusters.iter().map(String::as_str).collect();
+        let no_room = hub.no_room.iter().flat_map(Blocker::clusters);
+        failed.extend(no_room.map(|it| it.0));
+        failed.retain(|it| !self.offline.contains_key(*it));
         for cluster in self.transit.at(Leg::Stuck) {
             if self.phase_of(cluster) == Some(RolloutPhase::RolledBack) {
-                tally.rolled_back -= 1;
+                failed.insert(&**cluster);
+            }
+        }
+        for cluster in failed {
+            if let Some(phase) = self.phase_of(cluster) {
+                let slot = tally.slot(phase);
+                *slot = slot.saturating_sub(1);
                 tally.failed += 1;
             }
         }

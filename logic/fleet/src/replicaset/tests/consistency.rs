@@ -297,6 +297,18 @@ fn the_blockers_and_the_view_name_every_refused_or_offline_cluster() {
 }
 
 #[test]
+fn every_refused_cluster_counts_as_failed() {
+    let mut set = set(&["c1", "c2", "c3"], &RolloutPlan::default());
+    set.set_hub_state(HubState {
+        refused_clusters: ["c2", "c3"].map(str::to_owned).into(),
+        ..HubState::default()
+    });
+    let tally = set.outcomes();
+    let others = tally.waiting + tally.started + tally.progressing;
+    assert_eq!((tally.failed, others), (2, 1));
+}
+
+#[test]
 fn refused_writes_appear_in_the_conditions() {
     let mut set = set(&["c1", "c2"], &RolloutPlan::default());
     set.set_work(key("c1"), work(NEW, "AV"));
