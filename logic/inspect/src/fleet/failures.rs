@@ -9,7 +9,12 @@ use crate::explain::{FetchedSet, Node, NodeState, State, explain_set, first_caus
 
 /// The failed clusters of one set, each with its cause.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Failures(BTreeMap<String, NodeState>);
+pub struct Failures {
+    failed: BTreeMap<String, NodeState>,
+    /// The paused ones. A work that was edited by hand keeps the number of its release, so only the
+    /// view knows that a pause keeps it out of date.
+    paused: BTreeSet<String>,
+}
 
 impl Failures {
     /// Runs the controller of the set.
@@ -24,8 +29,14 @@ impl Failures {
         };
         let tree = explain_set(fetched);
         let clusters = tree.children.iter().flat_map(|it| &it.children);
-        let failed = clusters.filter(|it| it.cluster_state == Some(ClusterState::Failed));
-        Self(failed.map(with_cause).collect())
+        let (failed, others): (Vec<&Node>, Vec<&Node>) =
+            clusters.partition(|it| it.cluster_state == Some(ClusterState::Failed));
+        let paused =
+            (others.into_iter()).filter(|it| it.cluster_state == Some(ClusterState::Paused));
+        Self {
+            failed: failed.into_iter().map(with_cause).collect(),
+            paused: paused.map(|it| it.name.clone()).collect(),
+        }
     }
 }
 
@@ -37,7 +48,7 @@ impl SetLine {
 }
 
 impl Fleet {
-    /// Adds the failures that no work has shown to the rows of their clusters, and to `failed`.
+    /// Adds the failures and pauses that no work has shown to the rows, and the failures to `failed`.
     pub(super) fn add_failures<'a>(
         &'a self,
         is_shown: impl Fn(&Id) -> bool,
@@ -45,7 +56,19 @@ impl Fleet {
         rows: &mut BTreeMap<&str, ClusterRow>,
     ) {
         for (id, failures) in self.failures.iter().filter(|it| is_shown(it.0)) {
-            for (cluster, cause) in &failures.0 {
+            for cluster in &failures.paused {
+                if let Some(set) = self.sets.get(id)
+                    && set.pause.affects(cluster, true)
+                    && let Some(row) = rows.get_mut(cluster.as_str())
+                    && row.state < ClusterState::Paused
+                {
+                    let since = set.holds.of_cluster(cluster, None);
+                    row.take(ClusterState::Paused, since, || {
+                        format!("set {}/{} is paused or frozen", id.0, id.1)
+                    });
+                }
+            }
+            for (cluster, cause) in &failures.failed {
                 if failed.entry(id).or_default().insert(cluster.as_str())
                     && let Some(row) = rows.get_mut(cluster.as_str())
                 {
@@ -53,5 +76,37 @@ impl Fleet {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::fleet::ClusterLine;
+
+    #[test]
+    fn a_cluster_that_only_the_view_knows_to_be_paused_is_paused() {
+        let set = json!({"metadata": {"annotations": {"muster.dev/paused": "true"}}, "spec": {}});
+        let (id, mut fleet) = (Id::default(), Fleet::default());
+        let set = SetLine::read(&serde_json::from_value(set).unwrap());
+        fleet.sets.insert(id.clone(), set);
+        for name in ["c1", "c2"] {
+            fleet
+                .clusters
+                .insert(name.to_owned(), ClusterLine::default());
+        }
+        let failures = Failures {
+            paused: BTreeSet::from(["c2".to_owned()]),
+            ..Failures::default()
+        };
+        fleet.failures.insert(id, failures);
+        let rows = fleet.report(None).clusters;
+        let states: Vec<_> = rows.iter().map(|it| (&*it.name, it.state)).collect();
+        assert_eq!(
+            states,
+            [("c2", ClusterState::Paused), ("c1", ClusterState::Ok)]
+        );
     }
 }
