@@ -151,6 +151,10 @@ impl ReplicaSet {
         for cluster in &changed {
             self.recount_cluster(cluster);
         }
+        let orphaned: Vec<_> = self.orphans.iter().map(|it| it.cluster.clone()).collect();
+        for cluster in &orphaned {
+            self.count_orphans(cluster);
+        }
         // Merging sorted sets takes linear time, like the comparison above.
         self.dirty.append(&mut changed);
         self.replan.get_or_insert(Replan::Clusters);
@@ -462,6 +466,7 @@ impl ReplicaSet {
                 }
             }
         }
+        self.count_orphans(cluster);
     }
 
     /// Combines each first work with as many parts as its revision is now known to have.

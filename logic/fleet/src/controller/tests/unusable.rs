@@ -12,7 +12,7 @@ use super::hub::{Groups, Hub, NEW, NEWER, OLD};
 use crate::controller::Input;
 use crate::release::State;
 use crate::replicaset::tests::basics::{in_groups, key, selects};
-use crate::replicaset::{Choices, PlacementFacts};
+use crate::replicaset::{Choices, Holds, PlacementFacts};
 
 const GROUPS: &Groups<'_> = &[("canary", "0", &["a"]), ("prod", "1", &["b", "c"])];
 
@@ -102,6 +102,21 @@ fn a_missing_placement_stops_no_deadline_and_no_rollback() {
             hub.shows("Ready", "RolledBack", "2 clusters failed, and maxFailures");
             assert_eq!(hub.work("b").placement, "p");
         }
+    }
+}
+
+#[test]
+fn a_missing_placement_hides_no_cluster_from_what_runs_where() {
+    for lose in &LOSSES[..2] {
+        let mut hub = hanging();
+        lose(&mut hub);
+        assert_eq!(hub.write(), "");
+        let set = hub.set();
+        let counted: u32 = set.status().releases.iter().map(|it| it.clusters).sum();
+        let views = set.cluster_views(&Holds::default());
+        let listed = views.iter().filter(|it| it.runs.is_some()).count();
+        let tally = set.outcomes();
+        assert_eq!((counted, listed, tally.waiting + tally.failed), (3, 3, 3));
     }
 }
 

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use muster_api::blockers::Blocker;
 
 use super::transit::Leg;
+use crate::replicaset::ClusterState;
 use crate::replicaset::state::{Placement, ReplicaSet};
 use crate::rollout::{Rollout, RolloutPhase, Tally, Timing};
 
@@ -60,7 +61,7 @@ impl ReplicaSet {
     }
 
     /// Like [`Self::tally`], but a cluster that is stuck in its rollback, or whose work cannot be
-    /// written, counts as failed.
+    /// written, counts as failed. Those of a missing placement wait, unless they fail.
     pub fn outcomes(&self) -> Tally {
         let (mut tally, hub) = (self.tally(), &self.hub_state);
         let mut failed: BTreeSet<&str> = hub.refused_clusters.iter().map(String::as_str).collect();
@@ -77,6 +78,13 @@ impl ReplicaSet {
                 let slot = tally.slot(phase);
                 *slot = slot.saturating_sub(1);
                 tally.failed += 1;
+            }
+        }
+        for status in self.unplaced_statuses() {
+            if self.cluster_state(&status, false) == ClusterState::Failed {
+                tally.failed += 1;
+            } else {
+                tally.waiting += 1;
             }
         }
         tally

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
+use muster_api::ClusterName;
 use serde::Serialize;
 
 use crate::replicaset::delivery::transit::Leg;
@@ -70,8 +71,8 @@ impl<'a> ClusterStatus<'a> {
 }
 
 impl ReplicaSet {
-    /// Returns every selected cluster, worst phase first, then by name. Costs O(clusters log
-    /// clusters).
+    /// Returns every cluster that is selected or waits for a missing placement, worst phase first, then
+    /// by name. Costs O(clusters log clusters).
     pub fn cluster_statuses(&self) -> Vec<ClusterStatus<'_>> {
         let mut seen = BTreeSet::new();
         let mut all = Vec::new();
@@ -106,7 +107,26 @@ impl ReplicaSet {
                 all.push(self.cluster_status(cluster, rollout_phase, work.into_iter().next()));
             }
         }
+        all.extend(self.unplaced_statuses());
         all.sort_by_key(|status| (status.phase, status.cluster));
+        all
+    }
+
+    /// Returns the clusters that keep their work only because a placement is missing.
+    pub(in crate::replicaset) fn unplaced_statuses(&self) -> Vec<ClusterStatus<'_>> {
+        if !self.lacks_placement() {
+            return Vec::new();
+        }
+        let missing = self.placements.values().filter(|it| it.facts.is_none());
+        let mut clusters: BTreeSet<&ClusterName> = missing.flat_map(|it| it.works.keys()).collect();
+        clusters.extend(self.orphans.iter().map(|it| &it.cluster));
+        let mut all = Vec::new();
+        for cluster in clusters {
+            let work = self.first_work(cluster);
+            if work.is_some() && !self.is_selected(cluster) {
+                all.push(self.cluster_status(cluster, None, work));
+            }
+        }
         all
     }
 

@@ -216,8 +216,10 @@ pub fn progress_text(set: &ManifestWorkReplicaSet) -> String {
         Progress::Failed | Progress::UnderWay | Progress::Unseen => "",
     };
     let numbers = format!(
-        "{} of {desired} clusters updated, {available} available",
-        counts.updated
+        "{} of {} clusters updated, {available} available",
+        counts.updated,
+        // The works of a missing placement count, although no cluster is selected.
+        desired.max(counts.total)
     );
     // OCM's CRD prunes the message.
     let ready = conditions::find(

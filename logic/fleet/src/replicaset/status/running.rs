@@ -6,13 +6,15 @@ use std::collections::{BTreeMap, HashMap};
 use muster_api::replicaset::{
     ManifestWorkReplicaSetStatus, ManifestWorkReplicaSetSummary, ReleaseCount, RolloutStatus,
 };
+use muster_api::{ClusterName, WorkName};
 
+use super::counts::Counts;
 use super::draft::StatusDraft;
 use super::phrases::availability;
 use super::verdict::Verdict;
 use super::wording::clusters;
 use crate::release::{Pin, Releases};
-use crate::replicaset::ReplicaSet;
+use crate::replicaset::{ReplicaSet, WorkKey};
 
 /// The most releases in a status, and in its message.
 const MAX_LISTED: usize = 32;
@@ -116,6 +118,41 @@ pub fn what_runs(status: &ManifestWorkReplicaSetStatus) -> Option<String> {
 }
 
 impl ReplicaSet {
+    /// Returns whether a placement does not exist. The set then keeps all its works.
+    pub(super) fn lacks_placement(&self) -> bool {
+        self.placements.values().any(|it| it.facts.is_none())
+    }
+
+    /// While a placement is missing, counts the work of a former one for its release, unless the cluster
+    /// has another work that counts.
+    pub(in crate::replicaset) fn count_orphans(&mut self, cluster: &ClusterName) {
+        if self.orphans.is_empty() {
+            return;
+        }
+        let has_other = (self.live_works_in(cluster)).any(|key| {
+            self.works
+                .get(&key)
+                .is_some_and(|it| it.contribution.is_counted())
+        });
+        let mut is_wanted = !has_other && self.lacks_placement();
+        let is_offline = self.offline.contains_key(cluster);
+        let lowest = WorkKey {
+            cluster: cluster.clone(),
+            name: WorkName::default(),
+        };
+        let own = self.orphans.range(lowest..);
+        for key in own.take_while(|it| it.cluster == *cluster) {
+            let Some(work) = self.works.get_mut(key) else {
+                continue;
+            };
+            let is_first = is_wanted && !work.facts.deleting;
+            is_wanted &= !is_first;
+            let health = (is_first && (work.facts.is_seen || !is_offline))
+                .then(|| Counts::default().is_healthy(&work.facts));
+            (self.running).update(work.facts.pin(), &mut work.is_healthy, health);
+        }
+    }
+
     /// Starts the message with what runs where, if the clusters differ.
     pub(super) fn report_releases(&self, status: &mut StatusDraft) {
         let summary = status.summary;
@@ -128,8 +165,10 @@ impl ReplicaSet {
             return;
         }
         let healthy: u32 = status.releases.iter().map(|it| it.healthy).sum();
+        // The summary lacks the works of former placements.
+        let known: u32 = status.releases.iter().map(|it| it.clusters).sum();
         let health = match self.unknown.number() {
-            0 if healthy == summary.total => "all healthy".to_owned(),
+            0 if healthy == summary.total.max(known) => "all healthy".to_owned(),
             0 => format!("{healthy} healthy"),
             _ => format!("{healthy} healthy at their last report"),
         };

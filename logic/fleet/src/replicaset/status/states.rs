@@ -82,7 +82,7 @@ impl ReplicaSet {
         }
     }
 
-    pub(super) fn cluster_state(
+    pub(in crate::replicaset) fn cluster_state(
         &self,
         status: &ClusterStatus<'_>,
         is_behind: bool,

@@ -40,7 +40,7 @@ pub struct View {
     pub release: Option<(u32, State)>,
     /// The stages that have clusters, in order.
     pub stages: Vec<StageView>,
-    /// The selected clusters, worst first.
+    /// The clusters that are selected or wait for a missing placement, worst first.
     pub clusters: Vec<ClusterView>,
     /// The actions that are possible now.
     pub offers: Vec<Offer>,
@@ -266,7 +266,7 @@ impl ReplicaSet {
         }
     }
 
-    /// Returns the selected clusters, worst first. Costs O(clusters log clusters).
+    /// Returns the clusters of the view, worst first. Costs O(clusters log clusters).
     pub fn cluster_views(&self, holds: &Holds) -> Vec<ClusterView> {
         let statuses = self.cluster_statuses();
         let mut clusters: Vec<_> = statuses
