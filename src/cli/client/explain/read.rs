@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use kube::api::{Api, ListParams};
 use kube::core::NamespaceResourceScope;
 use kube::{Resource, ResourceExt};
+use muster_api::blockers::BlockerReason;
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
 use muster_api::rules::{ClusterWatchRule, WatchRule};
@@ -20,7 +21,7 @@ use muster_ctl::target::Target;
 use muster_ctl::works::Detail;
 use muster_fleet::release::Releases;
 use muster_fleet::replicaset::blockers_of;
-use muster_fleet::replicaset::owner_label;
+use muster_fleet::replicaset::{failure_of, owner_label};
 use muster_inspect::explain::{
     FetchedRule, FetchedWork, explain_owner, explain_rule, explain_set, explain_work_on_cluster,
     mark_behind, work_verdict,
@@ -52,9 +53,16 @@ pub(super) async fn set(target: &Target, is_whole: bool) -> Result<Explanation, 
         ));
     }
     let log = FailureLog::of_current(client, &fetched.set).await;
+    // A work that was never written has started no pod, so no log is missing.
+    let unwritten = [BlockerReason::NotRendered, BlockerReason::WriteRefused];
+    let failed = failure_of(&fetched.set).and_then(|it| it.cluster);
+    let may_have_log = failed.is_none_or(|cluster| {
+        let mut all = fetched.blockers.iter();
+        !all.any(|it| unwritten.contains(&it.reason) && it.names(&cluster))
+    });
     Ok(Explanation {
         failure_log: log
-            .map_err(|it| notes.push(it.to_string()))
+            .map_err(|it| notes.extend(may_have_log.then(|| it.to_string())))
             .unwrap_or_default(),
         pod: None,
         tree: explain_set(&fetched),
