@@ -153,6 +153,8 @@ pub struct Blueprint {
     patches: Arc<[Patch]>,
     /// The labels and claims that variables refer to.
     sources: Arc<BTreeSet<Source>>,
+    /// Those of them that are not only in overrides.
+    common_sources: Arc<BTreeSet<Source>>,
     /// The part and the position of the target of each reference, once the parts are known.
     secret_targets: Vec<(usize, usize)>,
     /// The data for each reference. Empty until [`Blueprint::with_secrets`] has supplied it.
@@ -182,6 +184,7 @@ impl Blueprint {
             additions: Additions::default(),
             patches: Arc::default(),
             sources: Arc::default(),
+            common_sources: Arc::default(),
             secret_targets: Vec::new(),
             secret_data: Vec::new(),
             executor: None,
@@ -224,6 +227,7 @@ impl Blueprint {
             variations: self.variations.clone(),
             patches: Arc::clone(&self.patches),
             sources: Arc::clone(&self.sources),
+            common_sources: Arc::clone(&self.common_sources),
             secret_targets: self.secret_targets.clone(),
             secret_data: self.secret_data.clone(),
             executor: self.executor.clone(),
@@ -376,15 +380,20 @@ impl Blueprint {
                 self.secret_targets = secrets::locate(references, &specs)?;
             }
             if self.variations.substitute {
-                let mut sources = BTreeSet::new();
+                let (mut sources, mut common) = (BTreeSet::new(), BTreeSet::new());
                 let patches = self.patches.iter().map(|it| it.body.clone());
                 let entries = references.iter().map(|it| {
                     json!({"kind": "Secret", "metadata": it.target, "stringData": it.variables})
                 });
-                for text in patches.chain(specs).chain(entries) {
+                for text in patches {
                     variables::collect(text, &mut sources)?;
                 }
+                for text in specs.into_iter().chain(entries) {
+                    variables::collect(text, &mut common)?;
+                }
+                sources.extend(common.iter().cloned());
                 self.sources = Arc::new(sources);
+                self.common_sources = Arc::new(common);
             }
         }
         let requirements: usize = self.patches.iter().map(|it| it.selector.len()).sum();
@@ -480,6 +489,14 @@ impl Blueprint {
         !self.sources.is_empty()
             || self.patches.iter().any(|it| !it.selector.is_empty())
             || self.variations.substitute && !self.has_parts()
+    }
+
+    /// Returns whether a cluster is sure to lack a value. An override that selects it may replace the
+    /// variable, so then only rendering can tell.
+    pub(crate) fn misses_value(&self, cluster: &ClusterValues) -> bool {
+        let (mut sources, mut patches) = (self.common_sources.iter(), self.patches.iter());
+        sources.any(|it| it.value(cluster).is_none())
+            && !patches.any(|it| it.selector.matches(&cluster.labels))
     }
 
     fn is_plain(&self) -> bool {

@@ -82,6 +82,7 @@ impl Controller {
         if is_valid && policy.is_ahead && self.set.template_id() == Some(id) {
             return None;
         }
+        self.without_value.clear();
         let rules = self.settings.rules.as_ref();
         let rules = rules.filter(|_| is_valid && (!policy.is_ahead || Some(id) == self.spec_id()));
         let Some(renderer) = rules.cloned().and_then(|it| self.shelf.renderer(id, &it)) else {
@@ -91,6 +92,8 @@ impl Controller {
             });
         };
         let all = around.values.iter().filter(|_| renderer.uses_values());
+        let lacking = all.clone().filter(|it| renderer.misses_value(it.1));
+        self.without_value.extend(lacking.map(|it| it.0.clone()));
         Some(Inputs {
             default: renderer.inputs(None),
             by_cluster: (all.map(|(name, it)| (name.clone(), renderer.inputs(Some(it))))).collect(),

@@ -166,6 +166,8 @@ pub struct Controller {
     pub(super) teams: Arc<TeamRules>,
     /// Clusters that are paused for all sets.
     pub(super) paused: BTreeSet<ClusterName>,
+    /// Clusters that lack a value of the template.
+    pub(super) without_value: BTreeSet<ClusterName>,
     /// When it has first seen the set.
     pub(super) started: Option<Timestamp>,
     /// When the hub started or came back amid a rollout in which no cluster had failed.
@@ -193,6 +195,7 @@ impl Controller {
             is_synced: false,
             teams: Arc::default(),
             paused: BTreeSet::new(),
+            without_value: BTreeSet::new(),
             started: None,
             resumed: None,
             shelf: Shelf::default(),
@@ -302,6 +305,8 @@ impl Controller {
             }
             refused_clusters.insert(key.cluster.to_string());
         }
+        let stopped = (self.without_value.iter()).filter(|it| self.set.is_behind_unrendered(it));
+        refused_clusters.extend(stopped.take(MAX_OTHERS).map(ToString::to_string));
         self.set.set_hub_state(HubState {
             deleting: self.is_deleting(),
             refused: self.works.failed.len(),

@@ -193,6 +193,11 @@ impl Controller {
         let template = self.set.template_id().zip(self.settings.rules.as_ref());
         let renderer = template.and_then(|(id, rules)| self.shelf.renderer(id, rules));
         let values = around.values.get(cluster).map(Arc::as_ref);
+        if (renderer.as_ref().zip(values)).is_some_and(|(it, own)| it.misses_value(own)) {
+            self.without_value.insert(cluster.clone());
+        } else {
+            self.without_value.remove(cluster);
+        }
         let inputs = renderer.map(|it| it.inputs(values));
         if inputs.is_some_and(|inputs| self.set.set_cluster_inputs(cluster, inputs)) {
             self.forget_failed_writes(Some(cluster));

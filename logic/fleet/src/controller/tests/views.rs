@@ -1,11 +1,15 @@
 //! What the view says about the clusters of an approval, and about times.
 
+use std::rc::Rc;
+use std::sync::Arc;
+
 use jiff::SignedDuration;
 use muster_api::constants::PAUSED_ANNOTATION;
 use muster_contract::hash::Digest;
 use serde_json::json;
 
 use super::hub::Hub;
+use crate::controller::{Failed, Input, Lane, Response};
 use crate::replicaset::tests::basics::key;
 use crate::replicaset::{ClusterState, HELD_SINCE_ANNOTATION, Holds, SetState};
 use crate::rollout::Truth;
@@ -31,6 +35,37 @@ fn an_approval_also_covers_the_clusters_that_it_does_not_name() {
     assert_eq!(view.affected.approve, names[..21]);
     let scope = view.scopes.approve;
     assert_eq!((scope.count, scope.digest), (30, Digest::of(&names)));
+}
+
+#[test]
+fn every_cluster_that_has_lost_a_value_fails_with_the_first() {
+    let groups = [("", "0", &["a", "b", "c"][..])];
+    let mut hub = Hub::new(json!({"type": "All"}), &json!({}), &groups);
+    hub.finish();
+    for cluster in ["a", "b"] {
+        Rc::make_mut(&mut hub.values).insert(cluster.into(), Arc::default());
+        hub.send(Input::Values(cluster.into()));
+    }
+    hub.state();
+    let failed = Failed {
+        text: Some("no such label".to_owned()),
+        is_unrendered: true,
+    };
+    hub.send(Input::Response(Response::Failed(
+        Lane::Work(key("a")),
+        failed,
+    )));
+    let blocker = json!(hub.controller.status().blockers[0]);
+    assert_eq!(
+        blocker,
+        json!({"reason": "NotRendered", "name": "a", "others": [{"name": "b"}], "count": 2,
+            "message": "no such label"})
+    );
+    let clusters = hub.controller.view().unwrap().clusters;
+    let failed = clusters
+        .iter()
+        .filter(|it| it.state == ClusterState::Failed);
+    assert_eq!(failed.count(), 2);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use muster_api::ClusterName;
 use muster_api::blockers::{Blocker, BlockerReason, MAX_OTHERS};
 use muster_api::constants as names;
 use muster_api::set_options::OfflinePolicy;
@@ -288,7 +289,21 @@ impl ReplicaSet {
         if !matches!(self.course(), Course::Back { .. }) {
             all.extend(self.unrendered.keys().take(MAX_OTHERS + 1).map(|it| &**it));
         }
-        blocker.with_others(all.into_iter().map(|it| (it, None)))
+        let mut blocker = blocker.with_others(all.into_iter().map(|it| (it, None)));
+        let named = u32::try_from(blocker.others.len() + 1).ok();
+        blocker.count = blocker.count.max(named);
+        blocker
+    }
+
+    /// Returns whether a cluster has the template's revision, while that cannot be rendered for some
+    /// cluster. New values may then never get their turn.
+    pub(crate) fn is_behind_unrendered(&self, cluster: &ClusterName) -> bool {
+        !self.unrendered.is_empty()
+            && !matches!(self.course(), Course::Back { .. })
+            && !self.offline.contains_key(cluster)
+            && self.is_selected(cluster)
+            && (self.first_work(cluster))
+                .is_some_and(|it| Some(it.spec_hash) == self.template_hash())
     }
 
     /// After a release has failed, the hub no longer tries to write the works that it could not render.
