@@ -107,3 +107,16 @@ fn a_state_counts_from_its_report_whatever_the_clock_of_the_agent_says() {
         assert_eq!(own.since, Some(hub.now), "{hours}");
     }
 }
+
+#[test]
+fn a_repair_keeps_the_time_since_which_an_approval_is_awaited() {
+    let gates = json!({"gates": [{"type": "Manual", "before": "prod"}]});
+    let groups = [("canary", "0", &["a"][..]), ("prod", "1", &["b"][..])];
+    let mut hub = Hub::new(json!({"type": "ProgressivePerGroup"}), &gates, &groups);
+    hub.finish();
+    let began = hub.set().wait().unwrap().since;
+    hub.wait(60);
+    hub.edit(&key("a"), |it| it.spec_hash = [9; 32]);
+    assert_eq!([hub.succeed(), hub.write()], ["a", ""]);
+    assert_eq!(hub.set().wait().unwrap().since, began);
+}

@@ -111,8 +111,10 @@ impl ReplicaSet {
         let skipped: Vec<_> = idle.into_iter().flat_map(Rollout::skipped_stages).collect();
         if skipped.into_iter().all(|it| self.passes_gates(name, it))
             && let Some(placement) = self.placements.get_mut(name)
+            && let Some(wait) = placement.wait.take()
+            && wait.gate.type_ == GateType::Manual
         {
-            placement.wait = None;
+            placement.interrupted = Some(wait);
         }
     }
 
@@ -152,15 +154,14 @@ impl ReplicaSet {
             let group = Closed::gate_group(group).to_owned();
             placement.watched_since.insert(group, since);
         }
-        let known = placement
-            .wait
-            .as_ref()
+        let known = (placement.wait.as_ref().or(placement.interrupted.as_ref()))
             .map(|it| (it.gate.type_.clone(), it.gate.group.clone(), it.since));
         let known =
             known.or_else(|| resumed.map(|it| (it.type_.clone(), it.group.clone(), it.since.0)));
         let Some(gate) = self.check_gates(name, stage) else {
             if let Some(placement) = self.placements.get_mut(name) {
                 placement.wait.take_if(|it| it.stage <= stage);
+                placement.interrupted.take_if(|it| it.stage <= stage);
             }
             return true;
         };

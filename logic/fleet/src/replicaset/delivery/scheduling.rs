@@ -250,6 +250,9 @@ impl ReplicaSet {
             if replan == Replan::Template {
                 placement.watched_since.clear();
             }
+            if replan == Replan::Template || placement.gates.is_empty() {
+                placement.interrupted = None;
+            }
             placement
                 .wait
                 .take_if(|_| replan == Replan::Template || placement.gates.is_empty());
