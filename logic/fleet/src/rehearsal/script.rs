@@ -189,7 +189,8 @@ impl Script<'_> {
         let healthy = healthy.iter().filter(|it| *it.1);
         (self.found.healthy).extend(healthy.map(|it| (it.0.clone(), now)));
         let view = self.hub.controller.view();
-        for cluster in view.into_iter().flat_map(|it| it.clusters) {
+        let clusters = view.into_iter().flat_map(|it| it.clusters);
+        for cluster in clusters.filter(|it| set.is_selected(&it.name)) {
             let name = ClusterName::from(&cluster.name);
             let window = set.window(&name);
             let reason = match cluster.wait {

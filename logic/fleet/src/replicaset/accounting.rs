@@ -153,7 +153,7 @@ impl ReplicaSet {
         }
         let orphaned: Vec<_> = self.orphans.iter().map(|it| it.cluster.clone()).collect();
         for cluster in &orphaned {
-            self.count_orphans(cluster);
+            self.count_unplaced(cluster);
         }
         // Merging sorted sets takes linear time, like the comparison above.
         self.dirty.append(&mut changed);
@@ -466,7 +466,7 @@ impl ReplicaSet {
                 }
             }
         }
-        self.count_orphans(cluster);
+        self.count_unplaced(cluster);
     }
 
     /// Combines each first work with as many parts as its revision is now known to have.

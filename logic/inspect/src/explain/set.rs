@@ -521,9 +521,10 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
             let work = works.get(cluster).copied();
             let node = cluster_node(&context, cluster, work, fetched.clusters.get(cluster));
             let mut node = mark_behind(node, releases.as_ref(), work);
-            // Of a cluster that is not selected, the node knows more than the view.
-            let view = views.get(cluster).filter(|_| set.is_selected(cluster));
-            node.cluster_state = view.map(|it| it.state).or(Some(node.state.into()));
+            // Of a cluster that is not selected, the node may know of something worse than the view.
+            let own = ClusterState::from(node.state);
+            let view = (views.get(cluster)).filter(|it| set.is_selected(cluster) || it.state > own);
+            node.cluster_state = view.map(|it| it.state).or(Some(own));
             let paused = view.filter(|it| it.state == ClusterState::Paused);
             node.since = node.since.or(paused.and_then(|it| it.since));
             node

@@ -53,7 +53,7 @@ function running(set, revisions) {
     const images = revisions?.find((it) => it.number === Number(release))?.images;
     return images?.length === 1 ? `${words} (${images[0]})` : words;
   });
-  return line && html`<p class="message running">${withImages}${leaving > 0 && `, waiting for removal in ${number(leaving)}`}</p>`;
+  return line && html`<p class="message running">${withImages}${leaving > 0 && `; a removal waits in ${number(leaving)}`}</p>`;
 }
 
 /** @param {{set: ReplicaSet, user?: string}} props */

@@ -121,6 +121,21 @@ fn a_missing_placement_hides_no_cluster_from_what_runs_where() {
 }
 
 #[test]
+fn a_cluster_that_is_not_selected_counts_for_its_release_while_it_has_a_work() {
+    let losses: [fn(&mut Hub); 3] = [lost_decisions, select_nothing, |it| narrow_prod(it, "b")];
+    for (number, lose) in losses.into_iter().enumerate() {
+        let mut hub = hanging();
+        lose(&mut hub);
+        assert_eq!(hub.write(), "");
+        let set = hub.set();
+        let counted: u32 = set.status().releases.iter().map(|it| it.clusters).sum();
+        let views = set.cluster_views(&Holds::default());
+        let listed = views.iter().filter(|it| it.runs.is_some()).count();
+        assert_eq!((counted, listed), (3, 3), "{number}");
+    }
+}
+
+#[test]
 fn a_hotfix_with_a_misnamed_placement_reaches_no_cluster_and_stops_no_rollback() {
     let mut hub = hanging();
     misnamed_placement(&mut hub);

@@ -80,6 +80,9 @@ impl ReplicaSet {
                 tally.failed += 1;
             }
         }
+        if !self.lacks_placement() {
+            return tally;
+        }
         for status in self.unplaced_statuses() {
             if self.cluster_state(&status, false) == ClusterState::Failed {
                 tally.failed += 1;

@@ -71,8 +71,8 @@ impl<'a> ClusterStatus<'a> {
 }
 
 impl ReplicaSet {
-    /// Returns every cluster that is selected or waits for a missing placement, worst phase first, then
-    /// by name. Costs O(clusters log clusters).
+    /// Returns every cluster that is selected or has a work, worst phase first, then by name.
+    /// Costs O(clusters log clusters).
     pub fn cluster_statuses(&self) -> Vec<ClusterStatus<'_>> {
         let mut seen = BTreeSet::new();
         let mut all = Vec::new();
@@ -112,18 +112,16 @@ impl ReplicaSet {
         all
     }
 
-    /// Returns the clusters that keep their work only because a placement is missing.
+    /// Returns the clusters that have a work and are not selected.
     pub(in crate::replicaset) fn unplaced_statuses(&self) -> Vec<ClusterStatus<'_>> {
-        if !self.lacks_placement() {
-            return Vec::new();
-        }
-        let missing = self.placements.values().filter(|it| it.facts.is_none());
-        let mut clusters: BTreeSet<&ClusterName> = missing.flat_map(|it| it.works.keys()).collect();
-        clusters.extend(self.orphans.iter().map(|it| &it.cluster));
+        let placed = self.placements.values().flat_map(|it| it.works.keys());
+        let with_work = placed.chain(self.orphans.iter().map(|it| &it.cluster));
+        let clusters: BTreeSet<&ClusterName> =
+            with_work.filter(|it| !self.is_selected(it)).collect();
         let mut all = Vec::new();
         for cluster in clusters {
             let work = self.first_work(cluster);
-            if work.is_some() && !self.is_selected(cluster) {
+            if work.is_some() {
                 all.push(self.cluster_status(cluster, None, work));
             }
         }

@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
+use muster_api::ClusterName;
 use muster_api::replicaset::{
     ManifestWorkReplicaSetStatus, ManifestWorkReplicaSetSummary, ReleaseCount, RolloutStatus,
 };
-use muster_api::{ClusterName, WorkName};
 
 use super::counts::Counts;
 use super::draft::StatusDraft;
@@ -119,34 +119,29 @@ pub fn what_runs(status: &ManifestWorkReplicaSetStatus) -> Option<String> {
 
 impl ReplicaSet {
     /// Returns whether a placement does not exist. The set then keeps all its works.
-    pub(super) fn lacks_placement(&self) -> bool {
+    pub(in crate::replicaset) fn lacks_placement(&self) -> bool {
         self.placements.values().any(|it| it.facts.is_none())
     }
 
-    /// While a placement is missing, counts the work of a former one for its release, unless the cluster
-    /// has another work that counts.
-    pub(in crate::replicaset) fn count_orphans(&mut self, cluster: &ClusterName) {
-        if self.orphans.is_empty() {
+    /// Counts the first work of a cluster for its release, if the summary has no work of that cluster
+    /// because it is not selected or a placement is missing.
+    pub(in crate::replicaset) fn count_unplaced(&mut self, cluster: &ClusterName) {
+        let is_selected = self.is_selected(cluster);
+        if is_selected && self.orphans.is_empty() {
             return;
         }
-        let has_other = (self.live_works_in(cluster)).any(|key| {
-            self.works
-                .get(&key)
-                .is_some_and(|it| it.contribution.is_counted())
-        });
-        let mut is_wanted = !has_other && self.lacks_placement();
-        let is_offline = self.offline.contains_key(cluster);
-        let lowest = WorkKey {
-            cluster: cluster.clone(),
-            name: WorkName::default(),
+        let is_counted = |key: &WorkKey| {
+            let work = self.works.get(key);
+            work.is_some_and(|it| it.contribution.is_counted())
         };
-        let own = self.orphans.range(lowest..);
-        for key in own.take_while(|it| it.cluster == *cluster) {
+        let (counted, others): (Vec<_>, Vec<_>) = self.live_works_in(cluster).partition(is_counted);
+        let mut is_wanted = counted.is_empty() && (!is_selected || self.lacks_placement());
+        let is_offline = self.offline.contains_key(cluster);
+        for key in &others {
             let Some(work) = self.works.get_mut(key) else {
                 continue;
             };
-            let is_first = is_wanted && !work.facts.deleting;
-            is_wanted &= !is_first;
+            let is_first = std::mem::take(&mut is_wanted);
             let health = (is_first && (work.facts.is_seen || !is_offline))
                 .then(|| Counts::default().is_healthy(&work.facts));
             (self.running).update(work.facts.pin(), &mut work.is_healthy, health);
@@ -165,7 +160,7 @@ impl ReplicaSet {
             return;
         }
         let healthy: u32 = status.releases.iter().map(|it| it.healthy).sum();
-        // The summary lacks the works of former placements.
+        // The summary lacks the clusters that are not selected.
         let known: u32 = status.releases.iter().map(|it| it.clusters).sum();
         let health = match self.unknown.number() {
             0 if healthy == summary.total.max(known) => "all healthy".to_owned(),

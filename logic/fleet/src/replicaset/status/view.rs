@@ -40,7 +40,7 @@ pub struct View {
     pub release: Option<(u32, State)>,
     /// The stages that have clusters, in order.
     pub stages: Vec<StageView>,
-    /// The clusters that are selected or wait for a missing placement, worst first.
+    /// The clusters that are selected or have a work, worst first.
     pub clusters: Vec<ClusterView>,
     /// The actions that are possible now.
     pub offers: Vec<Offer>,
@@ -448,7 +448,10 @@ impl ReplicaSet {
                 }
             }));
         }
-        let state = self.state(clusters.first().map(|it| it.state).unwrap_or_default());
+        // A cluster that a user has taken out does not decide the state of the set.
+        let worst =
+            (clusters.iter()).find(|it| self.lacks_placement() || self.is_selected(&it.name));
+        let state = self.state(worst.map(|it| it.state).unwrap_or_default());
         let mut affected = self.affected(&stages, &clusters);
         let scopes = Scopes {
             approve: Scope::of(&affected.approve),
