@@ -426,6 +426,8 @@ async fn a_paused_set_is_neither_updated_nor_rolled_back(world: World) -> Result
     })
     .await?;
     fleet.data_is("simulated", "two").await?;
+    let works = fleet.run(&["get", "works"]).await?;
+    ensure!(works.stdout.contains(" paused "), "{works:?}");
     fleet
         .ends(
             3,

@@ -38,6 +38,11 @@ impl Failures {
             paused: paused.map(|it| it.name.clone()).collect(),
         }
     }
+
+    /// Returns the clusters from which a pause keeps a change.
+    pub const fn paused(&self) -> &BTreeSet<String> {
+        &self.paused
+    }
 }
 
 impl SetLine {
