@@ -13,6 +13,7 @@ const SHARED: SharedSpecs = SharedSpecs {
         let stand_in = Digests { hash, text }.stand_in(&[]);
         Some(json!({"workload": {"manifests": [stand_in]}}).to_string())
     },
+    origin: |_| None,
     generated_label: None,
 };
 
