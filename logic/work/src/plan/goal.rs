@@ -174,7 +174,7 @@ impl Goal {
 pub struct SeenKey {
     /// The digest of the last request to replace its values that is spent. It says nothing about a value.
     pub request: Digest,
-    /// Whether it had a value that its manifest lacked. Only then does a restart keep the request.
+    /// Whether its manifest would bring it back wrong. Only then does a restart keep the request.
     pub is_superseded: bool,
     /// The Secret, if this process has seen it. It is never stored.
     pub copy: Option<Value>,

@@ -218,7 +218,8 @@ impl ObjectPlan {
         let spent = request(if is_withheld { &new } else { live });
         (is_key || !names.is_empty()).then(|| SeenKey {
             request: Digest::of(&spent),
-            is_superseded: !names.is_empty(),
+            // An entry that someone has added to an ordinary Secret is not worth a write of the record.
+            is_superseded: (names.iter()).any(|it| is_key || value_in(&new, it).is_some()),
             copy: Some(live.clone()),
         })
     }
