@@ -150,7 +150,7 @@ impl SinkRoutes {
     ) {
         let unselected = stored.into_iter().filter(|it| self.is_unselected(sink, it));
         let deletions = unselected.map(|Stored { key, .. }| {
-            // An event needs a rule, and the name of this one is not known any more.
+            // An event needs a rule, and the name of this one is not known anymore.
             let rules: RuleNames = Arc::new([Arc::<str>::from(format!("{}/", key.namespace))]);
             (key, rules)
         });

@@ -24,7 +24,7 @@ use crate::works::{self, Detail, FEW_CLUSTERS};
 
 /// The most requests in flight when a command reads cluster by cluster.
 pub const CONCURRENT_READS: usize = 8;
-/// A fleet with no more clusters than this takes one request.
+/// A fleet of at most this many clusters takes one request.
 const FIRST_PAGE: u32 = 50;
 
 /// Notes on omitted data, printed at the end of the output.

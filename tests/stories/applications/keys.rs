@@ -189,7 +189,7 @@ async fn a_deleted_key_gets_back_its_changed_or_kept_password(servers: Arc<Serve
     site.exits(0, &replace, &chart("one")).await?;
     has_password(&site, ONE).await?;
 
-    // The edit of a kept value needs no write, and is noted all the same.
+    // The edit of a kept value needs no write, and is noted anyway.
     site.exits(0, &keep, &chart("one")).await?;
     key.merge(json!({"data": {"password": TWO}})).await?;
     eventually(LIMIT, "the note in the record", || async {

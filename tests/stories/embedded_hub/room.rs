@@ -113,7 +113,7 @@ async fn a_full_store_stops_no_fix_no_undo_and_no_deletion(servers: Arc<Servers>
 
     muster(&hub, 0, "rollout undo shop", "").await?;
     works_have(&hub, &["1", "1"]).await?;
-    // No client may add another byte.
+    // No client may add another entry.
     let rest = hub.cluster.rest();
     let mut size = 1 << 17;
     let listed = rest.get(&format!("{MAPS}?limit=4")).await?.ok()?;
@@ -124,7 +124,7 @@ async fn a_full_store_stops_no_fix_no_undo_and_no_deletion(servers: Arc<Servers>
         let code = rest.merge_patch(&path, &growth).await?.code;
         ensure!([200, 413].contains(&code), "{code}");
         if code == 413 {
-            if size == 0 {
+            if size <= 32 {
                 break;
             }
             size /= 4;

@@ -27,7 +27,7 @@ struct Claim {
 #[derive(Debug, Default)]
 pub(crate) struct Claims {
     all: Mutex<HashMap<WorkName, Claim>>,
-    /// Tells of each new state of a work.
+    /// Reports each new state of a work.
     changed: Notify,
 }
 

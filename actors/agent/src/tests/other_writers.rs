@@ -262,6 +262,12 @@ async fn a_freeze_lasts_its_length_whatever_the_clock_of_the_hub_says() {
     world.polls(3).await;
     assert_eq!(world.get(cm("cm1")).await.unwrap()["data"]["a"], "hotfix");
     freeze("2999-01-01T00:00:00Z[left=1]").await;
+    world.polls(2).await;
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "a freeze follows the wall clock, which is not paused"
+    )]
+    std::thread::sleep(std::time::Duration::from_secs(1));
     eventually(
         || world.get(cm("cm1")),
         |it| it.as_ref().is_some_and(|it| it["data"]["a"] == "b"),

@@ -97,7 +97,7 @@ pub(crate) fn recognise(call: &mut Call, SentSpec { range, text }: &SentSpec) {
     (call.body, call.sent) = ([before, &outline, after].concat().into(), sent);
 }
 
-/// Puts the admitted spec in the place of its outline, and returns its base.
+/// Replaces the outline by the admitted spec, and returns its base.
 pub(super) fn restore<'a>(
     call: &'a Call,
     new: &mut Partial,

@@ -47,7 +47,7 @@ fn family(shared: &SharedSpecs, object: &Stored) -> Option<Family> {
     Some((object.key.name.clone(), origin.to_owned()))
 }
 
-/// A base, which the store may not have yet or any more.
+/// A base, which the store may not have yet, or has removed.
 type Recent = (ObjectKey, Weak<Stored>);
 
 /// Outlines the objects of the resources that share their specs.
@@ -59,7 +59,7 @@ pub(in crate::store) struct Sharer {
 }
 
 impl Sharer {
-    /// Returns a draft as it is to be stored. If that is outlined anew, it is linked to its base.
+    /// Returns a draft as it is to be stored. If that gets its outline here, it is linked to its base.
     /// One that `is_leaving` gets no new base, so that a deletion needs no room.
     pub(in crate::store) fn outline(
         &self,
