@@ -210,15 +210,19 @@ async fn a_stop_survives_a_restart_until_it_is_retried_or_aborted(world: World) 
     fleet.is_ready().await?;
 
     fleet.prints(0, "rollout restart web", "restarted").await?;
-    fleet.is_ready().await?;
-    let stamps = fleet
-        .each("/spec/workload/manifests/0/spec/template/metadata/annotations")
-        .await?;
-    ensure!(
-        stamps.to_string().matches("restartedAt").count() == 3,
-        "{stamps}"
-    );
-    Ok(())
+    // The set is still ready until the hub has seen the restart.
+    eventually(LIMIT, "every cluster to restart", || async {
+        let stamps = fleet
+            .each("/spec/workload/manifests/0/spec/template/metadata/annotations")
+            .await?;
+        ensure!(
+            stamps.to_string().matches("restartedAt").count() == 3,
+            "{stamps}"
+        );
+        Ok(())
+    })
+    .await?;
+    fleet.is_ready().await.map(drop)
 }
 
 async fn milestones_are_posted_with_a_signature(world: World) -> Result<()> {
