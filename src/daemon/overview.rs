@@ -17,8 +17,9 @@ use super::context::Context;
 use crate::http::{SnapshotFn, dashboard};
 use muster_settings::Settings;
 
-/// Timeout for an actor's snapshot. A slower actor is shown without its state.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for an actor's snapshot. The page leaves a slower actor out, so this must be enough for a
+/// set with many clusters on a busy hub.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of failing works to show.
 const MAX_FAILING_WORKS: usize = 100;
@@ -170,6 +171,8 @@ impl Collector {
 
 #[cfg(test)]
 mod tests {
+    use actix::{Actor, Handler, ResponseFuture, Supervised};
+    use muster_runtime::supervision::Snapshot;
     use serde_json::json;
 
     use super::*;
@@ -203,6 +206,41 @@ mod tests {
         assert_eq!(works.failing.len(), MAX_FAILING_WORKS);
         assert_eq!(works.failing["edge-1/w000"], "error 0");
         assert!(works.failing.contains_key("edge-1/w099"));
+    }
+
+    /// Takes three seconds for a snapshot.
+    struct Busy;
+
+    impl Actor for Busy {
+        type Context = actix::Context<Self>;
+    }
+
+    impl Supervised for Busy {}
+
+    impl Handler<Snapshot> for Busy {
+        type Result = ResponseFuture<serde_json::Value>;
+
+        fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
+            Box::pin(async {
+                tokio::time::sleep(Duration::from_secs(3)).await;
+                json!({"complete": true})
+            })
+        }
+    }
+
+    #[actix::test]
+    async fn a_set_on_a_busy_hub_shows_with_its_state() {
+        tokio::time::pause();
+        let collector = Collector {
+            roles: Roles::Hub,
+            started_at: Timestamp::UNIX_EPOCH,
+            registry: Registry::new(),
+            health: Health::new(),
+        };
+        let role = "ReplicaSetAggregator";
+        let _set = collector.registry.start(role, "default/web", Busy);
+        let overview = collector.snapshot().await;
+        assert_eq!(overview.actors[role][0].state, json!({"complete": true}));
     }
 
     #[tokio::test]

@@ -29,6 +29,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// left open costs a large process little.
 const IDLE_RATIO: u32 = 20;
 
+/// The longest pause. A snapshot also takes long if it only waits for a busy process, and the page
+/// must not stay old for minutes after that.
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
 /// The keep-alive interval, which lets both sides detect a dead connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(4);
 
@@ -154,7 +158,7 @@ impl Feed {
             }
             changed
         });
-        let delay = POLL_INTERVAL.max(started.elapsed() * IDLE_RATIO);
+        let delay = (started.elapsed() * IDLE_RATIO).clamp(POLL_INTERVAL, MAX_PAUSE);
         tokio::select! {
             () = tokio::time::sleep(delay) => {}
             () = self.latest.closed() => {}
@@ -245,8 +249,20 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_snapshot_delays_the_next_one() {
-        let took = Duration::from_millis(200);
+    async fn a_slow_snapshot_delays_the_next_one_up_to_a_limit() {
+        let (slow, stalled) = (Duration::from_millis(200), Duration::from_secs(8));
+        assert_eq!(
+            round(slow).await.as_secs(),
+            (slow + slow * IDLE_RATIO).as_secs()
+        );
+        assert_eq!(
+            round(stalled).await.as_secs(),
+            (stalled + MAX_PAUSE).as_secs()
+        );
+    }
+
+    /// Returns the time from the start of a snapshot to that of the next.
+    async fn round(took: Duration) -> Duration {
         let snapshot: SnapshotFn = Arc::new(move || {
             Box::pin(async move {
                 tokio::time::sleep(took).await;
@@ -257,10 +273,7 @@ mod tests {
         let _subscriber = feed.latest.subscribe();
         let started = Instant::now();
         feed.refresh().await;
-        assert_eq!(
-            started.elapsed().as_secs(),
-            (took + took * IDLE_RATIO).as_secs()
-        );
+        started.elapsed()
     }
 
     #[tokio::test(start_paused = true)]
