@@ -40,9 +40,10 @@ async function send(path, options) {
 /**
  * @param {string} path
  * @param {object} [body] Makes it a POST.
+ * @param {AbortSignal} [signal]
  * @returns {Promise<any>}
  */
-export const call = async (path, body) => (await send(path, body ? { method: "POST", body: JSON.stringify(body) } : {})).json();
+export const call = async (path, body, signal) => (await send(path, body ? { method: "POST", body: JSON.stringify(body), signal } : { signal })).json();
 
 /**
  * Passes on each overview, until the process ends the stream. Throws if the process is silent.
@@ -130,22 +131,24 @@ export function useRoute(route, parameters, { once, key } = {}) {
   const path = `${route}?${new URLSearchParams(parameters)}`;
   const [read, setRead] = useState(/** @type {{path?: string, data?: T, error?: string}} */ ({}));
   useEffect(() => {
-    let [isCurrent, timer, before] = [true, 0, 0];
+    // The hub answers few requests at a time, so one that nobody waits for would hold up the next.
+    const stop = new AbortController();
+    let [timer, before] = [0, 0];
     const load = async (/** @type {boolean} */ isWanted) => {
       const began = Date.now();
       if (isWanted) {
-        const next = await call(path).then((data) => ({ path, data }), (error) => ({ path, error: textOf(error) }));
-        if (isCurrent) setRead(next);
+        const next = await call(path, undefined, stop.signal).then((data) => ({ path, data }), (error) => ({ path, error: textOf(error) }));
+        if (!stop.signal.aborted) setRead(next);
       }
       // One slow answer may come from a hub that has hung for a moment, and must not leave the page old.
       const took = Date.now() - began;
       const delay = Math.max(MIN_REFRESH_MS, IDLE_RATIO * Math.min(before, took));
       before = took;
-      if (isCurrent && !once) timer = window.setTimeout(() => load(!document.hidden), delay);
+      if (!stop.signal.aborted && !once) timer = window.setTimeout(() => load(!document.hidden), delay);
     };
     load(true);
     return () => {
-      isCurrent = false;
+      stop.abort();
       clearTimeout(timer);
     };
   }, [path, key, useConnection()]);
