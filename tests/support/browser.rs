@@ -14,7 +14,9 @@ use super::ports::on_free_ports;
 use super::process::Process;
 use super::waiting::{eventually, within};
 
-const LIMIT: Duration = Duration::from_secs(60);
+/// The timeout for a page. It covers a pause between snapshots (30 s), a request's wait for its turn
+/// (60 s) and the request itself (60 s).
+const LIMIT: Duration = Duration::from_secs(180);
 /// The timeout of one command, which may have to start the browser on a busy machine.
 const COMMAND_LIMIT: Duration = Duration::from_secs(300);
 
