@@ -56,13 +56,16 @@ impl Kind {
         site.bed.live(&path, name)
     }
 
-    /// Creates the CRD, and waits until it is served.
+    /// Creates the CRD, and waits until it is served and discovery lists it.
     async fn define(&self, site: &Site, definition: &Value) -> Result<()> {
         site.bed.live(DEFINITIONS, "").create(definition).await?;
-        let path = format!("/apis/{}/v1/{}", self.group, self.plural());
+        let (version, plural) = (format!("{}/v1", self.group), self.plural());
         let rest = site.bed.cluster().rest();
         eventually(LIMIT, "the CRD to be served", || async {
-            rest.get(&path).await?.ok().map(drop)
+            rest.get(&format!("/apis/{version}/{plural}")).await?.ok()?;
+            let types = rest.get(&format!("/apis/{version}")).await?.ok()?;
+            has(&types.to_string(), &[&plural])?;
+            has(&rest.get("/apis").await?.ok()?.to_string(), &[&version])
         })
         .await
     }
@@ -162,7 +165,13 @@ async fn the_hub_corrects_the_table_in_both_directions(
 async fn a_resource_stays_for_the_data_that_it_owns_however_indirectly(
     servers: Arc<Servers>,
 ) -> Result<()> {
-    let site = Site::start(&servers, Driver::Kube).await?;
+    // The agent searches the whole cluster for what a Tenant owns, while the command waits for a
+    // limited time. The types of other stories would slow that down, and their objects could leave gaps.
+    let setup = Setup {
+        own_cluster: true,
+        ..Setup::default()
+    };
+    let site = Site::start(&servers, setup).await?;
     let global = |name| Kind {
         namespace: None,
         ..namespaced(&site, &site.group(), name)
