@@ -171,6 +171,8 @@ async fn a_deleted_key_gets_back_its_changed_or_kept_password(servers: Arc<Serve
     key.merge(json!({"data": {"password": TWO}})).await?;
     is_protected(&site).await?;
     key.delete().await?;
+    // The report from before the deletion has the same text.
+    key.appears().await?;
     reports(&site, "keeps its present values").await?;
     has_password(&site, TWO).await?;
 
