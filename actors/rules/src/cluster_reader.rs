@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::{DynamicObject, ListParams, ObjectList, Request};
+use kube::api::{ListParams, ObjectList, Request};
 use kube::core::PartialObjectMeta;
 use kube::{Api, Client};
-use muster_informers::{Area, Listed, WatchedObject, api_of};
+use muster_informers::{Listed, WatchedObject, api_of};
 use muster_kubeclient::bounded_page;
 
 use crate::observation::{DecodedObject, Observation, Route, Uncertain};
@@ -16,8 +16,6 @@ use crate::request::{RequestError, with_timeout};
 
 /// The first page of a large list can take this long.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// The objects in a page that has only their metadata.
-const METADATA_PAGE_SIZE: u32 = 500;
 
 /// One request to the API server.
 #[derive(Debug)]
@@ -48,9 +46,6 @@ pub(crate) trait ClusterReader: Send + Sync {
 
     /// Returns whether a namespace is known to be deleted or terminating.
     fn has_lost<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Result<bool, RequestError>>;
-
-    /// Returns the names of the objects in an area, or `None` if the agent may not list them.
-    fn names<'a>(&'a self, area: &'a Area) -> BoxFuture<'a, Result<Option<Listed>, RequestError>>;
 }
 
 impl ClusterReader for Client {
@@ -80,43 +75,6 @@ impl ClusterReader for Client {
                 Err(error) => Err(error),
             }
         }))
-    }
-
-    fn names<'a>(&'a self, area: &'a Area) -> BoxFuture<'a, Result<Option<Listed>, RequestError>> {
-        Box::pin(with_timeout(READ_TIMEOUT, async move {
-            match list_names(self, area).await {
-                Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
-                listed => listed.map(Some),
-            }
-        }))
-    }
-}
-
-async fn list_names(client: &Client, area: &Area) -> kube::Result<Listed> {
-    let api = api_of(client.clone(), &area.resource, area.namespace.as_deref());
-    let requests = Request::new(api.resource_url());
-    let (mut listed, mut page_size) = (Listed::default(), METADATA_PAGE_SIZE);
-    let mut continue_token: Option<String> = None;
-    loop {
-        let request = |limit| {
-            let params = ListParams {
-                continue_token: continue_token.clone(),
-                ..ListParams::default().limit(limit)
-            };
-            let request = requests.list_metadata(&params);
-            request.map_err(kube::Error::BuildRequest)
-        };
-        let page = bounded_page(client, &mut page_size, request).await?;
-        let list: ObjectList<DynamicObject> =
-            serde_json::from_slice(&page).map_err(kube::Error::SerdeError)?;
-        for DynamicObject { metadata, .. } in list.items {
-            let (namespace, name) = (metadata.namespace, metadata.name);
-            listed.add(&namespace.unwrap_or_default(), &name.unwrap_or_default());
-        }
-        continue_token = list.metadata.continue_.filter(|token| !token.is_empty());
-        if continue_token.is_none() {
-            return Ok(listed);
-        }
     }
 }
 

@@ -34,9 +34,8 @@ use crate::metrics::SinkMetrics;
 use crate::sink_buffer::{EventCounts, SinkBuffer};
 use crate::sink_routes::{SetRoutes, SinkRoutes};
 use crate::sink_task::SinkTask;
-use crate::sinks::{Sink, SinkError, Stored};
+use crate::sinks::{Sink, SinkError};
 use crate::state_file::{Delivered, StateFile, StateFileError};
-use crate::unselected;
 
 /// A batch costs a commit or a write, so large batches pay off.
 const BATCH_EVENTS: usize = 200;
@@ -311,6 +310,7 @@ impl EventQueue {
             match contents {
                 Ok(None) => {}
                 Ok(Some(stored)) => {
+                    (actor.routes).delete_unselected(&actor.sink, &stored, &mut actor.buffer);
                     for route in areas.iter().filter_map(|it| actor.routes.active().get(it)) {
                         actor.buffer.compare(route, &stored);
                     }
@@ -329,24 +329,24 @@ impl EventQueue {
         }));
     }
 
-    /// Reads the sink for objects whose type or rule went while no state file recorded them.
+    /// Reads the sink for objects whose type or rule has gone.
     fn search_unwatched(&mut self, ctx: &mut Context<Self>) {
         if self.task_busy || self.stopping.is_some() || self.delivery == Delivery::BackingOff {
             return;
         }
-        let Some(catalog) = self.routes.take_search() else {
+        if !self.routes.take_search() {
             return;
-        };
+        }
         self.task_busy = true;
         let areas = self.routes.active().keys().cloned().collect();
-        let contents = (self.task.unwatched_contents(catalog, areas)).into_actor(self);
+        let contents = self.task.unwatched_contents(areas).into_actor(self);
         ctx.spawn(contents.map(|contents, actor, ctx| {
             actor.task_busy = false;
             match contents {
                 Ok(None) => {}
                 Ok(Some(stored)) => {
                     (actor.routes).delete_gone(&actor.sink, &stored, &mut actor.buffer);
-                    actor.check_unselected(stored, ctx);
+                    (actor.routes).delete_unselected(&actor.sink, &stored, &mut actor.buffer);
                     actor.schedule_comparison(ctx);
                 }
                 Err(error) if error.lost => actor.delivery_failed(error, ctx),
@@ -358,21 +358,6 @@ impl EventQueue {
                     });
                 }
             }
-            actor.advance(ctx);
-        }));
-    }
-
-    fn check_unselected(&self, mut stored: Vec<Stored>, ctx: &mut Context<Self>) {
-        stored.retain(|it| self.routes.is_unselected(&self.sink, it));
-        if stored.is_empty() {
-            return;
-        }
-        let (reader, catalog) = (Arc::clone(&self.deps.reader), self.routes.catalog());
-        let check = unselected::deleted(reader, catalog, stored);
-        let check = self.deps.io.run(check).into_actor(self);
-        ctx.spawn(check.map(|gone, actor, ctx| {
-            let gone = gone.unwrap_or_default();
-            (actor.routes).delete_unselected(&actor.sink, gone, &mut actor.buffer);
             actor.advance(ctx);
         }));
     }

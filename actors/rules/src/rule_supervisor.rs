@@ -279,12 +279,15 @@ impl RuleSupervisor {
         let mailbox = |sink: &str| self.sinks.mailbox(sink).cloned();
         let change = self.subscriptions.update(&planned.plan, routes, mailbox);
         let rules = planned.rules.rules.keys().map(ToString::to_string);
+        let observed = self.rules.observed.keys();
+        let unplanned = observed.filter(|name| !planned.rules.rules.contains_key(*name));
         self.sinks.set_routes(SetRoutes {
             routers: self.subscriptions.routers(),
             catalog: Arc::clone(&planned.catalog),
             catalog_settled: planned.catalog_settled,
             rules: Arc::new(rules.collect()),
             snapshot: Arc::clone(&planned.rules),
+            unplanned: unplanned.map(|name| name.namespace.clone()).collect(),
             exclusions: Arc::clone(&planned.exclusions),
             relist: false,
         });

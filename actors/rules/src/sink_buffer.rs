@@ -50,6 +50,8 @@ pub(crate) struct SinkBuffer {
     /// Updates for the state file, in order.
     records: Vec<Record>,
     counts: EventCounts,
+    /// Areas whose latest list is complete, and was made for their present rules.
+    listed: BTreeSet<Area>,
     /// Areas that were listed, and have yet to be compared with the sink.
     uncompared: BTreeSet<Area>,
     /// Areas whose next list repairs what a comparison has found. Another comparison would find again
@@ -70,14 +72,17 @@ impl SinkBuffer {
             replaced: HashMap::new(),
             records: Vec::new(),
             counts: EventCounts::new(),
+            listed: BTreeSet::new(),
             uncompared: BTreeSet::new(),
             repairing: BTreeSet::new(),
         }
     }
 
     /// Starts mirroring an area. It takes over its objects from the cluster-wide area and from the
-    /// state file.
+    /// state file. Call it again when the rules of the area change.
     pub(crate) fn add_area(&mut self, area: &Area) {
+        self.listed.remove(area);
+        self.repairing.remove(area);
         if self.mirrors.contains_key(area) {
             return;
         }
@@ -96,6 +101,7 @@ impl SinkBuffer {
     pub(crate) fn remove_area(&mut self, route: &Route, is_served: bool) {
         let area = &route.area;
         self.behind.remove(area);
+        self.listed.remove(area);
         self.repairing.remove(area);
         let Some(mut mirror) = self.mirrors.remove(area) else {
             return;
@@ -205,7 +211,21 @@ impl SinkBuffer {
         }
     }
 
-    /// Deletes objects that the sink has and no area covers, unless an event for them is waiting.
+    /// Returns whether areas cover an object in any API version, all are listed, and none has it.
+    pub(crate) fn lists_lack(&self, key: &ObjectKey) -> bool {
+        let covering = self.mirrors.iter().filter(|(area, _)| {
+            area.resource.group() == key.resource.group()
+                && area.resource.resource() == key.resource.resource()
+                && area.has(&key.namespace)
+        });
+        let mut covering = covering.peekable();
+        covering.peek().is_some()
+            && covering.all(|(area, mirror)| {
+                self.listed.contains(area) && !mirror.has(&key.namespace, &key.name)
+            })
+    }
+
+    /// Deletes objects that the sink has and no mirror tracks, unless an event for them is waiting.
     pub(crate) fn delete_unwatched(&mut self, mut objects: BTreeMap<ObjectKey, RuleNames>) {
         for key in self.pending.keys() {
             objects.remove(key);
@@ -222,6 +242,7 @@ impl SinkBuffer {
         let area = &route.area;
         match observation {
             Observation::ListStarted => {
+                self.listed.remove(area);
                 if let Some(mirror) = self.mirrors.get_mut(area) {
                     mirror.listing(source);
                 }
@@ -300,6 +321,7 @@ impl SinkBuffer {
         let Some(mirror) = self.mirrors.get_mut(area) else {
             return;
         };
+        self.listed.insert(area.clone());
         if source < FIRST_RELIST || !self.repairing.remove(area) {
             self.uncompared.insert(area.clone());
         }

@@ -27,6 +27,9 @@ pub(crate) struct SetRoutes {
     pub(crate) rules: Arc<BTreeSet<String>>,
     /// The rules themselves.
     pub(crate) snapshot: Arc<RuleSnapshot>,
+    /// The namespaces of the rules that the snapshot lacks, because they are invalid or new. These
+    /// may select anything there. `None` stands for a ClusterWatchRule.
+    pub(crate) unplanned: BTreeSet<Option<Arc<str>>>,
     /// The types that no rule selects.
     pub(crate) exclusions: Arc<Exclusions>,
     /// Set on a retry: batches may have overtaken the command and been dropped.
@@ -104,17 +107,13 @@ impl SinkRoutes {
         }
     }
 
-    /// Returns the catalog, if the sink is due to be searched for what no watch covers. That includes
-    /// a sink without rules, because its last one may have gone with a namespace.
-    pub(crate) fn take_search(&mut self) -> Option<Arc<Catalog>> {
+    /// Returns whether the sink is due to be searched for what no watch covers. That includes a sink
+    /// without rules.
+    pub(crate) fn take_search(&mut self) -> bool {
         let desired = &self.desired;
         let state = Some((desired.snapshot.revision, desired.catalog_settled));
         // The rules are unknown before the first plan.
-        if !desired.catalog.is_loaded() || self.searched == state {
-            return None;
-        }
-        self.searched = state;
-        Some(Arc::clone(&desired.catalog))
+        desired.catalog.is_loaded() && std::mem::replace(&mut self.searched, state) != state
     }
 
     /// Makes that search due again.
@@ -136,25 +135,21 @@ impl SinkRoutes {
         buffer.delete_unwatched(gone.collect());
     }
 
-    /// Returns whether an object that the search has found goes once the cluster lacks it.
-    pub(crate) fn is_unselected(&self, sink: &str, stored: &Stored) -> bool {
-        is_unselected(&self.desired.snapshot, &self.desired.catalog, sink, stored)
-    }
-
-    /// Deletes objects that the cluster lacks, unless a rule has come to select them.
-    pub(crate) fn delete_unselected(
-        &self,
-        sink: &str,
-        stored: Vec<Stored>,
-        buffer: &mut SinkBuffer,
-    ) {
-        let unselected = stored.into_iter().filter(|it| self.is_unselected(sink, it));
+    /// Deletes those of the sink's objects that no rule selects.
+    pub(crate) fn delete_unselected(&self, sink: &str, stored: &[Stored], buffer: &mut SinkBuffer) {
+        let desired = &self.desired;
+        // The rules are unknown before the first plan.
+        if !desired.catalog.is_loaded() {
+            return;
+        }
+        let unselected = (stored.iter()).filter(|it| is_unselected(desired, sink, buffer, it));
         let deletions = unselected.map(|Stored { key, .. }| {
             // An event needs a rule, and the name of this one is not known anymore.
             let rules: RuleNames = Arc::new([Arc::<str>::from(format!("{}/", key.namespace))]);
-            (key, rules)
+            (key.clone(), rules)
         });
-        buffer.delete_unwatched(deletions.collect());
+        let deletions = deletions.collect();
+        buffer.delete_unwatched(deletions);
     }
 
     /// Fails if the router of this generation has been replaced.
@@ -163,10 +158,6 @@ impl SinkRoutes {
             Some(router) if router.generation > generation => Err(Superseded(Arc::clone(router))),
             _ => Ok(()),
         }
-    }
-
-    pub(crate) fn catalog(&self) -> Arc<Catalog> {
-        Arc::clone(&self.desired.catalog)
     }
 
     pub(crate) const fn active(&self) -> &BTreeMap<Area, Arc<Route>> {

@@ -3,7 +3,6 @@
 //! It runs one job at a time on a worker. It survives a panic of the sink and a restart of its queue.
 
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -11,7 +10,6 @@ use futures::future::BoxFuture;
 use muster_informers::Area;
 use muster_runtime::supervision::{Io, IoError, Running, panic_text};
 use muster_watchrules::rule_events::{Event, Record};
-use muster_watchrules::watch_rules::Catalog;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -28,7 +26,6 @@ enum Job {
         oneshot::Sender<Result<Option<Vec<Stored>>, SinkError>>,
     ),
     ReadUnwatched(
-        Arc<Catalog>,
         Vec<Area>,
         oneshot::Sender<Result<Option<Vec<Stored>>, SinkError>>,
     ),
@@ -70,13 +67,12 @@ impl SinkTask {
         self.submit(|reply| Job::Read(areas, reply))
     }
 
-    /// Reads what the sink has of types that the catalog lacks, and outside these areas.
+    /// Reads what the sink has outside these areas.
     pub(crate) fn unwatched_contents(
         &self,
-        catalog: Arc<Catalog>,
         areas: Vec<Area>,
     ) -> impl Future<Output = Result<Option<Vec<Stored>>, SinkError>> + use<> {
-        self.submit(|reply| Job::ReadUnwatched(catalog, areas, reply))
+        self.submit(|reply| Job::ReadUnwatched(areas, reply))
     }
 
     /// Writes records to the state file, or only buffers them unless `write` is set. The job
@@ -138,8 +134,8 @@ impl Owner {
                 Job::Read(areas, reply) => {
                     drop(reply.send(guarded(async { self.sink.contents(areas).await }).await));
                 }
-                Job::ReadUnwatched(catalog, areas, reply) => {
-                    let read = async { self.sink.unwatched_contents(catalog, areas).await };
+                Job::ReadUnwatched(areas, reply) => {
+                    let read = async { self.sink.unwatched_contents(areas).await };
                     drop(reply.send(guarded(read).await));
                 }
                 Job::Save {

@@ -1,6 +1,6 @@
-//! Whatever happens to a sink, it ends up with what the cluster has.
+//! Whatever happens to a sink, it ends up with what the rules select.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 use rand::rngs::StdRng;
@@ -24,7 +24,7 @@ pub(crate) fn stories() -> Vec<Story> {
 
 const OBJECTS: u32 = 8;
 const STEPS: u32 = 16;
-const APP: &str = "metadata: {name: app}";
+const APP: &str = "{apiVersion: v1, metadata: {name: app}}";
 
 fn to_git(name: &str) -> Value {
     let mut rule = rule(name, &["configmaps"]);
@@ -42,31 +42,35 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
         state.display()
     );
     let mut ruled = RuleFixture::with(&world, &settings).await?;
-    let folder = format!("clusters/{0}/v1/configmaps/{0}/", ruled.agent.name());
+    let root = format!("clusters/{}/", ruled.agent.name());
+    let folder = format!("{root}v1/configmaps/{}/", ruled.agent.name());
     ruled.create_rule(&to_git("maps")).await?;
     let mut cluster = BTreeMap::from([("first".to_owned(), "0".to_owned())]);
     ruled.apply(&config_map("first", "0")).await?;
     agrees(&repository, &folder, &cluster).await?;
     let foreign = [
         "README.md".to_owned(),
-        "clusters/other/v1/configmaps/a/b.yaml".to_owned(),
+        "clusters/other/v1/configmaps/a/app.yaml".to_owned(),
+        format!("{root}inner/v1/configmaps/lost-0/app.yaml"),
         format!("{folder}notes.txt"),
         format!("{folder}kustomization.yaml"),
     ];
     for file in &foreign {
-        repository.push(file, Some("theirs"))?;
+        repository.push(file, Some(APP))?;
     }
     let first = format!("{folder}first.yaml");
     let own = repository.file_is(&first, |_| true).await?;
     repository.push(&first, Some(&format!("{own}\n---\nkind: Extra\n")))?;
     let moved = folder.replace("v1/configmaps", "apps/v1beta2/deployments") + "web.yaml";
-    repository.push(&moved, Some("metadata: {name: web}"))?;
+    repository.push(
+        &moved,
+        Some("{apiVersion: apps/v1beta2, metadata: {name: web}}"),
+    )?;
     let mut workloads = to_git("workloads");
     workloads["spec"]["rules"] = json!([{"apiGroups": ["apps"], "resources": ["deployments"]}]);
     ruled.create_rule(&workloads).await?;
     lacks(&repository, &moved).await?;
-    let root = format!("clusters/{}/", ruled.agent.name());
-    let unselected = push_unselected(&ruled, &repository, &root).await?;
+    narrow_and_delete_a_rule(&ruled, &repository, &root).await?;
     for seed in 0..number("MUSTER_SINK_ROUNDS", 4) {
         let mut rng = StdRng::seed_from_u64(seed);
         let killed_at = rng.random_range(0..STEPS);
@@ -104,7 +108,7 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
                 ),
             }
         }
-        let lost = lose_namespaces(&ruled, &repository, &root, seed).await?;
+        push_unselected(&ruled, &repository, &root, seed).await?;
         if seed % 2 == 1 {
             std::fs::remove_dir_all(&state)?;
         }
@@ -120,53 +124,79 @@ async fn a_repository_ends_up_with_the_cluster_after_any_faults(world: World) ->
         }
         ruled.agent.run().await?;
         agrees(&repository, &folder, &cluster).await?;
-        for file in &lost {
-            lacks(&repository, file).await?;
-        }
-    }
-    for file in &unselected {
-        repository.file_is(file, |it| it == APP).await?;
+        has_only(&repository, &folder, &cluster, &foreign).await?;
     }
     for file in &foreign {
-        repository.file_is(file, |it| it == "theirs").await?;
+        repository.file_is(file, |it| it == APP).await?;
     }
     repository.file_is(&first, |it| it == own).await?;
     Ok(())
 }
 
-/// Returns the files that two WatchRules leave, which went with their namespaces while the agent was
-/// down. One of those namespaces exists again.
-async fn lose_namespaces(
+/// A rule loses one file with a narrower selector, and the other when it is deleted.
+async fn narrow_and_delete_a_rule(
     ruled: &RuleFixture,
     repository: &Repository,
     root: &str,
-    seed: u64,
-) -> Result<[String; 2]> {
-    let namespaces = [format!("lost-{seed}"), format!("again-{seed}")];
-    let create = ["create", "namespace", &namespaces[1]];
-    ruled.kubectl(&create).await?;
-    let files = namespaces.map(|it| format!("{root}v1/configmaps/{it}/app.yaml"));
-    for file in &files {
-        repository.push(file, Some(APP))?;
+) -> Result<()> {
+    let own = ruled.agent.name();
+    let file = |name: &str| format!("{root}v1/namespaces/{name}.yaml");
+    let mut spaces = json!({"apiVersion": "rules.muster.dev/v1alpha1", "kind": "ClusterWatchRule",
+        "metadata": {"name": "spaces"},
+        "spec": {"destination": "git",
+            "rules": [{"resources": ["namespaces"], "scope": "Cluster"}]}});
+    ruled
+        .kubectl(&["label", "namespace", own, "kept=yes"])
+        .await?;
+    ruled.apply(&spaces).await?;
+    for name in ["default", own] {
+        repository.file_is(&file(name), |_| true).await?;
     }
-    Ok(files)
+    spaces["spec"]["rules"][0]["labelSelector"] = json!({"matchLabels": {"kept": "yes"}});
+    ruled.apply(&spaces).await?;
+    lacks(repository, &file("default")).await?;
+    repository.file_is(&file(own), |_| true).await?;
+    ruled.kubectl(&["delete", "cwr", "spaces"]).await?;
+    lacks(repository, &file(own)).await
 }
 
-/// One file is of an object that exists, and the other of a cluster whose folder is inside `root`.
+/// Pushes what rules leave that went while the agent was down: the files of a deleted namespace, of an
+/// object that exists, and of one without a namespace.
 async fn push_unselected(
     ruled: &RuleFixture,
     repository: &Repository,
     root: &str,
-) -> Result<[String; 2]> {
-    let create = ["-n", "default", "create", "configmap", "app"];
+    seed: u64,
+) -> Result<()> {
+    let other = format!("other-{seed}");
+    ruled.kubectl(&["create", "namespace", &other]).await?;
+    let create = ["-n", &other, "create", "configmap", "app"];
     ruled.agent.spoke().kubectl(&create).await?.ok()?;
-    let folders = ["v1/configmaps/default", "inner/v1/configmaps/lost-0"];
-    let files = folders.map(|it| format!("{root}{it}/app.yaml"));
-    for file in &files {
-        let push = || async { repository.push(file, Some(APP)) };
-        eventually(LIMIT, "the push", push).await?;
+    for folder in [
+        format!("configmaps/lost-{seed}"),
+        format!("configmaps/{other}"),
+        "namespaces".to_owned(),
+    ] {
+        repository.push(&format!("{root}v1/{folder}/app.yaml"), Some(APP))?;
     }
-    Ok(files)
+    Ok(())
+}
+
+/// Waits until the branch has no files but those of the cluster's objects and the foreign ones.
+async fn has_only(
+    repository: &Repository,
+    folder: &str,
+    cluster: &BTreeMap<String, String>,
+    foreign: &[String],
+) -> Result<()> {
+    let own = cluster.keys().map(|name| format!("{folder}{name}.yaml"));
+    let expected: BTreeSet<String> = own.chain(foreign.iter().cloned()).collect();
+    eventually(LIMIT, "all other files to go", || async {
+        let files: BTreeSet<String> = repository.files()?.lines().map(str::to_owned).collect();
+        ensure!(files == expected, "{files:?}, not {expected:?}");
+        Ok(())
+    })
+    .await
 }
 
 async fn lacks(repository: &Repository, file: &str) -> Result<()> {

@@ -21,7 +21,6 @@ use muster_gitfiles::{
 use muster_informers::Area;
 use muster_metrics::{Label, Metric};
 use muster_watchrules::rule_events::{Event, ObjectKey, Operation};
-use muster_watchrules::watch_rules::Catalog;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::runtime::Handle;
@@ -31,7 +30,6 @@ use tracing::warn;
 use super::git_contents;
 use super::secrets::SECRETS;
 use super::sink::{Sink, SinkError, SinkFactory, Stored};
-use crate::gone_types::is_gone;
 
 pub(super) const SKIPPED: Metric = Metric::counter(
     "muster_rule_git_left_out_total",
@@ -167,13 +165,9 @@ impl Sink for GitSink {
 
     fn unwatched_contents(
         &mut self,
-        catalog: Arc<Catalog>,
         areas: Vec<Area>,
     ) -> BoxFuture<'_, Result<Option<Vec<Stored>>, SinkError>> {
-        self.read(move |key| {
-            is_gone(&catalog, &key.resource)
-                || !key.namespace.is_empty() && !git_contents::is_in(&areas, key)
-        })
+        self.read(move |key| !git_contents::is_in(&areas, key))
     }
 }
 
@@ -480,18 +474,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_objects_of_a_type_that_is_gone_are_read_back() {
+    async fn unwatched_files_are_read_back_if_they_hold_the_object_of_their_path() {
         let world = GitFixture::new();
-        let widget = event(Operation::Create, ("example.io", "widgets"), "a", MAP);
+        let of_widget = |name: &str, namespace: &str| {
+            let object = serde_json::json!({"apiVersion": "example.io/v1",
+                "metadata": {"name": name, "namespace": namespace}});
+            let widgets = ("example.io", "widgets");
+            event(Operation::Create, widgets, name, &object.to_string())
+        };
+        let (widget, copied) = (of_widget("a", "ns1"), of_widget("b", "other"));
         let map = event(Operation::Create, MAPS, "a", MAP);
-        world.deliver(&[widget.clone(), map]).await.unwrap();
+        // This is the path of a ConfigMap of a cluster whose folder is inside the sink's.
+        let nested = event(Operation::Create, ("inner", "configmaps"), "a", MAP);
+        let events = [widget.clone(), copied, map, nested];
+        world.deliver(&events).await.unwrap();
         let mut sink = world.sink(&world.url());
-        let catalog = Arc::new(crate::tests::catalog());
         let maps = Area {
             resource: Resource::new("", "v1", "configmaps"),
             namespace: None,
         };
-        let found = sink.unwatched_contents(catalog, vec![maps]).await;
+        let found = sink.unwatched_contents(vec![maps]).await;
         let found = found.unwrap().unwrap();
         let keys: Vec<_> = found.into_iter().map(|it| it.key).collect();
         assert_eq!(keys, [widget.key]);

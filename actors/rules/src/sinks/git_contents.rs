@@ -1,7 +1,7 @@
 //! Reads back the objects of a `git` sink.
 
 use muster_gitfiles::{Branch, FilePath, GitError, ObjectName};
-use muster_informers::Area;
+use muster_informers::{Area, api_version};
 use muster_watchrules::rule_events::ObjectKey;
 use muster_watchrules::watch_plan::Resource;
 use muster_watchrules::watch_rules::content_hash;
@@ -36,14 +36,19 @@ fn key_of(path: &FilePath) -> Option<ObjectKey> {
     })
 }
 
-/// Returns `None` unless the file has the object of its path. It may be a user's `kustomization.yaml`.
+/// Returns `None` unless the file has the object of its path. It may be a user's `kustomization.yaml`,
+/// or belong to a cluster whose folder is inside the sink's, and looks like an API group.
 fn stored(key: ObjectKey, file: &[u8]) -> Option<Stored> {
     let documents = muster_yaml::documents::values("", file).unwrap_or_default();
     // No object has a hash of zeros, so a file with further documents is written again.
     let is_alone = documents.len() == 1;
     let object = documents.into_iter().next().unwrap_or_default().1;
     let is_secret = (key.resource.group(), key.resource.resource()) == SECRETS;
-    (object["metadata"]["name"] == *key.name).then(|| Stored {
+    let namespace = object["metadata"]["namespace"].as_str();
+    let is_own = object["metadata"]["name"] == *key.name
+        && namespace.is_none_or(|it| *it == *key.namespace)
+        && object["apiVersion"] == *api_version(&key.resource);
+    is_own.then(|| Stored {
         labels: Deserialize::deserialize(&object["metadata"]["labels"]).unwrap_or_default(),
         hash: (!is_secret).then(|| {
             if is_alone {

@@ -1,14 +1,12 @@
 //! The interface that sinks implement.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use muster_informers::Area;
 use muster_runtime::supervision::IoError;
 use muster_watchrules::rule_events::{Event, ObjectKey};
-use muster_watchrules::watch_rules::Catalog;
 
 /// Creates one configured sink for each cluster.
 pub trait SinkFactory: Send + Sync + std::fmt::Debug {
@@ -54,15 +52,13 @@ pub trait Sink: Send + 'static {
         Box::pin(async { Ok(None) })
     }
 
-    /// Like [`Self::contents`], for the types of which the catalog has no version, and for the
-    /// namespaced objects outside these areas.
+    /// Like [`Self::contents`], for the objects outside these areas.
     ///
     /// # Errors
     ///
     /// After an error, it is asked again with backoff.
     fn unwatched_contents(
         &mut self,
-        _catalog: Arc<Catalog>,
         _areas: Vec<Area>,
     ) -> BoxFuture<'_, Result<Option<Vec<Stored>>, SinkError>> {
         Box::pin(async { Ok(None) })

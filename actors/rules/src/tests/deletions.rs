@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{MAPS_OF_A, RulesFixture, item};
-use super::{catalog, list_finished, route_in};
+use super::{area, catalog, list_finished, matched, route, route_in};
 use crate::metrics::SinkMetrics;
 use crate::observation::Observation;
 use crate::sink_buffer::SinkBuffer;
@@ -169,37 +169,32 @@ fn an_empty_list_deletes_only_the_objects_of_its_area() {
     assert_eq!(lists_nothing(&of(&maps, None)), all);
 }
 
-#[test]
-fn the_objects_of_a_type_that_is_gone_are_deleted_if_a_rule_selects_them() {
+/// Returns the routes for one rule of the sink `git` in the namespace `ns`.
+fn with_rule(items: &Value) -> SetRoutes {
     let rule = json!({"apiVersion": "rules.muster.dev/v1alpha1", "kind": "WatchRule",
-        "metadata": {"namespace": "a", "name": "rule"},
-        "spec": {"destination": "git",
-            "rules": [{"apiGroups": ["", "example.io"], "resources": ["*"]}]}});
+        "metadata": {"namespace": "ns", "name": "rule"},
+        "spec": {"destination": "git", "rules": items}});
     let rule = compile_watch_rule(&serde_json::from_value(rule).unwrap()).unwrap();
     let mut snapshot = RuleSnapshot::default();
     snapshot.rules.insert(rule.name.clone(), Arc::new(rule));
-    let command = SetRoutes {
+    SetRoutes {
         catalog: Arc::new(catalog()),
         catalog_settled: true,
         snapshot: Arc::new(snapshot),
         ..SetRoutes::default()
-    };
+    }
+}
+
+fn git_sink(command: SetRoutes) -> (SinkRoutes, SinkBuffer) {
     let metrics = SinkMetrics::new("c1", &"git".into());
     let mut buffer = SinkBuffer::new(metrics, QueueCapacity::default(), Delivered::new());
     let mut routes = SinkRoutes::default();
     routes.set(command, "git", &mut buffer);
-    assert!(routes.take_search().is_some());
-    assert!(routes.take_search().is_none());
+    (routes, buffer)
+}
 
-    let files = [
-        ("example.io", "widgets", "a", "gone"),
-        ("example.io", "widgets", "b", "elsewhere"),
-        ("other.io", "widgets", "a", "unselected"),
-        ("", "configmaps", "a", "served"),
-        ("", "pods", "a", "excluded"),
-        ("", "configmaps", "b", "abandoned"),
-    ];
-    let stored = files.map(|(group, resource, namespace, name)| Stored {
+fn file((group, resource, namespace, name): (&str, &str, &str, &str)) -> Stored {
+    Stored {
         key: ObjectKey {
             resource: Resource::new(group, "v1", resource),
             namespace: namespace.into(),
@@ -207,11 +202,84 @@ fn the_objects_of_a_type_that_is_gone_are_deleted_if_a_rule_selects_them() {
         },
         labels: BTreeMap::new(),
         hash: None,
-    });
-    routes.delete_gone("git", &stored, &mut buffer);
-    // The objects of served types that no rule selects go if the cluster lacks them.
-    routes.delete_unselected("git", stored.to_vec(), &mut buffer);
+    }
+}
+
+/// Returns the names of the files that go.
+fn removed(routes: &SinkRoutes, buffer: &mut SinkBuffer, stored: &[Stored]) -> Vec<String> {
+    routes.delete_gone("git", stored, buffer);
+    routes.delete_unselected("git", stored, buffer);
     let events = buffer.next_batch(10, 1 << 20);
-    let names: Vec<&str> = events.iter().map(|it| &*it.key.name).collect();
-    assert_eq!(names, ["gone", "abandoned"]);
+    buffer.acknowledge_batch();
+    let mut names: Vec<_> = events.iter().map(|it| it.key.name.to_string()).collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn files_go_if_their_type_is_gone_or_no_rule_selects_them() {
+    let items = json!([{"apiGroups": ["", "example.io"], "resources": ["*"]},
+        {"apiGroups": ["kept.io"], "resources": ["*"], "operations": ["CREATE"]}]);
+    let (mut routes, mut buffer) = git_sink(with_rule(&items));
+    assert!(routes.take_search());
+    assert!(!routes.take_search());
+    let files = [
+        ("example.io", "widgets", "ns", "gone"),
+        ("other.io", "widgets", "ns", "other-group"),
+        ("kept.io", "widgets", "ns", "without-deletions"),
+        ("", "configmaps", "ns", "selected"),
+        ("", "pods", "ns", "excluded"),
+        ("", "configmaps", "b", "elsewhere"),
+        ("", "namespaces", "", "cluster-scoped"),
+    ];
+    let expected = [
+        "cluster-scoped",
+        "elsewhere",
+        "excluded",
+        "gone",
+        "other-group",
+    ];
+    assert_eq!(removed(&routes, &mut buffer, &files.map(file)), expected);
+}
+
+#[test]
+fn no_file_goes_that_an_unknown_or_invalid_rule_may_select() {
+    let files = [("", "configmaps", "a", "x"), ("", "configmaps", "b", "y")].map(file);
+    let (mut routes, mut buffer) = git_sink(SetRoutes::default());
+    assert!(!routes.take_search());
+    assert_eq!(removed(&routes, &mut buffer, &files), [""; 0]);
+    for (namespace, expected) in [(None, vec![]), (Some("a"), vec!["y"])] {
+        let (routes, mut buffer) = git_sink(SetRoutes {
+            unplanned: [namespace.map(Arc::<str>::from)].into(),
+            ..with_rule(&json!([{"resources": ["secrets"]}]))
+        });
+        assert_eq!(removed(&routes, &mut buffer, &files), expected);
+    }
+}
+
+#[test]
+fn a_file_with_other_labels_goes_only_after_all_its_areas_are_listed() {
+    let items = json!([{"resources": ["configmaps"],
+        "labelSelector": {"matchLabels": {"tier": "web"}}}]);
+    let (routes, mut buffer) = git_sink(with_rule(&items));
+    let files = ["old", "relabelled"].map(|name| file(("", "configmaps", "ns", name)));
+    assert_eq!(removed(&routes, &mut buffer, &files), [""; 0]);
+    let wide = route_in(Area {
+        namespace: None,
+        ..area()
+    });
+    buffer.add_area(&area());
+    buffer.add_area(&wide.area);
+    buffer.apply(&route(), 1, Observation::ListStarted);
+    buffer.apply(&route(), 1, matched("relabelled", 1, 1));
+    assert_eq!(buffer.next_batch(10, 1 << 20).len(), 1);
+    buffer.acknowledge_batch();
+    buffer.apply(&route(), 1, list_finished(&["old", "relabelled"]));
+    assert_eq!(removed(&routes, &mut buffer, &files), [""; 0]);
+    buffer.apply(&wide, 2, Observation::ListStarted);
+    buffer.apply(&wide, 2, list_finished(&["old", "relabelled"]));
+    assert_eq!(removed(&routes, &mut buffer, &files), ["old"]);
+    // The rules of the area have changed.
+    buffer.add_area(&area());
+    assert_eq!(removed(&routes, &mut buffer, &files), [""; 0]);
 }

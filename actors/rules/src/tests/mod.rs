@@ -161,10 +161,6 @@ impl ClusterReader for FakeCluster {
     fn has_lost<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<bool, RequestError>> {
         Box::pin(async { Ok(false) })
     }
-
-    fn names<'a>(&'a self, _: &'a Area) -> BoxFuture<'a, Result<Option<Listed>, RequestError>> {
-        Box::pin(async { Ok(None) })
-    }
 }
 
 fn area() -> Area {
