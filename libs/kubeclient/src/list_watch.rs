@@ -195,6 +195,7 @@ impl ListWatch {
                         self.enter(State::Resuming);
                         if has_gone_silent {
                             self.buffering.stalled();
+                            self.short_watches = 0;
                             // The server ends such a watch on time, which also empties a proxy's buffer.
                             self.mode = Mode::Whole;
                             let error = kube::Error::Service("the watch has gone silent".into());
@@ -265,6 +266,10 @@ impl ListWatch {
         };
         if self.short_watches < MAX_SHORT_WATCHES {
             return Ok(());
+        }
+        // The event that calls for a list may have been lost. If one list does not help, no other will.
+        if self.short_watches == MAX_SHORT_WATCHES {
+            self.enter(State::Start);
         }
         let error = kube::Error::Service("the server ends each watch at once".into());
         Err(Error::WatchFailed(error))
@@ -522,6 +527,17 @@ mod tests {
             let fails = log.iter().any(|it| it.ends_with("ends each watch at once"));
             assert_eq!(fails, count == 3, "{log:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn watches_that_keep_ending_at_once_cause_one_list() {
+        let mut responses = vec![page("3", ""), events(&[]), events(&[]), events(&[])];
+        // The last page answers the check before a watch resumes.
+        responses.extend([page("9", ""), events(&[]), page("9", "")]);
+        let log = transcript::<ConfigMap>(watcher, &responses).await;
+        let starts = log.iter().filter(|it| **it == log[0]);
+        assert_eq!(starts.count(), 2, "{log:?}");
+        assert!(log.last().unwrap().contains("resourceVersion=9"), "{log:?}");
     }
 
     #[tokio::test(start_paused = true)]
