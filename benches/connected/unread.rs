@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use http::header::ACCEPT;
 use http::{HeaderValue, Request, Response};
@@ -46,8 +46,30 @@ fn frames(body: Body) -> Frames {
     BodyStream::new(body).boxed()
 }
 
-fn discard(body: Body) -> BoxFuture<'static, kube::Result<()>> {
-    Box::pin(frames(body).try_for_each(|_| ready(Ok(()))))
+/// Reads a body to its end, and returns its last data.
+fn discard(body: Body) -> BoxFuture<'static, kube::Result<Bytes>> {
+    let keep = |last: Bytes, frame: Frame<Bytes>| {
+        let data = frame.into_data().ok().filter(|it| !it.is_empty());
+        ready(Ok(data.unwrap_or(last)))
+    };
+    Box::pin(frames(body).try_fold(Bytes::new(), keep))
+}
+
+/// Ends a watch of metadata with its whole watch, so that the next one opens both again. The whole
+/// one is ahead, so an error that ends it, such as an expired version, has to be passed on.
+fn ending_with(metadata: Body, whole: BoxFuture<'static, kube::Result<Bytes>>) -> Frames {
+    let paired = frames(metadata).take_until(whole);
+    let next = stream::unfold(paired, |mut paired| async move {
+        if let Some(frame) = paired.next().await {
+            return Some((frame, paired));
+        }
+        let last = paired.take_result()?.ok()?;
+        memchr::memmem::find(&last, br#""type":"ERROR""#)?;
+        // The watch of metadata may have stopped within a line.
+        let line = Bytes::from([&b"\n"[..], &last[..]].concat());
+        Some((Ok(Frame::data(line)), paired))
+    });
+    next.fuse().boxed()
 }
 
 async fn send(hub: Client, request: Request<Body>) -> kube::Result<Response<Frames>> {
@@ -70,9 +92,8 @@ async fn send(hub: Client, request: Request<Body>) -> kube::Result<Response<Fram
     head.headers.insert(ACCEPT, accepted);
     let metadata = Request::from_parts(head, Body::empty());
     if is_watch {
-        // The two end together, so that the next watch opens both again.
         let response = hub.send(metadata).await?;
-        return Ok(response.map(|body| frames(body).take_until(discarded).boxed()));
+        return Ok(response.map(|body| ending_with(body, discarded)));
     }
     discarded.await?;
     Ok(hub.send(metadata).await?.map(frames))
