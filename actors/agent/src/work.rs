@@ -372,6 +372,12 @@ impl Work {
         hasher.finish()
     }
 
+    /// Identifies the version of its spec, also across restores. It says nothing about the content.
+    pub(crate) fn spec_version(&self) -> Digest {
+        let restored = self.restored.as_deref();
+        Digest::of(&(&*self.uid, self.generation, self.released, restored))
+    }
+
     /// Returns a digest of the spec. After a restore, a generation can stand for another spec.
     pub(crate) fn spec_digest(&self) -> u64 {
         let mut hasher = DefaultHasher::new();

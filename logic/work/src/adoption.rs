@@ -44,8 +44,8 @@ pub enum Refusal {
     },
     /// The manifest would bring a deleted key back with values that its data no longer has.
     #[error(
-        "Secret {secret} is the key to claim {claim} and was deleted, and it had other values \
-         than its manifest; create it again, or apply the values that the data needs with \
+        "Secret {secret} is the key to claim {claim} and was deleted, and it may have had other \
+         values than its manifest; create it again, or apply the values that the data needs with \
          --replace-secret {secret}"
     )]
     DeletedKey {

@@ -161,7 +161,21 @@ async fn a_key_that_is_deleted_after_an_undo_never_gets_the_old_password(
     is_protected(&site).await?;
     key.is_absent().await?;
     site.exits(0, &replace, &chart("two")).await?;
-    has_password(&site, TWO).await
+    has_password(&site, TWO).await?;
+
+    // The manifest that has matched brings the key back, and a later one does not.
+    site.bed.stop_agent(EDGE).await?;
+    key.delete().await?;
+    site.bed.start_agent(EDGE).await?;
+    key.appears().await?;
+    has_password(&site, TWO).await?;
+    site.bed.stop_agent(EDGE).await?;
+    key.delete().await?;
+    edit(&site, secret("db", "one"), json!([])).await?;
+    reports(&site, r#""password": "one""#).await?;
+    site.bed.start_agent(EDGE).await?;
+    is_protected(&site).await?;
+    key.is_absent().await.map(drop)
 }
 
 async fn a_deleted_key_gets_back_its_changed_or_kept_password(servers: Arc<Servers>) -> Result<()> {
@@ -208,30 +222,32 @@ async fn a_deleted_key_gets_back_its_changed_or_kept_password(servers: Arc<Serve
     has_password(&site, TWO).await
 }
 
+/// Changes the set without `muster apply`, which would check the values first.
+async fn edit(site: &Site, key: Value, configs: Value) -> Result<()> {
+    let manifests = [key, claim("data"), database()].map(|mut it| {
+        it["metadata"]["namespace"] = json!(site.name);
+        it
+    });
+    let template = json!({"workload": {"manifests": manifests}, "manifestConfigs": configs});
+    let spec = json!({"secretRefs": null, "onFailure": "Stop",
+        "manifestWorkTemplate": template});
+    let patch = json!({"spec": spec});
+    let line = format!("patch mwrs {} --type merge -p {patch}", site.name);
+    site.bed.kubectl(&line, "").await.map(drop)
+}
+
 async fn an_edit_of_a_set_replaces_a_password_only_with_permission(
     servers: Arc<Servers>,
 ) -> Result<()> {
     let site = Site::start(&servers, Driver::Kube).await?;
     site.exits(0, APPLY, &chart("one")).await?;
-    let edit = async |key: Value, configs: Value| {
-        let manifests = [key, claim("data"), database()].map(|mut it| {
-            it["metadata"]["namespace"] = json!(site.name);
-            it
-        });
-        let template = json!({"workload": {"manifests": manifests}, "manifestConfigs": configs});
-        let spec = json!({"secretRefs": null, "onFailure": "Stop",
-            "manifestWorkTemplate": template});
-        let patch = json!({"spec": spec});
-        let line = format!("patch mwrs {} --type merge -p {patch}", site.name);
-        site.bed.kubectl(&line, "").await
-    };
-    edit(secret("db", "two"), json!([])).await?;
+    edit(&site, secret("db", "two"), json!([])).await?;
     is_protected(&site).await?;
     has_password(&site, ONE).await?;
 
     let id = json!({"resource": "secrets", "namespace": site.name, "name": "db"});
     let own = json!([{"resourceIdentifier": id, "updateStrategy": {"type": "Update"}}]);
-    edit(secret("db", "two"), own).await?;
+    edit(&site, secret("db", "two"), own).await?;
     let key = site.live("secrets", "db");
     key.has_data(json!({"password": TWO})).await.map(drop)
 }

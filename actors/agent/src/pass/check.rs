@@ -134,7 +134,7 @@ async fn idle_plan<'a>(
                 plan.shared_with(peers);
             }
             // Only a pass takes note of the values of a key.
-            Next::Done if plan.past.key.is_some() || plan.seen_key().is_some() => return None,
+            Next::Done if plan.has_unseen_values() => return None,
             Next::Done if !plan.is_contended && plan.withheld.is_none() => return Some(plan),
             _ => return None,
         }

@@ -14,7 +14,7 @@ use muster_work::apply::{Desired, Digest};
 use muster_work::keys::request;
 use muster_work::manifest_config::EffectiveConfig;
 use muster_work::ownership::OwnerChange;
-use muster_work::plan::goal::{Content, Disposal, Goal, KeyFacts, Past, SeenKey, Want};
+use muster_work::plan::goal::{Content, Disposal, Goal, KeyFacts, Past, Want};
 use muster_work::plan::hook;
 use muster_work::plan::object::{Failure, ObjectPlan};
 use muster_work::plan::sequence::Role;
@@ -176,15 +176,11 @@ fn key_facts(pass: &Pass<'_>, subject: &Subject<'_>, has_request: bool) -> KeyFa
 
 fn past(pass: &Pass<'_>, subject: &Subject<'_>) -> Past {
     let ledger = &pass.memory.ledger;
-    let is_listed =
-        !ledger.runs.is_empty() || !ledger.normalized.is_empty() || !ledger.superseded.is_empty();
+    let may_be_key = is_secret(subject.target().id());
+    let is_listed = may_be_key || !ledger.runs.is_empty() || !ledger.normalized.is_empty();
     let id = is_listed.then(|| Digest::of(&subject.key));
-    let request = id.as_ref().and_then(|id| ledger.superseded.get(id));
-    let recorded = request.map(|it| SeenKey {
-        request: it.clone(),
-        is_superseded: true,
-        copy: None,
-    });
+    let recorded = (id.as_ref().filter(|_| may_be_key))
+        .and_then(|id| ledger.doubtful_key(id, &subject.part.work.spec_version()));
     Past {
         key: pass.memory.keys.get(&*subject.key).cloned().or(recorded),
         last: pass.memory.applied.get(&*subject.key).cloned(),

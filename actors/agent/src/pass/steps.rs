@@ -13,6 +13,7 @@ use muster_work::condition_rules::RulePlan;
 use muster_work::plan::goal::Want;
 use muster_work::plan::object::{Next, ObjectPlan, Rejection};
 use muster_work::plan::step::Step;
+use muster_work::protection::is_secret;
 use serde_json::{Value, json};
 use tracing::info;
 
@@ -149,7 +150,9 @@ impl Course<'_, '_> {
                 let (mut search, going) = (KeySearch::default(), HashSet::new());
                 let meta = &subject.meta;
                 let missing = json!({"metadata": {"namespace": meta.namespace, "name": meta.name}});
-                let secret = plan.live.as_ref().unwrap_or(&missing);
+                // The annotation of a deleted key names the claims whose pods are gone.
+                let copy = plan.past.key.as_ref().and_then(|it| it.copy.as_ref());
+                let secret = plan.live.as_ref().or(copy).unwrap_or(&missing);
                 let locked = search.locked(&env.spoke, secret, &plan.goal.key.claims, &going);
                 let claims = Box::pin(locked).await?.staying;
                 plan.locks(claims);
@@ -235,20 +238,14 @@ impl Course<'_, '_> {
     /// Takes note of the values of a key, for the case that someone deletes it.
     fn note_key(&mut self, plan: &ObjectPlan) {
         let is_seen = matches!(plan.goal.want, Want::Content(_)) && plan.live.is_some();
-        if !is_seen || self.pass.dry_run.is_some() {
+        if !is_seen || !is_secret(plan.goal.id()) || self.pass.dry_run.is_some() {
             return;
         }
         let (memory, key) = (&mut *self.pass.memory, &*self.subject.key);
-        if plan.past.key.is_some() {
-            memory.ledger.superseded.remove(&Digest::of(&key));
-            memory.keys.remove(key);
-        }
-        if let Some(seen) = plan.seen_key() {
-            if seen.is_superseded {
-                (memory.ledger.superseded).insert(Digest::of(&key), seen.request.clone());
-            }
-            memory.keys.insert(key.into(), seen);
-        }
+        let (seen, version) = (plan.seen_key(), self.subject.part.work.spec_version());
+        (memory.ledger).note_key(Digest::of(&key), seen.as_ref(), version);
+        memory.keys.remove(key);
+        memory.keys.extend(seen.map(|it| (key.into(), it)));
     }
 
     /// Takes note of warnings, drift and fights.

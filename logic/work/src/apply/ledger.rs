@@ -10,6 +10,7 @@ use super::hash::Digest;
 use super::runs::Ended;
 use crate::data_kinds::DataKinds;
 use crate::executor::Rights;
+use crate::plan::goal::SeenKey;
 use crate::plan::release::Release;
 
 /// Annotation on a record: what the agent must remember about its work across restarts.
@@ -28,9 +29,13 @@ pub struct Ledger {
     /// The fingerprint of each object that the server has stored differently from its manifest.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub normalized: BTreeMap<Digest, Digest>,
-    /// The Secrets whose values are not those of their manifests, each with [a request](crate::plan::goal::SeenKey::request).
+    /// The Secrets whose values are not those of their manifests, each with [a request](SeenKey::request).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub superseded: BTreeMap<Digest, Digest>,
+    /// The other Secrets that may be keys, each with such a request and with the version of the work whose
+    /// manifest had their values. Neither says anything about a value.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub matched: BTreeMap<Digest, (Digest, Digest)>,
     /// The current release of a work with hooks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<Release>,
@@ -61,12 +66,40 @@ impl Ledger {
         (self.runs, self.completable) = (other.runs, other.completable);
     }
 
+    /// Notes what an agent has seen of a Secret while its work had this `version`.
+    pub fn note_key(&mut self, id: Digest, seen: Option<&SeenKey>, version: Digest) {
+        self.superseded.remove(&id);
+        self.matched.remove(&id);
+        match seen {
+            Some(seen) if seen.is_superseded => {
+                self.superseded.insert(id, seen.request.clone());
+            }
+            Some(seen) => {
+                self.matched.insert(id, (seen.request.clone(), version));
+            }
+            None => {}
+        }
+    }
+
+    /// Returns what is known of a Secret, unless the manifest in this `version` of its work is known to
+    /// have its values.
+    pub fn doubtful_key(&self, id: &Digest, version: &Digest) -> Option<SeenKey> {
+        let outdated = self.matched.get(id).filter(|it| it.1 != *version);
+        let request = self.superseded.get(id).or(outdated.map(|it| &it.0))?;
+        Some(SeenKey {
+            request: request.clone(),
+            is_superseded: true,
+            copy: None,
+        })
+    }
+
     /// Forgets all objects but these.
     pub fn retain<'a>(&mut self, keys: impl Iterator<Item = &'a str>) {
         if self.runs.is_empty()
             && self.completable.is_empty()
             && self.normalized.is_empty()
             && self.superseded.is_empty()
+            && self.matched.is_empty()
         {
             return;
         }
@@ -75,6 +108,7 @@ impl Ledger {
         self.completable.retain(|key, _| keys.contains(key));
         self.normalized.retain(|key, _| keys.contains(key));
         self.superseded.retain(|key, _| keys.contains(key));
+        self.matched.retain(|key, _| keys.contains(key));
     }
 }
 
@@ -94,5 +128,23 @@ mod tests {
         ledger.retain([].into_iter());
         assert_eq!(ledger.annotation(), None);
         assert_eq!(Ledger::parse("[1"), ledger);
+    }
+
+    #[test]
+    fn a_manifest_is_trusted_with_a_key_only_in_the_version_that_matched() {
+        let (id, mut ledger) = (Digest::of(&"db"), Ledger::default());
+        for (is_superseded, expected) in [(true, [true, true]), (false, [false, true])] {
+            let seen = SeenKey {
+                request: Digest::of(&"requested"),
+                is_superseded,
+                copy: None,
+            };
+            ledger.note_key(id.clone(), Some(&seen), Digest::of(&1));
+            let stored = Ledger::parse(&ledger.annotation().unwrap());
+            let doubts = [1, 2].map(|it| stored.doubtful_key(&id, &Digest::of(&it)).is_some());
+            assert_eq!(doubts, expected);
+        }
+        ledger.retain([].into_iter());
+        assert_eq!(ledger.annotation(), None);
     }
 }

@@ -174,7 +174,7 @@ impl Goal {
 pub struct SeenKey {
     /// The digest of the last request to replace its values that is spent. It says nothing about a value.
     pub request: Digest,
-    /// Whether its manifest would bring it back wrong. Only then does a restart keep the request.
+    /// Whether its manifest may bring it back wrong.
     pub is_superseded: bool,
     /// The Secret, if this process has seen it. It is never stored.
     pub copy: Option<Value>,
@@ -191,7 +191,7 @@ pub struct Past {
     pub was_ours: bool,
     /// Its fingerprint, if the server stores it differently from the manifest.
     pub normalized: Option<Digest>,
-    /// Set if it is a key, or a Secret whose values its manifest cannot restore.
+    /// Set if it may be a key. Without a copy, only if its manifest may lack the values that it had.
     pub key: Option<SeenKey>,
     /// The result of its last run.
     pub ended: Option<Ended>,

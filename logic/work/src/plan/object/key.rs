@@ -9,8 +9,8 @@ use crate::adoption::Refusal;
 use crate::apply::Digest;
 use crate::apply::runs::asks_for_recreation;
 use crate::keys::{
-    Claims, Replacement, SUPERSEDED_ANNOTATION, may_always_change, request, request_number,
-    source_of,
+    Claims, Replacement, SUPERSEDED_ANNOTATION, may_always_change, may_be_key, request,
+    request_number, source_of,
 };
 use crate::plan::goal::{Content, SeenKey, Want};
 use crate::plan::step::{Step, Write};
@@ -196,8 +196,8 @@ impl ObjectPlan {
         )))
     }
 
-    /// Returns what to remember of a key, or of a Secret whose values its manifest cannot restore. Whether
-    /// data needs that is only asked once it is gone.
+    /// Returns what to remember of a Secret. The pods of any set may use it, so whether data needs it is
+    /// only asked once it is gone.
     pub fn seen_key(&self) -> Option<SeenKey> {
         let (Want::Content(content), Some(live)) = (&self.goal.want, &self.live) else {
             return None;
@@ -212,16 +212,24 @@ impl ObjectPlan {
         }
         let (new, noted) = (content.manifest(), superseded(live));
         let names = other_values(&new, live);
-        let is_key = !self.goal.key.claims.is_empty() || !Claims::annotated(live).is_empty();
+        let is_key = !self.goal.key.claims.is_empty()
+            || !Claims::annotated(live).is_empty()
+            || self.answers.locked.iter().any(|it| !it.is_empty());
         let is_withheld =
             (names.iter()).any(|name| noted.contains(&replacement_of(&new, live, name)));
         let spent = request(if is_withheld { &new } else { live });
-        (is_key || !names.is_empty()).then(|| SeenKey {
+        (is_key || may_be_key(&new)).then(|| SeenKey {
             request: Digest::of(&spent),
             // An entry that someone has added to an ordinary Secret is not worth a write of the record.
             is_superseded: (names.iter()).any(|it| is_key || value_in(&new, it).is_some()),
             copy: Some(live.clone()),
         })
+    }
+
+    /// Returns whether a Secret has other values than those that the agent remembers.
+    pub fn has_unseen_values(&self) -> bool {
+        let values = |seen: Option<&SeenKey>| seen?.copy.as_ref().map(|it| it["data"].clone());
+        values(self.seen_key().as_ref()) != values(self.past.key.as_ref())
     }
 
     /// Brings a key back as it was when someone deleted it, so that only [`Self::spare_key`] decides about
