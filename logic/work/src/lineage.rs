@@ -191,6 +191,12 @@ impl Offer {
         (!self.is_ordered(&Lineage::default())).then_some(time)
     }
 
+    /// Returns whether no later work on a bus can get this UID. muster's hub sends the one that its API has
+    /// given the work of a set. Other sources derive one from the name, and use it again.
+    pub fn has_unique_uid(&self) -> bool {
+        self.spec.released.is_some() || self.author == Author::Rollback
+    }
+
     /// Returns whether a restore that nobody has announced yet has brought back a work that was deleted.
     pub fn revives(&self, deleted: &Lineage) -> bool {
         let is_edited = self.author == Author::User && self.spec.generation > deleted.generation;
@@ -297,6 +303,17 @@ mod tests {
             restored(of_set(1, 1)),
         ] {
             assert!(!offer.revives(&deleted), "{offer:?}");
+        }
+    }
+
+    #[test]
+    fn only_the_work_of_a_set_is_known_to_have_a_unique_uid() {
+        assert!(of_set(1, 1).has_unique_uid());
+        // The sets of OCM's hub name no release, and neither does a rollback.
+        for author in [Author::User, Author::Set, Author::Rollback] {
+            let spec = by_user(1, 1).spec;
+            let offer = Offer { spec, author };
+            assert_eq!(offer.has_unique_uid(), author == Author::Rollback);
         }
     }
 

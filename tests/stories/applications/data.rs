@@ -307,17 +307,17 @@ async fn a_restore_keeps_the_claim_that_the_backup_lacks(servers: Arc<Servers>) 
 }
 
 async fn a_restored_etcd_brings_back_no_deleted_set(servers: Arc<Servers>) -> Result<()> {
-    restore_a_deleted_set(&servers, false).await
+    restore_a_deleted_set(&servers, Driver::Kube, false).await
 }
 
 async fn a_stopped_agent_remembers_a_deleted_set(servers: Arc<Servers>) -> Result<()> {
-    restore_a_deleted_set(&servers, true).await
+    restore_a_deleted_set(&servers, Driver::Mqtt, true).await
 }
 
-async fn restore_a_deleted_set(servers: &Servers, stops_agent: bool) -> Result<()> {
+async fn restore_a_deleted_set(servers: &Servers, driver: Driver, stops_agent: bool) -> Result<()> {
     let setup = Setup {
         hub: HubKind::Kubernetes,
-        ..Setup::default()
+        ..driver.into()
     };
     let mut site = Site::start(servers, setup).await?;
     site.bed.back_up_etcd().await?;

@@ -133,11 +133,12 @@ async fn note_removed(
     let works = application.members.iter().map(|it| &it.work);
     let new: Vec<_> = works
         .filter(|work| (records.iter()).any(|it| it.spec.manifest_work_name == *work.name))
-        .map(|it| it.offer(&env.cluster).spec)
+        .map(|it| it.offer(&env.cluster))
+        .filter(|it| env.liveness() == HubLiveness::Always || it.has_unique_uid())
+        .map(|it| it.spec)
         .filter(|it| !env.records.is_removed(it))
         .collect();
-    // Only the hub's API never uses the UID of a work again.
-    if new.is_empty() || env.liveness() != HubLiveness::Always {
+    if new.is_empty() {
         return Ok(());
     }
     match removed_works::add(&env.writer, &new).await {
