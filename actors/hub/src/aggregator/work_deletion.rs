@@ -1,7 +1,8 @@
 //! Deletes a work, but not while OCM's agent would [take its data along](muster_work::switch_back).
 //!
-//! Until that agent rewrites the record of muster's agent, it deletes no data. It writes the work's status
-//! first, so a deletion that is conditional on the version of the work cannot miss a switch back.
+//! Until that agent rewrites the record of muster's agent, it deletes no data. It sends the work's status
+//! first, so the deletion is conditional on the version of the work. That misses a status that is still on
+//! a bus, or whose write has failed: the agent rewrites the record in both cases.
 
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use kube::{Api, Client, ResourceExt};
