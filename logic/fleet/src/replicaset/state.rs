@@ -92,7 +92,7 @@ pub(crate) struct Placement {
     pub(super) is_stopped: bool,
     /// The gate that holds the rollout back.
     pub(super) wait: Option<Wait>,
-    /// The last wait for an approval that an earlier cluster has interrupted, as by a repair.
+    /// The last wait that an earlier cluster has interrupted, as by a repair.
     pub(super) interrupted: Option<Wait>,
     /// By the group of a soak, when the hub last began to see a healthy cluster there.
     pub(super) watched_since: BTreeMap<String, Timestamp>,

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::hub::Hub;
 use crate::controller::{Failed, Input, Lane, Response};
+use crate::release::State;
 use crate::replicaset::tests::basics::key;
 use crate::replicaset::{ClusterState, HELD_SINCE_ANNOTATION, Holds, SetState};
 use crate::rollout::Truth;
@@ -119,4 +120,25 @@ fn a_repair_keeps_the_time_since_which_an_approval_is_awaited() {
     hub.edit(&key("a"), |it| it.spec_hash = [9; 32]);
     assert_eq!([hub.succeed(), hub.write()], ["a", ""]);
     assert_eq!(hub.set().wait().unwrap().since, began);
+}
+
+#[test]
+fn a_repair_keeps_the_start_of_any_other_wait_and_renews_its_deadline() {
+    for gate in [
+        json!({"type": "Soak", "after": "canary", "duration": "1h", "deadline": "90m"}),
+        json!({"type": "Condition", "after": "canary", "expression": "summary.total > 9",
+            "deadline": "90m"}),
+    ] {
+        let gates = json!({"gates": [gate]});
+        let groups = [("canary", "0", &["a"][..]), ("prod", "1", &["b"][..])];
+        let mut hub = Hub::new(json!({"type": "ProgressivePerGroup"}), &gates, &groups);
+        hub.finish();
+        let began = hub.set().wait().unwrap().since;
+        hub.wait(3000);
+        hub.edit(&key("a"), |it| it.spec_hash = [9; 32]);
+        assert_eq!([hub.succeed(), hub.write()], ["a", ""]);
+        assert_eq!(hub.set().wait().unwrap().since, began, "{gates}");
+        hub.wait(3000);
+        assert_eq!(hub.state(), State::Rolling, "{gates}");
+    }
 }

@@ -11,7 +11,9 @@ use crate::rollout::{Closed, deadline_end};
 pub(crate) struct Wait {
     pub(crate) gate: Closed,
     pub(crate) stage: usize,
+    /// When the rollout has first come to the gate.
     pub(crate) since: Timestamp,
+    pub(crate) deadline_start: Timestamp,
     pub(crate) checked: Timestamp,
     /// When the gate must be checked again. Only a condition is not checked after every change.
     pub(crate) recheck: Option<Timestamp>,
@@ -19,7 +21,11 @@ pub(crate) struct Wait {
 
 impl Wait {
     fn deadline(&self, resumed: Option<Timestamp>) -> Option<Timestamp> {
-        Some(deadline_end(self.since, self.gate.deadline?, resumed))
+        Some(deadline_end(
+            self.deadline_start,
+            self.gate.deadline?,
+            resumed,
+        ))
     }
 
     pub(crate) fn is_overdue(&self, now: Timestamp, resumed: Option<Timestamp>) -> bool {

@@ -112,7 +112,6 @@ impl ReplicaSet {
         if skipped.into_iter().all(|it| self.passes_gates(name, it))
             && let Some(placement) = self.placements.get_mut(name)
             && let Some(wait) = placement.wait.take()
-            && wait.gate.type_ == GateType::Manual
         {
             placement.interrupted = Some(wait);
         }
@@ -154,10 +153,16 @@ impl ReplicaSet {
             let group = Closed::gate_group(group).to_owned();
             placement.watched_since.insert(group, since);
         }
-        let known = (placement.wait.as_ref().or(placement.interrupted.as_ref()))
-            .map(|it| (it.gate.type_.clone(), it.gate.group.clone(), it.since));
-        let known =
-            known.or_else(|| resumed.map(|it| (it.type_.clone(), it.group.clone(), it.since.0)));
+        let was_interrupted = placement.wait.is_none();
+        let known = (placement.wait.as_ref().or(placement.interrupted.as_ref())).map(|it| {
+            // A soak starts again after an interruption, and must still fit into its deadline.
+            let restarts = was_interrupted && it.gate.type_ != GateType::Manual;
+            let times = (it.since, if restarts { now } else { it.deadline_start });
+            (it.gate.type_.clone(), it.gate.group.clone(), times)
+        });
+        let known = known.or_else(|| {
+            resumed.map(|it| (it.type_.clone(), it.group.clone(), (it.since.0, it.since.0)))
+        });
         let Some(gate) = self.check_gates(name, stage) else {
             if let Some(placement) = self.placements.get_mut(name) {
                 placement.wait.take_if(|it| it.stage <= stage);
@@ -166,10 +171,12 @@ impl ReplicaSet {
             return true;
         };
         let same = known.filter(|(type_, group, _)| *type_ == gate.type_ && *group == gate.group);
+        let (since, deadline_start) = same.map_or((now, now), |(.., times)| times);
         if let Some(placement) = self.placements.get_mut(name) {
             placement.wait = Some(Wait {
                 stage,
-                since: same.map_or(now, |(.., since)| since),
+                since,
+                deadline_start,
                 checked: now,
                 recheck: gate.opens_at,
                 gate,
