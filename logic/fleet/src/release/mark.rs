@@ -51,8 +51,13 @@ impl Mark {
         }
     }
 
+    /// Returns the newest release that its cluster has got.
+    pub(crate) fn highest(&self) -> u32 {
+        self.newest.max(self.release)
+    }
+
     fn bit(&self, number: u32) -> Option<u32> {
-        let age = self.newest.max(self.release).checked_sub(number)?;
+        let age = self.highest().checked_sub(number)?;
         Some(1_u32.checked_shl(age).unwrap_or(0))
     }
 
@@ -63,7 +68,7 @@ impl Mark {
 
     /// Returns the mark of a work that has a release.
     pub(super) fn with(self, release: u32) -> Self {
-        let known = self.newest.max(self.release);
+        let known = self.highest();
         let missed = match self.bit(release) {
             Some(bit) => self.missed & !bit,
             // The releases in between are missed, but not the two at the ends.

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::hub::{Groups, Hub, NEW, NEWER, OLD};
 use crate::controller::Input;
-use crate::release::State;
+use crate::release::{OUTDATED_ANNOTATION, State};
 use crate::replicaset::tests::basics::{in_groups, key, selects};
 use crate::replicaset::{Choices, Holds, PlacementFacts};
 
@@ -286,6 +286,23 @@ fn a_first_wave_that_has_failed_while_unselected_lets_no_other_cluster_start() {
     hub.place(in_groups(GROUPS));
     assert_eq!(hub.write(), "");
     assert_failed(&mut hub, "1 cluster failed, and maxFailures allows 0");
+}
+
+#[test]
+fn a_retry_of_an_outdated_set_counts_no_failure_from_before_it() {
+    let options = json!({"growingWaves": true});
+    let mut hub = Hub::new(json!({"type": "All"}), &options, GROUPS);
+    assert_eq!(hub.write(), "a");
+    fail_unselected(&mut hub, "a", select_nothing);
+    hub.place(in_groups(GROUPS));
+    assert_eq!((hub.write(), hub.state()), (String::new(), State::Failed));
+    let generation = hub.api.metadata.generation.map(|it| it.to_string());
+    hub.annotate(OUTDATED_ANNOTATION, generation);
+    hub.wait(1);
+    hub.retry();
+    hub.finish();
+    assert_eq!(hub.releases().current.time, None);
+    assert_eq!((images(&hub), hub.state()), ([NEW; 3], State::Complete));
 }
 
 #[test]

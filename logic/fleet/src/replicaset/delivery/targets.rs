@@ -246,11 +246,18 @@ impl ReplicaSet {
 
     /// Returns whether a cluster has gone back from the current release, and stays there.
     pub(crate) fn has_returned(&self, work: &WorkFacts) -> bool {
-        let Some(current) = self.policy.releases.as_ref().map(|it| &it.current) else {
+        let Some(releases) = self.policy.releases.as_deref() else {
             return false;
         };
+        let current = &releases.current;
+        // A release of an outdated set has no time, so only its number shows what came before it.
+        let is_earlier = current.time.is_none()
+            && !releases.is_inherited
+            && work.mark.highest() < current.number;
         let counts = |it: &Failure| {
-            it.is_of(current.revision) && Some(it.time) > self.policy.retried.max(current.time)
+            !is_earlier
+                && it.is_of(current.revision)
+                && Some(it.time) > self.policy.retried.max(current.time)
         };
         let is_withdrawn =
             current.state == State::Failed && work.mark.replaces == Some(current.number);
