@@ -64,7 +64,15 @@ pub(super) fn adopt(
     let mut current = own.unwrap_or_else(|| Release::new(0, revision, revision));
     let is_next = seen.has_ended && !is_complete && failure.is_none();
     let after = log.last().map_or(0, |it| it.number) + 1;
-    current.number = (current.number.max(after)).max(seen.number.saturating_add(is_next.into()));
+    // A release that the record and its revision agree on keeps its number.
+    let recorded = record.filter(|it| it.log.is_some());
+    let recorded = recorded.and_then(|it| it.get(current.number));
+    let keeps_number = recorded.is_some_and(|it| it.revision == revision)
+        && (after..seen.number).contains(&current.number);
+    if !keeps_number {
+        let lowest = after.max(seen.number.saturating_add(is_next.into()));
+        current.number = current.number.max(lowest);
+    }
     (current.since, current.failure) = (1, None);
     current.state = if is_complete {
         State::Complete
@@ -85,6 +93,7 @@ pub(super) fn adopt(
         barred: undone.iter().map(|it| it.manifests).collect(),
         current,
         log: Some(log),
+        floor: if keeps_number { seen.number } else { 0 },
         is_safe: request.is_safe && (is_wanted || spec.is_none()),
         is_inherited: true,
         // A record of the former form shows that the works are those of an earlier hub.
@@ -116,6 +125,7 @@ fn first(spec: &Spec<'_>, request: &Request<'_>, seen: u32) -> Change {
             ..Release::new(seen.saturating_add(1), spec.revision, spec.manifests)
         },
         log: Some(Vec::new()),
+        floor: 0,
         is_safe: request.is_safe,
         is_inherited: false,
         is_rebuilt: false,

@@ -157,6 +157,10 @@ pub struct Releases {
     /// The earlier ones, oldest first. A record without this field has the [`Former`] form.
     #[serde(default)]
     pub(super) log: Option<Vec<Release>>,
+    /// The highest number that a work has shown, if that is above the current one. The next release
+    /// follows it, so that no number is used twice.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) floor: u32,
     /// Whether the current one has the safe defaults.
     #[serde(default, rename = "safe", skip_serializing_if = "Not::not")]
     pub is_safe: bool,
@@ -202,10 +206,16 @@ impl Releases {
 
     /// Returns whether the works know more than the record.
     pub fn lacks(&self, seen: Seen, is_marked_as_failed: bool) -> bool {
+        let is_last = self.floor <= self.current.number;
         seen > Seen {
-            number: self.current.number,
-            has_ended: self.current.state != State::Rolling || is_marked_as_failed,
+            number: self.current.number.max(self.floor),
+            has_ended: !is_last || self.current.state != State::Rolling || is_marked_as_failed,
         }
+    }
+
+    /// Returns the number that the next release gets.
+    pub fn next_number(&self) -> u32 {
+        self.current.number.max(self.floor).saturating_add(1)
     }
 
     /// Returns whether a hub with other rules has started the current release. That one has sent no

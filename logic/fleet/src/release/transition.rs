@@ -271,7 +271,7 @@ impl<C: Clusters> Next<'_, C> {
     /// Returns the record with a new current release.
     fn release(&self, spec: &Spec<'_>) -> Releases {
         let (mut next, request) = (self.record.clone(), self.request);
-        let number = next.current.number.saturating_add(1);
+        let number = next.next_number();
         let mut release = Release {
             time: request.time,
             essentials: spec.recorded(),
@@ -293,7 +293,7 @@ impl<C: Clusters> Next<'_, C> {
         previous.failure = previous.failure.map(Failure::without_waves);
         next.log.get_or_insert_default().push(previous);
         (next.is_safe, next.is_inherited, next.restored) = (request.is_safe, false, None);
-        next.is_rebuilt = false;
+        (next.is_rebuilt, next.floor) = (false, 0);
         if let Some(configs) = spec.configs {
             next.configs = Some(configs.continuing(next.configs.as_ref()));
         }

@@ -44,7 +44,9 @@ impl OwnRelease {
         let id = RevisionId::of(&revision);
         let is_same =
             written_hash(set).ok() == self.written && self.revision.is_none_or(|it| it == id);
-        let stored = Releases::read(set.metadata.annotations.as_ref()).map(|it| it.current);
+        let record = Releases::read(set.metadata.annotations.as_ref());
+        let next = record.as_ref().map_or(1, Releases::next_number);
+        let stored = record.map(|it| it.current);
         if is_same && (has_failed || !was_marked) {
             if stored.is_some_and(|it| it.revision == id && Some(it.number) > self.earlier) {
                 self.revision = Some(id);
@@ -55,7 +57,7 @@ impl OwnRelease {
             || "another release".to_owned(),
             |it| {
                 let is_stored = it.revision == id && (it.state == State::Failed) == has_failed;
-                format!("release {}", it.number.saturating_add((!is_stored).into()))
+                format!("release {}", if is_stored { it.number } else { next })
             },
         );
         let manifests = manifests_hash(set).ok().map(|it| RevisionId::of(&it));

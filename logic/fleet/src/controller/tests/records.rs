@@ -4,6 +4,8 @@ use serde_json::{Value, json};
 
 use super::hub::{Groups, Hub, NEW, NEWER, OLD};
 use crate::release::{RELEASE_ANNOTATION, State};
+use crate::replicaset::Choices;
+use crate::replicaset::tests::basics::key;
 
 const GROUPS: &Groups<'_> = &[("canary", "0", &["a"]), ("prod", "1", &["b", "c"])];
 
@@ -65,4 +67,21 @@ fn an_upgrade_moves_no_cluster_whose_failure_was_tolerated() {
         assert_eq!((hub.write(), hub.state()), (String::new(), State::Rolling));
         assert!(hub.releases().is_inherited);
     }
+}
+
+#[test]
+fn a_higher_number_on_a_work_raises_only_that_of_the_next_release() {
+    let mut hub = Hub::with_old(Choices::SAFE, json!({"type": "All"}), &json!({}), GROUPS);
+    hub.edit(&key("c"), |it| it.mark.release = 7);
+    for _ in 0..2 {
+        hub.write();
+        let shown = hub.set().status().releases[0];
+        assert_eq!((shown.release, shown.clusters), (1, 3));
+        assert_eq!(hub.api.listed()[0].number, 1);
+        hub.restart();
+    }
+    hub.roll_out(NEW);
+    hub.finish();
+    let numbers: Vec<_> = hub.releases().all().map(|it| it.number).collect();
+    assert_eq!((numbers, images(&hub)), (vec![8, 1], [NEW; 3]));
 }
