@@ -94,7 +94,8 @@ pub struct ManifestWorkReplicaSetStatus {
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     pub blockers: Option<Vec<Blocker>>,
 
-    /// The releases that the works of the selected clusters have, newest first. Not in upstream.
+    /// The releases in the set's works, newest first. That includes the clusters that are not selected
+    /// and still have a work. Not in upstream.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -120,6 +121,9 @@ pub struct ReleaseCount {
     pub clusters: u32,
     /// Those that were healthy with it at their last report.
     pub healthy: u32,
+    /// Those that no placement selects, if there are any. The summary leaves them out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unselected: Option<u32>,
 }
 
 string_enum! {

@@ -14,7 +14,7 @@ use super::parts::Parts;
 use super::policy::Policy;
 use super::state::{Course, Replan, ReplicaSet, Work};
 use super::status::counts::{Counts, PackedCounts};
-use super::status::running::Running;
+use super::status::running::{Running, Share};
 use super::status::sums::FeedbackSums;
 use super::status::unknown::Unknown;
 use super::work_key::WorkKey;
@@ -232,7 +232,7 @@ impl ReplicaSet {
                 facts,
                 contribution: PackedCounts::default(),
                 reported: false,
-                is_healthy: None,
+                share: None,
             }),
         );
         self.notice_unplaced(&cluster);
@@ -252,7 +252,7 @@ impl ReplicaSet {
             facts: known,
             contribution,
             reported,
-            is_healthy,
+            share,
         } = &mut **work;
         if *known == facts {
             return None;
@@ -289,8 +289,11 @@ impl ReplicaSet {
                 record_progress(rollout, &key.cluster, Some(&facts), &self.policy, self.now);
             }
         }
-        let health = is_healthy.map(|_| counts.is_healthy(&facts));
-        self.running.update(facts.pin(), is_healthy, health);
+        let renewed = share.map(|it| Share {
+            is_healthy: counts.is_healthy(&facts),
+            ..it
+        });
+        self.running.update(facts.pin(), share, renewed);
         if *reported {
             self.sums.replace(&known.report, &facts.report);
             if facts.report.truncated {
@@ -337,7 +340,7 @@ impl ReplicaSet {
         let Some(mut work) = self.works.remove(key) else {
             return false;
         };
-        (self.running).update(work.facts.pin(), &mut work.is_healthy, None);
+        (self.running).update(work.facts.pin(), &mut work.share, None);
         self.orphans.remove(key);
         if work.reported {
             self.sums.remove(&work.facts.report);
@@ -433,10 +436,12 @@ impl ReplicaSet {
                 work.contribution = PackedCounts::pack(counts);
                 // Nobody knows whether such a work has arrived.
                 let is_unconfirmed = !work.facts.is_seen && self.offline.contains_key(cluster);
-                let health = (included && !has_release && !is_unconfirmed)
-                    .then(|| counts.is_healthy(&work.facts));
+                let share = (included && !has_release && !is_unconfirmed).then(|| Share {
+                    is_healthy: counts.is_healthy(&work.facts),
+                    is_selected: true,
+                });
                 has_release |= included;
-                (self.running).update(work.facts.pin(), &mut work.is_healthy, health);
+                (self.running).update(work.facts.pin(), &mut work.share, share);
                 let reports = current && !has_feedback;
                 has_feedback |= reports;
                 if reports != work.reported {
@@ -518,7 +523,7 @@ impl ReplicaSet {
             if let Some(work) = self.works.get_mut(&key) {
                 work.contribution = PackedCounts::default();
                 work.reported = false;
-                work.is_healthy = None;
+                work.share = None;
             }
             self.index(&key, &placement.unwrap_or_default());
             self.dirty.insert(key.cluster);

@@ -23,7 +23,7 @@ use super::status::counts::{Counts, PackedCounts};
 use super::status::feedback_report::Shape;
 use super::status::overlap::Overlap;
 use super::status::problems::{ProblemIndex, WorkProblem};
-use super::status::running::Running;
+use super::status::running::{Running, Share};
 use super::status::sums::FeedbackSums;
 use super::status::unknown::Unknown;
 use super::work_key::WorkKey;
@@ -66,8 +66,8 @@ pub(super) struct Work {
     pub(super) contribution: PackedCounts,
     /// Whether `facts.report` is part of the sums.
     pub(super) reported: bool,
-    /// Whether it is healthy, if it counts for its release.
-    pub(super) is_healthy: Option<bool>,
+    /// How it counts for its release, if it does.
+    pub(super) share: Option<Share>,
 }
 
 impl Work {

@@ -136,6 +136,19 @@ fn a_cluster_that_is_not_selected_counts_for_its_release_while_it_has_a_work() {
 }
 
 #[test]
+fn a_cluster_whose_removal_waits_hides_no_unconfirmed_one() {
+    let mut hub = Hub::new(json!({"type": "ProgressivePerGroup"}), &json!({}), GROUPS);
+    assert_eq!([hub.succeed(), hub.write()], ["a", "b c"]);
+    hub.report("c", "AP");
+    narrow_prod(&mut hub, "b");
+    hub.set_offline("b");
+    hub.write();
+    let message = hub.set().status().message;
+    let lead = "release 2 in 2 clusters, unconfirmed in 1; ";
+    assert!(message.starts_with(lead), "{message}");
+}
+
+#[test]
 fn a_hotfix_with_a_misnamed_placement_reaches_no_cluster_and_stops_no_rollback() {
     let mut hub = hanging();
     misnamed_placement(&mut hub);

@@ -20,21 +20,35 @@ use crate::replicaset::{ReplicaSet, WorkKey};
 const MAX_LISTED: usize = 32;
 const MAX_NAMED: usize = 4;
 
-/// The clusters with each pin, and the healthy ones among them.
+/// How a work counts for its release.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Share {
+    pub(crate) is_healthy: bool,
+    /// Whether the summary counts it too.
+    pub(crate) is_selected: bool,
+}
+
+/// The clusters with each pin, and the healthy and the unselected ones among them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Running(HashMap<Pin, (u32, u32)>);
+pub(crate) struct Running(HashMap<Pin, [u32; 3]>);
 
 impl Running {
-    /// Changes whether a work is healthy. With `None`, it does not count.
-    pub(crate) fn update(&mut self, pin: Pin, known: &mut Option<bool>, now: Option<bool>) {
+    /// Changes how a work counts. With `None`, it does not.
+    pub(crate) fn update(&mut self, pin: Pin, known: &mut Option<Share>, now: Option<Share>) {
         let before = std::mem::replace(known, now);
         if before == now {
             return;
         }
-        let (all, healthy) = self.0.entry(pin).or_default();
-        *all = *all + u32::from(now.is_some()) - u32::from(before.is_some());
-        *healthy = *healthy + u32::from(now == Some(true)) - u32::from(before == Some(true));
-        if *all == 0 {
+        let terms = |share: Option<Share>| {
+            share.map_or([0; 3], |it| {
+                [1, u32::from(it.is_healthy), u32::from(!it.is_selected)]
+            })
+        };
+        let sums = self.0.entry(pin).or_default();
+        for ((sum, added), removed) in sums.iter_mut().zip(terms(now)).zip(terms(before)) {
+            *sum = *sum + added - removed;
+        }
+        if sums[0] == 0 {
             self.0.remove(&pin);
         }
     }
@@ -42,12 +56,15 @@ impl Running {
     /// Returns the counts by release, newest first.
     pub(crate) fn by_release(&self, record: Option<&Releases>) -> Vec<ReleaseCount> {
         let mut all = BTreeMap::<_, ReleaseCount>::new();
-        for (pin, (clusters, healthy)) in &self.0 {
+        for (pin, &[clusters, healthy, unselected]) in &self.0 {
             if let Some(release) = record.and_then(|it| it.shown_for(*pin)) {
                 let count = all.entry(Reverse(release.number)).or_default();
                 count.release = release.number;
                 count.clusters += clusters;
                 count.healthy += healthy;
+                if unselected > 0 {
+                    *count.unselected.get_or_insert(0) += unselected;
+                }
             }
         }
         all.into_values().take(MAX_LISTED).collect()
@@ -70,10 +87,15 @@ fn leads(
     }
 }
 
-/// Counts the clusters that have a work, and of which nobody knows which release they run.
+/// Counts the clusters that have a release, and that the summary leaves out.
+fn unselected(releases: &[ReleaseCount]) -> u32 {
+    releases.iter().filter_map(|it| it.unselected).sum()
+}
+
+/// Counts the selected clusters that have a work, and of which nobody knows which release they run.
 fn unconfirmed(releases: &[ReleaseCount], summary: &ManifestWorkReplicaSetSummary) -> u32 {
     let known: i64 = releases.iter().map(|it| i64::from(it.clusters)).sum();
-    u32::try_from(summary.total - known).unwrap_or(0)
+    u32::try_from(summary.total + i64::from(unselected(releases)) - known).unwrap_or(0)
 }
 
 /// Returns a phrase such as `release 3 in 8 clusters, release 2 in 16`.
@@ -142,9 +164,11 @@ impl ReplicaSet {
                 continue;
             };
             let is_first = std::mem::take(&mut is_wanted);
-            let health = (is_first && (work.facts.is_seen || !is_offline))
-                .then(|| Counts::default().is_healthy(&work.facts));
-            (self.running).update(work.facts.pin(), &mut work.is_healthy, health);
+            let share = (is_first && (work.facts.is_seen || !is_offline)).then(|| Share {
+                is_healthy: Counts::default().is_healthy(&work.facts),
+                is_selected: false,
+            });
+            (self.running).update(work.facts.pin(), &mut work.share, share);
         }
     }
 
@@ -160,10 +184,9 @@ impl ReplicaSet {
             return;
         }
         let healthy: u32 = status.releases.iter().map(|it| it.healthy).sum();
-        // The summary lacks the clusters that are not selected.
-        let known: u32 = status.releases.iter().map(|it| it.clusters).sum();
+        let all = summary.total + unselected(&status.releases);
         let health = match self.unknown.number() {
-            0 if healthy == summary.total.max(known) => "all healthy".to_owned(),
+            0 if healthy == all => "all healthy".to_owned(),
             0 => format!("{healthy} healthy"),
             _ => format!("{healthy} healthy at their last report"),
         };
@@ -199,7 +222,7 @@ mod tests {
         let count = |release| ReleaseCount {
             release,
             clusters: release,
-            healthy: 0,
+            ..ReleaseCount::default()
         };
         let summary = |total, desired_total| ManifestWorkReplicaSetSummary {
             total,
