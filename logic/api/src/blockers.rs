@@ -118,6 +118,8 @@ string_enum! {
         WriteRefused = "WriteRefused",
         /// The template cannot be rendered for the named cluster.
         NotRendered = "NotRendered",
+        /// The works of some clusters were rendered with earlier values or rules.
+        WorksOutdated = "WorksOutdated",
         /// The hub's store has no room for the works of clusters that the set has gained.
         NoRoom = "NoRoom",
         /// No ManagedClusterSetBinding admits the set to some clusters.

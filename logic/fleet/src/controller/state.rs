@@ -312,6 +312,7 @@ impl Controller {
             refused: self.works.failed.len(),
             first_refused: first.map(|(key, text)| (key.cluster.to_string(), text.clone())),
             refused_clusters,
+            outdated: BTreeSet::new(),
             revision_error: self.revisions.error.clone().or(unread),
             revisions,
             no_room: self.room.blocker.clone(),

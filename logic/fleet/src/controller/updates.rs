@@ -96,7 +96,11 @@ impl Controller {
     pub fn follow(&mut self, blockers: &[Blocker]) {
         let unrendered = BlockerReason::NotRendered.find_in(blockers);
         let refused = unrendered.or_else(|| BlockerReason::WriteRefused.find_in(blockers));
+        let outdated = BlockerReason::WorksOutdated.find_in(blockers);
         self.set.set_hub_state(HubState {
+            outdated: (outdated.into_iter().flat_map(Blocker::clusters))
+                .map(|it| it.0.to_owned())
+                .collect(),
             refused_clusters: (refused.into_iter().flat_map(Blocker::clusters))
                 .map(|it| it.0.to_owned())
                 .collect(),

@@ -367,6 +367,7 @@ impl ReplicaSet {
     /// that selects the cluster.
     pub(super) fn recount_cluster(&mut self, cluster: &ClusterName) {
         self.count_works(cluster);
+        self.count_outdated(cluster);
         self.measure(cluster);
         self.observe_transit(cluster);
     }
@@ -504,6 +505,7 @@ impl ReplicaSet {
         }
         self.recombine();
         self.running = Running::default();
+        self.outdated.clear();
         self.sums = FeedbackSums::default();
         self.truncated.clear();
         self.orphans.clear();

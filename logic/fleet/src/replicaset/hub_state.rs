@@ -18,6 +18,8 @@ pub struct HubState {
     pub first_refused: Option<(String, String)>,
     /// The clusters of the refused works, as many as a blocker can name.
     pub refused_clusters: BTreeSet<String>,
+    /// For a client, the clusters whose works the hub has named as outdated.
+    pub outdated: BTreeSet<String>,
     /// Why revisions cannot be stored.
     pub revision_error: Option<String>,
     /// Other errors in maintaining the revision history.

@@ -476,8 +476,12 @@ impl Inputs {
     pub(super) fn is_current(&self, template: &Template, cluster: &str, work: &WorkFacts) -> bool {
         work.spec_hash == template.spec_hash
             && !work.labels.contains_key(UNDO_TAKEOVER_LABEL)
-            && (self.are_unknown
-                || work.inputs == *self.by_cluster.get(cluster).unwrap_or(&self.default))
+            && self.fits(cluster, work)
+    }
+
+    /// Returns whether a work of the template was rendered with those of its cluster.
+    pub(super) fn fits(&self, cluster: &str, work: &WorkFacts) -> bool {
+        self.are_unknown || work.inputs == *self.by_cluster.get(cluster).unwrap_or(&self.default)
     }
 }
 

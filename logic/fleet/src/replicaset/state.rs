@@ -134,6 +134,8 @@ pub struct ReplicaSet {
     pub(super) dependencies: Dependencies,
     /// The clusters for which the template cannot be rendered, and why.
     pub(super) unrendered: BTreeMap<ClusterName, String>,
+    /// The selected clusters whose works were rendered with earlier inputs.
+    pub(super) outdated: BTreeSet<ClusterName>,
     pub(super) running: Running,
     pub(super) sums: FeedbackSums,
     /// The works in `sums` whose status is truncated.
@@ -250,6 +252,7 @@ impl ReplicaSet {
             unchecked_consents: BTreeSet::new(),
             dependencies: Dependencies::default(),
             unrendered: BTreeMap::new(),
+            outdated: BTreeSet::new(),
             running: Running::default(),
             sums: FeedbackSums::default(),
             truncated: BTreeSet::new(),

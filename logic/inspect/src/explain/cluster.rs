@@ -177,7 +177,8 @@ impl PlacementContext<'_> {
             return unblocked(refusal);
         }
         let waiting = |reason, message: String| NodeState::new(State::Waiting, reason, message);
-        let current = work.is_some_and(|work| Some(work.spec_hash) == self.template);
+        let has_values = !self.set.is_outdated(cluster);
+        let current = has_values && work.is_some_and(|work| Some(work.spec_hash) == self.template);
         let barred = BlockerReason::NotBound
             .find_in(self.blockers)
             .filter(|_| !self.deleting);
@@ -215,7 +216,7 @@ impl PlacementContext<'_> {
             return unwritten(reasons::NOT_SELECTED, message);
         }
         // After a rollback, an earlier template is what the cluster should have.
-        if current || self.has_gone_back && work.is_some() {
+        if current || self.has_gone_back && work.is_some() && has_values {
             return None;
         }
         let work_state = match work {

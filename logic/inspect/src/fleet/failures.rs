@@ -14,6 +14,8 @@ pub struct Failures {
     /// The paused ones. A work that was edited by hand keeps the number of its release, so only the
     /// view knows that a pause keeps it out of date.
     paused: BTreeSet<String>,
+    /// The ones that are behind. A work with earlier values has the newest release too.
+    behind: BTreeSet<String>,
 }
 
 impl Failures {
@@ -31,11 +33,14 @@ impl Failures {
         let clusters = tree.children.iter().flat_map(|it| &it.children);
         let (failed, others): (Vec<&Node>, Vec<&Node>) =
             clusters.partition(|it| it.cluster_state == Some(ClusterState::Failed));
-        let paused =
-            (others.into_iter()).filter(|it| it.cluster_state == Some(ClusterState::Paused));
+        let names = |state: ClusterState| -> BTreeSet<String> {
+            let own = others.iter().filter(|it| it.cluster_state == Some(state));
+            own.map(|it| it.name.clone()).collect()
+        };
         Self {
             failed: failed.into_iter().map(with_cause).collect(),
-            paused: paused.map(|it| it.name.clone()).collect(),
+            paused: names(ClusterState::Paused),
+            behind: names(ClusterState::Behind),
         }
     }
 
@@ -53,7 +58,27 @@ impl SetLine {
 }
 
 impl Fleet {
-    /// Adds the failures and pauses that no work has shown to the rows, and the failures to `failed`.
+    /// Tells the row of a cluster if only the view of a set knows it to be paused or behind.
+    pub(super) fn add_lag(&self, id: &Id, row: &mut ClusterRow) {
+        let Some((failures, set)) = self.failures.get(id).zip(self.sets.get(id)) else {
+            return;
+        };
+        if failures.paused.contains(&row.name)
+            && set.pause.affects(&row.name, true)
+            && row.state < ClusterState::Paused
+        {
+            let since = set.holds.of_cluster(&row.name, None);
+            row.take(ClusterState::Paused, since, || {
+                format!("set {}/{} is paused or frozen", id.0, id.1)
+            });
+        } else if failures.behind.contains(&row.name) {
+            row.take(ClusterState::Behind, None, || {
+                format!("its work of set {}/{} is out of date", id.0, id.1)
+            });
+        }
+    }
+
+    /// Adds what no work has shown to the rows, and the failures to `failed`.
     pub(super) fn add_failures<'a>(
         &'a self,
         is_shown: impl Fn(&Id) -> bool,
@@ -61,16 +86,9 @@ impl Fleet {
         rows: &mut BTreeMap<&str, ClusterRow>,
     ) {
         for (id, failures) in self.failures.iter().filter(|it| is_shown(it.0)) {
-            for cluster in &failures.paused {
-                if let Some(set) = self.sets.get(id)
-                    && set.pause.affects(cluster, true)
-                    && let Some(row) = rows.get_mut(cluster.as_str())
-                    && row.state < ClusterState::Paused
-                {
-                    let since = set.holds.of_cluster(cluster, None);
-                    row.take(ClusterState::Paused, since, || {
-                        format!("set {}/{} is paused or frozen", id.0, id.1)
-                    });
+            for cluster in failures.paused.iter().chain(&failures.behind) {
+                if let Some(row) = rows.get_mut(cluster.as_str()) {
+                    self.add_lag(id, row);
                 }
             }
             for (cluster, cause) in &failures.failed {
@@ -92,18 +110,19 @@ mod tests {
     use crate::fleet::ClusterLine;
 
     #[test]
-    fn a_cluster_that_only_the_view_knows_to_be_paused_is_paused() {
+    fn a_cluster_that_only_the_view_knows_to_be_paused_or_behind_is_not_ok() {
         let set = json!({"metadata": {"annotations": {"muster.dev/paused": "true"}}, "spec": {}});
         let (id, mut fleet) = (Id::default(), Fleet::default());
         let set = SetLine::read(&serde_json::from_value(set).unwrap());
         fleet.sets.insert(id.clone(), set);
-        for name in ["c1", "c2"] {
+        for name in ["c1", "c2", "c3"] {
             fleet
                 .clusters
                 .insert(name.to_owned(), ClusterLine::default());
         }
         let failures = Failures {
             paused: BTreeSet::from(["c2".to_owned()]),
+            behind: BTreeSet::from(["c3".to_owned()]),
             ..Failures::default()
         };
         fleet.failures.insert(id, failures);
@@ -111,7 +130,11 @@ mod tests {
         let states: Vec<_> = rows.iter().map(|it| (&*it.name, it.state)).collect();
         assert_eq!(
             states,
-            [("c2", ClusterState::Paused), ("c1", ClusterState::Ok)]
+            [
+                ("c2", ClusterState::Paused),
+                ("c3", ClusterState::Behind),
+                ("c1", ClusterState::Ok)
+            ]
         );
     }
 }

@@ -148,7 +148,7 @@ pub struct SetLine {
     has_unserved: bool,
     /// A bus misses an agent before its heartbeats do, or although they go on.
     offline: BTreeMap<String, Option<Timestamp>>,
-    /// Whether the hub cannot write some of its works.
+    /// Whether the hub cannot write some of its works, or has yet to give them new values.
     has_unwritten: bool,
 }
 
@@ -188,7 +188,11 @@ impl SetLine {
         let status = set.status.clone().unwrap_or_default();
         let blockers = status.blockers.as_deref().unwrap_or_default();
         let offline = BlockerReason::AgentOffline.find_in(blockers);
-        let unwritten = [BlockerReason::NotRendered, BlockerReason::WriteRefused];
+        let unwritten = [
+            BlockerReason::NotRendered,
+            BlockerReason::WriteRefused,
+            BlockerReason::WorksOutdated,
+        ];
         Self {
             offline: (offline.into_iter().flat_map(Blocker::clusters))
                 .map(|(name, since)| (name.to_owned(), since.map(|it| it.0)))

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use jiff::SignedDuration;
+use muster_api::blockers::BlockerReason;
 use muster_api::constants::PAUSED_ANNOTATION;
 use muster_contract::hash::Digest;
 use serde_json::json;
@@ -67,6 +68,27 @@ fn every_cluster_that_has_lost_a_value_fails_with_the_first() {
         .iter()
         .filter(|it| it.state == ClusterState::Failed);
     assert_eq!(failed.count(), 2);
+}
+
+#[test]
+fn a_cluster_that_waits_for_new_values_is_behind_for_the_hub_and_its_clients() {
+    let groups = [("", "0", &["a", "b", "c"][..])];
+    let mut hub = Hub::new(json!({"type": "All"}), &json!({}), &groups);
+    hub.finish();
+    let mut client = hub.controller.clone();
+    hub.set_region("b", 2);
+    hub.state();
+    let blockers = hub.controller.status().blockers;
+    client.follow(&blockers);
+    for controller in [&hub.controller, &client] {
+        let clusters = controller.view().unwrap().clusters;
+        let others = clusters.iter().filter(|it| it.state != ClusterState::Ok);
+        let others: Vec<_> = others.map(|it| (&*it.name, it.state)).collect();
+        assert_eq!(others, [("b", ClusterState::Behind)]);
+    }
+    hub.finish();
+    let blockers = hub.controller.status().blockers;
+    assert!(BlockerReason::WorksOutdated.find_in(&blockers).is_none());
 }
 
 #[test]

@@ -104,6 +104,7 @@ impl ReplicaSet {
             self.old_values.remove(cluster)
         };
         if has_changed {
+            self.count_outdated(cluster);
             self.observe_transit(cluster);
         }
     }

@@ -80,6 +80,10 @@ impl ReplicaSet {
         }
         fresh.unplaced.clone_from(&self.unplaced);
         fresh.transit = self.transit.clone();
+        fresh.old_values.clone_from(&self.old_values);
+        for cluster in &self.old_values {
+            fresh.count_outdated(cluster);
+        }
         fresh.status()
     }
 
@@ -278,6 +282,7 @@ impl ReplicaSet {
             self.undecided_blocker(),
             hub.revision_blocker(),
             self.extension_blocker(),
+            self.outdated_blocker(),
         ];
         all.into_iter().flatten().collect()
     }

@@ -8,6 +8,7 @@ pub(super) mod draft;
 pub(super) mod feedback_report;
 pub(super) mod holds;
 pub(super) mod milestones;
+pub(super) mod outdated;
 pub(super) mod overlap;
 pub(super) mod phrases;
 pub(super) mod problems;

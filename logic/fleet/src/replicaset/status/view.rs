@@ -243,7 +243,8 @@ impl ReplicaSet {
         let due = target.filter(|it| Some(it.0) != work.map(|it| it.pin().revision));
         let wait = self.wait_of(&name, due.is_some());
         let ahead = releases.and_then(|it| it.ahead_of(own));
-        let state = self.cluster_state(status, work.is_none() || ahead.is_some());
+        let is_behind = work.is_none() || ahead.is_some() || self.is_outdated(status.cluster);
+        let state = self.cluster_state(status, is_behind);
         let began = self.phase_since(status);
         let since = match state {
             ClusterState::Unknown => self.offline.get(&name).copied(),
