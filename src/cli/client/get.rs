@@ -1,31 +1,30 @@
 //! `muster get`: lists the works of the hub, or objects of the clusters.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use kube::api::{ApiResource, DynamicObject, ListParams, TypeMeta};
 use kube::{Api, Client, ResourceExt};
-use muster_api::set::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_apimachinery::age::age;
 use muster_contract::query::carrier::OTHER_WORKS;
 use muster_contract::secrets::mask;
-use muster_fleet::replicaset::{ClusterState, Pause, owner_label};
-use muster_inspect::fleet::{Failures, WorkLine};
+use muster_inspect::fleet::{Fleet, Id, WorkLine};
 use serde_json::json;
 
 use super::completion;
 use super::live::ObjectsArgs;
 use super::pagination::list_each;
+use super::status::add_owners;
 use muster_ctl::access::{HubArgs, missing_namespace_error};
 use muster_ctl::error::{CommandError, failed_to, finish};
 use muster_ctl::names::{cluster_name, work_name};
 use muster_ctl::output::{Output, document, print_line};
 use muster_ctl::table::{one_line, table};
 use muster_ctl::works::{self, Detail};
-use muster_ctl::{fetch, print, process};
+use muster_ctl::{print, process};
 
 const HEADER: [&str; 8] = [
     "CLUSTER",
@@ -113,21 +112,24 @@ impl WorksArgs {
             return print_line(document(&list, "the works", output)?);
         }
         let columns = HEADER.len() - usize::from(self.output.is_none());
-        let (params, cluster, mut rows) = (self.params(), self.cluster.as_deref(), Vec::new());
-        let each = |work| rows.push(Row::read(&work));
+        let (params, cluster) = (self.params(), self.cluster.as_deref());
+        let (mut fleet, mut created) = (Fleet::default(), BTreeMap::new());
+        let each = |work: RawManifestWork| {
+            let id = (work.namespace().unwrap_or_default(), work.name_any());
+            created.extend(work.creation_timestamp().map(|it| (id.clone(), it.0)));
+            fleet.works.insert(id, WorkLine::read(&work));
+        };
         let listed = works::list(&client, cluster, &params, Detail::Conditions, each).await;
-        self.check(&client, listed, rows.is_empty()).await?;
-        if rows.is_empty() {
+        self.check(&client, listed, fleet.works.is_empty()).await?;
+        if fleet.works.is_empty() {
             print::note("no works found");
             return Ok(());
         }
-        if let Err(error) = Box::pin(add_pauses(&client, &mut rows)).await {
-            print::note(format!("some works may be paused: {error}"));
+        for note in Box::pin(add_owners(&client, cluster, &mut fleet)).await? {
+            print::note(note);
         }
-        let rows: Vec<_> = rows
-            .into_iter()
-            .map(|it| it.cells()[..columns].to_vec())
-            .collect();
+        let rows = rows(&fleet, &created);
+        let rows: Vec<_> = rows.iter().map(|it| it[..columns].to_vec()).collect();
         print_line(table(&HEADER[..columns], rows))
     }
 
@@ -169,76 +171,21 @@ impl WorksArgs {
     }
 }
 
-/// Shows the works as paused that are so in `muster status`. Only the view of their set knows that.
-async fn add_pauses(client: &Client, rows: &mut [Row]) -> Result<(), CommandError> {
-    let owners = rows.iter().map(|it| it.line.owner.clone());
-    let owners: BTreeSet<String> = owners.filter(|it| !it.is_empty()).collect();
-    if owners.is_empty() {
-        return Ok(());
-    }
-    let mut paused = Vec::new();
-    let each = |set: ManifestWorkReplicaSet| {
-        let owner = owner_label(&set.namespace().unwrap_or_default(), &set.name_any());
-        let pause = Pause::with_freeze(set.metadata.annotations.as_ref());
-        if owners.contains(&owner) && pause != Pause::default() {
-            paused.push((owner, set));
-        }
-    };
-    let listed = list_each(&Api::all(client.clone()), &ListParams::default(), each).await;
-    listed.map_err(failed_to("list the sets"))?;
-    for (owner, set) in paused {
-        let (fetched, _) = Box::pin(fetch::set(client, set, Detail::Conditions)).await?;
-        let view = Failures::of(&fetched);
-        for row in rows.iter_mut().filter(|it| it.line.owner == owner) {
-            row.is_paused = view.paused().contains(&row.cluster);
-        }
-    }
-    Ok(())
-}
-
-struct Row {
-    cluster: String,
-    name: String,
-    created: Option<Timestamp>,
-    line: WorkLine,
-    is_paused: bool,
-}
-
-impl Row {
-    fn read(work: &RawManifestWork) -> Self {
-        Self {
-            cluster: work.namespace().unwrap_or_default(),
-            name: work.name_any(),
-            created: work.creation_timestamp().map(|it| it.0),
-            line: WorkLine::read(work),
-            is_paused: false,
-        }
-    }
-
-    fn cells(self) -> [String; 8] {
-        let (line, created) = (self.line, self.created);
-        let mut state = ClusterState::from(line.verdict.state);
-        if self.is_paused {
-            state = state.max(ClusterState::Paused);
-        }
-        [
-            self.cluster,
-            self.name,
+/// Returns a row for each work of the fleet. `created` has the times of their creation.
+fn rows(fleet: &Fleet, created: &BTreeMap<Id, Timestamp>) -> Vec<[String; 8]> {
+    let (mut all, now) = (Vec::new(), Timestamp::now());
+    for ((id, line), (state, message)) in fleet.works.iter().zip(fleet.work_states()) {
+        let cells = [
+            id.0.clone(),
+            id.1.clone(),
             state.to_string(),
             line.applied.to_string(),
             line.available.to_string(),
-            line.owner,
-            created
-                .map(|time| age(time, Timestamp::now()))
-                .unwrap_or_default(),
-            one_line(&line.verdict.message),
-        ]
-        .map(|cell| {
-            if cell.is_empty() {
-                "-".to_owned()
-            } else {
-                cell
-            }
-        })
+            line.owner.clone(),
+            created.get(id).map(|it| age(*it, now)).unwrap_or_default(),
+            one_line(&message),
+        ];
+        all.push(cells.map(|it| if it.is_empty() { "-".to_owned() } else { it }));
     }
+    all
 }

@@ -87,7 +87,8 @@ async fn commands_read_no_manifests_that_they_do_not_show(world: World) -> Resul
     .await?;
 
     let manifests = CLUSTERS * u64::from(MANIFEST_BYTES);
-    let (of_works, _) = measure(&["get", "works"]).await?;
+    let (with_clusters, _) = measure(&["get", "works"]).await?;
+    let of_works = with_clusters.saturating_sub(of_clusters);
     ensure!(of_works < manifests / 3, "{of_works} bytes");
     let (bytes, said) = measure(&["explain", "mwrs", "web"]).await?;
     ensure!(said.starts_with("ok: "), "{said}");

@@ -44,9 +44,8 @@ impl Failures {
         }
     }
 
-    /// Returns the clusters from which a pause keeps a change.
-    pub const fn paused(&self) -> &BTreeSet<String> {
-        &self.paused
+    pub(super) fn cause(&self, cluster: &str) -> Option<&NodeState> {
+        self.failed.get(cluster)
     }
 }
 

@@ -3,6 +3,7 @@
 mod alike;
 mod failures;
 mod selection;
+mod work_states;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -535,25 +536,14 @@ impl Fleet {
             let row = clusters
                 .entry(cluster)
                 .or_insert_with(|| ClusterRow::new(cluster, self.clusters.get(cluster)));
-            let line = self.clusters.get(cluster);
-            let is_away = line.is_some_and(|it| !it.agent.is_ok());
-            if let Some(id) = owner {
-                let last_known = work.before_unreported.filter(|_| is_away);
-                let set = &self.sets[id];
-                set.compare(id, last_known.or(Some(work.release)), row);
-                if set.releases.is_empty() {
-                    let own = health.entry(id).or_default();
-                    *own.entry(cluster.as_str()).or_insert(true) &= work.verdict.is_ok();
-                }
+            let verdict = self.add_work(owner, name, work, row);
+            if let Some(id) = owner.filter(|id| self.sets[*id].releases.is_empty()) {
+                let own = health.entry(id).or_default();
+                *own.entry(cluster.as_str()).or_insert(true) &= work.verdict.is_ok();
             }
             row.works += 1;
             row.applied += usize::from(work.applied);
             row.available += usize::from(work.available);
-            let verdict = work.verdict_by_hub_clock(line);
-            // As in the view of the set, an old report does not decide the state. The set's row has it.
-            if !is_away || owner.is_none() {
-                row.merge(&format!("{name}: "), &verdict);
-            }
             if work.verdict.state == State::Failed {
                 row.failing += 1;
                 if let Some(set) = owner {

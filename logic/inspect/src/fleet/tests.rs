@@ -399,3 +399,33 @@ fn a_large_set_is_summed_up_only_if_its_status_accounts_for_every_cluster() {
         }
     }
 }
+
+#[test]
+fn a_work_of_a_set_has_the_state_of_its_cluster() {
+    let healthy = json!(["Applied", "Available"].map(|it| condition(it, "True", HELD)));
+    let (id, mut web) = set("default", "web", "Progressing", "False");
+    let release = |number: u32, state: &str| {
+        let revision = number.to_string().repeat(16);
+        json!({"number": number, "revision": revision, "manifests": revision, "state": state})
+    };
+    let mut record = release(2, "Rolling");
+    record["log"] = json!([release(1, "Complete")]);
+    web.record = Some(serde_json::from_value(record).unwrap());
+    let mut fleet = Fleet::default();
+    fleet.sets.insert(id, web);
+    for (cluster, number, is_paused) in [("c1", 2, true), ("c2", 1, false), ("c3", 2, false)] {
+        let (key, mut line) = work(cluster, "web", Some("default.web"), &healthy);
+        line.release = number;
+        fleet.works.insert(key, line);
+        let managed = ClusterLine {
+            is_paused,
+            ..ClusterLine::default()
+        };
+        fleet.clusters.insert(cluster.to_owned(), managed);
+    }
+    let expected = [ClusterState::Paused, ClusterState::Behind, ClusterState::Ok];
+    let states: Vec<_> = fleet.work_states().into_iter().map(|it| it.0).collect();
+    assert_eq!(states, expected);
+    let rows = fleet.report(None).clusters;
+    assert!(rows.iter().map(|it| it.state).eq(expected));
+}

@@ -1,5 +1,7 @@
 //! Reads the sets, works and clusters of the fleet.
 
+use std::collections::BTreeSet;
+
 use futures::{StreamExt, TryStreamExt, stream};
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt};
@@ -12,6 +14,7 @@ use muster_contract::query::carrier::OTHER_WORKS;
 use muster_fleet::replicaset::owner_label;
 use muster_inspect::fleet::{ClusterLine, DecisionLine, Fleet, Id, SetLine, WorkLine};
 
+use super::views::Views;
 use crate::cli::client::pagination::{Notes, list_each, optional};
 use muster_ctl::error::{CommandError, failed_to};
 use muster_ctl::fetch::{CONCURRENT_READS, works_selector};
@@ -66,6 +69,39 @@ pub(super) async fn read(
         listed => listed.map_err(failed_to("list ManifestWorks"))?,
     }
     Ok((fleet, notes))
+}
+
+/// Gives a fleet that has only works what else decides their states: their sets with their views, and
+/// the clusters, or the one that has all these works.
+pub(in crate::cli::client) async fn add_owners(
+    client: &Client,
+    cluster: Option<&str>,
+    fleet: &mut Fleet,
+) -> Result<Notes, CommandError> {
+    let (mut notes, mut params) = (Notes::new(), ListParams::default());
+    let owners = fleet.works.values().map(|it| it.owner.clone());
+    let owners: BTreeSet<String> = owners.filter(|it| !it.is_empty()).collect();
+    if owners.is_empty() {
+        return Ok(notes);
+    }
+    let each = |set: ManifestWorkReplicaSet| {
+        let id = id_of(&set);
+        if owners.contains(&owner_label(&id.0, &id.1)) {
+            fleet.sets.insert(id, SetLine::read(&set));
+        }
+    };
+    let listed = list_each(&Api::all(client.clone()), &params, each).await;
+    optional(listed, "ManifestWorkReplicaSets", &mut notes)?;
+    params.field_selector = cluster.map(|it| format!("metadata.name={it}"));
+    let each = |managed: ManagedCluster| {
+        let line = ClusterLine::read(&managed);
+        fleet.clusters.insert(managed.name_any(), line);
+    };
+    let listed = list_each(&Api::all(client.clone()), &params, each).await;
+    optional(listed, "ManagedClusters", &mut notes)?;
+    let mut views = Views::default();
+    views.complete(client, fleet, &mut notes).await;
+    Ok(notes)
 }
 
 /// Reads the works that the status of their sets cannot stand for.

@@ -15,6 +15,7 @@ use muster_fleet::replicaset::ClusterState;
 use muster_inspect::explain::State;
 use muster_inspect::fleet::FleetReport;
 
+pub(super) use fleet_apis::add_owners;
 use fleet_tables::Printer;
 use muster_ctl::access::{Access, HubArgs, missing_namespace_error};
 use muster_ctl::clock::hub_time;
