@@ -3,7 +3,7 @@
 
 use super::cache::State;
 use super::change::{Write, WriteError};
-use super::stored::{OVERHEAD_BYTES, Stored};
+use super::stored::{OVERHEAD_BYTES, Stored, version_len};
 
 /// The fractions of the budget that new objects, statuses and the new objects of a change leave free.
 const LEFT_BY_NEW: usize = 16;
@@ -60,10 +60,14 @@ impl State {
 
     /// Returns what an object counts against the budget.
     pub(super) fn weight(&self, object: &Stored) -> usize {
+        self.weight_with(object, 0)
+    }
+
+    fn weight_with(&self, object: &Stored, more_json: usize) -> usize {
         if !object.is_outlined() {
-            return object.size();
+            return object.size() + more_json;
         }
-        object.size() - object.json_len() + self.outlined_weight(object.json_len())
+        object.size() - object.json_len() + self.outlined_weight(object.json_len() + more_json)
     }
 
     fn free_below(&self, usable: usize) -> usize {
@@ -108,8 +112,10 @@ impl State {
         let left_base = old.and_then(|it| it.base()).filter(|base| {
             new.base_name() != Some(&base.key.name) && self.spec_users.of(&base.key.name) == 1
         });
-        let [own, before] =
-            [Some(new), old.map(|it| &**it)].map(|it| it.map_or(0, |it| self.weight(it)));
+        // A draft has no version yet. With the old one, a further digit refuses no update.
+        let version = version_len(old.map_or(self.revision, |it| it.revision));
+        let own = self.weight_with(new, version);
+        let before = old.map_or(0, |it| self.weight(it));
         let added = own + new_base.map_or(0, Stored::size);
         let freed = before + left_base.map_or(0, |base| base.size());
         if added.saturating_sub(freed) > self.free_below(usable) {

@@ -22,6 +22,7 @@ pub(super) const OVERHEAD_BYTES: usize = 512;
 /// The length of a UUID as text.
 const UID_BYTES: usize = 36;
 const METADATA_KEY: &str = r#""metadata":"#;
+const VERSION_KEY: &str = r#""resourceVersion":"#;
 pub(super) const SPEC_KEY: &str = r#","spec":"#;
 
 /// Namespace (empty for cluster-wide objects) and name.
@@ -238,7 +239,7 @@ impl Stored {
         let json = &self.content().bytes;
         let (before, after) = json.split_at(end as usize - 1);
         let separator = if before.ends_with(b"{") { "" } else { "," };
-        let field = format!(r#"{separator}"resourceVersion":"{revision}""#);
+        let field = format!(r#"{separator}{VERSION_KEY}"{revision}""#);
         let json = [before, field.as_bytes(), after].concat().into();
         let added = u32::try_from(field.len()).unwrap_or_default();
         Self {
@@ -558,6 +559,12 @@ impl Stored {
         self.superseded
             .get_or_init(|| budget.charge(self.resident_size()));
     }
+}
+
+/// Returns the bytes that [`Stored::at_revision`] adds.
+pub(super) fn version_len(revision: u64) -> usize {
+    let digits = revision.checked_ilog10().unwrap_or_default() as usize + 1;
+    VERSION_KEY.len() + digits + r#","""#.len()
 }
 
 /// Returns the start of an object's JSON, up to [`Stored::rest`].

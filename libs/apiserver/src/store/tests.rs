@@ -61,6 +61,24 @@ async fn a_full_store_rejects_creates_until_objects_are_deleted() {
     write(&store, "a", "new").await.unwrap();
 }
 
+#[tokio::test]
+async fn a_full_store_takes_an_update_of_the_same_size_and_no_byte_more() {
+    let store = Store::in_memory(LIMITS);
+    let labelled = |text: &str| json!({"text": text});
+    write_labelled(&store, "a/x", labelled("a")).await;
+    let held = store.memory().0;
+    store.cache.lock().limits.object_bytes = held;
+    // The version gains a digit meanwhile.
+    for _ in 0..10 {
+        write_labelled(&store, "a/x", labelled("b")).await;
+    }
+    let metadata = json!({"namespace": "a", "name": "x", "labels": labelled("bb")});
+    let larger = Stored::new(json!({"metadata": metadata}), &[]);
+    let expect = Expect::Revision(store.revision());
+    let outcome = store.put(&"a".into(), expect, larger).await;
+    assert!(matches!(outcome, Err(WriteError::Full(_))), "{outcome:?}");
+}
+
 /// Creates or replaces the object `namespace/name` of the resource `a`.
 async fn write_labelled(store: &Store, path: &str, labels: serde_json::Value) -> Arc<Stored> {
     let (namespace, name) = path.split_once('/').unwrap();
