@@ -9,7 +9,8 @@ use super::cache::State;
 use super::change::{Write, WriteError};
 use super::stored::Stored;
 
-/// The outcome of a write. Dropping it does not cancel the write.
+/// The outcome of a write. Dropping it does not cancel the write. [`WriteError::Busy`] means that
+/// another server was in its way, and that the cache has caught up with that.
 pub(super) type Commit = BoxFuture<'static, Result<Arc<Stored>, WriteError>>;
 
 /// A database. It gives writes their revisions, and publishes them to the cache in that order once

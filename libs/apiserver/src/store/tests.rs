@@ -1,5 +1,12 @@
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures::future::BoxFuture;
 use serde_json::json;
 
+use super::change::Write;
+use super::driver::Commit;
+use super::specs::{SPECS, base_tombstone};
 use super::*;
 
 pub(super) const LIMITS: Limits = Limits {
@@ -163,4 +170,128 @@ async fn the_label_index_is_rebuilt_when_all_objects_are_replaced() {
         .replace(1_000, [("a".into(), earlier)].into());
     assert_eq!(candidates(&store, &Scope::All, "set=web"), ["c/x"]);
     assert!(candidates(&store, &Scope::All, "set=db").is_empty());
+}
+
+/// The resource whose objects share their specs.
+pub(super) const WORKS: &str = "works";
+
+pub(super) fn sharing(mut store: Store) -> Store {
+    store.share_specs(vec![SharedSpecs {
+        resource: WORKS,
+        outline: |_| Some("{}".to_owned()),
+        origin: |all| all.get("release").map(String::as_str),
+        generated_label: None,
+    }]);
+    store
+}
+
+/// Returns a draft with a large spec. Those of one release are equal, or edits of each other.
+pub(super) fn work(namespace: &str, release: u8, value: &str) -> Stored {
+    let object = json!({"apiVersion": "v1", "kind": "Work",
+        "metadata": {"namespace": namespace, "name": "web", "uid": "u",
+            "annotations": {"release": release.to_string()}},
+        "spec": {"option": value, "text": release.to_string().repeat(3_000)}});
+    Stored::new(object, &[])
+}
+
+/// Creates or replaces an object of [`WORKS`].
+pub(super) async fn put_work(store: &Store, draft: Stored) -> Result<Arc<Stored>, WriteError> {
+    let old = store.get(WORKS, &draft.key);
+    let expect = old.map_or(Expect::Absent, |old| Expect::Revision(old.revision));
+    store.put(&WORKS.into(), expect, draft).await
+}
+
+/// Checks that the store has the bases of its works and no others, and returns their number.
+pub(super) fn used_bases(store: &Store) -> usize {
+    let [works, bases] = [WORKS, SPECS].map(|it| store.list(it, &Scope::All).0);
+    let needed: BTreeSet<_> = works.iter().filter_map(|it| it.base_name()).collect();
+    let stored: BTreeSet<_> = bases.iter().map(|it| &*it.key.name).collect();
+    assert_eq!(stored, needed);
+    stored.len()
+}
+
+/// A database in which another server can remove the base of the next work before its commit.
+struct Contested {
+    cache: Arc<Cache>,
+    removes: Arc<AtomicBool>,
+}
+
+impl Driver for Contested {
+    fn submit(&self, _: &mut State, write: Write) -> Result<Commit, WriteError> {
+        let (cache, removes) = (self.cache.clone(), self.removes.clone());
+        let task = tokio::spawn(async move {
+            let mut state = cache.lock();
+            state.settle(&write.id);
+            cache.settled.notify_waiters();
+            let base = write.draft.base_name();
+            if let Some(name) = base.filter(|_| removes.swap(false, Ordering::SeqCst)) {
+                let draft = base_tombstone(name);
+                let id = ObjectId {
+                    resource: SPECS.into(),
+                    key: draft.key.clone(),
+                };
+                let change = state.assign(Write {
+                    id,
+                    expect: Expect::Absent,
+                    draft,
+                    removed: true,
+                });
+                state.publish(change);
+                return Err(WriteError::Busy);
+            }
+            let change = state.assign(write);
+            let object = change.object.clone();
+            state.publish(change);
+            Ok(object)
+        });
+        Ok(Box::pin(async { task.await.unwrap() }))
+    }
+
+    fn failure(&self) -> watch::Receiver<Option<String>> {
+        watch::channel(None).1
+    }
+
+    fn close(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+}
+
+fn contested() -> (Store, Arc<AtomicBool>) {
+    let (cache, removes) = (Cache::new(LIMITS, 1), Arc::new(AtomicBool::new(false)));
+    let driver = Contested {
+        cache: cache.clone(),
+        removes: removes.clone(),
+    };
+    (sharing(Store::new(cache, Some(Box::new(driver)))), removes)
+}
+
+#[tokio::test]
+async fn a_base_that_another_server_has_removed_is_written_again() {
+    let (store, removes) = contested();
+    for release in [1, 2] {
+        removes.store(true, Ordering::SeqCst);
+        let stored = put_work(&store, work("a", release, "a")).await.unwrap();
+        let whole = work("a", release, "a").at_revision(stored.revision);
+        assert_eq!(
+            store.get(WORKS, &stored.key).unwrap().bytes(),
+            whole.bytes()
+        );
+        assert_eq!(used_bases(&store), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_base_that_a_cancelled_request_has_left_does_not_keep_the_store_full() {
+    let (store, _) = contested();
+    put_work(&store, work("a", 1, "a")).await.unwrap();
+    assert!(futures::FutureExt::now_or_never(put_work(&store, work("a", 2, "a"))).is_none());
+    while store.has_pending("a") {
+        tokio::task::yield_now().await;
+    }
+    let held = store.memory().0;
+    store.cache.lock().limits.object_bytes = held;
+    let outcome = put_work(&store, work("b", 2, "b")).await;
+    assert!(matches!(outcome, Err(WriteError::Full(_))), "{outcome:?}");
+    assert_eq!(used_bases(&store), 1);
+    put_work(&store, work("b", 2, "b")).await.unwrap();
 }

@@ -12,6 +12,8 @@ use super::stored::Stored;
 
 /// The size of the writes that may wait for the disk.
 const MAX_PENDING_BYTES: usize = 32 << 20;
+/// How often a write is repeated because another server has removed its base.
+const RETRIES: usize = 8;
 
 fn base_id(name: &str) -> ObjectId {
     ObjectId {
@@ -73,22 +75,38 @@ impl Store {
             draft,
             removed: purpose.is_none(),
         };
-        let commit = loop {
-            let settled = self.cache.settled.notified();
-            {
-                let mut state = self.cache.lock();
-                if !must_wait(&state, &write) {
-                    break self.begin(&mut state, write, purpose.unwrap_or(Purpose::Ordinary))?;
-                }
-            }
-            settled.await;
-        };
-        let outcome = commit.await;
+        let outcome = self
+            .commit(write, purpose.unwrap_or(Purpose::Ordinary))
+            .await;
+        // Also after a refusal, because an unused base may be what fills the store.
         for removal in self.remove_unused_bases() {
             // One that fails is tried again after the next write.
             let _ = removal.await;
         }
         outcome
+    }
+
+    /// Takes a write to its outcome. If its base is gone by then, both are submitted again.
+    async fn commit(&self, mut write: Write, purpose: Purpose) -> Result<Arc<Stored>, WriteError> {
+        let mut retries = 0;
+        loop {
+            let spare = spare_of(&write).filter(|_| retries < RETRIES);
+            let commit = loop {
+                let settled = self.cache.settled.notified();
+                {
+                    let mut state = self.cache.lock();
+                    if !must_wait(&state, &write) {
+                        break self.begin(&mut state, write, purpose)?;
+                    }
+                }
+                settled.await;
+            };
+            match (commit.await, spare) {
+                (Err(WriteError::Busy), Some(spare)) => write = spare,
+                (outcome, _) => return outcome,
+            }
+            retries += 1;
+        }
     }
 
     /// Checks a write, and submits it after its base if the store lacks that.
@@ -172,6 +190,19 @@ impl Store {
         });
         removals.collect()
     }
+}
+
+/// Returns a copy of a write that brings its base. Any other has that of the object that it replaces,
+/// which no server can remove.
+fn spare_of(write: &Write) -> Option<Write> {
+    let base = write.draft.base()?;
+    let draft = write.draft.unlinked();
+    draft.link(base);
+    Some(Write {
+        id: write.id.clone(),
+        draft,
+        ..*write
+    })
 }
 
 /// The outcome of an earlier write to the object decides the precondition, and that of a removal of
