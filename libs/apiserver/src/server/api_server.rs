@@ -133,7 +133,7 @@ impl ApiServerBuilder {
     }
 
     /// Stores each large spec of a custom resource once, however many objects have it or a similar one.
-    /// The resource must have no selectable fields.
+    /// With selectable fields, each write reads the whole spec.
     pub fn share_specs(mut self, specs: SharedSpecs) -> Self {
         self.shared_specs.push(specs);
         self

@@ -238,7 +238,16 @@ impl State {
     }
 
     /// Returns the change that a write makes at a revision.
-    pub(super) fn change(&self, write: Write, revision: u64) -> Change {
+    pub(super) fn change(&self, mut write: Write, revision: u64) -> Change {
+        // The selectable fields of an outlined object may be in its base.
+        if let Some(name) = write.draft.base_name()
+            && let Some(collection) = self.collections.get(&write.id.resource)
+            && !collection.selectable.is_empty()
+            && let Some(base) = write.draft.base().or_else(|| self.base(name))
+        {
+            write.draft.link(base);
+            write.draft = write.draft.with_selectable(&collection.selectable);
+        }
         Change {
             previous: self.get(&write.id.resource, &write.id.key).cloned(),
             resource: write.id.resource,

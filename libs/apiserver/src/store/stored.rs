@@ -272,8 +272,12 @@ impl Stored {
             .ok_or(CorruptObject::NoKind)?
             + 1;
         // Earlier releases sorted `metadata` among the other fields.
-        if selectable.is_empty() && bytes[start..].starts_with(METADATA_KEY.as_bytes()) {
-            return Ok(Self::index(bytes, start + METADATA_KEY.len())?);
+        if bytes[start..].starts_with(METADATA_KEY.as_bytes()) {
+            let stored = Self::index(bytes.clone(), start + METADATA_KEY.len())?;
+            // Encoding would destroy a reference. Such an object gets its fields with its revision.
+            if selectable.is_empty() || stored.is_outlined() {
+                return Ok(stored);
+            }
         }
         Ok(Self::new(serde_json::from_slice(&bytes)?, selectable))
     }

@@ -295,3 +295,27 @@ async fn a_base_that_a_cancelled_request_has_left_does_not_keep_the_store_full()
     assert_eq!(used_bases(&store), 1);
     put_work(&store, work("b", 2, "b")).await.unwrap();
 }
+
+#[tokio::test]
+async fn an_outlined_object_has_its_selectable_fields_also_from_the_log_of_another_server() {
+    let (store, selectable) = (
+        sharing(Store::in_memory(LIMITS)),
+        [Arc::from("spec.option")],
+    );
+    store.reindex(&WORKS.into(), &selectable);
+    let written = put_work(&store, work("a", 1, "red")).await.unwrap();
+    assert_eq!(written.field("spec.option"), "red");
+
+    let logged = Write {
+        id: ObjectId {
+            resource: WORKS.into(),
+            key: written.key.clone(),
+        },
+        expect: Expect::Absent,
+        draft: Stored::from_draft(written.text(), &selectable).unwrap(),
+        removed: false,
+    };
+    let read = store.cache.lock().change(logged, written.revision).object;
+    assert_eq!(read.value(), written.value());
+    assert_eq!(read.field("spec.option"), "red");
+}
