@@ -19,6 +19,7 @@ use super::tables::{DICTIONARIES, DictionaryId, OBJECTS, RowKey, decrypt};
 use crate::encryption::Cipher;
 use crate::resources::builtin::SECRETS;
 use crate::store::compressor::{COMPRESSED_SIZES, Compressed, Compressor};
+use crate::store::specs::SPECS;
 use crate::store::stored::{ObjectKey, Stored};
 
 /// The first byte of a compressed row. JSON cannot start with it.
@@ -45,6 +46,13 @@ pub(super) fn expand(bytes: Cow<'_, [u8]>) -> Result<Bytes, redb::Error> {
     Ok(json
         .map_err(|error| redb::Error::Corrupted(error.to_string()))?
         .into())
+}
+
+/// Returns whether an object is a Secret, or a shared spec with one.
+fn has_secret(resource: &str, object: &Stored) -> bool {
+    resource == SECRETS
+        || resource == SPECS
+            && memchr::memmem::find(&object.text(), br#""kind":"Secret""#).is_some()
 }
 
 /// Changes the objects in one transaction.
@@ -97,7 +105,8 @@ impl<'a> RowWriter<'a> {
 
     fn encode(&mut self, resource: &str, object: &Stored) -> Bytes {
         // As a dictionary, a Secret would stay in the file after its deletion.
-        let may_share = resource != SECRETS && COMPRESSED_SIZES.contains(&object.json_len());
+        let may_share =
+            COMPRESSED_SIZES.contains(&object.json_len()) && !has_secret(resource, object);
         let compressed = may_share.then(|| self.compressor.compress(resource, object));
         let (Some(Some(Compressed { block, dictionary })), Ok(length)) =
             (compressed, u16::try_from(object.json_len()))
@@ -254,11 +263,18 @@ mod tests {
 
     #[test]
     fn secrets_are_not_compressed() {
-        for (resource, is_compressed) in [("configmaps", true), (SECRETS, false)] {
+        for (resource, kind, is_compressed) in [
+            ("configmaps", "ConfigMap", true),
+            (SECRETS, "Secret", false),
+            (SPECS, "ConfigMap", true),
+            (SPECS, "Secret", false),
+        ] {
             let (database, mut compressor) = (database(), Compressor::default());
             let (write, cipher) = (database.begin_write().unwrap(), Cipher::default());
             let mut rows = RowWriter::open(&write, &mut compressor, &cipher).unwrap();
-            for object in [object(1, 1), object(2, 1)] {
+            for mut value in [object(1, 1).value(), object(2, 1).value()] {
+                value["text"] = json!({"kind": kind});
+                let object = Stored::new(value, &[]);
                 rows.set(resource, &object.key, Some(&object)).unwrap();
             }
             rows.finish().unwrap();
