@@ -14,6 +14,7 @@ use super::*;
 use crate::encryption::Cipher;
 use crate::store::change::Change;
 use crate::store::packer::Packer;
+use crate::store::tests::{WORKS, put_work, sharing, used_bases, work};
 use crate::store::{Expect, ObjectKey, Scope, Store, Stored};
 
 /// The files of one store, with fault injection. As a backend, it is the database.
@@ -226,6 +227,44 @@ async fn writes_resume_when_the_disk_recovers_and_rejected_ones_stay_out() {
 
         let expected = [("kept".to_owned(), kept), ("later".to_owned(), later)];
         assert_eq!(disk.contents(), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_full_disk_leaves_shared_specs_whole_and_no_base_over() {
+    for keeps_writes in [false, true] {
+        let disk = Drive {
+            keeps_writes,
+            ..Drive::default()
+        };
+        let store = sharing(store_on(disk.clone()));
+        let mut failure = store.failure().unwrap();
+        let mut expected = Vec::new();
+        let mut put = async |namespace: &str, release: u8, value: &str| {
+            let stored = put_work(&store, work(namespace, release, value)).await?;
+            expected.push(
+                work(namespace, release, value)
+                    .at_revision(stored.revision)
+                    .bytes(),
+            );
+            Ok::<_, WriteError>(())
+        };
+        for (namespace, value) in [("a", "any"), ("b", "any"), ("c", "edited")] {
+            put(namespace, 1, value).await.unwrap();
+        }
+        disk.broken.store(true, Ordering::SeqCst);
+        let refused = put("a", 2, "any").await.unwrap_err().to_string();
+        assert!(refused.contains("no space left"), "{refused}");
+        assert_eq!(used_bases(&store), 1);
+        disk.broken.store(false, Ordering::SeqCst);
+        failure.wait_for(Option::is_none).await.unwrap();
+        put("d", 3, "any").await.unwrap();
+        assert_eq!(used_bases(&store), 2);
+        store.close().await;
+
+        let objects = disk.load().unwrap().objects;
+        assert!(objects[WORKS].values().map(|it| it.bytes()).eq(expected));
+        assert_eq!(objects[crate::store::specs::SPECS].len(), 2);
     }
 }
 
