@@ -29,6 +29,7 @@ mod stories {
     pub(crate) mod hub_lease;
     pub(crate) mod installing;
     pub(crate) mod joining;
+    pub(crate) mod large_works;
     pub(crate) mod living;
     pub(crate) mod networks;
     pub(crate) mod operator;

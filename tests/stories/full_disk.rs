@@ -8,6 +8,7 @@ use kube::Client;
 use serde_json::json;
 use tokio::process::Command;
 
+use crate::stories::large_works;
 use crate::support::live::LIMIT;
 use crate::support::muster::hub_kubeconfig;
 use crate::support::own_process::OwnProcess;
@@ -67,6 +68,7 @@ async fn a_hub_reports_a_full_disk_and_recovers_without_a_restart(
         rest.post(CONFIG_MAPS, &map).await?.created()
     };
 
+    large_works::create(&rest).await?;
     let mut stored = 0;
     let error = loop {
         match create(stored).await {
@@ -82,6 +84,7 @@ async fn a_hub_reports_a_full_disk_and_recovers_without_a_restart(
     ensure!(api.code == 503, "{api:?}");
     rest.get("/livez").await?.ok()?;
     rest.get(&format!("{CONFIG_MAPS}/map-0")).await?.ok()?;
+    large_works::are_whole(&rest, 0).await?;
 
     let enlarged = Command::new("nsenter")
         .args([
@@ -101,5 +104,7 @@ async fn a_hub_reports_a_full_disk_and_recovers_without_a_restart(
     create(stored).await?;
     let list = rest.get(CONFIG_MAPS).await?.ok()?;
     ensure!(list["items"].as_array().map(Vec::len) == Some(stored + 1));
-    Ok(())
+    large_works::are_whole(&rest, 0).await?;
+    large_works::change(&rest, 1).await?;
+    large_works::are_whole(&rest, 1).await
 }

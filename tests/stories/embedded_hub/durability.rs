@@ -8,6 +8,7 @@ use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 
 use super::hub::{Hub, MAPS, flags};
+use crate::stories::large_works;
 use crate::support::muster::run_to_end;
 use crate::support::own_process::OwnProcess;
 use crate::support::{Servers, Story, namespaces, unique_name};
@@ -23,8 +24,14 @@ pub(super) fn stories() -> Vec<Story> {
 async fn acknowledged_writes_survive_kills(servers: Arc<Servers>) -> Result<()> {
     let dir = servers.new_dir(&unique_name("killed"))?;
     let mut acknowledged: Vec<Value> = Vec::new();
-    for writes_until_kill in [1, 7, 40, 150, 23, 0] {
+    for (release, writes_until_kill) in [1, 7, 40, 150, 23, 0].into_iter().enumerate() {
         let mut hub = Hub::start(&dir, "").await?;
+        if release == 0 {
+            large_works::create(&hub.cluster.rest()).await?;
+        } else {
+            large_works::are_whole(&hub.cluster.rest(), release - 1).await?;
+            large_works::change(&hub.cluster.rest(), release).await?;
+        }
         let stored = hub.get(MAPS).await?["items"].take();
         for metadata in &acknowledged {
             ensure!(

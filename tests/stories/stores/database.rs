@@ -8,6 +8,7 @@ use muster_pki::Authority;
 use serde_json::json;
 
 use super::fixture::{Hub, MAPS, WORKS, map, revision, shared, template, until, work};
+use crate::stories::large_works;
 use crate::support::middleboxes::Middlebox;
 use crate::support::muster::{Muster, hub_kubeconfig};
 use crate::support::postgres::{PASSWORD, Postgres};
@@ -127,6 +128,7 @@ async fn three_hubs_are_one_api(servers: Arc<Servers>) -> Result<()> {
     codes.sort_unstable();
     ensure!(codes == [201, 409, 409], "{answers:?}");
     Box::pin(types_and_namespaces_are_shared(&apis, &database)).await?;
+    Box::pin(specs_are_shared(&apis, &database)).await?;
 
     // A name that no index takes fails alone.
     let role = json!({"metadata": {"name": "x".repeat(4000)}});
@@ -192,6 +194,22 @@ async fn an_agent_leaves_a_hub_that_has_lost_its_database(servers: Arc<Servers>)
         until(&other, &path, |it| it["status"].to_string().contains(text)).await?;
         links[lost].reopen();
         hubs[lost].is_ready().await?;
+    }
+    Ok(())
+}
+
+/// Waits until the database has so many bases.
+async fn has_bases(database: &Postgres, count: &str) -> Result<()> {
+    let bases = "SELECT count(*) FROM muster_objects WHERE resource = '.specs'";
+    database.returns(bases, count).await
+}
+
+async fn specs_are_shared(apis: &[Rest], database: &Postgres) -> Result<()> {
+    large_works::create(&apis[0]).await?;
+    for (release, api) in apis.iter().enumerate() {
+        large_works::change(api, release).await?;
+        try_join_all(apis.iter().map(|it| large_works::are_whole(it, release))).await?;
+        has_bases(database, "1").await?;
     }
     Ok(())
 }
@@ -263,12 +281,20 @@ async fn a_full_or_slow_database_is_reported_until_it_recovers(
     let fill = "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql
         AS $$ BEGIN RAISE disk_full USING MESSAGE = 'No space left on device'; END $$;
         CREATE TRIGGER is_full BEFORE INSERT ON muster_log EXECUTE FUNCTION refuse()";
+    large_works::create(&rest).await?;
     database.sql(fill).await?;
+    let refused = large_works::change(&rest, 1).await;
+    ensure!(
+        format!("{refused:?}").contains("No space left on device"),
+        "{refused:?}"
+    );
     refuses(&hub, "No space left on device").await?;
     rest.get(MAPS).await?.ok()?;
     database.sql("DROP TRIGGER is_full ON muster_log").await?;
     recovers(&hub).await?;
     ensure!(rest.get(&format!("{MAPS}/refused")).await?.code == 404);
+    large_works::are_whole(&rest, 0).await?;
+    has_bases(&database, "1").await?;
 
     let blocker = database.connect("muster").await?;
     blocker.batch_execute("BEGIN; LOCK muster_store").await?;

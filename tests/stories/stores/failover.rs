@@ -9,6 +9,7 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use super::fixture::{Hub, MAPS, map, revision, shared, until};
+use crate::stories::large_works;
 use crate::support::live::LIMIT;
 use crate::support::proxy::Proxy;
 use crate::support::{Rest, Servers, Story, eventually, unique_name, within};
@@ -179,9 +180,11 @@ async fn a_hub_that_has_missed_the_log_loads_everything_again(servers: Arc<Serve
     let near = Hub::start(dir.join("near"), &settings(&database.address().to_string())).await?;
     let far = Hub::start(dir.join("far"), &settings(proxy.address())).await?;
     let (near_api, far_api) = (near.rest().await?, far.rest().await?);
+    large_works::create(&far_api).await?;
     let before = revision(&far_api.post(MAPS, &map("old")).await?.created()?)?;
     proxy.close();
     far.is_not_ready("hub/storage").await?;
+    large_works::change(&near_api, 1).await?;
     near_api.delete(&format!("{MAPS}/old")).await?.ok()?;
     let new = revision(&near_api.post(MAPS, &map("new")).await?.created()?)?;
     database
@@ -194,6 +197,7 @@ async fn a_hub_that_has_missed_the_log_loads_everything_again(servers: Arc<Serve
         list["items"] == near_api.get(MAPS).await?.ok()?["items"],
         "{list}"
     );
+    large_works::are_whole(&far_api, 1).await?;
     is_gone(&far_api, before).await
 }
 
