@@ -21,17 +21,32 @@ const WORKS: &str = "/apis/work.open-cluster-management.io/v1/manifestworks";
 const SETTINGS: &str = r#"
 hub.max_objects_mib = 16
 clusters = [
-  { name = "a", simulated = true, labels = { shop = "yes" } },
+  { name = "a", simulated = true, labels = { shop = "yes", cart = "yes" } },
   { name = "b", simulated = true, labels = { shop = "yes" } },
   { name = "c", simulated = true },
 ]
 "#;
 const APPLY: &str = "apply shop -f - --selector shop=yes --wait";
+const APPLY_CART: &str = "apply cart -f - --selector cart=yes --min-success-time 0s --wait";
 
 fn manifest(value: &str) -> String {
     let metadata = json!({"namespace": "default", "name": "shop"});
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"v": value}})
         .to_string()
+}
+
+/// Returns a Deployment that is large enough for its spec to be shared.
+fn cart(image: &str) -> String {
+    let mut annotations = json!({"text": image.repeat(1_000)});
+    if image == "typo" {
+        annotations["simulator.muster.dev/failure"] = "image-pull".into();
+    }
+    let labels = json!({"app": "cart"});
+    json!({"apiVersion": "apps/v1", "kind": "Deployment",
+        "metadata": {"namespace": "default", "name": "cart", "annotations": annotations},
+        "spec": {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels},
+            "spec": {"containers": [{"name": "cart", "image": image}]}}}})
+    .to_string()
 }
 
 /// Runs a command that must end with this code, and returns all that it has printed.
@@ -95,7 +110,16 @@ async fn no_cluster_gets_a_set_until_it_fits(servers: Arc<Servers>) -> Result<()
 async fn a_full_store_stops_no_fix_no_undo_and_no_deletion(servers: Arc<Servers>) -> Result<()> {
     let hub = Hub::start(&servers.new_dir(&unique_name("room"))?, SETTINGS).await?;
     muster(&hub, 0, APPLY, &manifest("1")).await?;
+    muster(&hub, 0, APPLY_CART, &cart("first")).await?;
     fill(&hub).await?;
+
+    // The release to go back to has itself come into a full store.
+    muster(&hub, 0, APPLY_CART, &cart("second")).await?;
+    let said = muster(&hub, 3, APPLY_CART, &cart("typo")).await?;
+    ensure!(said.contains("rolled back to revision 2"), "{said}");
+    let image = "/spec/workload/manifests/0/spec/template/spec/containers/0/image";
+    hub.lists(WORKS, image, &["second"]).await?;
+
     hub.kubectl("label managedcluster c shop=yes").await?;
     eventually(LIMIT, "the new cluster to wait", || async {
         let line = "get mwrs shop -o jsonpath={.status.blockers[*].reason}";
