@@ -79,6 +79,12 @@ fn with(mut object: Value, field: &str, value: Value) -> Value {
     object
 }
 
+/// Makes a manifest so large that the hub stores its spec apart.
+fn enlarged(mut manifest: Value, value: &str) -> Value {
+    manifest["metadata"]["annotations"]["text"] = format!("{value}{}", "x".repeat(2_048)).into();
+    manifest
+}
+
 pub(crate) fn work(name: &str, version: u64, Contents(extras): &Contents) -> Value {
     let config_map = |name: &str, version: u64| {
         let data = json!({"text": version.to_string()});
@@ -92,7 +98,10 @@ pub(crate) fn work(name: &str, version: u64, Contents(extras): &Contents) -> Val
         )
     };
     let second = format!("{name}-second");
-    let mut manifests = vec![config_map(name, version)];
+    let mut manifests = vec![match version % 2 {
+        0 => config_map(name, version),
+        _ => enlarged(config_map(name, version), ""),
+    }];
     manifests.extend(extras.iter().filter_map(|extra| match extra {
         Extra::SecondObject => Some(config_map(&second, version)),
         Extra::SharedObject => Some(config_map(SHARED, 0)),
@@ -168,15 +177,27 @@ pub(crate) fn set(version: u64, healthy: bool, placement_refs: &Value) -> Value 
     }
     let spec =
         json!({"replicas": 1, "selector": {"matchLabels": {"app": SET}}, "template": template});
+    let deployment = with(
+        manifest("apps/v1", "Deployment", SET, version),
+        "spec",
+        spec,
+    );
+    // The works of a version are equal, or edits of each other.
+    let value = if version.is_multiple_of(2) {
+        ""
+    } else {
+        "${cluster.name}"
+    };
     json!({"apiVersion": "work.open-cluster-management.io/v1alpha1",
         "kind": "ManifestWorkReplicaSet", "metadata": {"name": SET},
         "spec": {
             "healthCheck": "WellKnown",
+            "substitute": true,
             "placementRefs": placement_refs,
             // The invariants count an offline cluster as one that is in progress.
             "offlinePolicy": "Wait",
             "manifestWorkTemplate": {
-                "workload": {"manifests": [with(manifest("apps/v1", "Deployment", SET, version), "spec", spec)]},
+                "workload": {"manifests": [enlarged(deployment, value)]},
                 "manifestConfigs": [{
                     "resourceIdentifier": {"group": "apps", "resource": "deployments", "namespace": "default", "name": SET},
                     "feedbackScrapeType": "Watch", "feedbackRules": [{"type": "WellKnownStatus"}]}]}}})
