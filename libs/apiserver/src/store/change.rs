@@ -57,10 +57,6 @@ impl fmt::Display for ObjectId {
 /// A write that has no revision yet.
 pub(super) struct Write {
     pub(super) id: ObjectId,
-    #[cfg_attr(
-        not(feature = "postgres"),
-        expect(dead_code, reason = "only a shared database checks it again")
-    )]
     pub(super) expect: Expect,
     /// The object without a resource version; for a removal, its last state.
     pub(super) draft: Stored,
