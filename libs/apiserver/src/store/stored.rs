@@ -272,14 +272,18 @@ impl Stored {
             .ok_or(CorruptObject::NoKind)?
             + 1;
         // Earlier releases sorted `metadata` among the other fields.
-        if bytes[start..].starts_with(METADATA_KEY.as_bytes()) {
-            let stored = Self::index(bytes.clone(), start + METADATA_KEY.len())?;
-            // Encoding would destroy a reference. Such an object gets its fields with its revision.
-            if selectable.is_empty() || stored.is_outlined() {
-                return Ok(stored);
-            }
+        if !bytes[start..].starts_with(METADATA_KEY.as_bytes()) {
+            return Ok(Self::new(serde_json::from_slice(&bytes)?, selectable));
         }
-        Ok(Self::new(serde_json::from_slice(&bytes)?, selectable))
+        let stored = Self::index(bytes, start + METADATA_KEY.len())?;
+        // Encoding would destroy a reference. Such an object gets its fields with its revision.
+        if selectable.is_empty() || stored.is_outlined() {
+            return Ok(stored);
+        }
+        Ok(Self::new(
+            serde_json::from_slice(&stored.text())?,
+            selectable,
+        ))
     }
 
     /// Indexes the metadata, which begins at `start`.
