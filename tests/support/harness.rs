@@ -1,5 +1,6 @@
 //! Runs stories as concurrent tests, and reports skipped ones as ignored.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::process::ExitCode;
@@ -31,6 +32,8 @@ type StoryFn = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
 /// A story that has not run yet.
 pub(crate) struct Story {
     name: String,
+    /// The driver of this test, if the story has a test for each.
+    driver: Option<Driver>,
     limit: Duration,
     body: Box<dyn FnOnce(Arc<Servers>) -> StoryFn + Send>,
 }
@@ -43,13 +46,15 @@ impl Story {
     {
         let on = |backend: Backend| Self {
             name: format!("{}::{name}", backend.name()),
+            driver: None,
             limit: STORY_LIMIT,
             body: Box::new(move |servers| Box::pin(body(World::new(backend, servers)))),
         };
         Backend::ALL.map(on).into()
     }
 
-    /// A story on the test bed: one test for each of its [`drivers`], `NAME::kube` and so on.
+    /// A story on the test bed: one test for each driver, `NAME::kube` and so on. Without
+    /// `tests/run --all`, only one of them runs.
     pub(crate) fn on_each_driver<Fut>(
         name: &str,
         body: fn(Arc<Servers>, Driver) -> Fut,
@@ -59,10 +64,11 @@ impl Story {
     {
         let on = |driver: Driver| Self {
             name: format!("{name}::{}", driver.name()),
+            driver: Some(driver),
             limit: STORY_LIMIT,
             body: Box::new(move |servers| Box::pin(body(servers, driver))),
         };
-        drivers(name).map(on).collect()
+        Driver::ALL.map(on).into()
     }
 
     /// Like [`Self::on_each_driver`]. `tests/run --all` repeats each test with a hub on Kubernetes,
@@ -83,12 +89,13 @@ impl Story {
             };
             Self {
                 name: format!("{name}::{}{suffix}", driver.name()),
+                driver: Some(driver),
                 limit: STORY_LIMIT,
                 body: Box::new(move |servers| Box::pin(body(servers, setup))),
             }
         };
         let hubs = hubs.into_iter();
-        hubs.flat_map(|hub| drivers(name).map(move |driver| on(hub, driver)))
+        hubs.flat_map(|hub| Driver::ALL.map(move |driver| on(hub, driver)))
             .collect()
     }
 
@@ -100,6 +107,7 @@ impl Story {
     {
         vec![Self {
             name: name.to_owned(),
+            driver: None,
             limit: STORY_LIMIT,
             body: Box::new(move |servers| Box::pin(body(servers))),
         }]
@@ -107,8 +115,13 @@ impl Story {
 
     /// Returns whether it is the test of a story for this driver.
     pub(crate) fn runs_with(&self, driver: Driver) -> bool {
-        let variant = self.name.rsplit("::").next().unwrap_or_default();
-        variant.split('_').next() == Some(driver.name())
+        self.driver == Some(driver)
+    }
+
+    /// Returns the name of the story, if this is its test for one driver.
+    fn without_driver(&self) -> Option<&str> {
+        let (story, _) = self.name.rsplit_once("::")?;
+        self.driver.map(|_| story)
     }
 
     /// Sets its timeout.
@@ -145,11 +158,19 @@ impl Story {
     }
 }
 
-/// Returns the drivers of a story. MQTT and gRPC share the code above their bus, so without
-/// `tests/run --all` each gets about half of the stories.
-fn drivers(story: &str) -> impl Iterator<Item = Driver> + use<> {
-    let omitted = [Driver::Mqtt, Driver::Grpc][story.len() % 2];
-    (Driver::ALL.into_iter()).filter(move |it| runs_all() || *it != omitted)
+/// Keeps one driver of each story, chosen by its name, so that each driver gets about a third.
+fn with_one_driver(stories: Vec<Story>) -> Vec<Story> {
+    let mut variants = BTreeMap::<&str, Vec<&str>>::new();
+    for story in &stories {
+        if let Some(name) = story.without_driver() {
+            variants.entry(name).or_default().push(&story.name);
+        }
+    }
+    let chosen: BTreeSet<String> = (variants.iter())
+        .map(|(name, all)| all[name.len() % all.len()].to_owned())
+        .collect();
+    let is_kept = |it: &Story| it.without_driver().is_none() || chosen.contains(&it.name);
+    stories.into_iter().filter(is_kept).collect()
 }
 
 /// Returns whether this is a run of `tests/run --all`.
@@ -180,6 +201,11 @@ pub(crate) fn run(stories: Vec<Story>) -> Result<ExitCode> {
     let runtime = Builder::new_multi_thread().enable_all().build()?;
     let servers = Arc::new(Servers::new()?);
     let is_quick = std::env::var_os("MUSTER_QUICK_STORIES").is_some();
+    let stories = if runs_all() {
+        stories
+    } else {
+        with_one_driver(stories)
+    };
     let trials = stories
         .into_iter()
         .filter(|story| !is_quick || story.name.starts_with(Backend::Embedded.name()))
