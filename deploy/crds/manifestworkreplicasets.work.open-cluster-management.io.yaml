@@ -1166,8 +1166,8 @@ spec:
                 type: array
               releases:
                 description: >-
-                  The releases that the works of the selected clusters have, newest first. Not in
-                  upstream.
+                  The releases in the set's works, newest first. That includes the clusters that
+                  are not selected and still have a work. Not in upstream.
                 items:
                   description: A release, and the number of clusters that have it.
                   properties:
@@ -1183,6 +1183,11 @@ spec:
                       type: integer
                     release:
                       description: Its number in the history.
+                      format: uint32
+                      minimum: 0.0
+                      type: integer
+                    unselected:
+                      description: Those that no placement selects, if there are any. The summary leaves them out.
                       format: uint32
                       minimum: 0.0
                       type: integer
