@@ -156,7 +156,8 @@ async fn narrow_and_delete_a_rule(
     ruled.apply(&spaces).await?;
     lacks(repository, &file("default")).await?;
     repository.file_is(&file(own), |_| true).await?;
-    ruled.kubectl(&["delete", "cwr", "spaces"]).await?;
+    let delete = ["delete", "cwr", "spaces"];
+    ruled.agent.spoke().kubectl(&delete).await?.ok()?;
     lacks(repository, &file(own)).await
 }
 
