@@ -1,6 +1,5 @@
 //! Runs stories as concurrent tests, and reports skipped ones as ignored.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::process::ExitCode;
@@ -17,6 +16,7 @@ use super::driver::Driver;
 use super::leaks;
 use super::own_process::Unsupported;
 use super::parts::MissingPart;
+use super::selection::short_form;
 use super::world::{Backend, Servers, World};
 
 /// How many stories run at a time unless `--test-threads` says otherwise. They wait for
@@ -118,8 +118,12 @@ impl Story {
         self.driver == Some(driver)
     }
 
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
     /// Returns the name of the story, if this is its test for one driver.
-    fn without_driver(&self) -> Option<&str> {
+    pub(super) fn without_driver(&self) -> Option<&str> {
         let (story, _) = self.name.rsplit_once("::")?;
         self.driver.map(|_| story)
     }
@@ -158,21 +162,6 @@ impl Story {
     }
 }
 
-/// Keeps one driver of each story, chosen by its name, so that each driver gets about a third.
-fn with_one_driver(stories: Vec<Story>) -> Vec<Story> {
-    let mut variants = BTreeMap::<&str, Vec<&str>>::new();
-    for story in &stories {
-        if let Some(name) = story.without_driver() {
-            variants.entry(name).or_default().push(&story.name);
-        }
-    }
-    let chosen: BTreeSet<String> = (variants.iter())
-        .map(|(name, all)| all[name.len() % all.len()].to_owned())
-        .collect();
-    let is_kept = |it: &Story| it.without_driver().is_none() || chosen.contains(&it.name);
-    stories.into_iter().filter(is_kept).collect()
-}
-
 /// Returns whether this is a run of `tests/run --all`.
 pub(crate) fn runs_all() -> bool {
     std::env::var_os("MUSTER_ALL_STORIES").is_some()
@@ -197,15 +186,18 @@ pub(crate) fn run(stories: Vec<Story>) -> Result<ExitCode> {
     let mut args = Arguments::from_args();
     args.test_threads.get_or_insert(STORIES_AT_A_TIME);
 
+    // A filter runs every story that it names.
+    let is_whole = runs_all() || args.filter.is_some();
+    let stories = if is_whole {
+        stories
+    } else {
+        short_form(stories)?
+    };
+
     // One runtime for all: what stories share must outlive each of them.
     let runtime = Builder::new_multi_thread().enable_all().build()?;
     let servers = Arc::new(Servers::new()?);
     let is_quick = std::env::var_os("MUSTER_QUICK_STORIES").is_some();
-    let stories = if runs_all() {
-        stories
-    } else {
-        with_one_driver(stories)
-    };
     let trials = stories
         .into_iter()
         .filter(|story| !is_quick || story.name.starts_with(Backend::Embedded.name()))

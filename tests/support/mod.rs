@@ -50,6 +50,7 @@ pub(crate) mod proxy;
 mod repository;
 mod rest;
 pub(crate) mod rights;
+mod selection;
 pub(crate) mod systemd;
 pub(crate) mod typed;
 mod waiting;
