@@ -1,13 +1,28 @@
 //! `status.blockers` of a ManifestWorkReplicaSet: what its message says, as fields.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use siphasher::sip::SipHasher13;
 
 use crate::schema;
 
 /// The most clusters that a blocker names beside the first. An entry has at most 110 bytes.
-pub const MAX_OTHERS: usize = 200;
+const MAX_OTHERS: usize = 200;
+/// The most clusters after those that it knows by their fingerprints.
+const MAX_FINGERPRINTS: usize = 10_000;
+
+/// Returns 48 bits of a hash of a cluster's name, in Base64.
+fn fingerprint(cluster: &str) -> [u8; 8] {
+    let hash = SipHasher13::new().hash(cluster.as_bytes()).to_le_bytes();
+    let mut text = [0; 8];
+    // Six bytes always fit.
+    let _ = STANDARD.encode_slice(&hash[..6], &mut text);
+    text
+}
 
 /// A further cluster that a blocker affects.
 #[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +54,10 @@ pub struct Blocker {
     #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "atomic"))]
     pub others: Vec<BlockedCluster>,
 
+    /// The clusters after those, up to 10,000, as sorted hashes of their names. For muster's commands.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub fingerprints: String,
+
     /// The number of clusters or works that it affects, where the hub counts them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u32>,
@@ -60,6 +79,7 @@ impl Blocker {
             reason,
             name: String::new(),
             others: Vec::new(),
+            fingerprints: String::new(),
             count: None,
             since: None,
             message: message.into(),
@@ -73,31 +93,42 @@ impl Blocker {
         self
     }
 
-    /// Names the further clusters that fit, each with its start. Leaves out the first.
+    /// Adds the further clusters, each with its start. Leaves out the first.
     #[must_use]
     pub fn with_others<'a>(
         mut self,
         clusters: impl Iterator<Item = (&'a str, Option<Time>)>,
     ) -> Self {
-        let others = clusters.filter(|it| it.0 != self.name).take(MAX_OTHERS);
+        let mut rest = clusters.filter(|it| it.0 != self.name);
+        let others = rest.by_ref().take(MAX_OTHERS);
         let others = others.map(|(name, since)| BlockedCluster {
             name: name.to_owned(),
             since,
         });
         self.others = others.collect();
+        let mut all = Vec::from_iter(rest.take(MAX_FINGERPRINTS).map(|it| fingerprint(it.0)));
+        all.sort_unstable_by_key(|it| u64::from_be_bytes(*it));
+        self.fingerprints = String::from_utf8_lossy(all.as_flattened()).into_owned();
         self
     }
 
-    /// Returns the clusters that it names, each with its start.
-    pub fn clusters(&self) -> impl Iterator<Item = (&str, Option<&Time>)> {
-        let others = self.others.iter();
-        let others = others.map(|it| (it.name.as_str(), it.since.as_ref()));
-        std::iter::once((self.name.as_str(), self.since.as_ref())).chain(others)
+    /// Returns the entry of a cluster that it lists by name.
+    fn listed(&self, cluster: &str) -> Option<&Option<Time>> {
+        let others = self.others.iter().map(|it| (&it.name, &it.since));
+        let mut all = std::iter::once((&self.name, &self.since)).chain(others);
+        all.find(|it| it.0 == cluster).map(|it| it.1)
     }
 
-    /// Returns whether it names this cluster.
+    /// Returns whether it affects this cluster.
     pub fn names(&self, cluster: &str) -> bool {
-        self.clusters().any(|it| it.0 == cluster)
+        let (all, _) = self.fingerprints.as_bytes().as_chunks();
+        !all.is_empty() && all.binary_search(&fingerprint(cluster)).is_ok()
+            || self.listed(cluster).is_some()
+    }
+
+    /// Returns when it began in a cluster, if it says so.
+    pub fn since_in(&self, cluster: &str) -> Option<Timestamp> {
+        self.listed(cluster)?.as_ref().map(|it| it.0)
     }
 
     /// Counts the clusters or works.
@@ -145,5 +176,24 @@ impl BlockerReason {
     /// Returns the blocker that has this reason.
     pub fn find_in<'a>(&self, blockers: &'a [Blocker]) -> Option<&'a Blocker> {
         blockers.iter().find(|it| it.reason == *self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_blocker_knows_each_of_ten_thousand_clusters_and_no_other() {
+        let all = Vec::from_iter((0..20_000).map(|it| format!("edge-{it}")));
+        let affected = all.iter().step_by(2).map(|it| (it.as_str(), None));
+        let blocker = Blocker::new(BlockerReason::AgentOffline, "");
+        let blocker = blocker.with_name("edge-0").with_others(affected);
+        let text = serde_json::to_string(&blocker).unwrap();
+        assert!(text.len() < 90_000);
+        let read: Blocker = serde_json::from_str(&text).unwrap();
+        for (number, name) in all.iter().enumerate() {
+            assert_eq!(read.names(name), number % 2 == 0, "{name}");
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use muster_api::ClusterName;
-use muster_api::blockers::{Blocker, MAX_OTHERS};
+use muster_api::blockers::Blocker;
 use muster_api::constants::REVISION_HISTORY_LIMIT_ANNOTATION;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_apimachinery::interner::Interner;
@@ -298,15 +298,9 @@ impl Controller {
         let unrecorded = self.record.error.iter();
         revisions.extend(unrecorded.map(|it| format!("the release cannot be recorded: {it}")));
         let unread = self.shelf.other_error(self.spec_id()).map(str::to_owned);
-        let mut refused_clusters = BTreeSet::new();
-        for key in self.works.failed.keys() {
-            if refused_clusters.len() > MAX_OTHERS {
-                break;
-            }
-            refused_clusters.insert(key.cluster.to_string());
-        }
         let stopped = (self.without_value.iter()).filter(|it| self.set.is_behind_unrendered(it));
-        refused_clusters.extend(stopped.take(MAX_OTHERS).map(ToString::to_string));
+        let refused = self.works.failed.keys().map(|it| &it.cluster);
+        let refused_clusters = refused.chain(stopped).map(ToString::to_string).collect();
         self.set.set_hub_state(HubState {
             deleting: self.is_deleting(),
             refused: self.works.failed.len(),

@@ -97,13 +97,16 @@ impl Controller {
         let unrendered = BlockerReason::NotRendered.find_in(blockers);
         let refused = unrendered.or_else(|| BlockerReason::WriteRefused.find_in(blockers));
         let outdated = BlockerReason::WorksOutdated.find_in(blockers);
+        let affected = |blocker: Option<&Blocker>| {
+            let all = blocker
+                .into_iter()
+                .flat_map(|blocker| self.set.clusters().filter(|it| blocker.names(it)));
+            all.map(|it| it.to_string()).collect()
+        };
+        let (outdated, refused_clusters) = (affected(outdated), affected(refused));
         self.set.set_hub_state(HubState {
-            outdated: (outdated.into_iter().flat_map(Blocker::clusters))
-                .map(|it| it.0.to_owned())
-                .collect(),
-            refused_clusters: (refused.into_iter().flat_map(Blocker::clusters))
-                .map(|it| it.0.to_owned())
-                .collect(),
+            outdated,
+            refused_clusters,
             no_room: BlockerReason::NoRoom.find_in(blockers).cloned(),
             ..HubState::default()
         });

@@ -16,7 +16,7 @@ pub struct HubState {
     pub refused: usize,
     /// Cluster and error message of the first refused work.
     pub first_refused: Option<(String, String)>,
-    /// The clusters of the refused works, as many as a blocker can name.
+    /// The clusters of the refused works.
     pub refused_clusters: BTreeSet<String>,
     /// For a client, the clusters whose works the hub has named as outdated.
     pub outdated: BTreeSet<String>,

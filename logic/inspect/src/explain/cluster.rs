@@ -173,7 +173,7 @@ impl PlacementContext<'_> {
             })
         };
         // Its work may have the template, with values that the cluster has lost.
-        if let Some(refusal) = self.refusal(cluster).or(self.lack_of_room(cluster, work)) {
+        if let Some(refusal) = self.refusal(cluster).or(self.lack_of_room(cluster)) {
             return unblocked(refusal);
         }
         let waiting = |reason, message: String| NodeState::new(State::Waiting, reason, message);
@@ -188,20 +188,6 @@ impl PlacementContext<'_> {
                            set's namespace";
             return unblocked(waiting(reasons::NOT_BOUND, message.to_owned()));
         }
-        // The hub names only so many barred clusters. A later cluster whose work is not written may be barred too.
-        let barred = barred.filter(|it| {
-            let last = it.others.last().map_or(&it.name, |other| &other.name);
-            it.count > u32::try_from(it.others.len() + 1).ok() && last.as_str() < cluster
-        });
-        let unwritten = |reason, message: &str| {
-            unblocked(match barred {
-                Some(barred) => {
-                    let message = format!("the hub reports {}", barred.message);
-                    waiting(reasons::NOT_BOUND, message)
-                }
-                None => waiting(reason, message.to_owned()),
-            })
-        };
         if !self.selected.contains(cluster) || self.deleting {
             let message = if self.deleting {
                 "its work will be deleted with the set"
@@ -213,7 +199,7 @@ impl PlacementContext<'_> {
                 "it is no longer selected, and its work will be deleted"
             };
             work?;
-            return unwritten(reasons::NOT_SELECTED, message);
+            return unblocked(waiting(reasons::NOT_SELECTED, message.to_owned()));
         }
         // After a rollback, an earlier template is what the cluster should have.
         if current || self.has_gone_back && work.is_some() && has_values {
@@ -265,7 +251,7 @@ impl PlacementContext<'_> {
             return Some(self.waiting_verdict(work_state));
         }
         let message = format!("{work_state}, and the hub has not written it yet");
-        unwritten(reasons::NOT_WRITTEN, &message)
+        unblocked(waiting(reasons::NOT_WRITTEN, message))
     }
 
     /// Names the annotation that pauses a cluster, and the object that has it.
@@ -305,11 +291,10 @@ impl PlacementContext<'_> {
     }
 
     /// Returns the verdict on a cluster for whose work the hub has no room. The hub names only the first.
-    fn lack_of_room(&self, cluster: &str, work: Option<&FetchedWork>) -> Option<NodeState> {
+    fn lack_of_room(&self, cluster: &str) -> Option<NodeState> {
         let blocker = BlockerReason::NoRoom.find_in(self.blockers)?;
-        let is_later = blocker.count > Some(1) && blocker.name.as_str() < cluster;
-        let is_meant = blocker.name == cluster || is_later && work.is_none();
-        is_meant.then(|| NodeState::new(State::Failed, reasons::NO_ROOM, &blocker.message))
+        let verdict = || NodeState::new(State::Failed, reasons::NO_ROOM, &blocker.message);
+        blocker.names(cluster).then(verdict)
     }
 
     /// Explains why the rollout has not reached the cluster.
@@ -365,9 +350,8 @@ fn offline_verdict(
     if let Some(offline) = managed.map(agent_verdict).filter(|agent| !agent.is_ok()) {
         return Some(offline);
     }
-    let offline = BlockerReason::AgentOffline.find_in(blockers)?;
-    let (_, since) = offline.clusters().find(|it| it.0 == cluster)?;
-    let since = since?.0;
+    let offline = BlockerReason::AgentOffline.find_in(blockers);
+    let since = offline.filter(|it| it.names(cluster))?.since_in(cluster);
     let message = "its agent is offline";
     Some(NodeState::new(State::Unknown, reasons::AGENT_AWAY, message).since(since))
 }

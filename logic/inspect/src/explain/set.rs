@@ -181,17 +181,31 @@ impl FetchedSet {
         pause
     }
 
+    /// Returns the clusters that a blocker affects, each with its start. Some appear more than once.
+    fn affected(
+        &self,
+        reason: &BlockerReason,
+    ) -> impl Iterator<Item = (ClusterName, Option<Timestamp>)> {
+        let blocker = reason.find_in(&self.blockers);
+        blocker.into_iter().flat_map(|blocker| {
+            let decisions = self.decisions.iter().flatten();
+            let selected = decisions
+                .flat_map(|it| &it.status)
+                .flat_map(|it| &it.decisions);
+            (selected.map(|it| it.cluster_name.as_str()))
+                .chain(self.works.iter().map(FetchedWork::cluster))
+                .filter(|it| blocker.names(it))
+                .map(|it| (it.into(), blocker.since_in(it)))
+        })
+    }
+
     /// Returns which clusters are paused or offline, or have maintenance windows.
     fn absences(&self) -> Absences {
         let mut all = Absences::default();
         // The hub treats a cluster without a binding as paused, so no other waits for it.
-        let barred = BlockerReason::NotBound.find_in(&self.blockers);
-        let no_room = BlockerReason::NoRoom.find_in(&self.blockers);
-        let barred = barred
-            .into_iter()
-            .chain(no_room)
-            .flat_map(Blocker::clusters);
-        (all.paused).extend(barred.map(|it| ClusterName::from(it.0)));
+        let barred = self.affected(&BlockerReason::NotBound);
+        let barred = barred.chain(self.affected(&BlockerReason::NoRoom));
+        (all.paused).extend(barred.map(|it| it.0));
         for (name, cluster) in &self.clusters {
             let agent = agent_verdict(cluster);
             let annotations = cluster.metadata.annotations.as_ref();
@@ -204,10 +218,8 @@ impl FetchedSet {
             (all.paused).extend(is_paused(annotations).then(|| name.into()));
         }
         // A bus misses an agent before its heartbeats do, or although they go on.
-        let away = BlockerReason::AgentOffline.find_in(&self.blockers);
-        for (name, since) in away.into_iter().flat_map(Blocker::clusters) {
-            let since = since.map_or(self.now, |it| it.0);
-            all.offline.entry(ClusterName::from(name)).or_insert(since);
+        for (name, since) in self.affected(&BlockerReason::AgentOffline) {
+            all.offline.entry(name).or_insert(since.unwrap_or(self.now));
         }
         all
     }

@@ -53,7 +53,9 @@ impl Fleet {
             };
             let (away, here): (Vec<&str>, Vec<&str>) =
                 self.selected(id).into_iter().partition(|it| {
-                    is_absent(it) || set.offline.contains_key(*it) || set.pause.affects(it, false)
+                    is_absent(it)
+                        || set.offline.iter().any(|away| away.names(it))
+                        || set.pause.affects(it, false)
                 });
             present.extend(here.first().copied());
             if i64::from(count.healthy) < set.desired {

@@ -148,7 +148,7 @@ pub struct SetLine {
     /// Whether a cluster of theirs has no work.
     has_unserved: bool,
     /// A bus misses an agent before its heartbeats do, or although they go on.
-    offline: BTreeMap<String, Option<Timestamp>>,
+    offline: Option<Blocker>,
     /// Whether the hub cannot write some of its works, or has yet to give them new values.
     has_unwritten: bool,
 }
@@ -195,9 +195,7 @@ impl SetLine {
             BlockerReason::WorksOutdated,
         ];
         Self {
-            offline: (offline.into_iter().flat_map(Blocker::clusters))
-                .map(|(name, since)| (name.to_owned(), since.map(|it| it.0)))
-                .collect(),
+            offline: offline.cloned(),
             has_unwritten: blockers.iter().any(|it| unwritten.contains(&it.reason)),
             progress: Progress::from_set(set),
             is_removal_pending: pending_removal(&status).is_some(),
@@ -240,10 +238,10 @@ impl SetLine {
     /// in its work, if it has a work.
     fn compare(&self, (namespace, name): &Id, release: Option<u32>, row: &mut ClusterRow) {
         let name = format!("{namespace}/{name}");
-        if let Some(&since) = self.offline.get(&row.name)
+        if let Some(offline) = self.offline.as_ref().filter(|it| it.names(&row.name))
             && row.state < ClusterState::Unknown
         {
-            row.take(ClusterState::Unknown, since, || {
+            row.take(ClusterState::Unknown, offline.since_in(&row.name), || {
                 "its agent is offline".to_owned()
             });
         }

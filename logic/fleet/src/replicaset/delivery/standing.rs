@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use muster_api::blockers::Blocker;
 
 use super::transit::Leg;
 use crate::replicaset::ClusterState;
@@ -64,9 +63,11 @@ impl ReplicaSet {
     /// written, counts as failed. Those of a missing placement wait, unless they fail.
     pub fn outcomes(&self) -> Tally {
         let (mut tally, hub) = (self.tally(), &self.hub_state);
+        let no_room =
+            (hub.no_room.iter()).flat_map(|it| self.clusters().filter(|name| it.names(name)));
+        let no_room = Vec::from_iter(no_room);
         let mut failed: BTreeSet<&str> = hub.refused_clusters.iter().map(String::as_str).collect();
-        let no_room = hub.no_room.iter().flat_map(Blocker::clusters);
-        failed.extend(no_room.map(|it| it.0));
+        failed.extend(no_room.iter().map(|it| &**it));
         failed.retain(|it| !self.offline.contains_key(*it));
         for cluster in self.transit.at(Leg::Stuck) {
             if self.phase_of(cluster) == Some(RolloutPhase::RolledBack) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use muster_api::ClusterName;
-use muster_api::blockers::{Blocker, BlockerReason, MAX_OTHERS};
+use muster_api::blockers::{Blocker, BlockerReason};
 use muster_api::constants as names;
 use muster_api::set_options::OfflinePolicy;
 
@@ -292,10 +292,10 @@ impl ReplicaSet {
         let refused = self.hub_state.refused_clusters.iter();
         let mut all: BTreeSet<&str> = refused.map(String::as_str).collect();
         if !matches!(self.course(), Course::Back { .. }) {
-            all.extend(self.unrendered.keys().take(MAX_OTHERS + 1).map(|it| &**it));
+            all.extend(self.unrendered.keys().map(|it| &**it));
         }
+        let named = u32::try_from(all.len() + usize::from(!all.contains(&*blocker.name))).ok();
         let mut blocker = blocker.with_others(all.into_iter().map(|it| (it, None)));
-        let named = u32::try_from(blocker.others.len() + 1).ok();
         blocker.count = blocker.count.max(named);
         blocker
     }

@@ -466,6 +466,24 @@ fn an_offline_agent_is_the_cause_unless_the_work_failed() {
 }
 
 #[test]
+fn a_cluster_that_a_blocker_has_no_room_to_name_is_affected_too() {
+    let names = Vec::from_iter((0..300).map(|it| format!("c{it}")));
+    for (reason, state) in [
+        (BlockerReason::AgentOffline, State::Unknown),
+        (BlockerReason::WriteRefused, State::Failed),
+        (BlockerReason::WorksOutdated, State::Waiting),
+    ] {
+        let others = names.iter().map(|it| (it.as_str(), None));
+        let blocker = json!(Blocker::new(reason, "").with_name("c0").with_others(others));
+        for (cluster, state) in [("c299", state), ("c300", State::Ok)] {
+            let fleet = Fleet::new(&[cluster], "").blocked(&blocker);
+            let tree = fleet.with_work(work(cluster, &healthy())).explain();
+            assert_eq!(tree.state, state, "{cluster}: {}", blocker["reason"]);
+        }
+    }
+}
+
+#[test]
 fn the_oldest_failure_ranks_first() {
     let mut newer = failed();
     newer[0]["lastTransitionTime"] = json!("2026-01-02T00:05:00Z");
