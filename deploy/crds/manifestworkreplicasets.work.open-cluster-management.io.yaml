@@ -938,6 +938,11 @@ spec:
                       format: uint32
                       minimum: 0.0
                       type: integer
+                    fingerprints:
+                      description: >-
+                        The clusters after those, up to 10,000, as sorted hashes of their names. For
+                        muster's commands.
+                      type: string
                     message:
                       description: A human-readable description.
                       type: string

@@ -1,3 +1,4 @@
+use muster_api::blockers::{Blocker, BlockerReason};
 use muster_fleet::replicaset::ClusterState;
 
 use super::*;
