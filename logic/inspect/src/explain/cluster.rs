@@ -290,7 +290,7 @@ impl PlacementContext<'_> {
         ))
     }
 
-    /// Returns the verdict on a cluster for whose work the hub has no room. The hub names only the first.
+    /// Returns the verdict on a cluster for whose work the hub has no room.
     fn lack_of_room(&self, cluster: &str) -> Option<NodeState> {
         let blocker = BlockerReason::NoRoom.find_in(self.blockers)?;
         let verdict = || NodeState::new(State::Failed, reasons::NO_ROOM, &blocker.message);

@@ -594,7 +594,8 @@ fn revision_errors_are_warnings() {
 
 #[test]
 fn a_cluster_that_is_not_bound_is_the_cause_of_its_missing_work() {
-    let blocker = json!({"reason": "NotBound", "name": "c2", "count": 2, "message": ""});
+    let blocker = json!({"reason": "NotBound", "name": "c2", "others": [{"name": "c3"}],
+        "count": 2, "message": ""});
     let fleet = Fleet::new(&["c1", "c2", "c3"], "")
         .blocked(&blocker)
         .with_work(outdated("c3"));
