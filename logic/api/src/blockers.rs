@@ -106,7 +106,8 @@ impl Blocker {
             since,
         });
         self.others = others.collect();
-        let mut all = Vec::from_iter(rest.take(MAX_FINGERPRINTS).map(|it| fingerprint(it.0)));
+        let rest = rest.take(MAX_FINGERPRINTS);
+        let mut all: Vec<_> = rest.map(|it| fingerprint(it.0)).collect();
         all.sort_unstable_by_key(|it| u64::from_be_bytes(*it));
         self.fingerprints = String::from_utf8_lossy(all.as_flattened()).into_owned();
         self
@@ -185,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_blocker_knows_each_of_ten_thousand_clusters_and_no_other() {
-        let all = Vec::from_iter((0..20_000).map(|it| format!("edge-{it}")));
+        let all: Vec<_> = (0..20_000).map(|it| format!("edge-{it}")).collect();
         let affected = all.iter().step_by(2).map(|it| (it.as_str(), None));
         let blocker = Blocker::new(BlockerReason::AgentOffline, "");
         let blocker = blocker.with_name("edge-0").with_others(affected);

@@ -65,7 +65,7 @@ impl ReplicaSet {
         let (mut tally, hub) = (self.tally(), &self.hub_state);
         let no_room =
             (hub.no_room.iter()).flat_map(|it| self.clusters().filter(|name| it.names(name)));
-        let no_room = Vec::from_iter(no_room);
+        let no_room: Vec<_> = no_room.collect();
         let mut failed: BTreeSet<&str> = hub.refused_clusters.iter().map(String::as_str).collect();
         failed.extend(no_room.iter().map(|it| &**it));
         failed.retain(|it| !self.offline.contains_key(*it));

@@ -468,7 +468,7 @@ fn an_offline_agent_is_the_cause_unless_the_work_failed() {
 
 #[test]
 fn a_cluster_that_a_blocker_has_no_room_to_name_is_affected_too() {
-    let names = Vec::from_iter((0..300).map(|it| format!("c{it}")));
+    let names: Vec<_> = (0..300).map(|it| format!("c{it}")).collect();
     for (reason, state) in [
         (BlockerReason::AgentOffline, State::Unknown),
         (BlockerReason::WriteRefused, State::Failed),
