@@ -3,8 +3,9 @@
 //! A question is a [carrier], so it takes whichever transport the cluster uses. A cluster gets
 //! one for each work of the set, and one about the objects that would leave.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
@@ -28,6 +29,7 @@ use muster_work::keys::Keys;
 use muster_work::preview::{Manifests, Preview};
 use serde_json::Value;
 
+use super::alike::{Last, grouped};
 use super::plan::Plan;
 use super::sides::{Contents, Sides, manifests, parse};
 use crate::cli::client::interrupt::interruptible;
@@ -94,12 +96,12 @@ pub(super) async fn preview(
         sides.error.is_none() && (contents.risk_data() || leaves && plan.is_protected)
     };
     let clusters = plan.clusters.iter().map(|(name, sides)| (&**name, sides));
-    let clusters = clusters.filter(|(_, sides)| match scope {
+    let (mut clusters, mut is_risky) = (grouped(clusters), Last::new());
+    clusters.retain(|&(_, sides)| match scope {
         Scope::All => true,
-        Scope::Data => may_lose_data(sides),
+        Scope::Data => *is_risky.get(sides, || may_lose_data(sides)),
         Scope::Keys => !sides.new.is_empty(),
     });
-    let clusters: Vec<_> = clusters.collect();
     let is_asked = !timeout.is_zero() && !plan.is_estimate && !clusters.is_empty();
     if is_asked && plan.is_relayed {
         Box::pin(runs.relay(&clusters, timeout)).await?;
@@ -113,10 +115,28 @@ pub(super) async fn preview(
         runs.delete().await;
         asked?;
     }
-    let previews = clusters.into_iter();
-    let previews =
-        previews.map(|(cluster, sides)| (cluster.to_owned(), runs.compare(cluster, sides)));
+    let mut last = Last::new();
+    let previews = clusters.into_iter().map(|(cluster, sides)| {
+        let known = last.get(sides, || Known::new(sides));
+        (cluster.to_owned(), runs.compare(cluster, sides, known))
+    });
     Ok(previews.collect())
+}
+
+/// What the previews of clusters that are alike have in common.
+struct Known {
+    contents: Contents,
+    /// The estimates, by the reason for one.
+    estimates: HashMap<String, Preview>,
+}
+
+impl Known {
+    fn new(sides: &Sides) -> Self {
+        Self {
+            contents: sides.contents(),
+            estimates: HashMap::new(),
+        }
+    }
 }
 
 /// The works of one invocation.
@@ -186,15 +206,18 @@ impl<'a> DryRuns<'a> {
             timeout,
             ..relay::DryRuns::default()
         };
+        let mut last = Last::new();
         for &(cluster, sides) in clusters.iter().filter(|it| it.1.error.is_none()) {
             if sides.is_offline {
                 self.failures.insert(cluster, NoAnswer::Offline);
             } else if asked.documents.bytes() > relay::MAX_BYTES / 4 {
                 self.failures.insert(cluster, NoAnswer::TooLarge);
             } else {
-                let own = self.questions(sides).into_iter();
-                let own = own.map(|it| asked.documents.add(&it.to_string())).collect();
-                asked.clusters.insert(cluster.to_owned(), own);
+                let own: &Vec<_> = last.get(sides, || {
+                    let own = self.questions(sides).into_iter();
+                    own.map(|it| asked.documents.add(&it.to_string())).collect()
+                });
+                asked.clusters.insert(cluster.to_owned(), own.clone());
             }
         }
         let tried = self
@@ -216,7 +239,7 @@ impl<'a> DryRuns<'a> {
     }
 
     async fn create(&mut self, clusters: &[(&'a str, &Sides)], max_bytes: usize) {
-        let mut bytes = 0;
+        let (mut bytes, mut last) = (0, Last::new());
         let clusters: Vec<_> = clusters.iter().filter(|it| it.1.error.is_none()).collect();
         for batch in clusters.chunks(CONCURRENT_WRITES) {
             let mut questions = Vec::new();
@@ -227,9 +250,11 @@ impl<'a> DryRuns<'a> {
                     self.failures.insert(cluster, NoAnswer::TooLarge);
                 } else {
                     bytes += sides.new.iter().map(|it| it.get().len()).sum::<usize>();
-                    let own = self.questions(sides);
+                    let own: &Vec<_> = last.get(sides, || {
+                        self.questions(sides).into_iter().map(Arc::new).collect()
+                    });
                     self.asked.insert(cluster, vec![None; own.len()]);
-                    questions.extend(own.into_iter().enumerate().map(|it| (cluster, it)));
+                    questions.extend(own.iter().cloned().enumerate().map(|it| (cluster, it)));
                 }
             }
             let this = &*self;
@@ -305,7 +330,7 @@ impl<'a> DryRuns<'a> {
         }
     }
 
-    fn compare(&mut self, cluster: &str, sides: &Sides) -> Preview {
+    fn compare(&mut self, cluster: &str, sides: &Sides, known: &mut Known) -> Preview {
         if let Some(error) = &sides.error {
             let errors = [("the template".to_owned(), error.to_string())].into();
             return Preview {
@@ -313,18 +338,26 @@ impl<'a> DryRuns<'a> {
                 ..Preview::default()
             };
         }
-        let contents = sides.contents();
-        let mut preview = match self.combine(cluster, sides, &contents) {
-            Ok(preview) => preview,
-            Err(why) => {
-                let mut estimate = sides.estimate(sides.contents(), &why.to_string());
+        let why = match self.combine(cluster, sides, &known.contents) {
+            Ok(preview) => return self.complete(preview, sides, &known.contents),
+            Err(why) => why,
+        };
+        let estimate = known
+            .estimates
+            .entry(why.to_string())
+            .or_insert_with_key(|text| {
+                let mut estimate = sides.estimate(sides.contents(), text);
                 estimate.ignores_protection = matches!(why, NoAnswer::NotUnderstood);
                 if self.plan.is_protected && !estimate.ignores_protection {
                     estimate.assume_protection();
                 }
-                estimate
-            }
-        };
+                self.complete(estimate, sides, &known.contents)
+            });
+        estimate.clone()
+    }
+
+    /// Adds what no agent reports.
+    fn complete(&self, mut preview: Preview, sides: &Sides, contents: &Contents) -> Preview {
         if let Some(orphaned) = &sides.orphaned {
             preview.ignores_protection = true;
             preview.keep_orphaned(orphaned, &contents.new);
@@ -352,6 +385,10 @@ impl<'a> DryRuns<'a> {
             return Err(NoAnswer::NoRight);
         }
         let answers = self.asked.remove(cluster).ok_or(NoAnswer::NotAsked)?;
+        // This spares a silent cluster the parsing of its specs.
+        if answers.first().is_some_and(Option::is_none) {
+            return Err(NoAnswer::Late);
+        }
         let none = Manifests::default();
         // An earlier agent does not answer for these.
         let mut all = Preview::estimate(&contents.gone, &none, None);
@@ -408,6 +445,6 @@ mod tests {
         assert_eq!(runs.asked.keys().copied().collect::<Vec<_>>(), ["a", "b"]);
         let why = NoAnswer::TooLarge.to_string();
         let estimate = sides.estimate(sides.contents(), &why);
-        assert_eq!(runs.compare("c", &sides), estimate);
+        assert_eq!(runs.compare("c", &sides, &mut Known::new(&sides)), estimate);
     }
 }

@@ -1,5 +1,6 @@
 //! What a change of a set would do in each of its clusters, and whether it would be refused.
 
+mod alike;
 mod blind;
 mod command;
 mod dry_runs;
