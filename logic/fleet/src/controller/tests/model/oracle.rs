@@ -13,7 +13,7 @@ use super::step::Step;
 use super::world::{CLUSTERS, DEADLINE, Kind, SOAK};
 use crate::controller::tests::hub::Hub;
 use crate::controller::{Request, WorkRequest, WorkTemplate};
-use crate::release::{Release, Releases, RevisionId, State};
+use crate::release::{Release, Releases, RevisionId, State, approved_groups};
 use crate::replicaset::Verdict;
 use crate::replicaset::tests::basics::key;
 
@@ -223,6 +223,13 @@ impl Oracle {
             !is_new || current.number == before.current.number + 1,
             "1: a number was skipped"
         );
+        if is_new && current.revision == before.current.revision {
+            let annotations = hub.api.metadata.annotations.as_ref();
+            require!(
+                approved_groups(annotations, &current.revision.to_string()).is_empty(),
+                "7: an approval outlives its release"
+            );
+        }
         for it in self.record.all() {
             let (old, number) = (before.get(it.number), it.number);
             require!(
