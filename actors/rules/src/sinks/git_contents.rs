@@ -39,7 +39,9 @@ fn key_of(path: &FilePath) -> Option<ObjectKey> {
 /// Returns `None` unless the file has the object of its path. It may be a user's `kustomization.yaml`,
 /// or belong to a cluster whose folder is inside the sink's, and looks like an API group.
 fn stored(key: ObjectKey, file: &[u8]) -> Option<Stored> {
-    let documents = muster_yaml::documents::values("", file).unwrap_or_default();
+    let documents = muster_yaml::documents::values("", file);
+    let is_yaml = documents.is_ok();
+    let documents = documents.unwrap_or_default();
     // No object has a hash of zeros, so a file with further documents is written again.
     let is_alone = documents.len() == 1;
     let object = documents.into_iter().next().unwrap_or_default().1;
@@ -48,7 +50,9 @@ fn stored(key: ObjectKey, file: &[u8]) -> Option<Stored> {
     let is_own = object["metadata"]["name"] == *key.name
         && namespace.is_none_or(|it| *it == *key.namespace)
         && object["apiVersion"] == *api_version(&key.resource);
-    is_own.then(|| Stored {
+    // age and GnuPG encrypt the whole file, and SOPS by default also the name. Only the path is left.
+    let is_sealed = is_secret && (!is_yaml || object.is_string() || object["sops"].is_object());
+    (is_own || is_sealed).then(|| Stored {
         labels: Deserialize::deserialize(&object["metadata"]["labels"]).unwrap_or_default(),
         hash: (!is_secret).then(|| {
             if is_alone {
@@ -59,4 +63,32 @@ fn stored(key: ObjectKey, file: &[u8]) -> Option<Stored> {
         }),
         key,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_stored(resource: &str, file: &[u8]) -> bool {
+        let key = ObjectKey {
+            resource: Resource::new("", "v1", resource),
+            namespace: "shop".into(),
+            name: "db".into(),
+        };
+        stored(key, file).is_some()
+    }
+
+    #[test]
+    fn a_secret_that_is_encrypted_with_its_name_is_known_by_its_path() {
+        for file in [
+            &b"-----BEGIN AGE ENCRYPTED FILE-----\nYWdl\n-----END AGE ENCRYPTED FILE-----\n"[..],
+            b"age-encryption.org/v1\n-> X25519 abc\n--- mac\n\xff\x00\x9c",
+            b"metadata:\n  name: ENC[AES256_GCM,data:abc]\nsops:\n  version: 3.9.0\n",
+        ] {
+            assert!(is_stored("secrets", file) && !is_stored("configmaps", file));
+        }
+        for file in ["", "# a note\n", "resources: [db.yaml]\n"] {
+            assert!(!is_stored("secrets", file.as_bytes()), "{file}");
+        }
+    }
 }
