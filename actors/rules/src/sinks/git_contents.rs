@@ -39,9 +39,7 @@ fn key_of(path: &FilePath) -> Option<ObjectKey> {
 /// Returns `None` unless the file has the object of its path. It may be a user's `kustomization.yaml`,
 /// or belong to a cluster whose folder is inside the sink's, and looks like an API group.
 fn stored(key: ObjectKey, file: &[u8]) -> Option<Stored> {
-    let documents = muster_yaml::documents::values("", file);
-    let is_yaml = documents.is_ok();
-    let documents = documents.unwrap_or_default();
+    let documents = muster_yaml::documents::values("", file).unwrap_or_default();
     // No object has a hash of zeros, so a file with further documents is written again.
     let is_alone = documents.len() == 1;
     let object = documents.into_iter().next().unwrap_or_default().1;
@@ -51,7 +49,9 @@ fn stored(key: ObjectKey, file: &[u8]) -> Option<Stored> {
         && namespace.is_none_or(|it| *it == *key.namespace)
         && object["apiVersion"] == *api_version(&key.resource);
     // age and GnuPG encrypt the whole file, and SOPS by default also the name. Only the path is left.
-    let is_sealed = is_secret && (!is_yaml || object.is_string() || object["sops"].is_object());
+    let name = object["metadata"]["name"].as_str().unwrap_or_default();
+    let is_cipher = file.starts_with(b"-----BEGIN ") || str::from_utf8(file).is_err();
+    let is_sealed = is_secret && (is_cipher || name.starts_with("ENC["));
     (is_own || is_sealed).then(|| Stored {
         labels: Deserialize::deserialize(&object["metadata"]["labels"]).unwrap_or_default(),
         hash: (!is_secret).then(|| {
@@ -87,7 +87,14 @@ mod tests {
         ] {
             assert!(is_stored("secrets", file) && !is_stored("configmaps", file));
         }
-        for file in ["", "# a note\n", "resources: [db.yaml]\n"] {
+        for file in [
+            "",
+            "# a note\n",
+            "resources: [db.yaml]\n",
+            "a note",
+            "broken: [",
+            "metadata: {name: other}\nsops: {}\n",
+        ] {
             assert!(!is_stored("secrets", file.as_bytes()), "{file}");
         }
     }
