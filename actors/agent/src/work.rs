@@ -31,10 +31,11 @@ use muster_contract::manifest::ParsedManifest;
 use muster_contract::parts::{Header, split_name};
 use muster_contract::query::{carrier, kept};
 use muster_contract::restore::Restore;
+use muster_contract::secrets::is_secret;
 use muster_contract::wanted::Wanted;
 use muster_work::apply::Digest;
 use muster_work::executor::Rights;
-use muster_work::lineage::{Author, Lineage, Offer};
+use muster_work::lineage::{self, Author, Lineage, Offer, Secrets};
 use muster_work::protection::Policy;
 use serde_json::value::RawValue;
 
@@ -339,17 +340,24 @@ impl Work {
 
     /// Returns whether a user has sent the cluster back to this spec after a restore.
     pub(crate) fn is_sent_back(&self) -> bool {
-        muster_work::lineage::approves(self.approval.as_deref(), self.generation)
+        lineage::approves(self.approval.as_deref(), self.generation)
     }
 
     /// Describes its spec and where that comes from. This decodes all manifests.
     pub(crate) fn offer(&self, cluster: &str) -> Offer {
-        let manifests: Vec<_> = self.manifests().map(|it| it.object).collect();
+        let mut secrets = Secrets::None;
+        let manifests = self.manifests().map(|it| {
+            if is_secret(it.gvk()) {
+                secrets = Secrets::Unknown;
+            }
+            it.object
+        });
+        let manifests: Vec<_> = manifests.collect();
         let spec = Lineage {
             cluster: Some(cluster.to_owned()),
             uid: self.uid.to_string(),
             generation: self.generation,
-            manifests: Some(Digest::of(&manifests)),
+            manifests: Some(lineage::digest(&manifests)),
             created: self.created,
             released: self.released,
             set_generation: self.set_generation,
@@ -362,7 +370,11 @@ impl Work {
             Some(_) if self.is_rollback && !self.is_undo => Author::Rollback,
             Some(_) => Author::Set,
         };
-        Offer { spec, author }
+        Offer {
+            spec,
+            author,
+            secrets,
+        }
     }
 
     /// Returns a cheap digest that changes with its [offer](Self::offer).

@@ -7,10 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use muster_api::constants::DATA_FROM_ANNOTATION;
 use muster_contract::annotations::{REPLACE_ANNOTATION, REQUESTED};
 use muster_contract::manifest::Gvk;
 use muster_contract::secrets::is_secret;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 pub use crate::protection::KEY_ANNOTATION;
@@ -26,7 +29,7 @@ const ANY_CLAIM: &str = "*";
 const MAX_DEPTH: usize = 8;
 
 /// The names of some claims in one namespace.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims(BTreeSet<String>);
 
 impl Claims {
@@ -158,6 +161,27 @@ pub fn may_be_key(manifest: &Value) -> bool {
         )
     );
     is_secret(Gvk::of(manifest)) && !is_for_kubernetes
+}
+
+/// Returns the value that a write gives to an entry, as the server would store it.
+pub(crate) fn value_in(secret: &Value, name: &str) -> Option<Value> {
+    let text = secret["stringData"][name].as_str();
+    let new = text.map(|it| Value::from(STANDARD.encode(it)));
+    new.or_else(|| secret["data"].get(name).cloned())
+}
+
+/// Names the entries to which the manifest of a Secret gives a value.
+pub(crate) fn entries_with_values(secret: &Value) -> BTreeSet<&str> {
+    let fields = ["data", "stringData"].map(|it| secret[it].as_object());
+    let entries = fields.into_iter().flatten().flatten();
+    let filled = entries.filter(|it| it.1.as_str().is_some_and(|it| !it.is_empty()));
+    filled.map(|it| &**it.0).collect()
+}
+
+/// Returns whether a Secret has every value of a manifest.
+pub fn has_values_of(live: &Value, manifest: &Value) -> bool {
+    let mut names = entries_with_values(manifest).into_iter();
+    names.all(|it| value_in(manifest, it) == value_in(live, it))
 }
 
 impl Keys {

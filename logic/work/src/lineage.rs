@@ -9,10 +9,12 @@ use jiff::Timestamp;
 use muster_api::work::AppliedManifestResourceMeta;
 use muster_contract::manifest::Gvk;
 use muster_contract::restore::Restore;
+use muster_contract::secrets::{is_secret, without_data};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::apply::Digest;
+use crate::keys::entries_with_values;
 use crate::ownership::ObjectId;
 
 /// Annotation on a record: which spec of its work the cluster has, as JSON.
@@ -34,8 +36,8 @@ pub struct Lineage {
     pub uid: String,
     /// Its generation.
     pub generation: i64,
-    /// The digest of its manifests. Version 0.5 has noted none.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// The [`digest`] of its manifests. Version 0.5 has noted none.
+    #[serde(rename = "digest", skip_serializing_if = "Option::is_none")]
     pub manifests: Option<Digest>,
     /// When the work was created.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -62,6 +64,16 @@ pub struct Lineage {
     /// Whether version 0.5 has applied a backup, and the cluster still has objects that it lacks.
     #[serde(skip)]
     pub is_ahead: bool,
+}
+
+/// Hashes manifests without the values of Secrets. More users can read a record than a Secret, and
+/// could test guesses against a digest.
+pub fn digest(manifests: &[Value]) -> Digest {
+    let public = manifests.iter().map(|it| {
+        let secret = is_secret(Gvk::of(it)).then(|| (without_data(it), entries_with_values(it)));
+        secret.ok_or(it)
+    });
+    Digest::of(&public.collect::<Vec<_>>())
 }
 
 /// Returns whether a value of [`SEND_BACK_ANNOTATION`](muster_contract::annotations::SEND_BACK_ANNOTATION) is for a generation.
@@ -98,6 +110,19 @@ pub struct Offer {
     pub spec: Lineage,
     /// Who has written it.
     pub author: Author,
+    /// What is known of its Secrets.
+    pub secrets: Secrets,
+}
+
+/// What is known of the Secrets of a spec, whose values its [`digest`] leaves out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Secrets {
+    /// It has none.
+    None,
+    /// The cluster may have other values.
+    Unknown,
+    /// The cluster has their values.
+    Same,
 }
 
 impl Offer {
@@ -171,11 +196,24 @@ impl Offer {
             && (was_missing || self.has_lost(applied))
     }
 
+    /// Returns whether only the Secrets in the cluster can tell if this is the `applied` spec.
+    pub fn is_undecided(&self, applied: &Lineage) -> bool {
+        let spec = &self.spec;
+        let is_backup = (self.restore_since(applied)).is_some_and(|it| self.is_backup_of(it));
+        let is_same = is_backup
+            && applied.held.is_none()
+            && (&spec.uid, spec.generation) == (&applied.uid, applied.generation);
+        self.secrets == Secrets::Unknown
+            && spec.manifests == applied.manifests
+            && self.has_lost(applied)
+            && !is_same
+    }
+
     /// Decides for a cluster that has the `applied` spec.
     pub fn admit(&self, applied: &Lineage) -> Admission {
         if !self.has_lost(applied) {
             Admission::Apply
-        } else if self.spec.manifests == applied.manifests {
+        } else if self.spec.manifests == applied.manifests && !self.is_undecided(applied) {
             Admission::Unchanged
         } else if self.is_ordered(applied) {
             Admission::Apply
@@ -217,8 +255,16 @@ impl Offer {
         let ends_hold = admission == Admission::Apply && self.has_lost(applied);
         let mut way_back = applied.way_back.clone();
         if ends_hold || !way_back.is_empty() {
-            for digest in applied.manifests.iter().chain(&self.spec.manifests) {
-                way_back.extend((!way_back.contains(digest)).then(|| digest.clone()));
+            // The backup may differ from both only in its Secrets. So a spec with Secrets counts once the
+            // next one replaces it, and a digest of nothing stands in until then.
+            let is_next = self.spec.generation != applied.generation;
+            let had = match self.secrets {
+                Secrets::None => [applied.manifests.clone(), self.spec.manifests.clone()],
+                _ if ends_hold => [Some(Digest::of(&())), None],
+                _ => [applied.manifests.clone().filter(|_| is_next), None],
+            };
+            for digest in had.into_iter().flatten() {
+                way_back.extend((!way_back.contains(&digest)).then_some(digest));
             }
         }
         if way_back.len() > MAX_WAY_BACK || ends_hold && self.is_approved() {
@@ -266,8 +312,11 @@ mod tests {
             released: Some(at(release)),
             ..Lineage::default()
         };
-        let author = Author::Set;
-        Offer { spec, author }
+        Offer {
+            spec,
+            author: Author::Set,
+            secrets: Secrets::None,
+        }
     }
 
     fn by_user(generation: i64, manifests: i64) -> Offer {
@@ -311,8 +360,10 @@ mod tests {
         assert!(of_set(1, 1).has_unique_uid());
         // The sets of OCM's hub name no release, and neither does a rollback.
         for author in [Author::User, Author::Set, Author::Rollback] {
-            let spec = by_user(1, 1).spec;
-            let offer = Offer { spec, author };
+            let offer = Offer {
+                author,
+                ..by_user(1, 1)
+            };
             assert_eq!(offer.has_unique_uid(), author == Author::Rollback);
         }
     }
@@ -349,6 +400,53 @@ mod tests {
         let undone = with(of_set(3, 1), |it| it.released = Some(at(3)));
         let offers = [of_set(1, 1), of_set(1, 1)].map(restored);
         assert_eq!(decisions(&undone, offers), [Unchanged, Apply]);
+    }
+
+    #[test]
+    fn a_backup_that_may_differ_in_its_secrets_is_neither_applied_nor_a_way_back() {
+        let offer = |generation, release, secrets| {
+            let same = with(of_set(generation, 1), |it| it.released = Some(at(release)));
+            restored(Offer { secrets, ..same })
+        };
+        let back = |generation| Offer {
+            author: Author::Rollback,
+            ..with(offer(generation, 0, Secrets::Unknown), |it| {
+                it.released = None
+            })
+        };
+        let applied =
+            |generation| with(offer(generation, 2, Secrets::None), |it| it.restore = None);
+        let backup = |secrets| offer(1, 1, secrets);
+        assert_eq!(decisions(&applied(2), [backup(Secrets::Same)]), [Unchanged]);
+        assert_eq!(
+            decisions(&applied(1), [backup(Secrets::Unknown)]),
+            [Unchanged]
+        );
+        let release = |generation, at| offer(generation, at, Secrets::Unknown);
+        let offers = [
+            backup(Secrets::Unknown),
+            release(2, 1),
+            release(3, 60),
+            release(3, 60),
+            back(4),
+            release(5, 70),
+            release(6, 80),
+            back(7),
+        ];
+        let expected = [Hold, Hold, Apply, Apply, Hold, Apply, Apply, Apply];
+        assert_eq!(decisions(&applied(2), offers), expected);
+    }
+
+    #[test]
+    fn a_digest_has_the_entries_of_a_secret_and_not_their_values() {
+        let of = |name: &str, value: &str| {
+            digest(&[
+                serde_json::json!({"apiVersion": "v1", "kind": "Secret", "stringData": {name: value}}),
+            ])
+        };
+        assert_eq!(of("a", "one"), of("a", "two"));
+        assert_ne!(of("a", "one"), of("a", ""));
+        assert_ne!(of("a", "one"), of("b", "one"));
     }
 
     #[test]

@@ -20,6 +20,8 @@ pub(super) fn stories() -> Vec<Story> {
         an_undo_keeps_the_password_and_a_rollback_restores_it,
         a_key_that_is_deleted_after_an_undo_never_gets_the_old_password,
         a_deleted_key_gets_back_its_changed_or_kept_password,
+        a_deleted_key_whose_pods_are_gone_never_gets_the_old_password,
+        a_record_tells_nothing_of_a_password_and_a_restore_still_holds_it,
         an_edit_of_a_set_replaces_a_password_only_with_permission,
         a_referenced_key_rotates,
         a_password_that_was_changed_in_the_cluster_is_no_drift,
@@ -209,17 +211,76 @@ async fn a_deleted_key_gets_back_its_changed_or_kept_password(servers: Arc<Serve
     site.exits(0, &keep, &chart("one")).await?;
     key.merge(json!({"data": {"password": TWO}})).await?;
     eventually(LIMIT, "the note in the record", || async {
-        let path = "/apis/work.open-cluster-management.io/v1/appliedmanifestworks";
-        let list = site.bed.cluster().rest().get(path).await?.ok()?;
-        let records = list["items"].as_array().into_iter().flatten();
-        let texts = records.map(Value::to_string);
-        let own: String = texts.filter(|it| it.contains(&site.name)).collect();
-        has(&own, &["superseded"])
+        has(&json!(records(&site).await?).to_string(), &["superseded"])
     })
     .await?;
     key.delete().await?;
     key.appears().await?;
     has_password(&site, TWO).await
+}
+
+/// Returns the records of the works of a site.
+async fn records(site: &Site) -> Result<Vec<Value>> {
+    let path = "/apis/work.open-cluster-management.io/v1/appliedmanifestworks";
+    let list = site.bed.cluster().rest().get(path).await?.ok()?;
+    let all = list["items"].as_array().into_iter().flatten();
+    let own = all.filter(|it| it.to_string().contains(&site.name));
+    Ok(own.cloned().collect())
+}
+
+async fn a_deleted_key_whose_pods_are_gone_never_gets_the_old_password(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let mut site = Site::start(&servers, Driver::Kube).await?;
+    let objects = documents(&[secret("db", "one"), claim("data")]);
+    site.exits(0, APPLY, &joined(&[MAP, &objects])).await?;
+    // That is what the removal of another set with its pods leaves behind.
+    let changed = json!({"metadata": {"annotations": {"muster.dev/key-to": "data"}},
+        "data": {"password": TWO}});
+    let key = site.live("secrets", "db");
+    key.merge(changed).await?;
+    is_protected(&site).await?;
+
+    site.bed.stop_agent(EDGE).await?;
+    key.delete().await?;
+    site.bed.start_agent(EDGE).await?;
+    reports(&site, "had other values than its manifest").await?;
+    key.is_absent().await.map(drop)
+}
+
+async fn a_record_tells_nothing_of_a_password_and_a_restore_still_holds_it(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let setup = Setup {
+        hub: HubKind::Kubernetes,
+        ..Setup::default()
+    };
+    let mut site = Site::start(&servers, setup).await?;
+    let release = |password| joined(&[MAP, &documents(&[secret("db", password)])]);
+    let digests = async |site: &Site| {
+        let record = records(site).await?.remove(0);
+        let lineage = record["metadata"]["annotations"]["muster.dev/lineage"].as_str();
+        let lineage: Value = serde_json::from_str(lineage.unwrap_or_default())?;
+        let values = lineage.as_object().into_iter().flat_map(|it| it.values());
+        let digests = values.filter(|it| it.as_str().is_some_and(|it| it.len() == 12));
+        anyhow::Ok(digests.cloned().collect::<Vec<_>>())
+    };
+    site.exits(0, APPLY, &release("one")).await?;
+    let first = digests(&site).await?;
+    site.bed.back_up_etcd().await?;
+    site.exits(0, APPLY, &release("two")).await?;
+    ensure!(!first.is_empty() && digests(&site).await? == first);
+
+    site.bed.stop_hub().await?;
+    site.bed.restore_etcd().await?;
+    site.exits(0, "store new-epoch", "").await?;
+    site.bed.start_hub().await?;
+    reports(&site, "HeldAfterRestore").await?;
+    has_password(&site, TWO).await?;
+    let approve = || site.exits(0, "rollout approve SET --restore", "");
+    eventually(LIMIT, "the approval", approve).await?;
+    let key = site.live("secrets", "db");
+    key.has_data(json!({"password": ONE})).await.map(drop)
 }
 
 /// Changes the set without `muster apply`, which would check the values first.

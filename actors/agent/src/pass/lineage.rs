@@ -4,9 +4,12 @@ use jiff::Timestamp;
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_contract::annotations::SEND_BACK_ANNOTATION;
 use muster_contract::reasons::{REASON_CLUSTER_HAS_ANOTHER_NAME, REASON_HELD_AFTER_RESTORE};
+use muster_contract::secrets::is_secret;
 use muster_work::apply::ledger::LEDGER_ANNOTATION;
 use muster_work::conditions::Status;
-use muster_work::lineage::{Admission, Lineage, Offer, drops_most_workloads};
+use muster_work::keys::has_values_of;
+use muster_work::lineage::{Admission, Lineage, Offer, Secrets, drops_most_workloads};
+use muster_work::protection::has_kept_values;
 use muster_work::removal::{CAUSE_ANNOTATION, Cause};
 use serde_json::{Map, Value};
 
@@ -96,6 +99,43 @@ pub(super) fn is_spared(env: &Env, record: &AppliedManifestWork, work: &Work) ->
         || applied_work::lineage(record).is_some_and(is_lost)
 }
 
+/// Compares an offer with the `applied` spec, and with the Secrets in the cluster if that takes them.
+async fn compare(
+    env: &Env,
+    work: &Work,
+    offer: &Offer,
+    applied: &Lineage,
+) -> Result<Admission, ApiError> {
+    if !offer.is_undecided(applied) {
+        return Ok(offer.admit(applied));
+    }
+    let secrets = work.manifests().filter(|it| is_secret(it.gvk()));
+    for manifest in secrets
+        .map(|it| it.object)
+        .filter(|it| !has_kept_values(it))
+    {
+        let text = |field| {
+            manifest["metadata"][field]
+                .as_str()
+                .filter(|it| !it.is_empty())
+        };
+        let target = Target {
+            name: text("name").unwrap_or_default(),
+            ..Target::core("secrets", text("namespace").unwrap_or("default"))
+        };
+        let live: Option<Value> = match env.spoke.get(target).await {
+            Err(error) if error.is_forbidden() => None,
+            read => read?,
+        };
+        if !has_values_of(&live.unwrap_or_default(), &manifest) {
+            return Ok(offer.admit(applied));
+        }
+    }
+    let mut same = offer.clone();
+    same.secrets = Secrets::Same;
+    Ok(same.admit(applied))
+}
+
 /// Decides about a work that has no record under this hub's address.
 pub(super) async fn admit_new(
     env: &Env,
@@ -120,8 +160,10 @@ pub(super) async fn admit_new(
     let records: Vec<AppliedManifestWork> =
         env.spoke.list(Target::record(""), Detail::Full).await?;
     let earlier = (records.iter()).filter(|it| it.spec.manifest_work_name == *work.name);
-    let is_held = match earlier.max_by_key(|it| applied_work::created_at(it)) {
-        Some(it) => applied_work::lineage(it).is_some_and(|it| offer.admit(&it) == Admission::Hold),
+    let last = earlier.max_by_key(|it| applied_work::created_at(it));
+    let is_held = match last.map(applied_work::lineage) {
+        Some(Some(applied)) => compare(env, work, offer, &applied).await? == Admission::Hold,
+        Some(None) => false,
         None => cluster_created(env).await? < Some(restored),
     };
     Ok(is_held.then_some(Hold::Restored))
@@ -147,18 +189,19 @@ pub(super) async fn admit(
     was_missing: bool,
 ) -> Result<Option<Hold>, ApiError> {
     let applied = applied_work::lineage(record);
-    let admission = applied.as_ref().map_or(Admission::Apply, |applied| {
-        let is_slip = || {
-            let manifests: Vec<_> = work.manifests().map(|it| it.object).collect();
-            drops_most_workloads(applied_work::recorded(record), &manifests)
-        };
-        match offer.admit(applied) {
+    let is_slip = || {
+        let manifests: Vec<_> = work.manifests().map(|it| it.object).collect();
+        drops_most_workloads(applied_work::recorded(record), &manifests)
+    };
+    let admission = match &applied {
+        None => Admission::Apply,
+        Some(applied) => match Box::pin(compare(env, work, offer, applied)).await? {
             Admission::Apply if offer.is_blind(applied, was_missing) && is_slip() => {
                 Admission::Hold
             }
             admission => admission,
-        }
-    });
+        },
+    };
     let noted = offer.note(&applied.clone().unwrap_or_default(), admission);
     let mut changes = Map::new();
     if applied.as_ref() != Some(&noted) {

@@ -150,10 +150,11 @@ impl Course<'_, '_> {
                 let (mut search, going) = (KeySearch::default(), HashSet::new());
                 let meta = &subject.meta;
                 let missing = json!({"metadata": {"namespace": meta.namespace, "name": meta.name}});
-                // The annotation of a deleted key names the claims whose pods are gone.
-                let copy = plan.past.key.as_ref().and_then(|it| it.copy.as_ref());
-                let secret = plan.live.as_ref().or(copy).unwrap_or(&missing);
-                let locked = search.locked(&env.spoke, secret, &plan.goal.key.claims, &going);
+                // The annotation of a deleted key has named the claims whose pods are gone.
+                let seen = plan.past.key.iter().filter(|_| plan.live.is_none());
+                let known = seen.fold(plan.goal.key.claims.clone(), |all, it| all.and(&it.claims));
+                let secret = plan.live.as_ref().unwrap_or(&missing);
+                let locked = search.locked(&env.spoke, secret, &known, &going);
                 let claims = Box::pin(locked).await?.staying;
                 plan.locks(claims);
             }

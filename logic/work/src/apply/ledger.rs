@@ -10,6 +10,7 @@ use super::hash::Digest;
 use super::runs::Ended;
 use crate::data_kinds::DataKinds;
 use crate::executor::Rights;
+use crate::keys::Claims;
 use crate::plan::goal::SeenKey;
 use crate::plan::release::Release;
 
@@ -36,6 +37,9 @@ pub struct Ledger {
     /// manifest had their values. Neither says anything about a value.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub matched: BTreeMap<Digest, (Digest, Digest)>,
+    /// The [claims](SeenKey::claims) of the Secrets in those two maps.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub claims: BTreeMap<Digest, Claims>,
     /// The current release of a work with hooks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<Release>,
@@ -70,6 +74,9 @@ impl Ledger {
     pub fn note_key(&mut self, id: Digest, seen: Option<&SeenKey>, version: Digest) {
         self.superseded.remove(&id);
         self.matched.remove(&id);
+        self.claims.remove(&id);
+        let claims = seen.map(|it| &it.claims).filter(|it| !it.is_empty());
+        (self.claims).extend(claims.map(|it| (id.clone(), it.clone())));
         match seen {
             Some(seen) if seen.is_superseded => {
                 self.superseded.insert(id, seen.request.clone());
@@ -89,6 +96,7 @@ impl Ledger {
         Some(SeenKey {
             request: request.clone(),
             is_superseded: true,
+            claims: self.claims.get(id).cloned().unwrap_or_default(),
             copy: None,
         })
     }
@@ -109,6 +117,7 @@ impl Ledger {
         self.normalized.retain(|key, _| keys.contains(key));
         self.superseded.retain(|key, _| keys.contains(key));
         self.matched.retain(|key, _| keys.contains(key));
+        self.claims.retain(|key, _| keys.contains(key));
     }
 }
 
@@ -136,6 +145,7 @@ mod tests {
         for (is_superseded, expected) in [(true, [true, true]), (false, [false, true])] {
             let seen = SeenKey {
                 request: Digest::of(&"requested"),
+                claims: Claims::default(),
                 is_superseded,
                 copy: None,
             };

@@ -176,6 +176,8 @@ pub struct SeenKey {
     pub request: Digest,
     /// Whether its manifest may bring it back wrong.
     pub is_superseded: bool,
+    /// The claims that its annotation names, unless the manifests name the same.
+    pub claims: Claims,
     /// The Secret, if this process has seen it. It is never stored.
     pub copy: Option<Value>,
 }

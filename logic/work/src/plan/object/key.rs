@@ -1,7 +1,5 @@
 //! Keeps a protected set from replacing the values of a [key](crate::keys) unasked.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
 use super::state::{Failure, Next, ObjectPlan};
@@ -10,7 +8,7 @@ use crate::apply::Digest;
 use crate::apply::runs::asks_for_recreation;
 use crate::keys::{
     Claims, Replacement, SUPERSEDED_ANNOTATION, may_always_change, may_be_key, request,
-    request_number, source_of,
+    request_number, source_of, value_in,
 };
 use crate::plan::goal::{Content, SeenKey, Want};
 use crate::plan::step::{Step, Write};
@@ -28,13 +26,6 @@ fn is_of_the_cluster(live: &Value, name: &str) -> bool {
     let managers = writers_of(live, name).filter_map(|it| it["manager"].as_str());
     let mut managers = managers.peekable();
     managers.peek().is_some() && !managers.any(is_of_any_agent)
-}
-
-/// Returns the value that a write gives to an entry, as the server would store it.
-fn value_in(secret: &Value, name: &str) -> Option<Value> {
-    let text = secret["stringData"][name].as_str();
-    let new = text.map(|it| Value::from(STANDARD.encode(it)));
-    new.or_else(|| secret["data"].get(name).cloned())
 }
 
 /// Names the values of a Secret that a write would replace or remove.
@@ -222,6 +213,9 @@ impl ObjectPlan {
             request: Digest::of(&spent),
             // An entry that someone has added to an ordinary Secret is not worth a write of the record.
             is_superseded: (names.iter()).any(|it| is_key || value_in(&new, it).is_some()),
+            claims: Some(Claims::annotated(live))
+                .filter(|it| *it != self.goal.key.claims)
+                .unwrap_or_default(),
             copy: Some(live.clone()),
         })
     }
