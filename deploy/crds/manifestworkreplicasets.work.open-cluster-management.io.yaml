@@ -2,7 +2,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    muster.dev/crd-revision: "11"
+    muster.dev/crd-revision: "12"
   name: manifestworkreplicasets.work.open-cluster-management.io
 spec:
   group: work.open-cluster-management.io
@@ -940,8 +940,8 @@ spec:
                       type: integer
                     fingerprints:
                       description: >-
-                        The clusters after those, up to 10,000, as sorted hashes of their names. For
-                        muster's commands.
+                        The clusters after those in `others`, up to 10,000, as sorted hashes of their
+                        names. For muster's commands.
                       type: string
                     message:
                       description: A human-readable description.
@@ -1191,11 +1191,6 @@ spec:
                       format: uint32
                       minimum: 0.0
                       type: integer
-                    unselected:
-                      description: Those that no placement selects, if there are any. The summary leaves them out.
-                      format: uint32
-                      minimum: 0.0
-                      type: integer
                   type: object
                 maxItems: 32
                 type: array
@@ -1223,6 +1218,41 @@ spec:
                         - Soak
                         - Window
                         type: string
+                      wave:
+                        description: The position of the wave behind it in its placement, from 0.
+                        format: uint32
+                        minimum: 0.0
+                        type: integer
+                    required:
+                    - type
+                    - group
+                    - since
+                    type: object
+                  interruptedGate:
+                    description: >-
+                      The gate that it has waited at, while a cluster before that gate progresses
+                      again.
+                    properties:
+                      group:
+                        description: The group by which it is approved.
+                        type: string
+                      since:
+                        description: When the rollout reached it.
+                        format: date-time
+                        type: string
+                      type:
+                        description: What opens it.
+                        enum:
+                        - Manual
+                        - Condition
+                        - Soak
+                        - Window
+                        type: string
+                      wave:
+                        description: The position of the wave behind it in its placement, from 0.
+                        format: uint32
+                        minimum: 0.0
+                        type: integer
                     required:
                     - type
                     - group
@@ -1308,6 +1338,13 @@ spec:
                     format: int64
                     type: integer
                 type: object
+              unselected:
+                description: >-
+                  The clusters that are not selected and still have a work, if there are any. The
+                  summary leaves them out. Not in upstream.
+                format: uint32
+                minimum: 0.0
+                type: integer
               waitsFor:
                 description: "What the rollout waits for: Approval, Pause, Freeze, Soak, Window, Condition, Dependency or Agents. Later releases may add others. Not in upstream."
                 type: string

@@ -2,7 +2,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    muster.dev/crd-revision: "11"
+    muster.dev/crd-revision: "12"
   name: manifestworks.work.open-cluster-management.io
 spec:
   group: work.open-cluster-management.io

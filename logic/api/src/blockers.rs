@@ -54,7 +54,7 @@ pub struct Blocker {
     #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "atomic"))]
     pub others: Vec<BlockedCluster>,
 
-    /// The clusters after those, up to 10,000, as sorted hashes of their names. For muster's commands.
+    /// The clusters after those in `others`, up to 10,000, as sorted hashes of their names. For muster's commands.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub fingerprints: String,
 

@@ -15,7 +15,7 @@ use crate::set::ManifestWorkReplicaSet;
 use crate::work::{AppliedManifestWork, ManifestWork};
 
 /// Grows with every change to a CRD, so that an older muster does not replace a newer one's.
-pub const REVISION: u32 = 11;
+pub const REVISION: u32 = 12;
 
 /// The annotation of a CRD that holds its [`REVISION`].
 pub const REVISION_ANNOTATION: &str = "muster.dev/crd-revision";

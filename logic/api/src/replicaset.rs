@@ -104,6 +104,11 @@ pub struct ManifestWorkReplicaSetStatus {
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     pub releases: Vec<ReleaseCount>,
 
+    /// The clusters that are not selected and still have a work, if there are any. The summary leaves
+    /// them out. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unselected: Option<u32>,
+
     /// What the rollout waits for: Approval, Pause, Freeze, Soak, Window, Condition, Dependency or
     /// Agents. Later releases may add others. Not in upstream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -121,9 +126,6 @@ pub struct ReleaseCount {
     pub clusters: u32,
     /// Those that were healthy with it at their last report.
     pub healthy: u32,
-    /// Those that no placement selects, if there are any. The summary leaves them out.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub unselected: Option<u32>,
 }
 
 string_enum! {
@@ -168,6 +170,9 @@ pub struct RolloutStatus {
 
     /// The gate that it waits at.
     pub gate: Option<GateStatus>,
+
+    /// The gate that it has waited at, while a cluster before that gate progresses again.
+    pub interrupted_gate: Option<GateStatus>,
 }
 
 /// Clusters that roll out together.
@@ -197,6 +202,9 @@ pub struct GateStatus {
     pub type_: GateType,
     /// The group by which it is approved.
     pub group: String,
+    /// The position of the wave behind it in its placement, from 0.
+    #[serde(default)]
+    pub wave: u32,
     /// When the rollout reached it.
     #[schemars(schema_with = "schema::date_time")]
     pub since: Time,

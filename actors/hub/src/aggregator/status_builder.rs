@@ -98,6 +98,7 @@ pub(super) fn build_status(
         rollout: draft.rollout,
         blockers: Some(draft.blockers),
         releases: draft.releases,
+        unselected: (draft.unselected > 0).then_some(draft.unselected),
         waits_for: draft.waits_for,
     }
 }
@@ -139,6 +140,7 @@ pub(super) struct Rollout<'a> {
     position: Option<&'a RolloutStatus>,
     blockers: Option<&'a [Blocker]>,
     releases: Option<&'a [ReleaseCount]>,
+    unselected: Option<u32>,
     waits_for: Option<&'a WaitsFor>,
 }
 
@@ -155,6 +157,7 @@ impl<'a> Rollout<'a> {
             rollout,
             blockers,
             releases,
+            unselected,
             waits_for,
         } = status;
         Self {
@@ -166,6 +169,7 @@ impl<'a> Rollout<'a> {
             position: rollout.as_ref(),
             blockers: blockers.as_deref(),
             releases: (!releases.is_empty()).then_some(releases),
+            unselected: *unselected,
             waits_for: waits_for.as_ref(),
             message: (!message.is_empty()).then_some(message),
         }
@@ -195,6 +199,7 @@ mod tests {
 
     fn draft(status: bool, message: &str) -> StatusDraft {
         StatusDraft {
+            unselected: 0,
             generation: 3,
             summary: SummaryDraft::default(),
             placements: Vec::new(),

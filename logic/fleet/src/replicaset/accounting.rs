@@ -439,6 +439,7 @@ impl ReplicaSet {
                 let is_unconfirmed = !work.facts.is_seen && self.offline.contains_key(cluster);
                 let share = (included && !has_release && !is_unconfirmed).then(|| Share {
                     is_healthy: counts.is_healthy(&work.facts),
+                    is_confirmed: true,
                     is_selected: true,
                 });
                 has_release |= included;

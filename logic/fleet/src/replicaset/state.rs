@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use muster_api::replicaset::RolloutStatus;
+use muster_api::replicaset::{GateStatus, RolloutStatus};
 use muster_api::{ClusterName, WorkName};
 use muster_apimachinery::interner::Interner;
 
@@ -93,7 +93,7 @@ pub(crate) struct Placement {
     /// The gate that holds the rollout back.
     pub(super) wait: Option<Wait>,
     /// The last wait that an earlier cluster has interrupted, as by a repair.
-    pub(super) interrupted: Option<Wait>,
+    pub(super) interrupted: Option<GateStatus>,
     /// By the group of a soak, when the hub last began to see a healthy cluster there.
     pub(super) watched_since: BTreeMap<String, Timestamp>,
     pub(super) count: Counts,

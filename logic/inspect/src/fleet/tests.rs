@@ -370,7 +370,6 @@ fn a_large_set_is_summed_up_only_if_its_status_accounts_for_every_cluster() {
         release: 1,
         clusters: 100,
         healthy: 99,
-        unselected: None,
     }];
     let healthy = json!(["Applied", "Available"].map(|it| condition(it, "True", HELD)));
     for is_offline in [true, false] {

@@ -149,6 +149,20 @@ fn a_cluster_whose_removal_waits_hides_no_unconfirmed_one() {
 }
 
 #[test]
+fn a_cluster_whose_removal_waits_is_unconfirmed_if_it_is_offline_and_has_not_reported() {
+    let mut hub = Hub::new(json!({"type": "ProgressivePerGroup"}), &json!({}), GROUPS);
+    assert_eq!([hub.succeed(), hub.write()], ["a", "b c"]);
+    hub.report("b", "AVp");
+    narrow_prod(&mut hub, "b");
+    hub.set_offline("c");
+    assert_eq!(hub.write(), "");
+    let message = hub.set().status().message;
+    let lead = "release 2 in 2 clusters, unconfirmed in 1; ";
+    assert!(message.starts_with(lead), "{message}");
+    assert!(!message.contains("all healthy"), "{message}");
+}
+
+#[test]
 fn a_hotfix_with_a_misnamed_placement_reaches_no_cluster_and_stops_no_rollback() {
     let mut hub = hanging();
     misnamed_placement(&mut hub);

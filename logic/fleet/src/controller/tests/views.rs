@@ -145,6 +145,34 @@ fn a_repair_keeps_the_time_since_which_an_approval_is_awaited() {
 }
 
 #[test]
+fn a_restart_during_a_repair_keeps_the_time_since_which_an_approval_is_awaited() {
+    // The repair starts under the first hub, or while no hub runs.
+    for is_seen in [true, false] {
+        let gates = json!({"gates": [{"type": "Manual", "before": "prod"}]});
+        let groups = [("canary", "0", &["a"][..]), ("prod", "1", &["b"][..])];
+        let mut hub = Hub::new(json!({"type": "ProgressivePerGroup"}), &gates, &groups);
+        hub.finish();
+        let began = hub.set().wait().unwrap().since;
+        hub.wait(60);
+        hub.store_status();
+        hub.edit(&key("a"), |it| it.spec_hash = [9; 32]);
+        if !is_seen {
+            hub.restart();
+        }
+        assert_eq!(hub.write(), "a");
+        assert!(hub.set().wait().is_none());
+        for _ in 0..2 {
+            hub.store_status();
+            hub.restart();
+            hub.write();
+        }
+        hub.report("a", "AVp");
+        assert_eq!(hub.write(), "");
+        assert_eq!(hub.set().wait().unwrap().since, began, "{is_seen}");
+    }
+}
+
+#[test]
 fn a_repair_keeps_the_start_of_any_other_wait_and_renews_its_deadline() {
     for gate in [
         json!({"type": "Soak", "after": "canary", "duration": "1h", "deadline": "90m"}),

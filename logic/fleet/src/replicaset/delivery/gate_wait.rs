@@ -44,6 +44,7 @@ impl Wait {
         GateStatus {
             type_: self.gate.type_.clone(),
             group: self.gate.group.clone(),
+            wave: u32::try_from(self.stage).unwrap_or(u32::MAX),
             since: whole_seconds(self.since),
         }
     }

@@ -79,6 +79,12 @@ impl ReplicaSet {
                 .get(name)
                 .and_then(|it| it.rollout()?.next_stage())
         };
+        // An earlier hub has left it at that gate, which a repair may keep it from.
+        let earlier = self.resumed_rollout();
+        let earlier = earlier.and_then(|it| it.gate.clone().or(it.interrupted_gate.clone()));
+        if let Some(placement) = self.placements.get_mut(name).filter(|_| earlier.is_some()) {
+            placement.interrupted = earlier;
+        }
         let mut passed = None;
         while let Some(stage) = rollout(self) {
             if self.pause.all {
@@ -113,7 +119,7 @@ impl ReplicaSet {
             && let Some(placement) = self.placements.get_mut(name)
             && let Some(wait) = placement.wait.take()
         {
-            placement.interrupted = Some(wait);
+            placement.interrupted = Some(wait.status());
         }
     }
 
@@ -122,9 +128,17 @@ impl ReplicaSet {
         self.resumed = status;
     }
 
+    fn resumed_rollout(&self) -> Option<&RolloutStatus> {
+        let resumed = self.resumed.as_ref()?;
+        (resumed.template == template_id(&self.template.as_ref()?.spec_hash)).then_some(resumed)
+    }
+
     /// Returns whether the clusters of a stage may start, and records the gate if not.
     fn passes_gates(&mut self, name: &str, stage: usize) -> bool {
-        let now = self.now;
+        let (now, resumed) = (
+            self.now,
+            self.resumed_rollout().and_then(|it| it.gate.clone()),
+        );
         let Some(placement) = self.placements.get_mut(name) else {
             return false;
         };
@@ -138,11 +152,8 @@ impl ReplicaSet {
                 return false;
             }
         }
-        let template = self.template.as_ref().map(|it| template_id(&it.spec_hash));
-        let resumed = (self.resumed.as_ref()).filter(|it| Some(&it.template) == template.as_ref());
-        let resumed = resumed.and_then(|it| it.gate.as_ref());
         // A soak does not count the time in which no cluster was seen healthy.
-        let watched = match (&placement.wait, resumed) {
+        let watched = match (&placement.wait, resumed.as_ref()) {
             (Some(wait), _) => wait.gate.lacks_evidence.then_some((&wait.gate.group, now)),
             (None, Some(gate)) if gate.type_ == GateType::Soak => Some((&gate.group, gate.since.0)),
             (None, gate) => gate
@@ -153,20 +164,23 @@ impl ReplicaSet {
             let group = Closed::gate_group(group).to_owned();
             placement.watched_since.insert(group, since);
         }
-        let was_interrupted = placement.wait.is_none();
-        let known = (placement.wait.as_ref().or(placement.interrupted.as_ref())).map(|it| {
-            // A soak starts again after an interruption, and must still fit into its deadline.
-            let restarts = was_interrupted && it.gate.type_ != GateType::Manual;
-            let times = (it.since, if restarts { now } else { it.deadline_start });
+        let known = placement.wait.as_ref().map(|it| {
+            let times = (it.since, it.deadline_start);
             (it.gate.type_.clone(), it.gate.group.clone(), times)
         });
         let known = known.or_else(|| {
-            resumed.map(|it| (it.type_.clone(), it.group.clone(), (it.since.0, it.since.0)))
+            let it = placement.interrupted.clone()?;
+            // A soak starts again after an interruption, and must still fit into its deadline.
+            let restarts = resumed.is_none() && it.type_ != GateType::Manual;
+            let times = (it.since.0, if restarts { now } else { it.since.0 });
+            Some((it.type_, it.group, times))
         });
+        placement
+            .interrupted
+            .take_if(|it| it.wave as usize <= stage);
         let Some(gate) = self.check_gates(name, stage) else {
             if let Some(placement) = self.placements.get_mut(name) {
                 placement.wait.take_if(|it| it.stage <= stage);
-                placement.interrupted.take_if(|it| it.stage <= stage);
             }
             return true;
         };

@@ -70,6 +70,7 @@ impl ReplicaSet {
         for (name, placement) in &self.placements {
             if let Some(copy) = fresh.placements.get_mut(name) {
                 copy.wait.clone_from(&placement.wait);
+                copy.interrupted.clone_from(&placement.interrupted);
                 copy.stages.clone_from(&placement.stages);
                 copy.standby.clone_from(&placement.standby);
                 copy.rollout = match &placement.rollout {
@@ -123,6 +124,7 @@ impl ReplicaSet {
             rollout: self.rollout_status(),
             blockers,
             releases: self.running.by_release(self.policy.releases.as_deref()),
+            unselected: self.running.unselected(),
             waits_for: self.waits_for(verdict, &builder.rollout),
         };
         self.limit_feedback(&mut status);

@@ -81,6 +81,8 @@ pub struct StatusDraft {
     pub blockers: Vec<Blocker>,
     /// What runs where.
     pub releases: Vec<ReleaseCount>,
+    /// The clusters that have a work, and that the summary leaves out.
+    pub unselected: u32,
     /// What keeps the rollout from going on.
     pub waits_for: Option<WaitsFor>,
 }

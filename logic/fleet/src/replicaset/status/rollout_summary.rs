@@ -423,6 +423,10 @@ impl ReplicaSet {
             next_cluster: next.map(|(_, cluster)| cluster.to_owned()),
             next_time: next_time.map(whole_seconds),
             gate: self.wait().map(Wait::status),
+            interrupted_gate: self
+                .placements
+                .values()
+                .find_map(|it| it.interrupted.clone()),
         })
     }
 }

@@ -24,11 +24,14 @@ const MAX_NAMED: usize = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Share {
     pub(crate) is_healthy: bool,
+    /// Whether its cluster is known to have the release.
+    pub(crate) is_confirmed: bool,
     /// Whether the summary counts it too.
     pub(crate) is_selected: bool,
 }
 
-/// The clusters with each pin, and the healthy and the unselected ones among them.
+/// For each pin, the clusters that are known to have it, the healthy ones among them, and the
+/// unselected ones whose work has it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Running(HashMap<Pin, [u32; 3]>);
 
@@ -41,65 +44,71 @@ impl Running {
         }
         let terms = |share: Option<Share>| {
             share.map_or([0; 3], |it| {
-                [1, u32::from(it.is_healthy), u32::from(!it.is_selected)]
+                let is_healthy = it.is_confirmed && it.is_healthy;
+                [it.is_confirmed, is_healthy, !it.is_selected].map(u32::from)
             })
         };
         let sums = self.0.entry(pin).or_default();
         for ((sum, added), removed) in sums.iter_mut().zip(terms(now)).zip(terms(before)) {
             *sum = *sum + added - removed;
         }
-        if sums[0] == 0 {
+        if *sums == [0; 3] {
             self.0.remove(&pin);
         }
+    }
+
+    pub(crate) fn unselected(&self) -> u32 {
+        self.0.values().map(|it| it[2]).sum()
     }
 
     /// Returns the counts by release, newest first.
     pub(crate) fn by_release(&self, record: Option<&Releases>) -> Vec<ReleaseCount> {
         let mut all = BTreeMap::<_, ReleaseCount>::new();
-        for (pin, &[clusters, healthy, unselected]) in &self.0 {
+        for (pin, &[clusters, healthy, _]) in self.0.iter().filter(|it| it.1[0] > 0) {
             if let Some(release) = record.and_then(|it| it.shown_for(*pin)) {
                 let count = all.entry(Reverse(release.number)).or_default();
                 count.release = release.number;
                 count.clusters += clusters;
                 count.healthy += healthy;
-                if unselected > 0 {
-                    *count.unselected.get_or_insert(0) += unselected;
-                }
             }
         }
         all.into_values().take(MAX_LISTED).collect()
     }
 }
 
+/// The counts of a status that say what runs where.
+#[derive(Debug, Clone, Copy)]
+struct Census<'a> {
+    releases: &'a [ReleaseCount],
+    summary: ManifestWorkReplicaSetSummary,
+    unselected: u32,
+}
+
 /// Returns whether the message of a set starts with its releases. The counts of the current release
 /// would then read like an outage.
-fn leads(
-    releases: &[ReleaseCount],
-    summary: &ManifestWorkReplicaSetSummary,
-    verdict: Verdict,
-    rollout: Option<&RolloutStatus>,
-) -> bool {
+fn leads(census: Census<'_>, verdict: Verdict, rollout: Option<&RolloutStatus>) -> bool {
+    let (releases, summary) = (census.releases, census.summary);
     let is_at_gate = rollout.is_some_and(|it| it.gate.is_some());
     match verdict {
         Verdict::Deleting | Verdict::Unplaced => false,
         Verdict::Rolling if summary.updated < summary.total || is_at_gate => !releases.is_empty(),
-        _ => releases.len() + usize::from(unconfirmed(releases, summary) > 0) > 1,
+        _ => releases.len() + usize::from(unconfirmed(census) > 0) > 1,
     }
 }
 
-/// Counts the clusters that have a release, and that the summary leaves out.
-fn unselected(releases: &[ReleaseCount]) -> u32 {
-    releases.iter().filter_map(|it| it.unselected).sum()
-}
-
-/// Counts the selected clusters that have a work, and of which nobody knows which release they run.
-fn unconfirmed(releases: &[ReleaseCount], summary: &ManifestWorkReplicaSetSummary) -> u32 {
-    let known: i64 = releases.iter().map(|it| i64::from(it.clusters)).sum();
-    u32::try_from(summary.total + i64::from(unselected(releases)) - known).unwrap_or(0)
+/// Counts the clusters that have a work, and of which nobody knows which release they run.
+fn unconfirmed(census: Census<'_>) -> u32 {
+    let known: i64 = census
+        .releases
+        .iter()
+        .map(|it| i64::from(it.clusters))
+        .sum();
+    u32::try_from(census.summary.total + i64::from(census.unselected) - known).unwrap_or(0)
 }
 
 /// Returns a phrase such as `release 3 in 8 clusters, release 2 in 16`.
-fn describe(releases: &[ReleaseCount], summary: &ManifestWorkReplicaSetSummary) -> String {
+fn describe(census: Census<'_>) -> String {
+    let (releases, summary) = (census.releases, census.summary);
     let without_work = u32::try_from(summary.desired_total - summary.total).unwrap_or(0);
     let (named, older) = releases.split_at(releases.len().min(MAX_NAMED));
     let mut parts = Vec::new();
@@ -119,7 +128,7 @@ fn describe(releases: &[ReleaseCount], summary: &ManifestWorkReplicaSetSummary) 
     let older = older.iter().map(|it| it.clusters).sum();
     for (what, count) in [
         ("older ones", older),
-        ("unconfirmed", unconfirmed(releases, summary)),
+        ("unconfirmed", unconfirmed(census)),
         ("none", without_work),
     ] {
         parts.extend((count > 0).then(|| format!("{what} in {count}")));
@@ -129,14 +138,12 @@ fn describe(releases: &[ReleaseCount], summary: &ManifestWorkReplicaSetSummary) 
 
 /// Says what runs where, if the message of this status starts with that.
 pub fn what_runs(status: &ManifestWorkReplicaSetStatus) -> Option<String> {
-    let (releases, summary) = (&status.releases, &status.summary);
-    leads(
-        releases,
-        summary,
-        Verdict::read(status)?,
-        status.rollout.as_ref(),
-    )
-    .then(|| describe(releases, summary))
+    let census = Census {
+        releases: &status.releases,
+        summary: status.summary,
+        unselected: status.unselected.unwrap_or_default(),
+    };
+    leads(census, Verdict::read(status)?, status.rollout.as_ref()).then(|| describe(census))
 }
 
 impl ReplicaSet {
@@ -164,7 +171,8 @@ impl ReplicaSet {
                 continue;
             };
             let is_first = std::mem::take(&mut is_wanted);
-            let share = (is_first && (work.facts.is_seen || !is_offline)).then(|| Share {
+            let share = is_first.then(|| Share {
+                is_confirmed: work.facts.is_seen || !is_offline,
                 is_healthy: Counts::default().is_healthy(&work.facts),
                 is_selected: false,
             });
@@ -175,16 +183,16 @@ impl ReplicaSet {
     /// Starts the message with what runs where, if the clusters differ.
     pub(super) fn report_releases(&self, status: &mut StatusDraft) {
         let summary = status.summary;
-        if !leads(
-            &status.releases,
-            &summary.into(),
-            status.verdict,
-            status.rollout.as_ref(),
-        ) {
+        let census = Census {
+            releases: &status.releases,
+            summary: summary.into(),
+            unselected: status.unselected,
+        };
+        if !leads(census, status.verdict, status.rollout.as_ref()) {
             return;
         }
         let healthy: u32 = status.releases.iter().map(|it| it.healthy).sum();
-        let all = summary.total + unselected(&status.releases);
+        let all = summary.total + status.unselected;
         let health = match self.unknown.number() {
             0 if healthy == all => "all healthy".to_owned(),
             0 => format!("{healthy} healthy"),
@@ -193,7 +201,7 @@ impl ReplicaSet {
         let counts = availability(summary.available.into(), summary.desired_total.into());
         status.message = format!(
             "{}; {}",
-            describe(&status.releases, &summary.into()),
+            describe(census),
             status.message.replacen(&counts, &health, 1)
         );
     }
@@ -228,6 +236,13 @@ mod tests {
             total,
             desired_total,
             ..ManifestWorkReplicaSetSummary::default()
+        };
+        let describe = |releases: &[_], summary: &_| {
+            describe(Census {
+                releases,
+                summary: *summary,
+                unselected: 0,
+            })
         };
         assert_eq!(
             describe(&[count(1)], &summary(1, 1)),

@@ -81,6 +81,7 @@ mod tests {
             rollout: None,
             blockers: Vec::new(),
             releases: Vec::new(),
+            unselected: 0,
             waits_for: None,
         }
     }
